@@ -164,11 +164,15 @@ class Calls {
   }
 }
 
-/** Connections with the memory of a node that are open now have an end; new ones can be made. */
+/**
+ * Connections with the memory of a node that are open now end at their next request; new ones can be made.
+ * A late ACK passes: by that a client would learn of the end before it asks, and rightly connect anew.
+ */
 async function cutConnections({ machine }: MusterNode): Promise<void> {
   const open = await machine.expect('ss', '-Htn', 'state', 'established', 'sport = :9999');
   const ports = [...open.matchAll(/:(\d+)\s*$/gm)].map(([, port]) => port);
-  const rule = `tcp dport 9999 tcp sport { ${ports.join(', ')} } reject with tcp reset`;
+  const requests = `tcp dport 9999 tcp sport { ${ports.join(', ')} } tcp flags & psh == psh`;
+  const rule = `${requests} reject with tcp reset`;
   const table = `table inet cut { chain in { type filter hook input priority 0; ${rule}; }; }`;
   await machine.expect('nft', `add table inet cut; delete table inet cut; ${table}`);
 }
