@@ -2,7 +2,7 @@ import { MusterError } from '../base/errors.ts';
 import { Heap } from '../base/heap.ts';
 import { limits } from '../base/limits.ts';
 import { type Demand, demandKey, demandOf } from '../placement/demand.ts';
-import { type AttemptEnd, afterAttempt } from './after-attempt.ts';
+import { type AttemptEnd, afterAttempt, backOffMsMax } from './after-attempt.ts';
 import { Dependents } from './dependencies.ts';
 import type { Fall } from './fleet-node.ts';
 import type { AttemptRef, Batch, Outbox } from './outbox.ts';
@@ -180,6 +180,10 @@ export class ActiveTasks {
   /** Takes up what the store holds. */
   restore(at: Moment, record: TaskRecord): ActiveTask {
     const task = this.#make({ ...record }, true);
+    if (record.attempt > 0 && record.notBefore !== null) {
+      const latest = at.wallMs + backOffMsMax(record, this.#timing);
+      task.record.notBefore = Math.min(record.notBefore, latest);
+    }
     if (!task.isPlaced) this.#wait(at, task);
     return task;
   }

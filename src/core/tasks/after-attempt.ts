@@ -63,14 +63,25 @@ function beginAgain(
   end: AttemptEnd,
   reason: string | null,
 ): AfterAttempt {
-  const delayMs = (before: number) =>
-    Math.min(retryDelayMs * 2 ** Math.min(before, 30), serviceDelayMsMax);
   if (end !== 'lost' && end !== 'rejected') {
-    return { state: 'pending', reason, retries: retries + 1, losses, delayMs: delayMs(retries) };
+    const delayMs = serviceBackOffMs(retries);
+    return { state: 'pending', reason, retries: retries + 1, losses, delayMs };
   }
   const next = { reason, retries, losses: losses + 1 };
   if (end === 'lost' && losses === 0) return { ...next, state: 'queued', delayMs: 0 };
-  return { ...next, state: 'pending', delayMs: delayMs(losses) };
+  return { ...next, state: 'pending', delayMs: serviceBackOffMs(losses) };
+}
+
+/**
+ * The longest that a task with these counts was told to back off. Its end is stored as a time of day, which
+ * says nothing where the clock was wrong then, or is now.
+ */
+export function backOffMsMax({ retries, losses, spec }: TaskRecord, timing: Timing): number {
+  if (spec.lifetime === 'service') return serviceBackOffMs(Math.max(retries, losses) - 1);
+  return Math.max(
+    retries === 0 ? 0 : backOffMs(spec.retry_delay_ms ?? retryDelayMs, retries - 1, timing),
+    losses === 0 ? 0 : backOffMs(misplacedDelayMs, losses - 1, timing),
+  );
 }
 
 /** Longest back-off of a service. */
@@ -80,6 +91,10 @@ const serviceDelayMsMax = 300_000;
 const retryDelayMs = 1000;
 /** First back-off after an attempt that was rejected, or lost once more. */
 const misplacedDelayMs = 1000;
+
+function serviceBackOffMs(timesBefore: number): number {
+  return Math.min(retryDelayMs * 2 ** timesBefore, serviceDelayMsMax);
+}
 
 /** Doubles with each time. */
 function backOffMs(firstMs: number, timesBefore: number, timing: Timing): number {

@@ -60,7 +60,7 @@ test('history knows after a restart, too, when an attempt was given to its node'
   assert.equal(cluster.attempts.at(-1)?.assignedAt, assignedAt);
 });
 
-test('a back-off goes on after a restart, and not longer than the longest back-off', () => {
+test('a back-off goes on after a restart', () => {
   const { cluster, id } = runningOn(['a'], { max_retries: 2, retry_delay_ms: 100_000 });
   cluster.end(id, 'failed');
   cluster.restart(30_000);
@@ -69,15 +69,25 @@ test('a back-off goes on after a restart, and not longer than the longest back-o
   assert.equal(cluster.state(id), 'pending');
   cluster.advance(1);
   assert.equal(cluster.state(id), 'assigned');
+});
 
-  const wrongClock = runningOn(['a'], { max_retries: 2 });
-  wrongClock.cluster.end(wrongClock.id, 'failed');
-  const task = wrongClock.cluster.task(wrongClock.id);
-  wrongClock.cluster.stored.set(task.id, { ...task, notBefore: cluster.at.wallMs + 1e12 });
-  wrongClock.cluster.restart();
-  wrongClock.cluster.register('a');
-  wrongClock.cluster.advanceWith(['a'], 3_600_000);
-  assert.equal(wrongClock.cluster.state(wrongClock.id), 'assigned');
+test('a back-off that began while the clock was ahead is no longer for that after a restart', () => {
+  const kinds = [
+    [{ max_retries: 2, retry_delay_ms: 5000 }, ['failed'], 5000],
+    [{}, ['lost', 'lost'], 2000],
+    [{ lifetime: 'service' }, ['failed'], 1000],
+  ] as const;
+  for (const [spec, ends, waitMs] of kinds) {
+    const { cluster, id } = runningOn(['a'], spec);
+    for (const end of ends) cluster.end(id, end);
+    cluster.stored.set(id, { ...cluster.task(id), notBefore: cluster.at.wallMs + 86_400_000 });
+    cluster.restart();
+    cluster.register('a');
+    cluster.advanceWith(['a'], waitMs - 1);
+    assert.equal(cluster.state(id), 'pending');
+    cluster.advance(1);
+    assert.equal(cluster.state(id), 'assigned');
+  }
 });
 
 test('work of a node that was removed is lost at the restart, exclusive work after 55 s', () => {
