@@ -140,7 +140,8 @@ export class LinkServer {
     let openCount = 0;
     const reply = (draft: Draft) => {
       openCount -= 1;
-      session.send(draft);
+      // The node may have changed its link meanwhile.
+      (this.#parts.queue.links.get(peerNodeId) ?? session).send(draft);
     };
     return (message) => {
       const isAsked = isQuestion(message.message_type);

@@ -8,6 +8,9 @@ import type { Clock } from '../ports/clock.ts';
 /** How long a node may take from the request to its call. */
 const callMsMax = 10_000;
 
+/** So long a link is still read after another has taken its place: what was said on it may come later. */
+const formerLinkMs = 2000;
+
 /** What else people can do while a node is not connected. */
 const otherwise: Readonly<Partial<Record<MessageType, string>>> = {
   lending_asked: 'change how it is lent on that machine: muster lend set',
@@ -52,11 +55,11 @@ export class Links {
     return [...this.#sessions.keys()];
   }
 
-  /** Takes the place of an older one, which is closed. */
+  /** Takes the place of an older one, which is closed soon. */
   add(nodeId: string, session: LinkSession): void {
     const older = this.#sessions.get(nodeId);
     this.#sessions.set(nodeId, session);
-    if (older && older.id !== session.id) older.close();
+    if (older && older.id !== session.id) this.#clock.after(formerLinkMs, () => older.close());
     for (const { draft } of this.#waiting.filter((one) => one.nodeId === nodeId))
       session.send(draft);
     this.#waiting = this.#waiting.filter((one) => one.nodeId !== nodeId);

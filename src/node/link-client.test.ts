@@ -182,7 +182,7 @@ test('a link is renewed without a moment without one, and kept when that fails',
   await clock.advance(1000);
   client.renew();
   assert.equal(client.isConnected, true);
-  await clock.advance(5000);
+  await clock.advance(10_000);
   assert.deepEqual([controller.dials.length, controller.closings, lost], [2, 1, []]);
   controller.answers = false;
   client.renew();

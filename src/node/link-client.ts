@@ -2,7 +2,7 @@ import { type AnswerTo, type Question, Questions } from '../api/link-questions.t
 import { MusterError, toMusterError } from '../core/base/errors.ts';
 import { limits } from '../core/base/limits.ts';
 import { decodeLine, type LinkEnvelope } from '../core/link/line-codec.ts';
-import type { DataOf, Draft, LinkMessage } from '../core/link/messages.ts';
+import type { DataOf, Draft, LinkMessage, MessageType } from '../core/link/messages.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Log } from '../ports/log.ts';
 import type { DialLine, LineConnection, LineTarget } from '../ports/network.ts';
@@ -19,6 +19,15 @@ const unansweredMs = 15_000;
 /** Who is no member (any more) is told so at the doors of people only. */
 const whenRefused =
   'was this node removed from the cluster? `muster doctor` says so; then: muster join --new-identity';
+
+/**
+ * What a controller says anew, as far as it is still true, when a node registers. By a former link it may
+ * come after that, and is out of date then.
+ */
+const restated: ReadonlySet<MessageType> = new Set([
+  ...(['ack', 'error', 'task_assign', 'task_cancel'] as const),
+  ...(['cluster_facts', 'own_certificates', 'service_routes'] as const),
+]);
 
 export interface LinkClientHandlers {
   /** What to say of this node when the link opens. */
@@ -51,8 +60,8 @@ export class LinkClient {
   /** Was the last heartbeat sent again without what was measured? */
   #isPlain = false;
   #connection: LineConnection | null = null;
-  /** The one that it replaces: open until the controller knows the new one, so that it misses nobody. */
-  #former: LineConnection | null = null;
+  /** Those that it replaces: the controller uses them until it knows the new one, and so misses nobody. */
+  readonly #formers: LineConnection[] = [];
   #cancelTimer: () => void = () => {};
   #failures = 0;
   #isStopped = true;
@@ -107,7 +116,7 @@ export class LinkClient {
     if (!this.#connection) return;
     this.sayGoodbye();
     this.#connection.close();
-    this.#endFormer();
+    this.#endFormers();
   }
 
   /** Dials now instead of after the pause: where a controller is was just heard. */
@@ -163,7 +172,7 @@ export class LinkClient {
         closed: (problem) => this.#closed(generation, problem),
       });
       if (this.#isStopped) return connection.close();
-      this.#former = this.#connection;
+      if (this.#connection) this.#formers.push(this.#connection);
       this.#generation = generation;
       this.#opened(connection);
     } catch (error) {
@@ -208,6 +217,7 @@ export class LinkClient {
       if (this.#isUnanswered()) return this.#abandon();
       // First, so that one that cannot be made does not end the others.
       this.#scheduleHeartbeat();
+      if (this.#isRegistered) this.#endFormers();
       this.#isPlain = false;
       this.send({ message_type: 'heartbeat', data: handlers.heartbeat() });
     });
@@ -229,9 +239,8 @@ export class LinkClient {
     connection?.close();
   }
 
-  #endFormer(): void {
-    this.#former?.close();
-    this.#former = null;
+  #endFormers(): void {
+    for (const former of this.#formers.splice(0)) former.close();
   }
 
   #closed(generation: number, problem: MusterError | null): void {
@@ -239,7 +248,7 @@ export class LinkClient {
     this.#generation = 0;
     this.#questions.closed(this.#connection?.peerNodeId ?? '');
     this.#connection = null;
-    this.#endFormer();
+    this.#endFormers();
     if (this.#isRegistered) this.#parts.log.info('the link closed', { problem: problem?.message });
     else {
       const { message, detail: details, hint: suggestion = whenRefused } = this.#refusal ?? {};
@@ -263,16 +272,22 @@ export class LinkClient {
   }
 
   #lines(generation: number, lines: readonly string[]): void {
-    if (generation !== this.#generation) return;
+    if (this.#connection === null) return;
+    const isFormer = generation !== this.#generation;
     for (const line of lines) {
       const decoded = decodeLine(line);
-      if (decoded.ok) this.#take(decoded.message);
-      else
-        this.#parts.log.warn('the controller sent an unreadable line', {
-          problem: decoded.problem,
-          detail: decoded.detail,
-        });
+      if (!decoded.ok) {
+        const { problem, detail } = decoded;
+        this.#parts.log.warn('the controller sent an unreadable line', { problem, detail });
+      } else if (isFormer) this.#takeLate(decoded.message);
+      else this.#take(decoded.message);
     }
+  }
+
+  /** What the controller said before it knew of the new link. */
+  #takeLate(message: LinkMessage): void {
+    if (this.#questions.take(this.#connection?.peerNodeId ?? '', message)) return;
+    if (!restated.has(message.message_type)) this.#parts.handlers.message(message);
   }
 
   #take(message: LinkMessage): void {
@@ -286,7 +301,6 @@ export class LinkClient {
         if (isRegistration(message) && this.#connection) {
           this.#isRegistered = true;
           this.#otherDaemonAt = null;
-          this.#endFormer();
           handlers.connected(this.#connection.peerNodeId);
         }
         return;

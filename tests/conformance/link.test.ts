@@ -7,6 +7,7 @@ import { createSystemClock } from '../../src/adapters/clock/system-clock.ts';
 import { createSystemRandom } from '../../src/adapters/random/system-random.ts';
 import { createTlsDialer } from '../../src/adapters/tls/tls-connection.ts';
 import { TlsListener } from '../../src/adapters/tls/tls-listener.ts';
+import { handle } from '../../src/api/link-questions.ts';
 import { LinkServer } from '../../src/controller/link-server.ts';
 import { Queue } from '../../src/controller/queue.ts';
 import { limits } from '../../src/core/base/limits.ts';
@@ -320,6 +321,34 @@ test('a member gets a new certificate over its link', async () => {
     original_message_id: 'r1',
     result: { certificate_pem: 'renewed CSR' },
   });
+});
+
+test('no question and no answer is lost while a node changes its link', async () => {
+  const handlers = { volume_deleted: async () => ({}) };
+  let registrations = 0;
+  const link: LinkClient = client(node, {
+    message: (message) => void handle(handlers, message, null, (draft) => link.send(draft)),
+    connected: () => void (registrations += 1),
+  });
+  await until('it is registered', () => registrations === 1);
+  const renewal = { csr_pem: 'CSR', signature: `${'A'.repeat(86)}==` };
+  const changes = 20;
+  const isOver = () => registrations > changes;
+  const keepAsking = async (ask: () => Promise<unknown>) => {
+    do await ask();
+    while (!isOver());
+  };
+  const change = async () => {
+    for (let count = 1; count <= changes; count++) {
+      link.renew();
+      await until('it has another link', () => registrations > count);
+    }
+  };
+  await Promise.all([
+    keepAsking(() => queue.links.ask(node.nodeId, 'volume_deleted', { name: 'data' })),
+    keepAsking(() => link.ask('renew', renewal)),
+    change(),
+  ]);
 });
 
 test('a link is cut when the certificate that opened it counts no more', async () => {
