@@ -33,3 +33,14 @@ test('a machine that refuses to say what it has keeps nobody from seeing the mem
     ['nas'],
   );
 });
+
+test('a region is not said to be gone because its machine does not answer', async () => {
+  const nodes = [{ id: 'abcd01', name: 'nas', state: 'online', address: '10.0.0.2' }];
+  for (const code of ['UNAVAILABLE', 'NOT_FOUND'] as const) {
+    const ask = () => Promise.reject(new MusterError(code, 'no memory here now'));
+    const known = { queue: { nodes: () => nodes }, links: { ask }, replicas: { get: () => null } };
+    // Nothing else of them is looked at.
+    const memory = new Memory(known as unknown as MemoryParts);
+    await assert.rejects(memory.find('abcd000000000001', 0, null, 'local', false), { code });
+  }
+});

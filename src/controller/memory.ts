@@ -3,7 +3,7 @@ import type { AnswerTo } from '../api/link-questions.ts';
 import type { MemoryAccessView, memory as verbs } from '../api/memory.ts';
 import type { Operations } from '../api/verb.ts';
 import { compareNames } from '../core/base/compare-names.ts';
-import { MusterError } from '../core/base/errors.ts';
+import { MusterError, toMusterError } from '../core/base/errors.ts';
 import { limits } from '../core/base/limits.ts';
 import { formatSize } from '../core/base/size.ts';
 import type { DataOf } from '../core/link/messages.ts';
@@ -184,16 +184,27 @@ export class Memory {
     if (handle !== null && this.#parts.replicas.get(handle) !== null)
       return await this.#findPrimary(handle, whom);
     const nodes = this.#nodes().filter(({ id }) => only === null || only.id === id);
-    const first = handle?.slice(0, 4);
-    const candidates =
-      first === undefined
-        ? mostFree(nodes, isGpu ? freeGpuBytes : freeBytes)
-        : nodes.filter(({ id }) => id.startsWith(first));
-    const [best] = await this.#roomiest(candidates, { whom, ...(isGpu && { is_gpu: true }) });
+    const wanted = { whom, ...(isGpu && { is_gpu: true }) };
+    if (handle !== null) {
+      const home = nodes.find(({ id }) => id.startsWith(handle.slice(0, 4)));
+      return await this.#findAt(home, wanted);
+    }
+    const [best] = await this.#roomiest(mostFree(nodes, isGpu ? freeGpuBytes : freeBytes), wanted);
     // What is free there now, the node knows better.
-    if (best !== undefined && (handle !== null || best.way.lent_bytes >= size)) return best;
-    if (handle !== null) throw noSuchRegion();
+    if (best !== undefined && best.way.lent_bytes >= size) return best;
     throw noRoom(size, best, isGpu);
+  }
+
+  async #findAt(node: NodeStatus | undefined, wanted: DataOf<'memory_asked'>): Promise<Found> {
+    if (!node?.address) throw noSuchRegion();
+    try {
+      const way = await this.#parts.links.ask(node.id, 'memory_asked', wanted);
+      return { node, host: node.address, way };
+    } catch (error) {
+      // Who is silent may have it all the same. Of a GPU this also says that none of it is lent.
+      const isSilent = toMusterError(error).code === 'UNAVAILABLE' && wanted.is_gpu !== true;
+      throw isSilent ? error : noSuchRegion();
+    }
   }
 
   /** Where a region is that is on two machines. When one of them ends, that takes some seconds. */
