@@ -12,8 +12,7 @@ import {
   writeFile,
 } from 'node:fs/promises';
 import { basename, join } from 'node:path';
-import type { Readable } from 'node:stream';
-import { type Writable } from 'node:stream';
+import type { Readable, Writable } from 'node:stream';
 import { MusterError, toMusterError } from '../../core/base/errors.ts';
 import { isForMachine, stopSignalOf } from '../../core/images/documents.ts';
 import type { Usage } from '../../core/tasks/outcome.ts';
@@ -28,7 +27,6 @@ import type {
   HeldImage,
   Launch,
 } from '../../ports/driver.ts';
-import type { Log } from '../../ports/log.ts';
 import type { TerminalCommand } from '../../ports/pty.ts';
 import { forgetOldest } from '../attempts/oldest-output.ts';
 import { usageOfGroupOf } from '../cgroup/cgroups.ts';
@@ -55,28 +53,23 @@ import {
   readerId,
   withVariables,
 } from './create-arguments.ts';
-import { type ContainerState, Engine, findEngine, findNetwork } from './engine.ts';
-import { EngineImages, noImage } from './engine-images.ts';
+import type { ContainerState, Engine } from './engine.ts';
+import { EngineHost, type EngineHostParts, type EngineStatus } from './engine-host.ts';
+import { noImage } from './engine-images.ts';
 import leaseGuard from './lease-guard.sh' with { type: 'text' };
 
 export const containerLevel = 3;
 /** How often it is looked how attempts are. */
 const lookMs = 500;
 const firstStartLookMs = 200;
-/** How often it is looked whether there is an engine. */
-const engineLookMs = 20_000;
 const execLookMs = 50;
 const execLooksMax = 200;
 const firstLeaseMs = 30_000;
 const cutOff = 'its standard input was cut off by a restart';
-interface ContainerDriverOptions {
-  /** For the engine's own files; attempts may be anywhere. */
-  readonly folder: string;
-  readonly env: NodeJS.ProcessEnv;
+
+interface ContainerDriverOptions extends EngineHostParts {
   /** Those of the sandbox, too: a program finds its files wherever it runs. */
   readonly volumes: VolumeFolders;
-  readonly clock: Clock;
-  readonly log: Log;
   /** Leads to the ports of containers, and has services opened in their networks. */
   readonly networks: OwnNetworks;
 }
@@ -147,104 +140,47 @@ export class ContainerDriver implements Driver {
   readonly name = 'container';
   readonly #options: ContainerDriverOptions;
   readonly #attempts = new Map<string, Attempt>();
-  #engine: Engine | null = null;
-  #images: EngineImages | null = null;
+  readonly #host: EngineHost;
   #events: DriverEvents | null = null;
   #bootId = '';
-  #networkName: string | undefined;
-  #networkProblem: string | undefined;
-  #cancelLook = () => {};
   #isStopped = false;
 
   constructor(options: ContainerDriverOptions) {
     this.#options = options;
+    this.#host = new EngineHost(options);
   }
 
   async start(events: DriverEvents): Promise<DriverCapabilities> {
-    const { env, folder } = this.#options;
     this.#events = events;
     this.#isStopped = false;
     this.#bootId = await readBootId();
     // Others could neither read nor delete what a container leaves.
-    if (process.getuid?.() !== 0) return capabilitiesOf(false);
-    const found = await findEngine(env, folder);
-    const isFound = found !== null && typeof found !== 'string';
-    if (isFound) await this.#use(found);
-    // Podman has no daemon that could come and go.
-    if (!isFound || found.program === 'docker') this.#lookLater(isFound);
-    return capabilitiesOf(isFound, isFound ? this.#networkProblem : (found ?? undefined));
-  }
-
-  async #use(engine: Engine): Promise<void> {
-    const { folder, clock } = this.#options;
-    await mkdir(folder, { recursive: true, mode: 0o700 });
-    const network = await findNetwork(engine);
-    this.#networkName = network.name;
-    this.#networkProblem = network.problem;
-    await this.#removeOrphans(engine);
-    this.#images = new EngineImages(engine, folder, clock);
-    this.#engine = engine;
-  }
-
-  /** Docker may start after its node, be installed later, and is away while it is upgraded. */
-  #lookLater(wasThere: boolean): void {
-    this.#cancelLook = this.#options.clock.after(engineLookMs, () => {
-      void this.#look(wasThere)
-        .catch((error: unknown) => {
-          this.#options.log.error('Docker cannot be used', { problem: String(error) });
-          return wasThere;
-        })
-        .then((isThere) => {
-          if (!this.#isStopped) this.#lookLater(isThere);
-        });
-    });
-  }
-
-  async #look(wasThere: boolean): Promise<boolean> {
-    const docker = this.#engine ?? new Engine('docker', this.#options.env);
-    const problem = await docker.problem();
-    const isThere = problem === null;
-    if (this.#isStopped || isThere === wasThere) return isThere;
-    if (isThere && this.#engine === null) await this.#use(docker);
-    this.#events?.changed?.(capabilitiesOf(isThere, problem ?? this.#networkProblem));
-    return isThere;
-  }
-
-  /** What a killed daemon had begun, and whose attempt nobody knows any more. */
-  async #removeOrphans(engine: Engine): Promise<void> {
-    const label = engine.program === 'podman' ? 'index .Labels' : '.Label';
-    const format = `{{.Names}}\t{{${label} "${folderLabel}"}}`;
-    const listed = await engine
-      .ask(['ps', '--all', '--filter', `label=${folderLabel}`, '--format', format])
-      .catch(() => '');
-    for (const line of listed.split('\n')) {
-      const [name = '', folder = ''] = line.split('\t');
-      if (name !== '' && folder !== '' && !existsSync(folder)) await engine.remove(name);
-    }
+    if (process.getuid?.() !== 0) return capabilitiesOf({ isThere: false, problem: undefined });
+    return capabilitiesOf(await this.#host.start((now) => events.changed?.(capabilitiesOf(now))));
   }
 
   async stop(): Promise<void> {
     this.#isStopped = true;
-    this.#cancelLook();
+    this.#host.stop();
     for (const { begun } of this.#attempts.values()) begun.resolve();
     this.#attempts.clear();
   }
 
   async bring(...image: Parameters<Driver['bring']>): Promise<string> {
-    return await (this.#images ?? noEngine()).bring(...image);
+    return await (this.#host.images ?? noEngine()).bring(...image);
   }
 
   async findImage(name: string): Promise<HeldImage | null> {
-    return (await this.#images?.find(name)) ?? null;
+    return (await this.#host.images?.find(name)) ?? null;
   }
 
   async packImage(name: string): Promise<Readable> {
-    return await (this.#images ?? noEngine()).pack(name);
+    return await (this.#host.images ?? noEngine()).pack(name);
   }
 
   async launch(launch: Launch): Promise<void> {
     const { key, folder, image, env, outputBytes, memoryBytes, stdin } = launch;
-    const engine = this.#engine ?? noEngine();
+    const engine = this.#host.engine ?? noEngine();
     if (image === undefined) {
       throw new MusterError('INVALID_ARGUMENT', 'a container needs an image');
     }
@@ -324,7 +260,7 @@ export class ContainerDriver implements Driver {
       const place = {
         name,
         engine: engine.program,
-        networkName: this.#networkName,
+        networkName: this.#host.networkName,
         mounts,
         deviceGroups: await groupsOf(launch.devices),
         ...(secretsFolder !== undefined && { secretsFolder }),
@@ -352,7 +288,7 @@ export class ContainerDriver implements Driver {
   async adopt(key: AttemptKey, folder: string): Promise<'running' | 'unknown'> {
     const text = await readFile(join(folder, 'container.json'), 'utf8').catch(() => '');
     if (text === '') {
-      await this.#engine?.remove(nameOf(folder)).catch(() => undefined);
+      await this.#host.engine?.remove(nameOf(folder)).catch(() => undefined);
       return 'unknown';
     }
     // Written by `launch`, in a folder that belongs to this daemon.
@@ -418,7 +354,7 @@ export class ContainerDriver implements Driver {
     const { name, client } = attempt.record;
     for (;;) {
       try {
-        const engine = this.#engine ?? noEngine();
+        const engine = this.#host.engine ?? noEngine();
         return (await engine.inspect('container', name))?.State ?? null;
       } catch {
         const isGone = attempt.pid !== 0 && readProcessStat(attempt.pid) === undefined;
@@ -441,7 +377,12 @@ export class ContainerDriver implements Driver {
     if (state.Status === 'running') {
       const place = { folder, name: record.name, bootId: this.#bootId };
       const attach = ['attach', '--no-stdin', '--sig-proxy=false'];
-      const { identity: client } = startClient(this.#engine ?? noEngine(), place, attach, false);
+      const { identity: client } = startClient(
+        this.#host.engine ?? noEngine(),
+        place,
+        attach,
+        false,
+      );
       attempt.record = { ...record, client };
       await writeRecord(attempt);
     } else await pause(this.#options.clock, lookMs);
@@ -522,7 +463,7 @@ export class ContainerDriver implements Driver {
 
   async #isItsOwnEnd({ folder, record }: Attempt, { ExitCode }: ContainerState): Promise<boolean> {
     if ((await statusHeard(folder)) !== ExitCode) return false;
-    const seen = this.#engine?.hasSeenEnd(record.name, this.#options.clock.wallNow());
+    const seen = this.#host.engine?.hasSeenEnd(record.name, this.#options.clock.wallNow());
     return (await seen?.catch(() => false)) ?? false;
   }
 
@@ -530,7 +471,7 @@ export class ContainerDriver implements Driver {
   async #removeOnceThere(name: string): Promise<void> {
     while (!this.#isStopped) {
       try {
-        await (this.#engine ?? noEngine()).remove(name);
+        await (this.#host.engine ?? noEngine()).remove(name);
         return;
       } catch {
         await pause(this.#options.clock, lookMs);
@@ -557,14 +498,14 @@ export class ContainerDriver implements Driver {
         ? ['exec', name, '/bin/sh', '-c', `kill -${word} -1`]
         : ['kill', '--signal', word, name];
     // It may have ended just now.
-    await this.#engine?.ask(kill).catch(() => undefined);
+    await this.#host.engine?.ask(kill).catch(() => undefined);
   }
 
   async setPaused(key: AttemptKey, isPaused: boolean): Promise<void> {
     const attempt = this.#find(key);
     await attempt?.begun.promise;
     if (!attempt || this.#isStopped) return;
-    await this.#engine?.ask([isPaused ? 'pause' : 'unpause', attempt.record.name]);
+    await this.#host.engine?.ask([isPaused ? 'pause' : 'unpause', attempt.record.name]);
   }
 
   async renewLease(key: AttemptKey, remainingMs: number): Promise<void> {
@@ -620,7 +561,7 @@ export class ContainerDriver implements Driver {
     const asked = command.length === 0 ? ['sh'] : command;
     const plain = isWhole ? await commandOnceBeside(pid, this.#options.clock) : asked;
     const words = record.secretsFolder === undefined ? plain : withVariables(plain);
-    const { program } = this.#engine ?? noEngine();
+    const { program } = this.#host.engine ?? noEngine();
     return {
       argv: ['/usr/bin/env', program, 'exec', '--interactive', '--tty', record.name, ...words],
       env: Object.fromEntries(
@@ -661,10 +602,10 @@ async function commandOnceBeside(pid: number, clock: Clock): Promise<readonly st
   }
 }
 
-function capabilitiesOf(hasEngine: boolean, problem?: string): DriverCapabilities {
+function capabilitiesOf({ isThere, problem }: EngineStatus): DriverCapabilities {
   return {
     driver: 'container',
-    isolationLevels: hasEngine ? [containerLevel] : [],
+    isolationLevels: isThere ? [containerLevel] : [],
     ownUid: true,
     limits: 'cgroup-v1',
     notes: problem === undefined ? [] : [`container: ${problem}`],
