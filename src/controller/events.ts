@@ -102,6 +102,7 @@ export class Events {
     signal.addEventListener('abort', () => this.#changes.notify(), { once: true });
     try {
       for (let position = after; !signal.aborted; ) {
+        // Never rejects.
         const next = this.#changes.next();
         const { events, isGap } = this.#log.after(position, kinds, batchMax);
         if (isGap) await emit({ type: 'gap' });

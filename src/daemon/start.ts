@@ -56,10 +56,10 @@ export async function startNode(options: StartOptions): Promise<RunningNode> {
     const marks = await readMachineMarks(process.env);
     const wallNow = machine.clock.wallNow();
     const identity = await ownIdentity({ home, log, marks, wallNow }, options);
-    const kept = readMembership(home, identity);
+    const kept = () => readMembership(home, identity);
     const known = isJoining
-      ? await (await import('../node/join.ts')).refuseMember(kept, wallNow)
-      : await kept;
+      ? await (await import('../node/join.ts')).refuseMember(kept(), wallNow)
+      : await kept();
     const isController = known?.node.roles.includes('controller') ?? join === null;
     if (known && isController) await refuseSecond(known);
     const store = isController ? await openStore({ path, acceptsLoss: options.acceptsLoss }) : null;

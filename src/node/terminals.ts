@@ -249,6 +249,7 @@ class TaskTerminal {
   async serve(channel: Channel, size: TerminalSize): Promise<PtyExit | null> {
     this.#pty.resize(size);
     // Before anything newer, which goes the same way.
+    // Never rejects.
     const recent = channel.send(Buffer.concat(this.#recent));
     this.#watchers.add(channel);
     typeInto(this.#pty, channel);

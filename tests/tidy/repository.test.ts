@@ -8,6 +8,7 @@ import { docComments } from './doc-comments.ts';
 import { droppedPromises } from './dropped-promises.ts';
 import { generatedDocs } from './generated-docs.ts';
 import { importLaw } from './import-law.ts';
+import { lateAwaits } from './late-awaits.ts';
 import { lockFile } from './lock-file.ts';
 import { rootEntries } from './root-entries.ts';
 import { type Finding, repositoryFiles, type SourceFile } from './source.ts';
@@ -29,6 +30,7 @@ const rules: Readonly<Record<string, Rule>> = {
   'tests assert no measured time': timedTests,
   'tests have the same random inputs in every run': committedSeeds,
   'nothing is thrown away that may go wrong unheard': droppedPromises,
+  'no promise can reject while something else is awaited': lateAwaits,
   'every cast says why it is true': casts,
   'exports of core, ports and operations are documented': docComments,
   'lines fit a screen': lineLength,

@@ -8,6 +8,7 @@ import { docComments } from './doc-comments.ts';
 import { droppedPromises } from './dropped-promises.ts';
 import { generatedDocs } from './generated-docs.ts';
 import { importLaw } from './import-law.ts';
+import { lateAwaits } from './late-awaits.ts';
 import { lockFile } from './lock-file.ts';
 import { rootEntries } from './root-entries.ts';
 import { example, type Finding, root } from './source.ts';
@@ -131,6 +132,20 @@ test('a promise that is thrown away is caught, or never rejects by what its func
     'src/core/x.ts:3',
     'src/core/x.ts:4',
     'src/core/x.ts:14',
+  ]);
+});
+
+test('a promise is not left alone while another is awaited', () => {
+  const code = [
+    'async function one() { const a = write(); await other(); await a; }',
+    'async function all() { const a = [write()]; await other(); await Promise.all([...a]); }',
+    'async function together() { const a = write(); await Promise.all([a, other()]); }',
+    'async function inner() { const a = write(); run(async () => await other()); await a; }',
+    'async function caught() { const a = write(); a.catch(() => {}); await other(); await a; }',
+  ].join('\n');
+  assert.deepEqual(places(lateAwaits([example('src/node/x.ts', code)])), [
+    'src/node/x.ts:1',
+    'src/node/x.ts:2',
   ]);
 });
 

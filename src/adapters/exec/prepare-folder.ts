@@ -130,8 +130,7 @@ export async function writeStartFiles(settings: FolderSettings): Promise<void> {
     wrapper: wrappersOf(host, launch).flat(),
     ...(sandbox ? { sandbox } : {}),
   });
-  const files = [writeForGroup(join(launch.folder, 'start'), script)];
-  if (launch.links) files.push(writeHosts(join(launch.folder, 'hosts'), launch.links));
+  const texts = new Map([['start', script]]);
   if (sandbox) {
     const options = bubblewrapArguments({
       system: sandbox.system,
@@ -154,12 +153,14 @@ export async function writeStartFiles(settings: FolderSettings): Promise<void> {
       seccompFd: sandboxFds.seccomp,
       statusFd: sandboxFds.status,
     });
-    files.push(writeForGroup(join(launch.folder, 'sandbox-options'), listOf(options)));
+    texts.set('sandbox-options', listOf(options));
     const longCommand = renderLongCommand(command);
-    if (longCommand !== undefined)
-      files.push(writeForGroup(join(launch.folder, 'command'), longCommand));
+    if (longCommand !== undefined) texts.set('command', longCommand);
   }
-  await Promise.all(files);
+  await Promise.all([
+    ...[...texts].map(([file, text]) => writeForGroup(join(launch.folder, file), text)),
+    ...(launch.links ? [writeHosts(join(launch.folder, 'hosts'), launch.links)] : []),
+  ]);
 }
 
 /** As bwrap reads them. What an image says of itself must not become an option of its own. */

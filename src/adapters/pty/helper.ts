@@ -42,6 +42,7 @@ async function run({ command, size, mark }: Extract<ToHelper, { kind: 'run' }>):
     master = new libc.TerminalMaster(masterFd, clock);
     const opened = openDescriptors(command);
     const child = await start(command, mark, slaveFd, opened);
+    // Never rejects.
     const ended = endOf(child);
     await tell({ kind: 'started', terminal: name });
     const { hungUp, emptied } = master.carry(process.stdin, process.stdout);

@@ -33,9 +33,8 @@ export async function up(cli: Cli, _: Arguments, options: StartOptions): Promise
   refuseBesideRoot(cli);
   const plan = { args: daemonArguments(options), timeoutMs: upTimeoutMs };
   const started = startNode(cli, options, plan);
-  return options.detach
-    ? await started.catch((error: unknown) => unlessUp(cli, error))
-    : await started;
+  if (!options.detach) return started;
+  return await started.catch((error: unknown) => unlessUp(cli, error));
 }
 
 /** A second node would make a cluster of its own, or leave a folder that goes before the node of root. */

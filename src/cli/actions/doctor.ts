@@ -39,6 +39,7 @@ async function askNode(cli: Cli): Promise<RunningNodeView | null> {
   // That may be the node of root, by its group.
   const client = await ((await cli.isLocal()) ? cli.client() : cli.localClient());
   const late = after(answerMs, null, { ref: false });
+  // Never rejects.
   const refused = client.ask('GET /status').then(
     () => null,
     (error: unknown) => {

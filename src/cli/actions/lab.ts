@@ -202,7 +202,8 @@ async function untilOnline(client: MusterClient, count: number): Promise<readonl
 /** Ends a node with its tasks; by force when it does not end. */
 async function stop({ home, child }: LabNode): Promise<void> {
   if (hasEnded({ home, child })) return;
-  const ended = once(child, 'exit');
+  // Never rejects.
+  const ended = Promise.allSettled([once(child, 'exit')]);
   const client = await connect({ socketPath: join(home, 'muster.sock') });
   const asked = client
     .ask('POST /node/shutdown', { kill_tasks: true })

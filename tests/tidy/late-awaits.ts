@@ -1,0 +1,68 @@
+import { type Node, parseSync, Visitor } from 'oxc-parser';
+import { type Finding, isTest, lineAt, type SourceFile } from './source.ts';
+
+/** A promise is caught at once, or the line above it says so. */
+const safe = /\.catch\(|\b[Nn]ever rejects\b/;
+
+interface Placed {
+  readonly node: Node;
+  /** The function that it stands in. */
+  readonly owner: Node | undefined;
+}
+
+/**
+ * Finds promises that are begun, and awaited only after something else was. One that rejects meanwhile is
+ * unhandled: the daemon logs a defect, and any other process of Muster ends.
+ */
+export function lateAwaits(files: readonly SourceFile[]): readonly Finding[] {
+  return files
+    .filter(({ path }) => /^src\/.*\.ts$/.test(path) && !isTest(path))
+    .flatMap(({ path, text }) =>
+      lateIn(path, text).map(({ name, start }) => ({
+        path,
+        line: lineAt(text, start),
+        message: `${name} may reject before it is awaited: begin it later, catch it, or say that it never rejects`,
+      })),
+    );
+}
+
+function lateIn(path: string, text: string): readonly { name: string; start: number }[] {
+  const owners: Node[] = [];
+  const begun: (Placed & { readonly name: string })[] = [];
+  const awaits: Placed[] = [];
+  const enter = (node: Node) => void owners.push(node);
+  const leave = () => void owners.pop();
+  new Visitor({
+    FunctionDeclaration: enter,
+    'FunctionDeclaration:exit': leave,
+    FunctionExpression: enter,
+    'FunctionExpression:exit': leave,
+    ArrowFunctionExpression: enter,
+    'ArrowFunctionExpression:exit': leave,
+    AwaitExpression: (node) => void awaits.push({ node, owner: owners.at(-1) }),
+    VariableDeclarator: (node) => {
+      const { id, init } = node;
+      const isCall = init?.type === 'CallExpression' || init?.type === 'ArrayExpression';
+      if (id.type === 'Identifier' && isCall)
+        begun.push({ node, owner: owners.at(-1), name: id.name });
+    },
+  }).visit(parseSync(path, text).program);
+  return begun.flatMap(({ node, owner, name }) => {
+    const later = awaits.filter((it) => it.owner === owner && it.node.start > node.end);
+    const [first] = later;
+    if (!first || later.findIndex((it) => namesIn(it.node).includes(name)) < 1) return [];
+    const lineAbove = text.lastIndexOf('\n', text.lastIndexOf('\n', node.start) - 1);
+    const isSafe = safe.test(text.slice(Math.max(0, lineAbove), first.node.start));
+    return isSafe ? [] : [{ name, start: node.start }];
+  });
+}
+
+/** Of the promises that are awaited there, alone or together. */
+function namesIn(node: Node | null): readonly string[] {
+  if (node?.type === 'Identifier') return [node.name];
+  if (node?.type === 'AwaitExpression' || node?.type === 'SpreadElement')
+    return namesIn(node.argument);
+  if (node?.type === 'ArrayExpression') return node.elements.flatMap(namesIn);
+  if (node?.type !== 'CallExpression' || node.callee.type !== 'MemberExpression') return [];
+  return namesIn(node.callee.object)[0] === 'Promise' ? node.arguments.flatMap(namesIn) : [];
+}
