@@ -177,6 +177,12 @@ declare module 'bun:ffi' {
   export function toArrayBuffer(address: Pointer, offset: number, length: number): ArrayBuffer;
 }
 
+// Any of them may be a Buffer, and the lint rules refuse what is deprecated.
+interface Uint8Array<TArrayBuffer extends ArrayBufferLike> {
+  /** @deprecated that of a Buffer is no copy: take `copyOf` (src/core/base/bytes.ts), or `subarray` */
+  slice(start?: number, end?: number): Uint8Array<ArrayBuffer>;
+}
+
 // Imported `with { type: 'text' }`, such files are part of the program.
 declare module '*.sh' {
   const text: string;

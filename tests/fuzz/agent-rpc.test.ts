@@ -7,7 +7,7 @@ import {
   requestHeader,
   rpcLimits,
 } from '../../src/core/agent-rpc/messages.ts';
-import { concatBytes } from '../../src/core/base/bytes.ts';
+import { concatBytes, copyOf } from '../../src/core/base/bytes.ts';
 import { encode, type WireType } from '../../src/core/wire/struct.ts';
 import { SeededRandom } from '../sim/membership-network.ts';
 import { effort, seed } from '../support/soak.ts';
@@ -24,7 +24,7 @@ test(`mutated requests become requests, refusals, or wait for more (MUSTER_TEST_
   const random = new SeededRandom(seed);
   const seen = { request: 0, unknown: 0, problem: 0 };
   for (let round = 0; round < 20_000 * effort; round++) {
-    const bytes = (samples[random.uint32() % samples.length] ?? new Uint8Array(0)).slice();
+    const bytes = copyOf(samples[random.uint32() % samples.length] ?? new Uint8Array(0));
     for (let edits = random.uint32() % 4; edits > 0; edits--) {
       const value = [0xc0, 0xdb, 0xdd, 0xdf, 0x91, random.uint32()][random.uint32() % 6] ?? 0;
       bytes[random.uint32() % bytes.length] = value;

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { makeAesGcmKey } from '../../src/adapters/cipher/gossip-cipher.ts';
+import { copyOf } from '../../src/core/base/bytes.ts';
 import { matchesExpression } from '../../src/core/serf/expression.ts';
 import { Serf } from '../../src/core/serf/serf.ts';
 import { decodeTags } from '../../src/core/serf/serf-types.ts';
@@ -58,14 +59,14 @@ function bytesOf(hex: string): Uint8Array {
 
 /** Changes, cuts, repeats or lengthens bytes somewhere. */
 function mutate(bytes: Uint8Array, random: SeededRandom): Uint8Array {
-  let result = bytes.slice();
+  let result = copyOf(bytes);
   for (let edits = 1 + (random.uint32() % 4); edits > 0; edits--) {
     const at = random.uint32() % Math.max(1, result.length);
     const kind = random.uint32() % 5;
     if (kind === 0) result[at] = random.uint32();
     else if (kind === 1)
       result[at] = [0xc0, 0xdb, 0xdd, 0xdf, 0xff, 0xc6][random.uint32() % 6] ?? 0;
-    else if (kind === 2) result = result.slice(0, at);
+    else if (kind === 2) result = copyOf(result, 0, at);
     else if (kind === 3)
       result = Uint8Array.of(...result.subarray(0, at), ...result.subarray(at >> 1));
     else result = Uint8Array.of(...result, random.uint32(), random.uint32());

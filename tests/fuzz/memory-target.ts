@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
+import { copyOf } from '../../src/core/base/bytes.ts';
 import { Conversation } from '../../src/core/memory/conversation.ts';
 import {
   commands,
@@ -37,7 +38,7 @@ function answerTo(pieces: readonly Uint8Array[]): Buffer {
   let isEnded = false;
   const wire = {
     write: (bytes: Uint8Array, length: number) => {
-      said.push(bytes.slice(0, length));
+      said.push(copyOf(bytes, 0, length));
       return length;
     },
     pause: () => assert.fail('it waits for nobody'),

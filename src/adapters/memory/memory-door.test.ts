@@ -1,8 +1,10 @@
 import assert from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
 import { connect } from 'node:net';
 import { connect as connectByTls } from 'node:tls';
 import { type TestContext, test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
+import { MemoryClient } from '../../client/memory-client.ts';
 import { ManualClock } from '../../controller/enrolment/test-cluster.ts';
 import { limits } from '../../core/base/limits.ts';
 import {
@@ -29,13 +31,15 @@ async function testDoor(context: TestContext, socketsMax: number, name?: string)
     regions,
     clock,
     socketsMax,
-    ask: (_, done) => (name === undefined ? assert.fail('nobody is asked') : done(name)),
+    ask: (_, done) => void setImmediate(() => done(name ?? assert.fail('nobody is asked'))),
     askOthers: () => assert.fail('nothing is started'),
   });
-  const { node } = await testCertificates();
-  door.listen('127.0.0.1', 0, (await node()).credentials);
+  const { caPem, node } = await testCertificates();
+  const { nodeId, credentials } = await node();
+  door.listen('127.0.0.1', 0, credentials);
   context.after(() => door.close());
-  return { door, clock };
+  const place = { node: 'nas', node_id: nodeId, host: '127.0.0.1', port: door.port };
+  return { door, clock, access: { ...place, ca_pem: caPem, ticket: 'a key' } };
 }
 
 test('who begins with TLS and does not say who they are is cut off in time', async (context) => {
@@ -86,4 +90,26 @@ test('who goes away while much is on its way to them by TLS is gone at once', as
   };
   for (let count = 0; count < 20; count++) await come();
   await until('all are gone', () => door.connections === 0);
+});
+
+test('what comes by TLS behind a request that has to wait is written whole, however it is cut', async (context) => {
+  const { access } = await testDoor(context, 1000, 'key:ci');
+  const client = await MemoryClient.open(access);
+  context.after(() => client.close());
+  const data = randomBytes(4 << 20);
+  const allocation = { size: data.length, lease: 0, seconds: 0, label: '' };
+  const { handle } = await client.ask(commands.ALLOC, noHandle, encodeAllocation(allocation));
+  // A long record and a short one behind it are decrypted as one large piece.
+  for (let at = 0, size = 16_400; at < data.length; at += size, size += 97) {
+    const write = (from: number, to: number) =>
+      client.ask(commands.WRITE, handle, encodeWrite(from, data.subarray(from, to)));
+    const middle = Math.min(at + 1000, data.length);
+    await Promise.all([
+      write(at, middle),
+      client.ask(commands.ROUTE_REQUEST, handle),
+      write(middle, at + size),
+    ]);
+  }
+  const { payload } = await client.ask(commands.READ, handle, encodeRead(0, data.length));
+  assert.ok(data.equals(payload));
 });

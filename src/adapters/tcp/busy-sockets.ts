@@ -1,5 +1,6 @@
 import { ptr } from 'bun:ffi';
 import { closeSync, readdirSync, readFileSync } from 'node:fs';
+import { copyOf } from '../../core/base/bytes.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { viewOf } from '../../core/memory/frames.ts';
 import { copyBytes } from '../../core/memory/incoming.ts';
@@ -336,7 +337,7 @@ export class SocketLine {
   /** What was gathered; it is somebody else's afterwards. */
   sendKept(bytes: Uint8Array): void {
     const taken = this.#send(bytes, bytes.length);
-    if (taken >= 0 && taken < bytes.length) this.#unsent = bytes.slice(taken);
+    if (taken >= 0 && taken < bytes.length) this.#unsent = copyOf(bytes, taken);
   }
 
   /** There is room again. False: not for more than what waits already. */

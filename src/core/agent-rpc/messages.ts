@@ -1,4 +1,4 @@
-import { concatBytes } from '../base/bytes.ts';
+import { concatBytes, copyOf } from '../base/bytes.ts';
 import { coordinateRecord } from '../serf/messages.ts';
 import { MsgpackReader } from '../wire/msgpack.ts';
 import {
@@ -184,7 +184,7 @@ export class RequestDecoder {
         ? { value: null, endsAt: header.endsAt }
         : this.#read(bodyType, header.endsAt, bytesMax);
     if (body === undefined) return this.#waitOrRefuse(bytesMax);
-    this.#buffer = this.#buffer.slice(body.endsAt);
+    this.#buffer = copyOf(this.#buffer, body.endsAt);
     this.#neededBytes = 1;
     // The body was read by the type that belongs to the command.
     return { type: 'request', request: { command, seq, body: body.value } as RpcRequest };

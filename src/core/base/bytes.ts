@@ -17,6 +17,11 @@ export function allocateBytes(length: number): Uint8Array<ArrayBuffer> {
   return new Uint8Array(slab, slabUsed - length, length);
 }
 
+/** These bytes in memory of their own, also where they are a Buffer, whose `slice` copies nothing. */
+export function copyOf(bytes: Uint8Array, start = 0, end = bytes.length): Uint8Array<ArrayBuffer> {
+  return new Uint8Array(bytes.subarray(start, end));
+}
+
 /** All parts, one after the other. */
 export function concatBytes(...parts: readonly Uint8Array[]): Uint8Array {
   let length = 0;

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../tests/support/properties.ts';
+import { copyOf } from '../base/bytes.ts';
 import { limits } from '../base/limits.ts';
 import { Conversation, type MemoryGuide } from './conversation.ts';
 import {
@@ -52,7 +53,7 @@ class Client {
     const wire = {
       write: (bytes: Uint8Array, length: number) => {
         const taken = Math.min(length, this.#room());
-        this.#said.push(bytes.slice(0, taken));
+        this.#said.push(copyOf(bytes, 0, taken));
         return taken;
       },
       read: (into: Uint8Array) => {

@@ -1,3 +1,4 @@
+import { copyOf } from '../base/bytes.ts';
 import { limits } from '../base/limits.ts';
 import {
   allocationBytes,
@@ -393,7 +394,7 @@ export class Conversation {
     const untilTurn = isList ? (done: () => void) => this.#memory.whenTurn(done) : null;
     const wait = this.#isAway ? null : (untilTurn ?? this.#untilRoom(head));
     if (wait === null) return this.#run(head);
-    this.#postponed = { head, payload: this.#payload(head).slice() };
+    this.#postponed = { head, payload: copyOf(this.#payload(head)) };
     this.#ask<void>(wait, () => {});
   }
 
@@ -624,7 +625,7 @@ export class Conversation {
       const count = Math.min(passing.left, gatheredBytesMax);
       const piece = this.#pieceOf(slot, passing.offset, count);
       if (piece === null) return this.#end();
-      if (this.#regions.isReplicated(slot)) return this.#passOutSafely(passing, piece.slice());
+      if (this.#regions.isReplicated(slot)) return this.#passOutSafely(passing, copyOf(piece));
       const taken = this.#wire.write(piece, piece.length);
       passing.offset += taken;
       passing.left -= taken;
@@ -931,7 +932,7 @@ export class Conversation {
   }
 
   #askOthers(head: Header, texts: typeof usualTexts, answerBytes = 0): void {
-    const payload = this.#payload(head).slice();
+    const payload = copyOf(this.#payload(head));
     this.#passedBytes = payload.length + answerBytes;
     this.#ask<GuideAnswer>(
       (done) => this.#guide.askOthers(head, payload, done),

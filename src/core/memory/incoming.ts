@@ -1,3 +1,4 @@
+import { copyOf } from '../base/bytes.ts';
 import { viewOf } from './frames.ts';
 
 const firstHeldBytes = 256;
@@ -53,7 +54,7 @@ export class Incoming {
   keep(): void {
     if (this.left === 0) this.#replace(empty, 0, emptyView);
     else {
-      const kept = this.#chunk.slice(this.#at, this.#end);
+      const kept = copyOf(this.#chunk, this.#at, this.#end);
       this.#replace(kept, kept.length, viewOf(kept));
     }
   }

@@ -1,3 +1,4 @@
+import { copyOf } from '../base/bytes.ts';
 import {
   commands,
   encodeRefusal,
@@ -44,7 +45,7 @@ export class Answers {
 
   /** Takes those out again that begin there. */
   takeFrom(start: number): Uint8Array {
-    const taken = this.bytes.slice(start, this.length);
+    const taken = copyOf(this.bytes, start, this.length);
     this.length = start;
     return taken;
   }
@@ -152,6 +153,6 @@ export class Outgoing {
       return;
     }
     const taken = this.#wire.write(bytes, length);
-    if (taken < length) this.#unsent = bytes.slice(taken, length);
+    if (taken < length) this.#unsent = copyOf(bytes, taken, length);
   }
 }

@@ -1,3 +1,4 @@
+import { copyOf } from '../base/bytes.ts';
 import type { RegionFacts } from './frames.ts';
 import type { Regions } from './regions.ts';
 
@@ -200,9 +201,8 @@ export class PersistentRegions {
     // Cut off meanwhile.
     if (offset >= size) return [];
     const start = regions.memory.startOf(slot) + offset;
-    const bytes = regions.memory
-      .bytesOf(slot)
-      .slice(start, start + Math.min(pieceBytes, size - offset));
+    const end = start + Math.min(pieceBytes, size - offset);
+    const bytes = copyOf(regions.memory.bytesOf(slot), start, end);
     return [{ kind: 'piece', key, piece, bytes }];
   }
 

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../tests/support/properties.ts';
 import { seedsOr } from '../../../tests/support/soak.ts';
+import { copyOf } from '../base/bytes.ts';
 import { Random } from '../base/test-random.ts';
 import { Conversation } from './conversation.ts';
 import {
@@ -159,7 +160,7 @@ class World {
     pass(true, () => events.opened(to.id));
     return {
       send: (payload) => {
-        const message = payload.slice();
+        const message = copyOf(payload);
         pass(false, () => {
           const code = to.replicas.received(from.id, handle, message, anna);
           if (!this.mute.has(to.id)) pass(true, () => (code < 0 ? close() : events.confirmed()));
@@ -192,7 +193,7 @@ class World {
     const guide = { identify: nobody, route: nobody, canAsk: false, askOthers: nobody };
     const wire = {
       write: (bytes: Uint8Array, length: number) => {
-        said.push(bytes.slice(0, length));
+        said.push(copyOf(bytes, 0, length));
         const all = Buffer.concat(said);
         const head = readHeader(viewOf(all), 0);
         if (machine.isUp && all.length === headerBytes + head.size)

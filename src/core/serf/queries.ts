@@ -1,4 +1,4 @@
-import { concatBytes } from '../base/bytes.ts';
+import { concatBytes, copyOf } from '../base/bytes.ts';
 import { MusterError } from '../base/errors.ts';
 import { type Address, ipToBytes, ipToText } from '../swim/address.ts';
 import type { BroadcastQueue } from '../swim/broadcast-queue.ts';
@@ -144,7 +144,7 @@ export class Queries {
       lTime,
       id,
       name: message.name,
-      payload: message.payload.slice(),
+      payload: copyOf(message.payload),
       from: message.sourceNode,
       address: { host, port: message.port },
       relayFactor,
@@ -292,6 +292,6 @@ class OpenQueries {
     if (seen.has(from)) return;
     seen.add(from);
     if (isAck) query.handlers.acked?.(from);
-    else query.handlers.responded?.(from, payload.slice());
+    else query.handlers.responded?.(from, copyOf(payload));
   }
 }

@@ -1,3 +1,4 @@
+import { copyOf } from '../base/bytes.ts';
 import { MusterError } from '../base/errors.ts';
 import { type Address, ipToBytes, ipToText } from '../swim/address.ts';
 import { BroadcastQueue } from '../swim/broadcast-queue.ts';
@@ -593,22 +594,22 @@ function receive(parts: Receivers, message: Uint8Array): boolean {
   const type = message[0];
   if (type === serfTypes.leave) {
     return read(leaveIntent, message, (intent) => {
-      if (members.leaveIntent(intent)) queues.intents.add(message.slice());
+      if (members.leaveIntent(intent)) queues.intents.add(copyOf(message));
     });
   }
   if (type === serfTypes.join) {
     return read(joinIntent, message, (intent) => {
-      if (members.joinIntent(intent)) queues.intents.add(message.slice());
+      if (members.joinIntent(intent)) queues.intents.add(copyOf(message));
     });
   }
   if (type === serfTypes.userEvent) {
     return read(userEvent, message, (event) => {
-      if (events.handle(event)) queues.events.add(message.slice());
+      if (events.handle(event)) queues.events.add(copyOf(message));
     });
   }
   if (type === serfTypes.query) {
     return read(queryStruct, message, (asked) => {
-      if (queries.handle(asked)) queues.queries.add(message.slice());
+      if (queries.handle(asked)) queues.queries.add(copyOf(message));
     });
   }
   if (type === serfTypes.queryResponse) {

@@ -1,4 +1,4 @@
-import { equalBytes } from '../base/bytes.ts';
+import { copyOf, equalBytes } from '../base/bytes.ts';
 import { MusterError } from '../base/errors.ts';
 import type { BroadcastQueue } from '../swim/broadcast-queue.ts';
 import { encodeMessage } from '../wire/struct.ts';
@@ -33,7 +33,7 @@ export class UserEvents {
 
   /** Sends an event to all, this node included. Throws PAYLOAD_TOO_LARGE. */
   send(name: string, payload: Uint8Array, canCoalesce: boolean): void {
-    const event = { lTime: this.clock.time, name, payload: payload.slice(), canCoalesce };
+    const event = { lTime: this.clock.time, name, payload: copyOf(payload), canCoalesce };
     const message = encodeMessage(serfTypes.userEvent, userEvent, event);
     if (message.length > this.#bytesMax) {
       throw new MusterError('PAYLOAD_TOO_LARGE', 'the event is too large', {
@@ -50,7 +50,7 @@ export class UserEvents {
   handle(event: UserEventMessage): boolean {
     const { lTime, name, canCoalesce } = event;
     if (!this.clock.witness(lTime)) return false;
-    const payload = event.payload.slice();
+    const payload = copyOf(event.payload);
     if (!this.#recent.add(lTime, { name, payload }, this.clock.time)) return false;
     this.#emit({ type: 'userEvent', name, payload, lTime, canCoalesce });
     return true;

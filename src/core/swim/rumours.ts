@@ -1,4 +1,4 @@
-import { equalBytes } from '../base/bytes.ts';
+import { copyOf, equalBytes } from '../base/bytes.ts';
 import { TokenBucket } from '../base/rate.ts';
 import { swimLimits } from '../wire/limits.ts';
 import {
@@ -109,9 +109,9 @@ export class Rumours {
       finished,
     );
     member.incarnation = statement.incarnation;
-    member.ip = statement.addr.slice();
+    member.ip = copyOf(statement.addr);
     member.address = { host, port };
-    member.meta = statement.meta.slice();
+    member.meta = copyOf(statement.meta);
     if (statement.vsn.length >= 6) member.versions = versionsOf(statement.vsn);
     if (oldState !== 'alive') this.#enter(member, 'alive');
     if (oldState === 'dead' || oldState === 'left') delegate.joined(member);
@@ -122,8 +122,8 @@ export class Rumours {
     const member: SwimMember = {
       name: statement.node,
       address,
-      ip: statement.addr.slice(),
-      meta: statement.meta.slice(),
+      ip: copyOf(statement.addr),
+      meta: copyOf(statement.meta),
       versions: versionsOf(statement.vsn),
       incarnation: -1,
       leaps: new TokenBucket(

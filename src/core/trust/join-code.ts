@@ -1,5 +1,6 @@
 import {
   concatBytes,
+  copyOf,
   crc32,
   decodeBase32,
   encodeBase32,
@@ -99,9 +100,9 @@ function decodeBody(body: Uint8Array): Parsed<JoinCode> {
   return {
     ok: true,
     value: {
-      caFingerprint: body.slice(0, caFingerprintBytes),
-      codeId: body.slice(caFingerprintBytes, secretAt),
-      secret: body.slice(secretAt, headBytes),
+      caFingerprint: copyOf(body, 0, caFingerprintBytes),
+      codeId: copyOf(body, caFingerprintBytes, secretAt),
+      secret: copyOf(body, secretAt, headBytes),
       addresses,
     },
   };

@@ -1,3 +1,4 @@
+import { copyOf } from '../base/bytes.ts';
 import { compressed, messageTypes } from './messages.ts';
 import { decode, encodeMessage } from './struct.ts';
 
@@ -92,7 +93,7 @@ export function compressLzw(input: Uint8Array): Uint8Array {
   }
   emit(endCode);
   if (pendingBits > 0) output[length++] = pending & 0xff;
-  return output.slice(0, length);
+  return copyOf(output, 0, length);
 }
 
 const prefixes = new Uint16Array(codeMax + 1);
@@ -122,7 +123,7 @@ export function decompressLzw(input: Uint8Array, bytesMax: number): Uint8Array |
     const code = pending & ((1 << width) - 1);
     pending >>>= width;
     pendingBits -= width;
-    if (code === endCode) return output.slice(0, length);
+    if (code === endCode) return copyOf(output, 0, length);
     if (code === clearCode) {
       width = widthMin;
       highest = endCode;

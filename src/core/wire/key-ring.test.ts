@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { createDecipheriv } from 'node:crypto';
 import { test } from 'node:test';
 import { makeAesGcmKey } from '../../adapters/cipher/gossip-cipher.ts';
+import { copyOf } from '../base/bytes.ts';
 import { KeyRing, seal, sealedBytes, unseal } from './key-ring.ts';
 
 const key = (fill: number, length = 32) => new Uint8Array(length).fill(fill);
@@ -41,7 +42,7 @@ test('a changed bit, another label, another key and a cut are refused', () => {
   const ring = ringOf(key(1));
   const sealed = seal(ring, plain, { version: 1, nonce, authData });
   for (let at = 0; at < sealed.length; at++) {
-    const changed = sealed.slice();
+    const changed = copyOf(sealed);
     changed[at] = (changed[at] ?? 0) ^ 1;
     assert.equal(unseal(ring, changed, authData), undefined);
     assert.equal(unseal(ring, sealed.subarray(0, at), authData), undefined);

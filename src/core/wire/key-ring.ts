@@ -1,4 +1,4 @@
-import { concatBytes } from '../base/bytes.ts';
+import { concatBytes, copyOf } from '../base/bytes.ts';
 
 const keySizes: readonly number[] = [16, 24, 32];
 /** Keys of one ring. Every one of them is tried on a packet that none opens. */
@@ -45,7 +45,7 @@ export class KeyRing {
     if (!keySizes.includes(bytes.length)) return 'key size must be 16, 24 or 32 bytes';
     if (this.#find(bytes) !== undefined) return undefined;
     if (this.#keys.length >= keysMax) return `a keyring holds at most ${keysMax} keys`;
-    const own = bytes.slice();
+    const own = copyOf(bytes);
     this.#install([...this.#keys, { bytes: own, cipher: this.#makeKey(own) }]);
     return undefined;
   }

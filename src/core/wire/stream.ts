@@ -1,4 +1,4 @@
-import { concatBytes, equalBytes, readUint32, uint32Bytes } from '../base/bytes.ts';
+import { concatBytes, copyOf, equalBytes, readUint32, uint32Bytes } from '../base/bytes.ts';
 import { compressMessage, decompressBody } from './compression.ts';
 import { seal, sealedBytes, unseal } from './key-ring.ts';
 import { wireLimits } from './limits.ts';
@@ -149,7 +149,7 @@ export class StreamDecoder {
       if (split === 'missing') return undefined;
       if (split === 'problem') return problem('the label is malformed');
       if (!equalBytes(split.label, this.#settings.label)) return problem('the label is another');
-      this.#buffer = split.rest.slice();
+      this.#buffer = copyOf(split.rest);
       this.#length = this.#buffer.length;
       this.#isLabelRead = true;
     }
@@ -232,15 +232,15 @@ export class StreamDecoder {
       const { value } = read;
       this.#nodes.push({
         ...value,
-        addr: value.addr.slice(),
-        meta: value.meta.slice(),
-        vsn: value.vsn.slice(),
+        addr: copyOf(value.addr),
+        meta: copyOf(value.meta),
+        vsn: copyOf(value.vsn),
       });
       this.#position = read.endsAt;
     }
     const end = this.#position + this.#header.userStateLen;
     if (bytes.length < end) return this.#await(end);
-    const userState = bytes.slice(this.#position, end);
+    const userState = copyOf(bytes, this.#position, end);
     const { join } = this.#header;
     return { type: 'pushPull', state: { join, nodes: this.#nodes, userState } };
   }
@@ -252,7 +252,7 @@ export class StreamDecoder {
     if (value.userMsgLen > wireLimits.streamBytesMax) return problem('the message is too large');
     const end = endsAt + value.userMsgLen;
     if (bytes.length < end) return this.#await(end);
-    return { type: 'user', message: bytes.slice(endsAt, end) };
+    return { type: 'user', message: copyOf(bytes, endsAt, end) };
   }
 
   #readStruct<T>(

@@ -20,7 +20,7 @@ import {
   statsAnswer,
   userEventRecord,
 } from '../../core/agent-rpc/messages.ts';
-import { concatBytes } from '../../core/base/bytes.ts';
+import { concatBytes, copyOf } from '../../core/base/bytes.ts';
 import { toMusterError } from '../../core/base/errors.ts';
 import { printable } from '../../core/base/printable.ts';
 import { isoTime } from '../../core/base/wall-time.ts';
@@ -234,7 +234,7 @@ export class Session {
     const ended = this.#parts.agent.query(
       {
         name,
-        payload: payload.slice(),
+        payload: copyOf(payload),
         filter: { nodes: filterNodes, tags: Object.fromEntries(filterTags) },
         requestAck,
         relayFactor,
@@ -280,7 +280,7 @@ export class Session {
     const query = this.#answerable.get(id);
     if (query === undefined) throw new Refusal('No pending queries matching ID');
     this.#answerable.delete(id);
-    this.#parts.agent.respond(query, payload.slice());
+    this.#parts.agent.respond(query, copyOf(payload));
   }
 
   /** Tells what was logged lately, and goes on. */
