@@ -31,8 +31,13 @@
  * @typedef {import('./system-packages.js').PackageName} PackageName
  */
 
-/** Rooms of src/ whose tests need real files, processes and sockets, and so minutes. */
-const outerRooms = ['src/adapters', 'src/cli', 'src/daemon', 'src/doors', 'src/stores'];
+/** Tests beside the code that wait for real files, processes and sockets, and so take minutes. */
+const outerTests = [
+  ...['src/adapters', 'src/cli', 'src/client', 'src/daemon', 'src/doors', 'src/stores'],
+  ...['src/memberlist.test.ts', 'src/node/gossip'],
+  ...['src/node/gateway.test.ts', 'src/node/memory.test.ts'],
+  ...['tests/setup/jobs.test.ts', 'tools/launch'],
+];
 
 const driverTests = [
   'tests/conformance/driver-exec.test.ts',
@@ -96,9 +101,9 @@ export const stages = [
   { name: 'knip', about: 'knip: unused files, exports, dependencies', command: ['knip'] },
   {
     name: 'unit',
-    about: 'tests beside the code of cores, controller, node, console and tools',
+    about: 'tests beside the code that wait for nothing: cores, controller, node, console',
     tests: ['src', 'console', 'tools', 'tests/setup'],
-    except: outerRooms,
+    except: outerTests,
     quick: true,
     filesPerJob: 40,
     sharesModules: true,
@@ -148,8 +153,8 @@ export const stages = [
   },
   {
     name: 'outer',
-    about: 'tests beside the code of adapters, stores, doors and the command line',
-    tests: outerRooms,
+    about: 'tests beside the code that need real files, processes and sockets',
+    tests: outerTests,
     startsMuster: true,
     filesPerJob: 10,
     sharesModules: true,
