@@ -29,6 +29,8 @@ export interface LinkSession {
 /** The links of this controller, at most one for each node: what it tells its nodes, and what it asks. */
 export class Links {
   readonly #sessions = new Map<string, LinkSession>();
+  /** Those whose place another has taken, and of which node they are. */
+  readonly #formers = new Map<LinkSession, string>();
   /** What nodes that are away are to hear, oldest first. */
   #waiting: { readonly nodeId: string; readonly draft: Draft }[] = [];
   readonly #clock: Clock;
@@ -59,10 +61,17 @@ export class Links {
   add(nodeId: string, session: LinkSession): void {
     const older = this.#sessions.get(nodeId);
     this.#sessions.set(nodeId, session);
-    if (older && older.id !== session.id) this.#clock.after(formerLinkMs, () => older.close());
+    if (older && older.id !== session.id) {
+      this.#formers.set(older, nodeId);
+      this.#clock.after(formerLinkMs, () => this.#endFormer(older));
+    }
     for (const { draft } of this.#waiting.filter((one) => one.nodeId === nodeId))
       session.send(draft);
     this.#waiting = this.#waiting.filter((one) => one.nodeId !== nodeId);
+  }
+
+  #endFormer(session: LinkSession): void {
+    if (this.#formers.delete(session)) session.close();
   }
 
   /** It is closed already, unless a newer one has taken its place. */
@@ -72,7 +81,9 @@ export class Links {
     this.#questions.closed(nodeId);
   }
 
+  /** Nothing more is heard of this node, by any of its links. */
   close(nodeId: string): void {
+    for (const [former, of] of this.#formers) if (of === nodeId) this.#endFormer(former);
     const session = this.#sessions.get(nodeId);
     if (session === undefined) return;
     session.close();

@@ -25,7 +25,7 @@ const whenRefused =
  * come after that, and is out of date then.
  */
 const restated: ReadonlySet<MessageType> = new Set([
-  ...(['ack', 'error', 'task_assign', 'task_cancel'] as const),
+  ...(['ack', 'error', 'task_assign'] as const),
   ...(['cluster_facts', 'own_certificates', 'service_routes'] as const),
 ]);
 
