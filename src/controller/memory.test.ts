@@ -35,9 +35,15 @@ test('a machine that refuses to say what it has keeps nobody from seeing the mem
 });
 
 test('a region is not said to be gone because its machine does not answer', async () => {
-  const nodes = [{ id: 'abcd01', name: 'nas', state: 'online', address: '10.0.0.2' }];
-  for (const code of ['UNAVAILABLE', 'NOT_FOUND'] as const) {
-    const ask = () => Promise.reject(new MusterError(code, 'no memory here now'));
+  const cases = [
+    ['online', 'UNAVAILABLE', 'UNAVAILABLE'],
+    ['online', 'NOT_FOUND', 'NOT_FOUND'],
+    ['suspect', 'INTERNAL', 'UNAVAILABLE'],
+    ['offline', 'INTERNAL', 'NOT_FOUND'],
+  ] as const;
+  for (const [state, said, code] of cases) {
+    const nodes = [{ id: 'abcd01', name: 'nas', state, address: '10.0.0.2' }];
+    const ask = () => Promise.reject(new MusterError(said, 'no memory here now'));
     const known = { queue: { nodes: () => nodes }, links: { ask }, replicas: { get: () => null } };
     // Nothing else of them is looked at.
     const memory = new Memory(known as unknown as MemoryParts);

@@ -183,12 +183,14 @@ export class Memory {
   ): Promise<Found> {
     if (handle !== null && this.#parts.replicas.get(handle) !== null)
       return await this.#findPrimary(handle, whom);
-    const nodes = this.#nodes().filter(({ id }) => only === null || only.id === id);
+    const isMeant = ({ id }: NodeStatus) => only === null || only.id === id;
     const wanted = { whom, ...(isGpu && { is_gpu: true }) };
     if (handle !== null) {
-      const home = nodes.find(({ id }) => id.startsWith(handle.slice(0, 4)));
+      const named = namedByHandles(this.#parts.queue.nodes()).filter(isMeant);
+      const home = named.find(({ id }) => id.startsWith(handle.slice(0, 4)));
       return await this.#findAt(home, wanted);
     }
+    const nodes = this.#nodes().filter(isMeant);
     const [best] = await this.#roomiest(mostFree(nodes, isGpu ? freeGpuBytes : freeBytes), wanted);
     // What is free there now, the node knows better.
     if (best !== undefined && best.way.lent_bytes >= size) return best;
@@ -196,7 +198,8 @@ export class Memory {
   }
 
   async #findAt(node: NodeStatus | undefined, wanted: DataOf<'memory_asked'>): Promise<Found> {
-    if (!node?.address) throw noSuchRegion();
+    if (node?.state === 'suspect') throw awayJustNow(node);
+    if (node?.state !== 'online' || node.address === null) throw noSuchRegion();
     try {
       const way = await this.#parts.links.ask(node.id, 'memory_asked', wanted);
       return { node, host: node.address, way };
@@ -403,6 +406,13 @@ function noSuchRegion(): MusterError {
   return new MusterError('NOT_FOUND', 'there is no such region', {
     details: 'no node that is online has a region with this handle',
     suggestion: 'see: muster mem list',
+  });
+}
+
+function awayJustNow({ name }: NodeStatus): MusterError {
+  return new MusterError('UNAVAILABLE', 'the machine of this region does not answer', {
+    details: `${name} was there a moment ago`,
+    suggestion: 'try again soon, or see: muster nodes list',
   });
 }
 
