@@ -109,12 +109,15 @@ test('a power cut loses no acknowledged commit and leaves no half of one', {
   for (let round = 0; round < 5; round++) {
     const store = storeAt(context, path);
     await store.open();
+    const cutAt = 100 + 700 * round;
     let count = 0;
     const commits = Array.from({ length: 8000 }, async (_, i) => {
       const n = round * 100_000 + 2 * i;
       await store.commit([insert(newTask(n)), insert(newTask(n + 1))]);
+      // Nobody hears a machine without power.
+      if (count === cutAt) return;
       acknowledged.push(taskId(n), taskId(n + 1));
-      if (++count === 100 + 700 * round) disk.cutPower();
+      if (++count === cutAt) disk.cutPower();
     });
     const results = await Promise.allSettled(commits);
     assert.ok(

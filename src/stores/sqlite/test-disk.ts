@@ -15,7 +15,10 @@ export interface TestDisk {
   breakDown(): void;
   /** Makes one file unwritable, also for those who have it open, or writable again. */
   setWritable(path: string, isWritable: boolean): void;
-  /** All that was not synced is lost; nothing can be written until the restart. */
+  /**
+   * All that was not synced is lost; nothing can be written until the restart. A sync that is under way
+   * meanwhile may succeed and be lost all the same: only what was acknowledged before this call counts.
+   */
   cutPower(): void;
 }
 
