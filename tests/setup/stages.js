@@ -198,6 +198,7 @@ export const stages = [
     startsMuster: true,
     root: true,
     needs: ['bubblewrap', 'iproute2', 'nftables', 'util-linux'],
-    minutesMax: 60,
+    // One test has half of it, and the longest takes 30 minutes by design.
+    minutesMax: 90,
   },
 ];
