@@ -17,7 +17,7 @@ import { seedsOr } from '../support/soak.ts';
 import { MembershipNetwork, wire } from './membership-network.ts';
 
 const minute = 60_000;
-const seeds = seedsOr([1, 7, 42, 1_917_388_074], 100);
+const seeds = seedsOr([1, 7, 42, 356_368, 1_633_355_044, 1_917_388_074], 100);
 
 /** A cluster in which all see all. */
 function cluster(seed: number, size: number): MembershipNetwork {
@@ -165,6 +165,33 @@ test('a member contradicts again for those who have missed it, and is not called
   n1.group = 0;
   network.run(minute);
   assert.deepEqual(failuresOf(network), []);
+});
+
+test('who hears only of an old suspicion, and from many, asks the suspect before calling it failed', () => {
+  for (const seed of seeds) {
+    const network = cluster(seed, 20);
+    network.run(10_000);
+    const [n1, n3] = [network.get('n1'), network.get('n3')];
+    const accuse = (node: typeof n1, from: string) => {
+      const message = encodeMessage(messageTypes.suspect, accusation, {
+        incarnation: 1,
+        node: 'n3',
+        from,
+      });
+      network.feed(node, {
+        type: 'packet',
+        from: n1.address,
+        bytes: makePacket(message, wire, false),
+      });
+    };
+    n1.group = 1;
+    accuse(n3, 'n2');
+    network.run(2000);
+    n1.group = 0;
+    for (const from of ['n2', 'n4', 'n5']) accuse(n1, from);
+    network.run(minute);
+    assert.deepEqual(failuresOf(network), [], `MUSTER_TEST_SEED=${seed}`);
+  }
 });
 
 /** Everything that carries a time or an incarnation, with the one given, about the member given. */

@@ -25,6 +25,8 @@ import type { SwimContext } from './swim-types.ts';
 import type { Timer, Timers } from './timers.ts';
 
 const { incarnationLeapMax, incarnationLeapPerSecond } = swimLimits;
+/** How often a suspect is told before the verdict: at 20 % loss each way, one in 460 hears of none. */
+const warnings = 6;
 
 /**
  * What nodes say of each other, and what we make of it. Each statement carries the incarnation of the
@@ -224,6 +226,20 @@ export class Rumours {
       this.dead({ incarnation, node: member.name, from: name });
     });
     this.#suspicions.set(member.name, suspicion);
+    timers.after(minMs / 2, () => this.#warn(member, suspicion, minMs / 2 / warnings, warnings));
+  }
+
+  /**
+   * Gossip ends a suspicion in a moment. Who still holds one may have missed the contradiction, and passes it
+   * on in the name of others: only when it accuses in its own does the suspect know whom to answer.
+   */
+  #warn(member: SwimMember, suspicion: Suspicion, intervalMs: number, left: number): void {
+    if (this.#suspicions.get(member.name) !== suspicion) return;
+    const { name, sendTo, timers } = this.#context;
+    const statement = { incarnation: member.incarnation, node: member.name, from: name };
+    sendTo(member, [encodeMessage(messageTypes.suspect, accusation, statement)]);
+    if (left > 1)
+      timers.after(intervalMs, () => this.#warn(member, suspicion, intervalMs, left - 1));
   }
 
   #endSuspicion(name: string): void {
