@@ -11,12 +11,6 @@ const lowShare = 1 / 20;
 const lowBytesMin = 2 * limits.diskFreeBytesMin;
 const lowBytesMax = 128 << 20;
 
-/** The output of an ended attempt. */
-interface KeptOutput {
-  readonly folder: string;
-  readonly bytes: number;
-}
-
 export interface EndedOutputsParts {
   /** The folder that holds a folder for each. */
   readonly place: string;
@@ -33,8 +27,8 @@ export interface EndedOutputsParts {
  */
 export class EndedOutputs {
   readonly #parts: EndedOutputsParts;
-  /** Oldest first. */
-  readonly #kept: KeptOutput[] = [];
+  /** Bytes by the name of the folder, `TASK.ATTEMPT`; oldest first. */
+  readonly #kept = new Map<string, number>();
   #bytes = 0;
 
   constructor(parts: EndedOutputsParts) {
@@ -48,14 +42,14 @@ export class EndedOutputs {
 
   async add(folder: string): Promise<void> {
     this.#remember(folder);
-    while (this.#isFull()) await this.#discardOldest(folder);
+    while (this.#isFull()) await this.#discardOldest(this.#earlierThan(basename(folder)));
   }
 
   /** Somebody else discards it. */
   forget(folder: string): void {
-    const at = this.#kept.findIndex((one) => one.folder === folder);
-    const [gone] = at < 0 ? [] : this.#kept.splice(at, 1);
-    this.#bytes -= gone?.bytes ?? 0;
+    const name = basename(folder);
+    this.#bytes -= this.#kept.get(name) ?? 0;
+    this.#kept.delete(name);
   }
 
   /** Is so little of the disk free that these outputs should go? */
@@ -71,34 +65,41 @@ export class EndedOutputs {
   /** Discards as many as it takes to have enough of the disk free. Resolves to whether any had to go. */
   async makeRoom(): Promise<boolean> {
     let missingBytes = this.#missingBytes();
-    const isAnyToGo = missingBytes > 0 && this.#kept.length > 0;
-    while (missingBytes > 0 && this.#kept.length > 0) missingBytes -= await this.#discardOldest();
+    const isAnyToGo = missingBytes > 0 && this.#kept.size > 0;
+    while (missingBytes > 0 && this.#kept.size > 0) missingBytes -= await this.#discardOldest();
     return isAnyToGo;
   }
 
   #remember(folder: string): void {
     const bytes = this.#parts.sizeBytes(folder);
-    this.#kept.push({ folder, bytes });
+    this.forget(folder);
+    this.#kept.set(basename(folder), bytes);
     this.#bytes += bytes;
   }
 
   /** The newest stays, however long it is. */
   #isFull(): boolean {
-    if (this.#kept.length > this.#parts.countMax) return true;
-    if (this.#kept.length <= 1) return false;
+    if (this.#kept.size > this.#parts.countMax) return true;
+    if (this.#kept.size <= 1) return false;
     return this.#bytes > Math.min(this.#parts.bytesMax, shareMax * this.#disk().sizeBytes);
   }
 
-  /** @param newest a task that ends again and again takes no room from others: its own oldest goes first */
-  async #discardOldest(newest?: string): Promise<number> {
-    const task = newest && taskOf(newest);
-    const own = this.#kept.findIndex(({ folder }) => taskOf(folder) === task);
-    const isOwn = own >= 0 && this.#kept[own]?.folder !== newest;
-    const [oldest] = this.#kept.splice(isOwn ? own : 0, 1);
-    if (!oldest) return 0;
-    this.#bytes -= oldest.bytes;
-    await this.#parts.discard(oldest.folder);
-    return oldest.bytes;
+  /** The oldest of the same task: one that ends again and again takes no room from others. */
+  #earlierThan(newest: string): string | undefined {
+    // Nearly all are the first of their task, and each would look through all that is kept.
+    if (newest.endsWith('.1')) return undefined;
+    const ofTask = newest.slice(0, newest.lastIndexOf('.') + 1);
+    return this.#kept.keys().find((name) => name !== newest && name.startsWith(ofTask));
+  }
+
+  /** Resolves to its bytes. @param name default: the oldest of all */
+  async #discardOldest(name = this.#kept.keys().next().value): Promise<number> {
+    if (name === undefined) return 0;
+    const bytes = this.#kept.get(name) ?? 0;
+    const folder = join(this.#parts.place, name);
+    this.forget(folder);
+    await this.#parts.discard(folder);
+    return bytes;
   }
 
   #missingBytes(): number {
@@ -114,11 +115,6 @@ export class EndedOutputs {
     if (blocks === 0) return { sizeBytes: Infinity, freeBytes: Infinity };
     return { sizeBytes: blocks * frsize, freeBytes: bavail * frsize };
   }
-}
-
-/** Folders are called `TASK.ATTEMPT`. */
-function taskOf(folder: string): string {
-  return basename(folder).replace(/\.\d+$/, '');
 }
 
 async function byAge(place: string): Promise<string[]> {
