@@ -12,6 +12,26 @@ const soakMs = 10_000;
 
 fc.configureGlobal({ seed });
 
+const [surrogatesFrom, surrogates] = [0xd800, 0x800];
+
+/** Any code point that is a character. By the way back, texts such as `__proto__` are tried, too. */
+const character = fc.integer({ min: 0, max: 0x10ffff - surrogates }).map(
+  (index) => String.fromCodePoint(index < surrogatesFrom ? index : index + surrogates),
+  (text) => {
+    const code =
+      typeof text === 'string' && /^\P{Cs}$/u.test(text) ? text.codePointAt(0) : undefined;
+    if (code === undefined) throw new Error('this is not one character');
+    return code < surrogatesFrom ? code : code - surrogates;
+  },
+);
+
+/** As fast-check's own, which takes a second in each process to list all characters for the unit `binary`. */
+export function string(constraints: fc.StringConstraints = {}): fc.Arbitrary<string> {
+  return fc.string(
+    constraints.unit === 'binary' ? { ...constraints, unit: character } : constraints,
+  );
+}
+
 export function assert<Ts>(
   property: fc.IAsyncProperty<Ts>,
   parameters?: fc.Parameters<Ts>,

@@ -228,7 +228,7 @@ test('the bound counts bytes, not characters', () => {
 test('a line that comes byte by byte is copied a few times, not once for every byte', () => {
   const splitter = new LineSplitter();
   const byte = encode('a');
-  for (let i = 0; i < limits.linkLineBytesMax; i++) assert.deepEqual(splitter.push(byte), []);
+  for (let i = 0; i < limits.linkLineBytesMax; i++) assert.equal(splitter.push(byte)?.length, 0);
   assert.equal(splitter.push(encode('\n'))?.[0]?.length, limits.linkLineBytesMax);
 });
 
