@@ -5,7 +5,6 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { MusterNode } from '../e2e/support/muster-node.ts';
 import { type TestBed, useTestBed } from '../e2e/support/test-bed.ts';
 
-const minute = 60_000;
 /** The first has seen everything once by now; what grows later grows for ever. */
 const baselineMinutes = Number(process.env['SOAK_BASELINE_MINUTES'] ?? 5);
 const minutes = Number(process.env['SOAK_MINUTES'] ?? 30);
@@ -45,6 +44,12 @@ async function measureForMinute(node: MusterNode): Promise<Held> {
   };
 }
 
+async function watch(node: MusterNode): Promise<{ name: string; held: readonly Held[] }> {
+  const held: Held[] = [];
+  while (held.length < minutes) held.push(await measureForMinute(node));
+  return { name: node.name, held };
+}
+
 describe(`${minutes} minutes of everything that people do`, () => {
   let bed: TestBed;
   useTestBed(async (made) => {
@@ -77,27 +82,21 @@ describe(`${minutes} minutes of everything that people do`, () => {
       }),
     ];
     const failed = Promise.all(busy);
-    const measure = async () => {
-      const nodes = [measureForMinute(controller), measureForMinute(worker)] as const;
-      const [ofController, ofWorker] = await Promise.all(nodes);
-      return { controller: ofController, worker: ofWorker };
-    };
-    const watched = async () => {
-      await delay((baselineMinutes - 1) * minute);
-      const before = await measure();
-      await delay((minutes - baselineMinutes - 1) * minute);
-      return { before, after: await measure() };
-    };
-    const { before, after } = await Promise.race([watched(), failed.then(() => assert.fail())]);
+    const watched = Promise.all([watch(controller), watch(worker)]);
+    const courses = await Promise.race([watched, failed.then(() => assert.fail())]);
     ending.abort();
     await failed;
-    for (const name of ['controller', 'worker'] as const) {
-      const [one, other] = [before[name], after[name]];
-      t.diagnostic(`${name}: ${JSON.stringify(one)}, at the end ${JSON.stringify(other)}`);
+    const grown: string[] = [];
+    for (const { name, held } of courses) {
       for (const what of ['megabytes', 'descriptors', 'threads'] as const) {
-        const grown = `${name}: ${other[what]} ${what}, ${one[what]} after ${baselineMinutes} minutes`;
-        assert.ok(other[what] <= one[what] * growthMax, grown);
+        const course = held.map((one) => one[what]);
+        // All of it: a leak and a step look the same from its ends.
+        const line = `${name}, ${what} by the minute: ${course.map(Math.round).join(' ')}`;
+        t.diagnostic(line);
+        const [before = 0, after = Infinity] = [course[baselineMinutes - 1], course.at(-1)];
+        if (after > before * growthMax) grown.push(line);
       }
     }
+    assert.deepEqual(grown, [], `more than ${growthMax} times that of minute ${baselineMinutes}`);
   });
 });

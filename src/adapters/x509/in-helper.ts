@@ -49,8 +49,7 @@ function startHelper(): Helper {
   const child = spawn(process.execPath, partArguments('__certificates', import.meta.url), {
     cwd: '/',
     // Nothing that the daemon was told by its environment is its business.
-    // It lives for seconds: to compile its code takes longer than to interpret it.
-    env: { BUN_JSC_useJIT: '0' },
+    env: {},
     serialization: 'advanced',
     stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
     // Signals for the daemon's group are not for it.
