@@ -54,12 +54,12 @@ export function jobsOf(stage, root) {
     randomInputs.test(readText(join(root, file))),
   );
   const files = [...inFolders(stage.tests ?? []), ...random].filter((file) => !others.has(file));
-  const size = stage.filesPerJob ?? 1;
-  const jobs = [];
-  for (let at = 0; at === 0 || at < files.length; at += size) {
-    jobs.push({ stage, files: files.slice(at, at + size) });
-  }
-  return jobs;
+  const length = Math.max(1, Math.ceil(files.length / (stage.filesPerJob ?? 1)));
+  // Dealt out in turn: neighbours are slow together, and their job would be left alone at the end.
+  return Array.from({ length }, (_, job) => ({
+    stage,
+    files: files.filter((_file, at) => at % length === job),
+  }));
 }
 
 /**
@@ -188,6 +188,7 @@ function runOptions(stage, { root, runtime }, program) {
   /** @type {NodeJS.ProcessEnv} */
   const env = {
     ...(soak ? { MUSTER_TEST_SOAK: 'yes', MUSTER_TEST_SEED: soakSeed } : {}),
+    ...stage.env,
     ...process.env,
     PATH: folders.join(delimiter),
     ...(program !== undefined ? { MUSTER_TEST_PROGRAM: program } : {}),

@@ -157,7 +157,7 @@ describe('tests', () => {
     const files = jobsOf({ ...stage, except: ['tests/other'], filesPerJob: 2 }, root).map(
       (job) => job.files,
     );
-    assert.deepEqual(files, [['tests/a.test.ts', 'tests/b.test.ts'], ['tests/c.test.ts']]);
+    assert.deepEqual(files, [['tests/a.test.ts', 'tests/c.test.ts'], ['tests/b.test.ts']]);
   });
 
   test('are soaked where their inputs are random, all with one fresh seed', async () => {

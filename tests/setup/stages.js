@@ -20,6 +20,7 @@
  *   all it needs for itself; default 1
  * @property {boolean} [sharesModules] the files of a runner do: they are loaded once, which takes longer than
  *   most tests, and no file leaves anything behind in them that another could see
+ * @property {Readonly<Record<string, string>>} [env] what its runners have in their environment
  * @property {boolean} [startsMuster] it starts nodes and command lines: from the one file, made once for all
  * @property {readonly PackageName[]} [wants] installed where possible; single tests skip without
  * @property {readonly PackageName[]} [needs] the whole stage is skipped without
@@ -105,8 +106,10 @@ export const stages = [
     tests: ['src', 'console', 'tools', 'tests/setup'],
     except: outerTests,
     quick: true,
-    filesPerJob: 40,
+    filesPerJob: 64,
     sharesModules: true,
+    // A runner ends before the last of the engine's compilers has paid: that took a sixth of the time.
+    env: { BUN_JSC_useFTLJIT: '0' },
   },
   {
     name: 'drivers',
