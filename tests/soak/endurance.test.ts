@@ -94,7 +94,9 @@ describe(`${minutes} minutes of everything that people do`, () => {
         const line = `${name}, ${what} by the minute: ${course.map(Math.round).join(' ')}`;
         t.diagnostic(line);
         const [before = 0, after = Infinity] = [course[baselineMinutes - 1], course.at(-1)];
-        if (after > before * growthMax) grown.push(line);
+        // What could not be read is NaN, and fails.
+        const isBounded = after <= before * growthMax;
+        if (!isBounded) grown.push(line);
       }
     }
     assert.deepEqual(grown, [], `more than ${growthMax} times that of minute ${baselineMinutes}`);

@@ -76,8 +76,7 @@ export function partArguments(part: Part, moduleUrl: string): readonly string[] 
  * times its own thresholds), and looks for memory to give back every ten seconds instead of several times in
  * one. An idle worker takes 74 MB and 0.44 % of a core then, instead of 79 MB and 0.59 %, and is as fast.
  * On machines with much memory the heap would grow to four times of what is in use before it is swept: twice
- * is as fast, and takes a busy controller from 318 MB to 225. With the last compiler held back as well, half
- * an hour of tasks leaves a controller with 160 MB instead of 173.
+ * is as fast, and takes a busy controller from 318 MB to 225.
  */
 export const lastingEnvironment: Readonly<Record<string, string>> = {
   BUN_JSC_thresholdForJITAfterWarmUp: '5000',
