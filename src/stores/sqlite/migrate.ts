@@ -6,6 +6,7 @@ import initial from './migrations/0001-initial.sql' with { type: 'text' };
 import groups from './migrations/0002-groups.sql' with { type: 'text' };
 import arrays from './migrations/0003-arrays.sql' with { type: 'text' };
 import assigned from './migrations/0004-assigned.sql' with { type: 'text' };
+import listed from './migrations/0005-listed.sql' with { type: 'text' };
 
 /**
  * Brings the schema up to date: all pending steps in one transaction, so that a crash leaves either
@@ -106,6 +107,7 @@ const files: Readonly<Record<string, string>> = {
   '0002-groups': groups,
   '0003-arrays': arrays,
   '0004-assigned': assigned,
+  '0005-listed': listed,
 };
 
 /** The steps of this engine's schema. Not for the store's thread, where their hashes would cost 1 MB. */

@@ -56,20 +56,10 @@ export function createQueries(database: DatabaseSync): Queries {
         limit,
       ),
     tasks: (filter, page) => {
-      const { sql, values } = where(filter);
-      // The page is cut from the index alone; only its rows are then read whole.
-      const behind = behindOf(page, sql);
-      const pageSql = `select seq from tasks ${sql} ${behind.sql} order by seq ${direction(page)} limit ? offset ?`;
-      return {
-        rows: all(
-          `${selectTasks} where seq in (${pageSql}) order by seq ${direction(page)}`,
-          ...values,
-          ...behind.values,
-          page.limit,
-          page.offset,
-        ),
-        total: count(`select count(*) from tasks ${sql}`, ...values),
-      };
+      const { seqs, total } = listQueries(filter, page);
+      // The page is cut from indexes alone; only its rows are then read whole.
+      const rowsSql = `${selectTasks} where seq in (${seqs.sql}) order by seq ${direction(page)}`;
+      return { rows: all(rowsSql, ...seqs.values), total: count(total.sql, ...total.values) };
     },
     elements: (groupId, { by, after, limit }) => all(elementsSql(by), groupId, after, limit),
     activeTasks: (from) => {
@@ -138,33 +128,62 @@ function direction(page: Page): 'asc' | 'desc' {
   return page.order === 'oldest' ? 'asc' : 'desc';
 }
 
-/** What a page adds to the condition of its filter. */
-function behindOf({ after, order }: TaskPage, filterSql: string) {
-  if (after === undefined) return { sql: '', values: [] };
-  const comparison = order === 'oldest' ? '>' : '<';
-  const word = filterSql === '' ? 'where' : 'and';
-  return { sql: `${word} seq ${comparison} (select seq from tasks where id = ?)`, values: [after] };
+/** SQL, or a part of it, with the values of its marks. */
+interface Sql {
+  readonly sql: string;
+  readonly values: readonly SQLInputValue[];
+}
+
+/** Which tasks are on a page, and how many there are on all. Neither reads a row of the table. */
+export function listQueries(filter: TaskFilter, page: TaskPage): { seqs: Sql; total: Sql } {
+  const { from, conditions } = matching(filter);
+  const { after, order, limit, offset } = page;
+  const isBehind = `found.seq ${order === 'oldest' ? '>' : '<'} (select seq from tasks where id = ?)`;
+  const onPage = allOf(after === undefined ? conditions : [...conditions, test(isBehind, after)]);
+  const onAll = allOf(conditions);
+  return {
+    seqs: {
+      sql: `select found.seq from ${from} ${onPage.sql} order by found.seq ${direction(page)} limit ? offset ?`,
+      values: [...onPage.values, limit, offset],
+    },
+    total: { sql: `select count(*) from ${from} ${onAll.sql}`, values: onAll.values },
+  };
 }
 
 /**
- * The condition of a filter. SQLite uses one index per query and cannot know which is best here, so
- * the most selective condition comes first and the unary plus keeps the others from their indexes.
+ * SQLite cannot know which condition is the most selective. That one finds tasks by its own index, if it has
+ * one, and the others are looked up in `tasks_listed`.
  */
-function where(filter: TaskFilter): { sql: string; values: SQLInputValue[] } {
+function matching(filter: TaskFilter): { from: string; conditions: readonly Sql[] } {
+  const { name, group, owner, nodeId, createdSince } = filter;
   const states = [...new Set(filter.states)];
-  const conditions: { column: string; test: string; values: SQLInputValue[] }[] = [];
-  const add = (column: string, test: string, values: SQLInputValue[]) =>
-    conditions.push({ column, test, values });
-  if (filter.nodeId !== undefined) add('node_id', '= ?', [filter.nodeId]);
-  if (filter.name !== undefined) add('name', '= ?', [filter.name]);
-  if (filter.group != null) add('group_id', '= ? and element is not null', [filter.group]);
-  if (states.length > 0) add('state', `in (${states.map(() => '?').join(', ')})`, states);
-  if (filter.owner !== undefined) add('owner', '= ?', [filter.owner]);
-  if (filter.group === null) add('element', 'is null', []);
-  if (filter.createdSince !== undefined) add('created_at', '>= ?', [filter.createdSince]);
-  const tests = conditions.map(({ column, test }, i) => `${i === 0 ? '' : '+'}${column} ${test}`);
-  return {
-    sql: tests.length === 0 ? '' : `where ${tests.join(' and ')}`,
-    values: conditions.flatMap((condition) => condition.values),
-  };
+  const marks = states.map(() => '?').join(', ');
+  const [first, ...others] = [
+    name !== undefined && ((of: string) => test(`${of}.name = ?`, name)),
+    group != null &&
+      ((of: string) => test(`${of}.group_id = ? and ${of}.element is not null`, group)),
+    states.length > 0 && ((of: string) => test(`${of}.state in (${marks})`, ...states)),
+  ].filter((condition) => condition !== false);
+  const listed = first ? 'listed' : 'found';
+  const rest = [
+    ...others.map((condition) => condition(listed)),
+    group === null && test(`${listed}.element is null`),
+    owner !== undefined && test(`${listed}.owner = ?`, owner),
+    nodeId !== undefined && test(`${listed}.node_id = ?`, nodeId),
+    createdSince !== undefined && test(`${listed}.created_at >= ?`, createdSince),
+  ].filter((condition) => condition !== false);
+  const index = `tasks ${listed} indexed by tasks_listed`;
+  if (!first) return { from: index, conditions: rest };
+  // A cross join keeps its order.
+  const from = rest.length > 0 ? `tasks found cross join ${index} using (seq)` : 'tasks found';
+  return { from, conditions: [first('found'), ...rest] };
+}
+
+function test(sql: string, ...values: SQLInputValue[]): Sql {
+  return { sql, values };
+}
+
+function allOf(conditions: readonly Sql[]): Sql {
+  const sql = conditions.map((condition) => condition.sql).join(' and ');
+  return { sql: sql && `where ${sql}`, values: conditions.flatMap(({ values }) => values) };
 }
