@@ -104,7 +104,8 @@ test('past the bound of waiting writes a commit is refused, and room comes back'
   const { store } = await temporaryStore(context);
   const write = { kind: 'document.put', collection: 'a', id: 'b', body: 1 } as const;
   const call = Array.from({ length: limits.waitingWritesMax / 10 }, () => write);
-  const calls = Array.from({ length: 10 }, () => store.commit(call));
+  const underWay = store.commit([write]);
+  const calls = [underWay, ...Array.from({ length: 10 }, () => store.commit(call))];
   await assert.rejects(store.commit([write]), { code: 'RESOURCE_EXHAUSTED' });
   await Promise.all(calls);
   await store.commit([write]);
@@ -121,4 +122,15 @@ test('a thread that dies rejects what it was asked, and all that comes later', a
   await assert.rejects(thread.call('taskCounts'), { code: 'UNAVAILABLE' });
   await thread.end();
   assert.equal(deaths, 1);
+});
+
+test('a commit is written while its caller goes on, not only when that has returned to the event loop', async (context) => {
+  const { store, path } = await temporaryStore(context);
+  const logBytes = () => statSync(`${path}-wal`).size;
+  const before = logBytes();
+  const committed = store.commit([insert(newTask(1))]);
+  // Without `await`, which is the point.
+  const giveUpMs = performance.now() + 30_000;
+  while (logBytes() === before) assert.ok(performance.now() < giveUpMs, 'nothing is written');
+  await committed;
 });

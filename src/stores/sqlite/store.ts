@@ -215,7 +215,9 @@ class GroupCommit {
     const { promise, resolve, reject } = Promise.withResolvers<void>();
     this.#waiting.push({ call, resolve, reject });
     this.#waitingWrites += call.length;
-    this.#schedule();
+    // Not after this turn of the event loop: the thread would stand still for all that is left of it.
+    if (this.#groupsUnderWay === 0) this.#pump();
+    else this.#schedule();
     return promise;
   }
 
@@ -225,7 +227,7 @@ class GroupCommit {
     await this.add([]).catch(() => {});
   }
 
-  /** One pump per turn of the event loop, so that all calls of a turn share a group. */
+  /** One pump per turn of the event loop, so that all calls of a turn that have to wait share a group. */
   #schedule(): void {
     if (this.#pumpIsDue) return;
     this.#pumpIsDue = true;
