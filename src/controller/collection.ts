@@ -8,6 +8,8 @@ export class Collection<Row> {
   readonly #name: string;
   readonly #rows = new Map<string, Row>();
   readonly #read: (body: unknown) => Row;
+  /** Grows with each change. */
+  #version = 0;
 
   /** @param read takes up what an earlier version of Muster has stored */
   constructor(
@@ -24,7 +26,7 @@ export class Collection<Row> {
     const documents = await store.documents(this.#name);
     // Numbered ones come back in the order in which they were added: `g9` before `g10`.
     for (const { id, body } of documents.toSorted((a, b) => compareNames(a.id, b.id))) {
-      this.#rows.set(id, this.#read(body));
+      this.#set(id, this.#read(body));
     }
   }
 
@@ -41,10 +43,15 @@ export class Collection<Row> {
     return [...this.#rows];
   }
 
-  /** The first that is wanted: without a copy of all, for what is asked often. */
-  find(isWanted: (row: Row) => boolean): Row | undefined {
-    for (const row of this.#rows.values()) if (isWanted(row)) return row;
-    return undefined;
+  /** Returns how to find the first row with a key, without a look at all others: for what is asked often. */
+  index(keyOf: (row: Row) => string): (key: string) => Row | undefined {
+    let rows = new Map<string, Row[]>();
+    let version = -1;
+    return (key) => {
+      if (version !== this.#version) rows = Map.groupBy(this.#rows.values(), keyOf);
+      version = this.#version;
+      return rows.get(key)?.[0];
+    };
   }
 
   put(id: string, row: Row): Step {
@@ -67,6 +74,7 @@ export class Collection<Row> {
   }
 
   #set(id: string, row: Row | undefined): void {
+    this.#version += 1;
     if (row === undefined) this.#rows.delete(id);
     else this.#rows.set(id, row);
   }

@@ -74,3 +74,17 @@ test('a name is given once, and a key whose commit fails does not exist', async 
     ['ci'],
   );
 });
+
+test('a name leads to the key that has it now, also after a restart', async () => {
+  const { keys, open } = await setup();
+  assert.equal(keys.named('ci'), undefined);
+  const first = await keys.create(wanted, audit);
+  assert.equal(keys.named('ci')?.id, first.record.id);
+  const takeBack = keys.end(first.record.id).apply();
+  assert.equal(keys.named('ci'), undefined);
+  takeBack();
+  assert.equal(keys.named('ci')?.id, first.record.id);
+  await keys.remove('ci', audit);
+  const second = await keys.create(wanted, audit);
+  for (const one of [keys, await open()]) assert.equal(one.named('ci')?.id, second.record.id);
+});

@@ -52,6 +52,7 @@ export interface NewKey {
 export class Keys {
   readonly #parts: KeysParts;
   readonly #records = new Collection<ApiKeyRecord>('api_keys');
+  readonly #byName = this.#records.index(({ name }) => name);
   /** SHA-256 of a text that was found to be a valid key → its id. Saves parsing it at every request. */
   readonly #knownTexts = new Map<string, string>();
 
@@ -84,7 +85,7 @@ export class Keys {
   }
 
   named(name: string): ApiKeyRecord | undefined {
-    return this.#records.find((record) => record.name === name);
+    return this.#byName(name);
   }
 
   /** Rejects with CONFLICT (the name is taken), RESOURCE_EXHAUSTED. */
