@@ -21,7 +21,7 @@ export type Principal =
       /** The account that made the key; null: none. */
       readonly user: string | null;
       /** The parts of the API that it opens; absent: all. */
-      readonly scopes?: readonly Scope[];
+      readonly scopes?: readonly Scope[] | undefined;
     }
   /** Signed in at the console. */
   | {

@@ -29,15 +29,18 @@ export class Identities implements IdentitySource {
 
   ofKey(text: string): KeyIdentity | undefined {
     const key = this.#keys.find(text);
-    const identity = key && this.#now({ ...key, user: key.user ?? null });
-    if (key === undefined || identity === undefined) return undefined;
-    return { ...identity, keyId: key.id, ...(key.scopes !== undefined && { scopes: key.scopes }) };
+    if (key === undefined) return undefined;
+    const { id: keyId, name, user = null, scopes } = key;
+    const role = this.roleOf({ user, role: key.role });
+    return role && { name, user, role, keyId, scopes };
   }
 
   ofSession(secret: string): SessionIdentity | undefined {
     const session = this.#sessions.find(secret);
-    const identity = session && this.#now(session.record);
-    return identity && { ...identity, sessionId: session.id, maker: session.record.maker ?? null };
+    if (session === undefined) return undefined;
+    const { name, user, maker = null } = session.record;
+    const role = this.roleOf(session.record);
+    return role && { name, user, role, sessionId: session.id, maker };
   }
 
   /** What the holder of a session or key may do now; undefined: the account is gone or disabled. */
@@ -101,11 +104,6 @@ export class Identities implements IdentitySource {
     if (kind === 'key' && key === undefined) return false;
     const user = kind === 'user' ? id : (key?.user ?? null);
     return this.roleOf({ user, role: key?.role ?? 'admin' }) === 'admin';
-  }
-
-  #now({ name, user, role }: Identity): Identity | undefined {
-    const roleNow = this.roleOf({ user, role });
-    return roleNow && { name, user, role: roleNow };
   }
 }
 

@@ -12,7 +12,7 @@ export interface Identity {
 export interface KeyIdentity extends Identity {
   readonly keyId: string;
   /** Absent: all of it. */
-  readonly scopes?: readonly Scope[];
+  readonly scopes?: readonly Scope[] | undefined;
 }
 
 export interface SessionIdentity extends Identity {

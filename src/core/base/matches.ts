@@ -20,6 +20,7 @@ export interface Fault {
  */
 class Check {
   readonly #schema: JsonSchema;
+  readonly #bounds: ReturnType<typeof boundsOf>;
   readonly #types: readonly string[] | undefined;
   readonly #pattern: RegExp | undefined;
   readonly #anyOf: readonly Check[] | undefined;
@@ -32,6 +33,7 @@ class Check {
   constructor(schema: JsonSchema) {
     const { type, pattern, anyOf, items, required = [], properties = {} } = schema;
     this.#schema = schema;
+    this.#bounds = boundsOf(schema);
     this.#types = type === undefined || typeof type === 'object' ? type : [type];
     this.#pattern = pattern === undefined ? undefined : new RegExp(pattern, 'u');
     this.#anyOf = anyOf?.map(checkOf);
@@ -64,7 +66,7 @@ class Check {
   }
 
   #faultOfText(text: string): Fault | null {
-    const { maxLength, minLength } = this.#schema;
+    const { maxLength, minLength } = this.#bounds;
     if (maxLength !== undefined && isLonger(text, maxLength)) return this.#fault('maxLength', text);
     if (minLength !== undefined && !isLonger(text, minLength - 1)) {
       return this.#fault('minLength', text);
@@ -73,7 +75,7 @@ class Check {
   }
 
   #faultOfNumber(number: number): Fault | null {
-    const { maximum, minimum, exclusiveMinimum } = this.#schema;
+    const { maximum, minimum, exclusiveMinimum } = this.#bounds;
     if (maximum !== undefined && number > maximum) return this.#fault('maximum', number);
     if (minimum !== undefined && number < minimum) return this.#fault('minimum', number);
     const isOut = exclusiveMinimum !== undefined && number <= exclusiveMinimum;
@@ -81,12 +83,13 @@ class Check {
   }
 
   #faultOfChoice(value: unknown): Fault | null {
-    const { const: only, enum: choice } = this.#schema;
+    const { only, choice } = this.#bounds;
     if (only !== undefined && value !== only) return this.#fault('const', value);
     if (choice && !choice.includes(value)) return this.#fault('enum', value);
+    if (this.#anyOf === undefined) return null;
     // Of several forms, the first is what is usually meant.
     let first: Fault | null = null;
-    for (const form of this.#anyOf ?? []) {
+    for (const form of this.#anyOf) {
       const fault = form.faultOf(value);
       if (fault === null) return null;
       first ??= fault;
@@ -95,7 +98,7 @@ class Check {
   }
 
   #faultOfList(list: readonly unknown[]): Fault | null {
-    const { maxItems, minItems, uniqueItems } = this.#schema;
+    const { maxItems, minItems, uniqueItems } = this.#bounds;
     if (maxItems !== undefined && list.length > maxItems) return this.#fault('maxItems', list);
     if (minItems !== undefined && list.length < minItems) return this.#fault('minItems', list);
     for (let index = 0; this.#items && index < list.length; index++) {
@@ -108,7 +111,7 @@ class Check {
 
   #faultOfObject(object: Readonly<Record<string, unknown>>): Fault | null {
     const names = Object.keys(object);
-    const { maxProperties } = this.#schema;
+    const { maxProperties } = this.#bounds;
     if (maxProperties !== undefined && names.length > maxProperties) {
       return this.#fault('maxProperties', object);
     }
@@ -137,6 +140,25 @@ class Check {
     }
     return isKnown || !this.#isClosed ? null : this.#fault('additionalProperties', object, name);
   }
+}
+
+/** In one shape for all schemas: to look for a word in objects of a hundred shapes is slow. */
+function boundsOf(schema: JsonSchema) {
+  const { maxLength, minLength, maximum, minimum, exclusiveMinimum, maxProperties } = schema;
+  const { maxItems, minItems, uniqueItems, const: only, enum: choice } = schema;
+  return {
+    maxLength,
+    minLength,
+    maximum,
+    minimum,
+    exclusiveMinimum,
+    maxProperties,
+    maxItems,
+    minItems,
+    uniqueItems,
+    only,
+    choice,
+  };
 }
 
 const checks = new WeakMap<JsonSchema, Check>();

@@ -461,6 +461,7 @@ class DelayedTasks {
  * replaced is lost by that alone.
  */
 function felledIn(falls: readonly Fall[], { nowMs }: Moment): readonly string[] {
+  if (falls.length === 0) return [];
   const died = falls.filter(({ node, boot }) => {
     return node.registration?.boot !== boot || node.liveness(nowMs).state === 'offline';
   });

@@ -80,8 +80,9 @@ export class Authenticator {
     const source = this.#source(request, this.#forwarder(request));
     const found = this.#parts.identities.ofKey(key);
     if (found !== undefined) {
-      const { name, ...rights } = found;
-      return { principal: { kind: 'key', actor: `key:${name}`, ...rights }, source };
+      const { name, keyId, role, user, scopes } = found;
+      const principal = { kind: 'key', actor: `key:${name}`, keyId, role, user, scopes } as const;
+      return { principal, source };
     }
     this.#parts.refused(source, 'key');
     this.#parts.failedSignins.count(source);

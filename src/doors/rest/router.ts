@@ -28,6 +28,8 @@ export const anyMethod = '*';
 /** Finds routes by their patterns: `/a/:b/*`. What is written out comes before what stands for something. */
 export class Router<Route> {
   readonly #root = newBranch<Route>();
+  /** By pattern, those in which nothing stands for something: most requests need no more than this. */
+  readonly #plain = new Map<string, Branch<Route>>();
   readonly #partLengthMax: number;
 
   /** @param partLengthMax the longest that a part may be which stands for something */
@@ -55,10 +57,13 @@ export class Router<Route> {
       }
     }
     branch.leaves.set(method, { route, names });
+    if (names.length === 0) this.#plain.set(pattern, branch);
   }
 
   /** @param path without its query. Throws INVALID_ARGUMENT when it is none; null: it leads nowhere. */
   find(method: string, path: string): Found<Route> | null {
+    const plain = this.#plain.get(path)?.leaves.get(method);
+    if (plain) return { route: plain.route, params: {} };
     const parts = path.slice(1).split('/');
     if (path.includes('%')) for (const [at, part] of parts.entries()) parts[at] = decoded(part);
     const values: string[] = [];
