@@ -73,7 +73,8 @@ export class EndedOutputs {
   #remember(folder: string): void {
     const bytes = this.#parts.sizeBytes(folder);
     this.forget(folder);
-    this.#kept.set(basename(folder), bytes);
+    // A copy: a part of a text keeps all of it in memory.
+    this.#kept.set(Buffer.from(basename(folder)).toString(), bytes);
     this.#bytes += bytes;
   }
 
