@@ -25,7 +25,7 @@ ENV BUN_JSC_thresholdForJITAfterWarmUp=5000 \
   BUN_JSC_thresholdForJITSoon=1000 \
   BUN_JSC_thresholdForOptimizeAfterWarmUp=10000 \
   BUN_JSC_thresholdForOptimizeAfterLongWarmUp=10000 \
-  BUN_JSC_thresholdForFTLOptimizeAfterWarmUp=640000 \
+  BUN_JSC_thresholdForFTLOptimizeAfterWarmUp=16000 \
   BUN_JSC_heapGrowthMaxIncrease=1 \
   MIMALLOC_PURGE_HOLES_MIN_INTERVAL=10000
 VOLUME /var/lib/muster

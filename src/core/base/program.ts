@@ -77,13 +77,16 @@ export function partArguments(part: Part, moduleUrl: string): readonly string[] 
  * one. An idle worker takes 74 MB and 0.44 % of a core then, instead of 79 MB and 0.59 %, and is as fast.
  * On machines with much memory the heap would grow to four times of what is in use before it is swept: twice
  * is as fast, and takes a busy controller from 318 MB to 225.
+ *
+ * The engine's last compiler (FTL) comes sooner instead: an idle node hardly reaches it, and a busy
+ * controller takes a tenth more submissions by it, for 4 to 9 MB.
  */
 export const lastingEnvironment: Readonly<Record<string, string>> = {
   BUN_JSC_thresholdForJITAfterWarmUp: '5000',
   BUN_JSC_thresholdForJITSoon: '1000',
   BUN_JSC_thresholdForOptimizeAfterWarmUp: '10000',
   BUN_JSC_thresholdForOptimizeAfterLongWarmUp: '10000',
-  BUN_JSC_thresholdForFTLOptimizeAfterWarmUp: '640000',
+  BUN_JSC_thresholdForFTLOptimizeAfterWarmUp: '16000',
   BUN_JSC_heapGrowthMaxIncrease: '1',
   MIMALLOC_PURGE_HOLES_MIN_INTERVAL: '10000',
 };
