@@ -3,6 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { partArguments } from '../src/core/base/program.ts';
+import { spread } from './support/median.ts';
 import { startNode } from './support/node.ts';
 
 const tasks = 1000;
@@ -31,8 +32,7 @@ export async function run(): Promise<void> {
       console.log(`${tasks} × true: ${ms.toFixed(0)} ms; GNU parallel: ${peerMs.toFixed(0)} ms`);
       return peerMs / ms;
     });
-    const median = ratios.toSorted((a, b) => a - b)[rounds >> 1]?.toFixed(2);
-    console.log(`${median} × as fast as GNU parallel, median of ${rounds} rounds`);
+    console.log(`${spread(ratios)} × as fast as GNU parallel, median of ${rounds} rounds`);
   } finally {
     await node.stop();
     rmSync(folder, { recursive: true });

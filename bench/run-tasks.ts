@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { MusterClient } from '../src/client/client.ts';
 import type { TaskSpec } from '../src/core/tasks/spec.ts';
+import { spread } from './support/median.ts';
 import { startNode } from './support/node.ts';
 
 const bind = '127.0.0.71';
@@ -80,8 +81,7 @@ async function compare(
     ratios.push(rate / peer);
     console.log(`/bin/true, ${isolation}: ${rate.toFixed(0)}/s; ${name}: ${peer.toFixed(0)}/s`);
   }
-  const median = ratios.toSorted((a, b) => a - b)[rounds >> 1]?.toFixed(2);
-  console.log(`/bin/true, ${isolation}: ${median} of the peer, median of ${rounds} rounds`);
+  console.log(`/bin/true, ${isolation}: ${spread(ratios)} of the peer, median of ${rounds} rounds`);
 }
 
 /** Processes per second of a bare Node program, `width` at once. */

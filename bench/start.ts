@@ -3,6 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { partArguments } from '../src/core/base/program.ts';
+import { median } from './support/median.ts';
 import { startNode } from './support/node.ts';
 import { nodePeer } from './support/peers.ts';
 
@@ -53,10 +54,6 @@ function timed(program: string, args: readonly string[], home: string): number {
   });
   if (status !== 0) throw new Error(`${program} ended with ${status}: ${String(stderr)}`);
   return performance.now() - startMs;
-}
-
-function median(values: readonly number[]): number {
-  return values.toSorted((a, b) => a - b)[values.length >> 1] ?? Number.NaN;
 }
 
 if (import.meta.main) await run();

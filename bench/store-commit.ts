@@ -1,18 +1,11 @@
-import {
-  closeSync,
-  fdatasyncSync,
-  mkdtempSync,
-  openSync,
-  readFileSync,
-  rmSync,
-  writeSync,
-} from 'node:fs';
+import { closeSync, fdatasyncSync, mkdtempSync, openSync, rmSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import type { TaskRecord } from '../src/core/tasks/records.ts';
 import type { Write } from '../src/ports/store.ts';
 import { encodeWrite } from '../src/stores/rows.ts';
 import { createCommitter } from '../src/stores/sqlite/commit.ts';
 import { openDatabase } from '../src/stores/sqlite/database.ts';
+import { migrate, ownMigrations } from '../src/stores/sqlite/migrate.ts';
 import { createSqliteStore } from '../src/stores/sqlite/store.ts';
 import { finishedTask, newTask } from '../src/stores/test-records.ts';
 
@@ -81,9 +74,8 @@ async function measureStore(path: string, writes: number, concurrency: number): 
 
 /** The same writes through the same statements, with nothing around them. */
 function measureBare(path: string, writes: number): Figures {
-  const schema = new URL('../src/stores/sqlite/migrations/0001-initial.sql', import.meta.url);
   const database = openDatabase(path);
-  database.exec(readFileSync(schema, 'utf8'));
+  migrate(database, ownMigrations());
   database.exec('pragma wal_autocheckpoint = 1000');
   const commit = createCommitter(database);
   const load = new TaskLoad();

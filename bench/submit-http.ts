@@ -1,24 +1,19 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { fileURLToPath } from 'node:url';
-import { makeTaskId } from '../src/core/base/ids.ts';
-import { newTask, type TaskRecord } from '../src/core/tasks/records.ts';
 import type { TaskSpec } from '../src/core/tasks/spec.ts';
-import { type TestCluster, testCluster } from '../src/doors/rest/test-cluster.ts';
-import { createSqliteStore } from '../src/stores/sqlite/store.ts';
+import { createThrowawayAuthority } from '../tests/support/throwaway-authority.ts';
 import { applyLoad, type LoadFigures } from './support/https-load.ts';
+import { spread } from './support/median.ts';
+import { cpuMilliseconds, startNode } from './support/node.ts';
 import { nodePeer } from './support/peers.ts';
 
 const clients = 50;
 const batchSize = 100;
-const warmUpSeconds = 1;
-const seconds = 3;
-/** Per measurement, so that the queue (`limits.activeTasksMax`) never refuses any. */
-const tasksMax = 80_000;
+/** After one to warm up. With the batches, all tasks have a place in the queue (`limits.activeTasksMax`). */
+const rounds = 9;
+const tasksPerRound = 15_000;
+const secondsMax = 20;
 
 /** About 200 bytes as JSON. No node can run it, so that only the submission is measured. */
 const spec: TaskSpec = {
@@ -30,102 +25,80 @@ const spec: TaskSpec = {
   queue_if_unsatisfiable: true,
 };
 
-/**
- * Submissions over HTTPS: 50 clients with one task each, and one client with batches of 100. Bare Node
- * first, then the door before a queue that does nothing, then the real queue on SQLite, durable.
- */
-export async function run(): Promise<void> {
-  const bare = await measureBare();
-  const idle = await testCluster({ submitTo: idleQueue });
-  await measure('door alone', idle, bare);
-  await idle.stop();
-  const folder = mkdtempSync(join(tmpdir(), 'muster-bench-'));
-  const durable = await testCluster({
-    store: createSqliteStore({ path: join(folder, 'store.sqlite') }),
-  });
-  await measure('queue and SQLite', durable, bare);
-  await durable.stop();
-  rmSync(folder, { recursive: true });
+interface Server {
+  readonly host: string;
+  readonly port: number;
+  readonly pid: number;
+  readonly key: string;
+  stop(): Promise<void>;
 }
 
-/** What plain `node:https` of Node 24 with JSON in and out can do here: the limit of the first figure. */
-async function measureBare(): Promise<number> {
-  const { credentials, stop } = await testCluster();
+/**
+ * Durable submissions over HTTPS to a real daemon: 50 clients with one task each, in turns with bare
+ * `node:https` on Node 24, which answers JSON and keeps nothing. Then one client with batches of 100.
+ */
+export async function run(): Promise<void> {
+  const bare = await startBare();
+  const muster = await startMuster();
+  try {
+    const ratios: number[] = [];
+    for (let round = 0; round <= rounds; round++) {
+      const peer = await submit(bare, 'bare node:https', clients, 1);
+      const own = await submit(muster, round === 0 ? 'Muster, cold' : 'Muster', clients, 1);
+      if (round > 0) ratios.push(own.requestsPerSecond / peer.requestsPerSecond);
+    }
+    console.log(`${spread(ratios)} of bare node:https, median of ${rounds} rounds`);
+    await submit(muster, `1 client, batches of ${batchSize}`, 1, batchSize);
+  } finally {
+    await bare.stop();
+    await muster.stop();
+  }
+}
+
+async function startBare(): Promise<Server> {
+  const { credentials } = await (await createThrowawayAuthority()).certify('controller');
   const program = fileURLToPath(new URL('./support/bare-https.js', import.meta.url));
   const server = spawn(nodePeer(), [program], { stdio: ['pipe', 'pipe', 'inherit'] });
   server.stdin.end(JSON.stringify({ key: credentials.keyPem, cert: credentials.certificatePem }));
   const [line] = await once(server.stdout, 'data');
-  const port = Number(line);
-  const figures = await loaded(port, '/', spec, '', clients, tasksMax);
-  print('bare node:https on Node 24, 50 clients', figures, 1, '');
-  server.kill();
-  await stop();
-  return figures.requestsPerSecond;
+  const stop = async () => {
+    server.kill();
+    await once(server, 'exit');
+  };
+  return { host: '127.0.0.1', port: Number(line), pid: server.pid ?? 0, key: '', stop };
 }
 
-async function measure(what: string, cluster: TestCluster, bare: number): Promise<void> {
-  const key = await cluster.key('operator');
-  const { port } = cluster.door;
-  const delays = monitorEventLoopDelay({ resolution: 1 });
-  delays.enable();
-  const single = await loaded(port, '/api/v1/tasks', spec, key, clients, tasksMax);
-  delays.disable();
-  const share = `${Math.round((100 * single.requestsPerSecond) / bare)} % of bare`;
-  const delayMs = (delays.percentile(99) / 1e6).toFixed(1);
-  print(`${what}, 50 clients`, single, 1, `${share}, event-loop delay p99 ${delayMs} ms`);
-  const tasks = Array.from({ length: batchSize }, () => spec);
-  const batches = await loaded(
-    port,
-    '/api/v1/tasks/batch',
-    { tasks },
-    key,
-    1,
-    tasksMax / batchSize,
-  );
-  print(`${what}, 1 client, batches of 100`, batches, batchSize, '');
+async function startMuster(): Promise<Server> {
+  const host = '127.0.0.20';
+  const node = await startNode(host);
+  const { key } = await node.client.ask('POST /keys', { name: 'bench', role: 'operator' });
+  return { host, port: 7443, pid: node.process.pid ?? 0, key, stop: () => node.stop() };
 }
 
-async function loaded(
-  port: number,
-  path: string,
-  json: unknown,
-  key: string,
+/** One round, printed. Throws when anything was refused: that would be no figure of submissions. */
+async function submit(
+  { host, port, pid, key }: Server,
+  what: string,
   connections: number,
-  requestsMax: number,
-) {
-  const body = JSON.stringify(json);
+  tasksEach: number,
+): Promise<LoadFigures> {
+  const path = tasksEach === 1 ? '/api/v1/tasks' : '/api/v1/tasks/batch';
+  const tasks = Array.from({ length: tasksEach }, () => spec);
+  const body = JSON.stringify(tasksEach === 1 ? spec : { tasks });
   const request =
-    `POST ${path} HTTP/1.1\r\nhost: 127.0.0.1:${port}\r\nauthorization: Bearer ${key}\r\n` +
+    `POST ${path} HTTP/1.1\r\nhost: ${host}:${port}\r\nauthorization: Bearer ${key}\r\n` +
     `content-type: application/json\r\ncontent-length: ${body.length}\r\n\r\n${body}`;
-  const load = { port, connections, request };
-  await applyLoad({ ...load, seconds: warmUpSeconds, requestsMax: requestsMax / 4 });
-  return await applyLoad({ ...load, seconds, requestsMax });
-}
-
-function print(what: string, figures: LoadFigures, tasksPerRequest: number, more: string): void {
-  const rate = Math.round(figures.requestsPerSecond * tasksPerRequest).toLocaleString('en');
+  const bounds = { seconds: secondsMax, requestsMax: tasksPerRound / tasksEach };
+  const beforeMs = cpuMilliseconds(pid);
+  const figures = await applyLoad({ host, port, connections, request, ...bounds });
+  if (figures.refused > 0) throw new Error(`${what}: ${figures.refused} requests were refused`);
+  const cpuUs = (1000 * (cpuMilliseconds(pid) - beforeMs)) / (figures.requests * tasksEach);
+  const rate = Math.round(figures.requestsPerSecond * tasksEach).toLocaleString('en');
   const times = `p50 ${figures.p50Ms.toFixed(2)} ms  p99 ${figures.p99Ms.toFixed(2)} ms`;
-  const refused = figures.refused > 0 ? `  ${figures.refused} REFUSED` : '';
-  console.log(`${what.padEnd(42)} ${rate.padStart(9)} tasks/s  ${times}  ${more}${refused}`);
-}
-
-let count = 0;
-
-/** Takes everything and keeps nothing. */
-async function idleQueue(
-  owner: string,
-  specs: readonly TaskSpec[],
-): Promise<readonly TaskRecord[]> {
-  const createdAt = Date.now();
-  return specs.map((one) =>
-    newTask({
-      id: makeTaskId(createdAt, ++count % 2 ** 20, 0),
-      owner,
-      spec: one,
-      priority: 2,
-      createdAt,
-    }),
+  console.log(
+    `${what.padEnd(26)} ${rate.padStart(7)} tasks/s  ${times}  ${cpuUs.toFixed(0)} µs of CPU each`,
   );
+  return figures;
 }
 
 if (import.meta.main) await run();

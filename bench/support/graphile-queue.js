@@ -2,9 +2,9 @@ import { createRequire } from 'node:module';
 
 /**
  * Durable no-op jobs through graphile-worker, tuned: how many a second, as the only line of output. Its
- * arguments: the folder of its packages, the address of a PostgreSQL, how many.
+ * arguments: the folder of its packages, the address of a PostgreSQL, how many to warm up with, how many.
  */
-const [modules = '', connectionString = '', count = ''] = process.argv.slice(2);
+const [modules = '', connectionString = '', warmUpCount = '', count = ''] = process.argv.slice(2);
 /**
  * What is used of them; they are no packages of Muster.
  *
@@ -25,12 +25,11 @@ const { run, runMigrations, Logger } = worker;
 const { Pool } = postgres;
 
 const logger = new Logger(() => () => {});
-const jobs = Number(count);
 const pgPool = new Pool({ connectionString, max: 20 });
 await runMigrations({ pgPool, logger });
 
-let done = 0;
-const all = Promise.withResolvers();
+let left = 0;
+let all = Promise.withResolvers();
 const preset = {
   worker: { localQueue: { size: 500 }, completeJobBatchDelay: 0, failJobBatchDelay: 0 },
 };
@@ -42,19 +41,28 @@ const runner = await run({
   noHandleSignals: true,
   taskList: {
     noop: () => {
-      done += 1;
-      if (done === jobs) all.resolve(undefined);
+      left -= 1;
+      if (left === 0) all.resolve(undefined);
     },
   },
 });
 const insert = `select graphile_worker.add_jobs(array(
   select row('noop', json_build_object('text', repeat('x', 400)), null, null, null, null, null, null)::graphile_worker.job_spec
   from generate_series(1, $1)))`;
-const startMs = performance.now();
-for (let added = 0; added < jobs; added += 100) await pgPool.query(insert, [100]);
-await all.promise;
-const left = 'select count(*)::int as jobs from graphile_worker.jobs';
-while ((await pgPool.query(left)).rows[0]?.jobs !== 0);
-console.log(Math.round((1000 * jobs) / (performance.now() - startMs)));
+const kept = 'select count(*)::int as jobs from graphile_worker.jobs';
+
+/** @param {number} jobs @returns {Promise<number>} jobs a second, until the last is known to be done */
+async function round(jobs) {
+  left = jobs;
+  all = Promise.withResolvers();
+  const startMs = performance.now();
+  for (let added = 0; added < jobs; added += 100) await pgPool.query(insert, [100]);
+  await all.promise;
+  while ((await pgPool.query(kept)).rows[0]?.jobs !== 0);
+  return (1000 * jobs) / (performance.now() - startMs);
+}
+
+await round(Number(warmUpCount));
+console.log(Math.round(await round(Number(count))));
 await runner.stop();
 await pgPool.end();

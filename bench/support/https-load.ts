@@ -4,6 +4,8 @@ import { connect, type TLSSocket } from 'node:tls';
 
 /** What to send, how, and for how long. */
 export interface Load {
+  /** Absent: 127.0.0.1. */
+  readonly host?: string;
   readonly port: number;
   /** Keep-alive connections, each with one request under way at a time. */
   readonly connections: number;
@@ -85,11 +87,11 @@ class Client {
 }
 
 async function run(load: Load): Promise<LoadFigures> {
-  const { port, connections, seconds, requestsMax, request } = load;
+  const { host = '127.0.0.1', port, connections, seconds, requestsMax, request } = load;
   const budget = { requestsLeft: requestsMax, spent: Promise.withResolvers<void>() };
   const clients = await Promise.all(
     Array.from({ length: connections }, async () => {
-      const socket = connect({ port, host: '127.0.0.1', rejectUnauthorized: false });
+      const socket = connect({ port, host, rejectUnauthorized: false });
       await once(socket, 'secureConnect');
       return new Client(socket, request, budget);
     }),

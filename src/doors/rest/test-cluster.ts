@@ -82,8 +82,6 @@ export interface TestClusterOptions {
   readonly alertChannels?: readonly AlertChannel[];
   /** What registries say; default: nothing. */
   readonly imageByDigest?: Seat['imageByDigest'];
-  /** Takes submissions in place of the queue. */
-  readonly submitTo?: Queue['submit'];
 }
 
 /** The controller as it ships, on a machine that has no more than what tests need, with its door open. */
@@ -110,7 +108,6 @@ export async function testCluster(options: TestClusterOptions = {}): Promise<Tes
   addNodeVerbs(controller.operations.answers, hostOf(hostCalls), here);
   const { ca, enrolment, identities, keys, operations, queue } = controller;
   controller.linkServer.counters.bad_json = 2;
-  if (options.submitTo !== undefined) queue.submit = options.submitTo;
   const credentials = {
     keyPem,
     certificatePem: membership.certificate_pem,

@@ -139,7 +139,9 @@ export function listQueries(filter: TaskFilter, page: TaskPage): { seqs: Sql; to
   const { from, conditions } = matching(filter);
   const { after, order, limit, offset } = page;
   const isBehind = `found.seq ${order === 'oldest' ? '>' : '<'} (select seq from tasks where id = ?)`;
-  const onPage = allOf(after === undefined ? conditions : [...conditions, test(isBehind, after)]);
+  const onPage = allOf(
+    after === undefined ? conditions : [...conditions, condition(isBehind, after)],
+  );
   const onAll = allOf(conditions);
   return {
     seqs: {
@@ -152,26 +154,26 @@ export function listQueries(filter: TaskFilter, page: TaskPage): { seqs: Sql; to
 
 /**
  * SQLite cannot know which condition is the most selective. That one finds tasks by its own index, if it has
- * one, and the others are looked up in `tasks_listed`.
+ * one, and the others are looked up in `tasks_listed`. That has no names: a name is always what finds.
  */
 function matching(filter: TaskFilter): { from: string; conditions: readonly Sql[] } {
   const { name, group, owner, nodeId, createdSince } = filter;
   const states = [...new Set(filter.states)];
   const marks = states.map(() => '?').join(', ');
   const [first, ...others] = [
-    name !== undefined && ((of: string) => test(`${of}.name = ?`, name)),
+    name !== undefined && ((of: string) => condition(`${of}.name = ?`, name)),
     group != null &&
-      ((of: string) => test(`${of}.group_id = ? and ${of}.element is not null`, group)),
-    states.length > 0 && ((of: string) => test(`${of}.state in (${marks})`, ...states)),
-  ].filter((condition) => condition !== false);
+      ((of: string) => condition(`${of}.group_id = ? and ${of}.element is not null`, group)),
+    states.length > 0 && ((of: string) => condition(`${of}.state in (${marks})`, ...states)),
+  ].filter((one) => one !== false);
   const listed = first ? 'listed' : 'found';
   const rest = [
-    ...others.map((condition) => condition(listed)),
-    group === null && test(`${listed}.element is null`),
-    owner !== undefined && test(`${listed}.owner = ?`, owner),
-    nodeId !== undefined && test(`${listed}.node_id = ?`, nodeId),
-    createdSince !== undefined && test(`${listed}.created_at >= ?`, createdSince),
-  ].filter((condition) => condition !== false);
+    ...others.map((on) => on(listed)),
+    group === null && condition(`${listed}.element is null`),
+    owner !== undefined && condition(`${listed}.owner = ?`, owner),
+    nodeId !== undefined && condition(`${listed}.node_id = ?`, nodeId),
+    createdSince !== undefined && condition(`${listed}.created_at >= ?`, createdSince),
+  ].filter((one) => one !== false);
   const index = `tasks ${listed} indexed by tasks_listed`;
   if (!first) return { from: index, conditions: rest };
   // A cross join keeps its order.
@@ -179,11 +181,11 @@ function matching(filter: TaskFilter): { from: string; conditions: readonly Sql[
   return { from, conditions: [first('found'), ...rest] };
 }
 
-function test(sql: string, ...values: SQLInputValue[]): Sql {
+function condition(sql: string, ...values: SQLInputValue[]): Sql {
   return { sql, values };
 }
 
 function allOf(conditions: readonly Sql[]): Sql {
-  const sql = conditions.map((condition) => condition.sql).join(' and ');
+  const sql = conditions.map((one) => one.sql).join(' and ');
   return { sql: sql && `where ${sql}`, values: conditions.flatMap(({ values }) => values) };
 }

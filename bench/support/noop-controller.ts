@@ -1,0 +1,134 @@
+import { fork } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { monitorEventLoopDelay } from 'node:perf_hooks';
+import { createSystemClock } from '../../src/adapters/clock/system-clock.ts';
+import { createSystemRandom } from '../../src/adapters/random/system-random.ts';
+import { TlsListener } from '../../src/adapters/tls/tls-listener.ts';
+import { LinkServer } from '../../src/controller/link-server.ts';
+import { Queue } from '../../src/controller/queue.ts';
+import { lastingEnvironment } from '../../src/core/base/program.ts';
+import { LinkEnvelope } from '../../src/core/link/line-codec.ts';
+import type { TaskSpec } from '../../src/core/tasks/spec.ts';
+import { createSqliteStore } from '../../src/stores/sqlite/store.ts';
+import { createThrowawayAuthority } from '../../tests/support/throwaway-authority.ts';
+
+/** Tasks that are submitted in one call. */
+const batchSize = 100;
+/** Calls under way at once: 50 clients. */
+const callersMax = 50;
+
+export interface NoopFigures {
+  readonly tasksPerSecond: number;
+  /** Of the controller's event loop, p99. */
+  readonly delayMs: number;
+}
+
+/**
+ * No-op tasks through a new controller (queue, SQLite store with its thread, link server) and a worker. Each
+ * is a process of its own, in which the engine is set as in a daemon.
+ */
+export async function measureNoop(warmUpCount: number, count: number): Promise<NoopFigures> {
+  const env = { ...lastingEnvironment, ...process.env };
+  const child = fork(import.meta.filename, [String(warmUpCount), String(count)], { env });
+  let figures: NoopFigures | undefined;
+  child.on('message', (told: NoopFigures) => {
+    figures = told;
+  });
+  await once(child, 'close');
+  if (figures === undefined) throw new Error('the controller ended without a figure');
+  return figures;
+}
+
+async function measure(warmUpCount: number, count: number): Promise<NoopFigures> {
+  const folder = mkdtempSync(join(tmpdir(), 'muster-bench-'));
+  const authority = await createThrowawayAuthority();
+  const controller = await authority.certify('controller');
+  const node = await authority.certify('worker');
+  const clock = createSystemClock();
+  const store = createSqliteStore({ path: join(folder, 'store.sqlite') });
+  await store.open();
+  await store.commit([
+    {
+      kind: 'document.put',
+      collection: 'nodes',
+      id: node.nodeId,
+      body: { id: node.nodeId, name: 'worker', state: 'active', draining: false, addresses: [] },
+    },
+  ]);
+  const queue = new Queue({ store, clock, random: createSystemRandom() });
+  await queue.start();
+  const listener = new TlsListener({
+    host: '127.0.0.1',
+    port: 0,
+    clock,
+    credentials: () => controller.credentials,
+    isAllowed: () => true,
+    refused: (address, reason) => console.error('refused', address, reason),
+  });
+  const log = { debug() {}, info() {}, warn: console.warn, error: console.error };
+  const envelope = new LinkEnvelope({ senderId: controller.nodeId, boot: 'bench' });
+  const measured = () => {};
+  const registered = () => [];
+  const parts = { listener, queue, envelope, clock, log, measured, registered, handlers: {} };
+  const links = new LinkServer(parts);
+  await links.start();
+  const worker = fork(new URL('../noop-worker.ts', import.meta.url));
+  worker.send({ ...node, port: listener.port });
+  await once(worker, 'message');
+  const delays = monitorEventLoopDelay({ resolution: 1 });
+  await round(queue, warmUpCount);
+  delays.enable();
+  const seconds = await round(queue, count);
+  delays.disable();
+  const figures = { tasksPerSecond: count / seconds, delayMs: delays.percentile(99) / 1e6 };
+  worker.kill();
+  await links.stop();
+  await queue.stop();
+  await store.close();
+  rmSync(folder, { recursive: true });
+  return figures;
+}
+
+/** Seconds until all of them were completed. */
+async function round(queue: Queue, count: number): Promise<number> {
+  const spec: TaskSpec = { command: ['noop'], resources: { cpus: 1, memory_bytes: 2 ** 20 } };
+  const specs = Array.from({ length: batchSize }, () => spec);
+  const startMs = performance.now();
+  let submitted = 0;
+  const client = async () => {
+    while (submitted < count) {
+      submitted += batchSize;
+      const tasks = await queue.submit('bench', specs);
+      const last = tasks.at(-1);
+      if (last) await completed(queue, last.id);
+    }
+  };
+  await Promise.all(Array.from({ length: callersMax }, client));
+  while (((await queue.counts()).completed ?? 0) < count)
+    await new Promise((go) => setImmediate(go));
+  return (performance.now() - startMs) / 1000;
+}
+
+function completed(queue: Queue, id: string): Promise<void> {
+  return new Promise((resolve) => {
+    const stop = queue.watch(id, (task) => {
+      if (task.state !== 'completed') return;
+      stop();
+      resolve();
+    });
+    void queue.task(id).then((task) => {
+      if (task?.state !== 'completed') return;
+      stop();
+      resolve();
+    });
+  });
+}
+
+if (import.meta.main) {
+  const [warmUpCount = 0, count = 0] = process.argv.slice(2).map(Number);
+  const figures = await measure(warmUpCount, count);
+  process.send?.(figures, () => process.exit());
+}
