@@ -19,7 +19,11 @@ export function ensureConsole(root) {
   // An installation without what developers need has no bundler.
   if (!existsSync(join(root, 'node_modules', 'vite'))) return;
   console.error('muster: building the console (once; a few seconds)');
-  const { status } = spawnSync(runtime, [builder], { stdio: 'ignore', timeout: buildMsMax });
+  const { status } = spawnSync(runtime, [builder], {
+    cwd: root,
+    stdio: 'ignore',
+    timeout: buildMsMax,
+  });
   if (status !== 0) {
     console.error(
       'muster: the console cannot be built; npm run build says why. The node runs without.',

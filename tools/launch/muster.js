@@ -8,7 +8,7 @@
 import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
-import { findRuntime, rememberRuntime } from './runtime.js';
+import { findRuntime, rememberRuntime, runtimeFlags } from './runtime.js';
 
 /** Exit code of a wrong set-up; the same as for a wrong configuration. */
 const exitSetup = 3;
@@ -50,5 +50,5 @@ async function runThere(runtime) {
   }
   if (isClone) rememberRuntime(root, runtime);
   const { waitFor } = await import('./wait-for.js');
-  await waitFor(runtime, [launcher, ...process.argv.slice(2)]);
+  await waitFor(runtime, [...runtimeFlags, launcher, ...process.argv.slice(2)]);
 }

@@ -3,6 +3,17 @@ import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 
 /**
+ * Without them Bun takes variables, settings and code from the working folder (`.env`, `bunfig.toml`,
+ * `tsconfig.json`), where a task may have put its output. `muster` and `partArguments` say the same.
+ */
+export const runtimeFlags = [
+  '--no-env-file',
+  '--no-install',
+  '--config=/dev/null',
+  '--tsconfig-override=/dev/null',
+];
+
+/**
  * Where `muster` of a clone looks for the Bun to start: a link, which lasts as long as the installation. The
  * folder belongs to whoever installed Muster: a shared temporary one would let others plant code.
  *

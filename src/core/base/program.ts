@@ -61,6 +61,17 @@ export function moduleAddress(name: string, moduleUrl: string): URL {
 }
 
 /**
+ * Without them the runtime takes variables, settings and code from the working folder (`.env`, `bunfig.toml`,
+ * `tsconfig.json`), where a task may have put its output. The one file is built not to.
+ */
+export const runtimeFlags: readonly string[] = [
+  '--no-env-file',
+  '--no-install',
+  '--config=/dev/null',
+  '--tsconfig-override=/dev/null',
+];
+
+/**
  * The arguments behind `process.execPath` with which this program becomes one of its parts.
  *
  * @param moduleUrl `import.meta.url` of any module below src/: run from the sources, the runtime wants the
@@ -68,7 +79,7 @@ export function moduleAddress(name: string, moduleUrl: string): URL {
  */
 export function partArguments(part: Part, moduleUrl: string): readonly string[] {
   if (isOneFile(moduleUrl)) return [part];
-  return [decodeURIComponent(moduleAddress('main', moduleUrl).pathname), part];
+  return [...runtimeFlags, decodeURIComponent(moduleAddress('main', moduleUrl).pathname), part];
 }
 
 /**
