@@ -8,20 +8,19 @@ import { join } from 'node:path';
 import { TLSSocket } from 'node:tls';
 import { promisify } from 'node:util';
 import { succeeds, toMusterError } from '../../core/base/errors.ts';
-import type { DoorFacts, MachineFacts } from '../../core/doctor/facts.ts';
+import { type DoorFacts, type MachineFacts, programNames } from '../../core/doctor/facts.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { TlsCredentials } from '../../ports/identity.ts';
 import type { Endpoint } from '../../ports/network.ts';
 import { createSystemClock } from '../clock/system-clock.ts';
 import { findEngine } from '../container/engine.ts';
+import { usualFolders } from '../exec/host.ts';
 import { MachineGpus } from '../gpu/machine-gpus.ts';
 import { PciGpus } from '../gpu/pci-gpus.ts';
 import { KernelFiles } from '../linux/kernel-files.ts';
 import { createTlsDialer } from '../tls/tls-connection.ts';
 
 const run = promisify(execFile);
-/** Programs that drivers use; only the first one is asked for. */
-const programNames = [...['bwrap', 'setpriv', 'python3', 'qemu-system-x86_64'], 'nvidia-ctk'];
 /** What installs packages, by the program that does it. */
 const installers = {
   'apt-get': 'apt-get install',
@@ -30,14 +29,6 @@ const installers = {
   pacman: 'pacman -S',
   zypper: 'zypper install',
 };
-const systemFolders = [
-  '/usr/local/bin',
-  '/usr/bin',
-  '/bin',
-  '/usr/local/sbin',
-  '/usr/sbin',
-  '/sbin',
-];
 /** Settings that forbid unprivileged user namespaces: the value that does, and one that does not. */
 const namespaceSettings = [
   ['kernel.apparmor_restrict_unprivileged_userns', '1', '0'],
@@ -114,7 +105,7 @@ async function forbiddingSettings(): Promise<readonly string[]> {
 async function findPrograms(names: readonly string[]): Promise<Readonly<Record<string, boolean>>> {
   const found = await Promise.all(
     names.map(async (name): Promise<[string, boolean]> => {
-      const here = systemFolders.map((folder) => isExecutable(join(folder, name)));
+      const here = usualFolders.map((folder) => isExecutable(join(folder, name)));
       return [name, (await Promise.all(here)).includes(true)];
     }),
   );

@@ -113,6 +113,7 @@ test('the disk is judged by what is free', () => {
 });
 
 test('the sandbox needs bubblewrap, and must work', () => {
+  assert.equal(found('isolation', { machine: { programs: { sh: false } } }).level, 'blocker');
   assert.match(found('isolation', { machine: { programs: {} } }).suggestion ?? '', /dnf install b/);
   const { level, details } = found('isolation', { machine: { sandboxProblem: 'no namespaces' } });
   assert.equal(level, 'warning');

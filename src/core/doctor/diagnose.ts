@@ -2,14 +2,15 @@ import { formatDuration } from '../base/duration.ts';
 import { formatSize } from '../base/size.ts';
 import { isoTime } from '../base/wall-time.ts';
 import { isValidAt } from '../trust/certificates.ts';
-import type {
-  ClockFacts,
-  Facts,
-  HostSigninFacts,
-  IdentityProblem,
-  MachineFacts,
-  NetworkFacts,
-  PeerFacts,
+import {
+  type ClockFacts,
+  type Facts,
+  type HostSigninFacts,
+  type IdentityProblem,
+  type MachineFacts,
+  type NetworkFacts,
+  type PeerFacts,
+  programNames,
 } from './facts.ts';
 
 /** What the facts mean, and what to do about it. */
@@ -148,13 +149,17 @@ function homeFinding({ home, homeProblem, diskFreeBytes }: MachineFacts): Findin
 
 function isolationFinding(machine: MachineFacts): Finding {
   const { programs, sandboxProblem, hasCgroups, isRoot, installCommand } = machine;
-  const missing = Object.keys(programs).filter((name) => programs[name] === false);
+  const missing = programNames.filter((name) => programs[name] === false);
   const details = missing.length === 0 ? [] : [`not installed: ${missing.join(', ')}`];
   const limits = hasCgroups
     ? 'control groups'
     : 'no control groups (memory is limited per process)';
   const uid = isRoot ? 'a user of its own per attempt' : 'tasks run as the user of the daemon';
-  if (programs['bwrap'] !== true) {
+  if (programs.sh === false) {
+    const todo = 'give this system a shell as /bin/sh; busybox is enough';
+    return trouble('blocker', 'isolation', 'no task can run here: there is no sh', todo, details);
+  }
+  if (programs.bwrap !== true) {
     const todo = `install it: ${installCommand} bubblewrap`;
     const summary = 'tasks cannot be sandboxed: bubblewrap is missing';
     return trouble('warning', 'isolation', summary, todo, details);
@@ -177,7 +182,7 @@ function isolationFinding(machine: MachineFacts): Finding {
 function networkOfServices({ programs, isRoot, installCommand }: MachineFacts): string {
   if (!isRoot)
     return 'services listen in the network of this machine, as Muster does not run as root';
-  if (programs['slirp4netns'] === true) return 'each service has a network of its own';
+  if (programs.slirp4netns === true) return 'each service has a network of its own';
   const todo = `${installCommand} slirp4netns`;
   return `services with --network listen in the network of this machine; to change that: ${todo}`;
 }

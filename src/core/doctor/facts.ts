@@ -7,6 +7,18 @@ export interface Facts {
   readonly network: NetworkFacts;
 }
 
+/** Programs that drivers use; a node does without all but the first. */
+export const programNames = [
+  'sh',
+  'bwrap',
+  'setpriv',
+  'slirp4netns',
+  'python3',
+  'qemu-system-x86_64',
+  'nvidia-ctk',
+] as const;
+type ProgramName = (typeof programNames)[number];
+
 export interface MachineFacts {
   /** `linux 6.18.1 x64`. */
   readonly system: string;
@@ -17,7 +29,7 @@ export interface MachineFacts {
   readonly homeProblem: string | null;
   readonly diskFreeBytes: number | null;
   /** Programs by name, and whether they are there. */
-  readonly programs: Readonly<Record<string, boolean>>;
+  readonly programs: Readonly<Partial<Record<ProgramName, boolean>>>;
   /** The Docker or Podman that runs images here; null: none does. */
   readonly engine: string | null;
   /** Why one that is installed does not; null: none is, or it does. */

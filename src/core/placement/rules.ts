@@ -69,6 +69,7 @@ export const rules: readonly Rule[] = [
     passes: ({ isolationLevels: levels }, { isolationLevels: needed }) =>
       needed === null ? levels.size > 0 : needed.some((level) => levels.has(level)),
     describe: ({ isolationLevels: levels }, { isolationLevels: needed }) => {
+      if (levels.size === 0) return 'it cannot run commands: muster doctor there says why';
       if (needed === null) return `needs any level, has ${list(levels)}`;
       const isRefused = Math.max(...needed) < Math.min(...levels);
       const setting = isRefused ? ' (worker.isolation_min there says what is allowed)' : '';
