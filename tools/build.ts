@@ -7,12 +7,13 @@
  *     npm run build -- --package      # none: what the npm package needs
  */
 import { spawnSync } from 'node:child_process';
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { buildProgram } from '../src/adapters/program-files/build-program.ts';
-import { platforms, programName } from '../src/core/base/program.ts';
+import { MusterError } from '../src/core/base/errors.ts';
+import { type Platform, platforms, programName } from '../src/core/base/program.ts';
 import { buildConsole } from './console/build-console.ts';
 
 const { values, positionals } = parseArgs({
@@ -30,8 +31,10 @@ if (unknown.length > 0) {
 const root = join(import.meta.dirname, '..');
 const output = join(root, 'dist');
 
-// The console is replaced when the new one is whole: a node may serve it now.
-const stale = existsSync(output) ? readdirSync(output).filter((name) => name !== 'console') : [];
+// These are replaced when the new ones are whole: a node may serve the console now, and a program may be all
+// that there is of its kind.
+const lasting = new Set(['console', 'SHA256SUMS', ...platforms.map(programName)]);
+const stale = existsSync(output) ? readdirSync(output).filter((name) => !lasting.has(name)) : [];
 for (const name of stale) rmSync(join(output, name), { recursive: true, force: true });
 const compiler = join(root, 'node_modules', '.bin', 'tsc');
 const options = { cwd: root, stdio: 'inherit' } as const;
@@ -44,13 +47,25 @@ if (values.package !== true) {
   const wanted = platforms.filter(
     (platform) => positionals.length === 0 || positionals.includes(platform),
   );
-  const sums: string[] = [];
-  for (const platform of wanted) {
-    const name = programName(platform);
+  for (const platform of wanted) await build(platform);
+  const names = platforms.map(programName).filter((name) => existsSync(join(output, name)));
+  const hashOf = (name: string) => hash('sha256', readFileSync(join(output, name)));
+  writeFileSync(
+    join(output, 'SHA256SUMS'),
+    names.map((name) => `${hashOf(name)}  ${name}\n`).join(''),
+  );
+}
+
+/** A kind that cannot be made is said by name, and the others are made all the same. */
+async function build(platform: Platform): Promise<void> {
+  const name = programName(platform);
+  try {
     await buildProgram(platform, join(output, name));
-    const hash = createHash('sha256').update(readFileSync(join(output, name)));
-    sums.push(`${hash.digest('hex')}  ${name}\n`);
     console.log(join('dist', name));
+  } catch (error) {
+    if (!(error instanceof MusterError)) throw error;
+    console.error([error.message, error.details, error.suggestion].join('\n  '));
+    if (existsSync(join(output, name))) console.error(`  dist/${name} is that of an earlier build`);
+    process.exitCode = 1;
   }
-  writeFileSync(join(output, 'SHA256SUMS'), sums.join(''));
 }

@@ -124,8 +124,19 @@ export async function startInBackground(
     },
   });
   options.onSpawn?.(child);
+  await once(child, 'spawn').catch((error: unknown) => {
+    throw notStarted(error);
+  });
   await waitUntilReady(child, logPath, options);
   return { child, logPath };
+}
+
+function notStarted(cause: unknown): MusterError {
+  return new MusterError('UNAVAILABLE', 'the node cannot be started', {
+    details: cause instanceof Error ? cause.message : String(cause),
+    suggestion: 'are /proc and /dev mounted, and may this user start more processes?',
+    cause,
+  });
 }
 
 async function waitUntilReady(

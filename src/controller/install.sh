@@ -43,6 +43,9 @@ elif [ "$(id -u)" = 0 ]; then
 else
   folder=$HOME/.local/bin
 fi
+if "$folder/muster" status </dev/null >/dev/null 2>&1; then
+  stop "a node runs here already. For another version: muster upgrade; for another cluster: muster leave"
+fi
 mkdir -p "$folder"
 file=$(mktemp "$folder/.muster.XXXXXX") || stop "$folder cannot be written"
 trap 'rm -f "$file"' EXIT
@@ -62,7 +65,7 @@ esac
 sha256=${answer%% *}
 key=$(printf %s "$code" | hash)
 if [ "$answer" != "$sha256 $(printf %s "$key$sha256" | hash)" ]; then
-  stop "$node gives no Muster for $platform to who has this code: was it used, or has it expired? Else see the log there"
+  stop "$node does not answer for this code: was it used, or has it expired? muster nodes invite makes another"
 fi
 
 get "$program/file?invitation=$invitation" >"$file" || stop "the file did not arrive whole; try again"
@@ -70,14 +73,18 @@ get "$program/file?invitation=$invitation" >"$file" || stop "the file did not ar
 chmod 755 "$file"
 mv -f "$file" "$folder/muster"
 echo "muster: installed as $folder/muster" >&2
+case :$PATH: in
+  *:"$folder":*) ;;
+  *) echo "muster: to call it by its name, put $folder into PATH" >&2 ;;
+esac
 
 MUSTER_JOIN=$code "$folder/muster" join --detach
 if [ "$(id -u)" = 0 ] && [ -d /run/systemd/system ]; then
   # From now on it starts with the machine.
   "$folder/muster" down
   "$folder/muster" service install
+elif [ -d /run/systemd/system ]; then
+  echo "muster: the node does not start with this machine until: muster down && muster service install" >&2
+else
+  echo "muster: there is no systemd here: let this machine run $folder/muster up --detach when it starts" >&2
 fi
-case :$PATH: in
-  *:"$folder":*) ;;
-  *) echo "muster: to call it by its name, put $folder into PATH" >&2 ;;
-esac

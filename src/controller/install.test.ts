@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -111,11 +111,27 @@ describe('the line that installs Muster on a machine without it', () => {
     );
   });
 
+  test('blames no tool for a script that is not the right one', async () => {
+    answers.script += '# more';
+    const said = await paste(installLine(node, invitation, code));
+    assert.equal(
+      said,
+      'muster: not installed: what came is not the script of this line\nexit code 1\n',
+    );
+  });
+
+  test('leaves the program of a node that runs as it is', async () => {
+    const running = '#!/bin/sh\n[ "$1" = status ]\n';
+    writeFileSync(join(folder, 'muster'), running, { mode: 0o755 });
+    assert.match(await paste(installLine(node, invitation, code)), /a node runs here already/);
+    assert.equal(readFileSync(join(folder, 'muster'), 'utf8'), running);
+  });
+
   test('says what it needs where the node cannot be reached', async () => {
     const said = await paste(installLine('http://127.0.0.1:9', invitation, code));
     assert.match(
       said,
-      /not installed: this needs curl or wget, and a way to http:\/\/127\.0\.0\.1:9\nexit code 1\n$/,
+      /not installed: this needs curl or wget, and a way to http:\/\/127\.0\.0\.1:9.*\nexit code 1\n$/,
     );
     assert.ok(!existsSync(join(folder, 'muster')));
   });

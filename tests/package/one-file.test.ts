@@ -155,6 +155,10 @@ describe('Muster as one file', () => {
         cp /usr/local/bin/muster /run/copy
         printf '\\252' | dd of=/run/copy bs=1 seek=170000000 conv=notrunc 2>/dev/null
         other upgrade /run/copy 2>&1 && exit 9
+        printf '\\177ELF\\0of another processor' >/run/alien
+        printf '\\nsha256:%s\\n' "$(sha256sum </run/alien | cut -c1-64)" >>/run/alien
+        chmod +x /run/alien
+        other upgrade /run/alien 2>&1 && exit 9
         other upgrade >/dev/null 2>&1 & killed=$!
         until [ -e /usr/local/bin/other.new-$killed ]; do sleep 0.1; done
         kill -9 $killed
@@ -169,6 +173,7 @@ describe('Muster as one file', () => {
       // Any member can answer there.
       assert.match(said, /from the node of this machine alone/);
       assert.match(said, /damaged on its way/);
+      assert.match(said, /this machine takes muster-linux-x64/);
       assert.match(said, /^muster\nother$/m);
       assert.match(said, new RegExp(`^${hashOf(program)} `, 'm'));
     } finally {

@@ -148,11 +148,19 @@ async function compile(
     });
   } catch (error) {
     throw new MusterError('UNAVAILABLE', `Muster for ${platform} cannot be made here`, {
-      details: error instanceof Error ? error.message : String(error),
-      suggestion: 'its runtime comes from the npm registry: is that reachable from this machine?',
+      details: reasonOf(error),
+      suggestion:
+        'its runtime comes from the npm registry: let this machine reach that, or make the file on one that ' +
+        `does, by npm run build -- ${platform}, and copy it`,
       cause: error,
     });
   }
+}
+
+/** The bundler says only that it failed; why, stands in the errors within. */
+function reasonOf(error: unknown): string {
+  const first: unknown = error instanceof AggregateError ? (error.errors[0] ?? error) : error;
+  return first instanceof Error ? first.message : String(first);
 }
 
 async function seal(path: string): Promise<void> {

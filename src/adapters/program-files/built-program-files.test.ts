@@ -33,6 +33,8 @@ describe('the one files that a controller makes', () => {
       await assert.rejects(files.get('linux-arm64'), {
         code: 'UNAVAILABLE',
         message: /linux-arm64/,
+        details: /download/i,
+        suggestion: /npm run build -- linux-arm64/,
       });
     }
     await files.stop();

@@ -78,6 +78,10 @@ export async function inviteNode(
     local_role: localRole,
   });
   await cli.showOne(joinCodeView, code);
+  if (cli.format !== 'table' || cli.quiet) return;
+  await cli.note(
+    'paste the command into a shell of the next machine; where there is no Muster yet, the long line',
+  );
 }
 
 /** The request meant: by id or name, or the only one there is. */

@@ -69,8 +69,9 @@ export async function listTasks(cli: Cli, _: Arguments, options: ListOptions): P
     items.push(...found.items.slice(0, room));
     total += found.total;
   }
-  const none = hasGroups ? 'no other tasks' : 'no tasks; try: muster run -- uname -a';
-  await cli.showList(taskListView(), items, none);
+  const isFiltered = [state, node, owner, name, group, since].some((one) => one !== undefined);
+  const none = isFiltered ? 'no tasks match' : 'no tasks; try: muster run -- uname -a';
+  await cli.showList(taskListView(), items, hasGroups ? 'no other tasks' : none);
   if (isTable && items.length < total) {
     await cli.note(`${items.length} of ${total} tasks; more with: --limit ${total}`);
   }

@@ -14,6 +14,7 @@ import { MusterError } from '../../core/base/errors.ts';
 import {
   isOneFile,
   type Platform,
+  programName,
   programSeal,
   programSealBytes,
   version,
@@ -105,10 +106,14 @@ async function offerOfCluster(cli: Cli): Promise<Offer> {
   // The node here knows its controllers by their keys.
   if (!(await cli.isLocal())) throw fromAnyMember();
   const client = await cli.client();
-  // Written into the file when it was built.
-  const platform = (await readFile(join(import.meta.dirname, 'platform'), 'utf8')) as Platform;
+  const platform = await ownPlatform();
   const { version: offered, sha256, size_bytes: sizeBytes } = await made(cli, client, platform);
   return { version: offered, sha256, sizeBytes, read: () => client.readProgram(platform) };
+}
+
+async function ownPlatform(): Promise<Platform> {
+  // Written into the file when it was built.
+  return (await readFile(join(import.meta.dirname, 'platform'), 'utf8')) as Platform;
 }
 
 type MadeProgram = ProgramView & { readonly sha256: string; readonly size_bytes: number };
@@ -126,7 +131,7 @@ async function made(cli: Cli, client: MusterClient, platform: Platform): Promise
 async function offerOfFile(path: string): Promise<Offer> {
   const found = await stat(path).catch(() => undefined);
   if (!found?.isFile()) {
-    throw new MusterError('NOT_FOUND', 'there is no such file', {
+    throw new MusterError('NOT_FOUND', found ? 'this is no file' : 'there is no such file', {
       details: path,
       suggestion: 'without a file, the Muster of the cluster is taken: muster upgrade',
     });
@@ -155,16 +160,18 @@ async function refuseDamaged(path: string, sizeBytes: number): Promise<void> {
 
 /** Starts it: what does not run here must not take the place of what does. */
 async function versionOf(path: string): Promise<string> {
-  const { stdout } = await promisify(execFile)(path, ['--version'], {
-    timeout: versionMsMax,
-    killSignal: 'SIGKILL',
-  }).catch((error: unknown) => {
+  let stdout: string;
+  try {
+    // For a file of another processor it throws instead of rejecting.
+    const options = { timeout: versionMsMax, killSignal: 'SIGKILL' } as const;
+    ({ stdout } = await promisify(execFile)(path, ['--version'], options));
+  } catch (error) {
     throw new MusterError('INVALID_ARGUMENT', 'this file is no Muster for this machine', {
-      details: error instanceof Error ? error.message : path,
-      suggestion: `see what this machine is: uname -sm`,
+      details: `it does not start: ${error instanceof Error ? error.message : path}`,
+      suggestion: `this machine takes ${programName(await ownPlatform())}, which must be executable: chmod +x`,
       cause: error,
     });
-  });
+  }
   const [, offered] = /^muster (\d\S*)$/m.exec(stdout) ?? [];
   if (offered !== undefined) return offered;
   throw new MusterError('INVALID_ARGUMENT', 'this file is no Muster', { details: path });

@@ -167,7 +167,7 @@ function routesForInvited(app: App, { join }: Operations): void {
         (error: unknown) => {
           if (!(error instanceof MusterError) || error.code !== 'UNAVAILABLE') throw error;
           // Clients for the shell show no answer that is an error.
-          return `cannot: ${error.message} (${error.details})`;
+          return `cannot: ${error.message} (${error.details}); ${error.suggestion}`;
         },
       );
       return reply.type(plain).send(`${line}\n`);
