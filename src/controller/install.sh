@@ -10,8 +10,13 @@ stop() {
 }
 
 # The certificate there is not trusted yet: what comes from there is compared with what the code proves.
+# Whoever answers may never stop: $2 is the most bytes that are taken.
 get() {
-  if command -v curl >/dev/null; then curl -fsSk "$1"; else wget -qO- --no-check-certificate "$1"; fi
+  if command -v curl >/dev/null; then
+    curl -fsSk --noproxy '*' "$1"
+  else
+    wget -qO- -Y off --no-check-certificate "$1"
+  fi | head -c "$2"
 }
 
 hash() {
@@ -43,9 +48,6 @@ elif [ "$(id -u)" = 0 ]; then
 else
   folder=$HOME/.local/bin
 fi
-if "$folder/muster" status </dev/null >/dev/null 2>&1; then
-  stop "a node runs here already. For another version: muster upgrade; for another cluster: muster leave"
-fi
 mkdir -p "$folder"
 file=$(mktemp "$folder/.muster.XXXXXX") || stop "$folder cannot be written"
 trap 'rm -f "$file"' EXIT
@@ -56,11 +58,13 @@ program=$join/programs/$platform
 node=${join%/api/*}
 echo "muster: asking $node for Muster on $platform; the first time that may take minutes" >&2
 # "SHA256 PROOF", "making", or why it cannot.
-while answer=$(get "$program?invitation=$invitation") && [ "$answer" = making ]; do
+while answer=$(get "$program?invitation=$invitation" 1024) && [ "$answer" = making ]; do
   echo "muster: it is not ready yet …" >&2
 done
 case $answer in
-  'cannot: '*) stop "$(printf %s "${answer#*: }" | tr -cd '[:print:]')" ;;
+  # Nothing proves that its words are those of the node, so they are not shown.
+  'cannot: '*) stop "$node cannot make Muster for $platform: that takes free disk there, and for another kind \
+than its own the npm registry. Or copy muster-$platform of npm run build here, then: muster join CODE" ;;
 esac
 sha256=${answer%% *}
 key=$(printf %s "$code" | hash)
@@ -68,9 +72,15 @@ if [ "$answer" != "$sha256 $(printf %s "$key$sha256" | hash)" ]; then
   stop "$node does not answer for this code: was it used, or has it expired? muster nodes invite makes another"
 fi
 
-get "$program/file?invitation=$invitation" >"$file" || stop "the file did not arrive whole; try again"
-[ "$(hash <"$file")" = "$sha256" ] || stop "the file that came is not the one of the cluster; try again"
+# It may be newer, and its node of another cluster.
+if [ -e "$folder/muster" ] && ! { [ -f "$folder/muster" ] && [ "$(hash <"$folder/muster")" = "$sha256" ]; }; then
+  stop "there is another $folder/muster already: use that (muster join CODE, muster upgrade), or remove it"
+fi
+
+get "$program/file?invitation=$invitation" 536870912 >"$file" || stop "the file cannot be written: is the disk of $folder full?"
+[ "$(hash <"$file")" = "$sha256" ] || stop "the file that came is not whole, or not the one of the cluster; try again"
 chmod 755 "$file"
+"$file" --version >/dev/null || stop "it does not start in $folder: MUSTER_INSTALL_FOLDER can name another one"
 mv -f "$file" "$folder/muster"
 echo "muster: installed as $folder/muster" >&2
 case :$PATH: in

@@ -67,9 +67,9 @@ const scriptHash = createHash('sha256').update(script.trimEnd()).digest('hex');
 export function installLine(node: string, invitation: string, code: string): string {
   return [
     `echo ${code} | sh -c 'n=${node}/api/v1/join; x() { echo "muster: not installed: $1" >&2; exit 1; };`,
-    'g="curl -fsSk"; command -v curl >/dev/null || g="wget -qO- --no-check-certificate";',
-    `s=$($g $n/install.sh) || x "this needs curl or wget, and a way to $n; or copy Muster here as one file";`,
-    `[ "$(printf %s "$s" | sha256sum | cut -c1-64)" = ${scriptHash} ] || x "what came is not the script of this line";`,
+    'g="curl -fsSk --noproxy *"; set -f; command -v curl >/dev/null || g="wget -qO- -Y off --no-check-certificate";',
+    `s=$($g $n/install.sh | head -c 65536); [ "$s" ] || x "this needs curl or wget, and a way to $n; or copy Muster here as one file";`,
+    `[ "$(printf %s "$s" | sha256sum | cut -c1-64)" = ${scriptHash} ] || x "sha256sum does not confirm the script that came";`,
     `sh -c "$s" muster $n ${invitation}'`,
   ].join(' ');
 }
