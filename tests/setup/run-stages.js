@@ -43,15 +43,18 @@ export async function runStages(stages, context) {
     }
     for (const outcome of found.outcomes) outcomes.set(outcome.name, outcome);
   };
-  const runNext = async () => {
-    for (let job = waiting.shift(); job; job = waiting.shift()) {
+  /** @param {Job[]} jobs */
+  const runNext = async (jobs) => {
+    for (let job = jobs.shift(); job; job = jobs.shift()) {
       await runOne(job);
       const { name } = job.stage;
       left.set(name, (left.get(name) ?? 0) - 1);
       if (left.get(name) === 0) say(summary(name, [...outcomes.values()]));
     }
   };
-  await Promise.all(Array.from({ length: context.jobsAtOnce }, runNext));
+  const together = waiting.filter((job) => !isAlone(job));
+  await Promise.all(Array.from({ length: context.jobsAtOnce }, () => runNext(together)));
+  await runNext(waiting.filter(isAlone));
 
   const failures = [...outcomes.values()].filter(
     ({ failed, files }) => failed > 0 && files.length > 0,
@@ -68,6 +71,11 @@ export async function runStages(stages, context) {
     if (!isBad) unsteady.push(failure);
   }
   return { outcomes: [...outcomes.values()], unsteady };
+}
+
+/** @param {Job} job */
+function isAlone({ stage: { alone }, files }) {
+  return alone !== undefined && files.some((file) => file.startsWith(`${alone}/`));
 }
 
 /** @param {string} name */

@@ -67,3 +67,21 @@ test('when a runner of several files dies, they run again together', async () =>
     ['shared/b.test.ts', 1, 0],
   ]);
 });
+
+test('what has to run alone begins when all else has ended', async () => {
+  const mark = JSON.stringify(join(root, 'ended'));
+  const codes = {
+    early: `if (!existsSync(${mark})) throw new Error('too early');`,
+    late: `writeFileSync(${mark}, '');`,
+  };
+  for (const [folder, code] of Object.entries(codes)) {
+    mkdirSync(join(root, folder));
+    writeFileSync(
+      join(root, folder, 'a.test.ts'),
+      `import { test } from 'node:test'; import { existsSync, writeFileSync } from 'node:fs'; test('it', () => { ${code} });`,
+    );
+  }
+  const stage = { name: 'both', about: '', tests: ['early', 'late'], alone: 'early' };
+  const { outcomes, unsteady } = await runStages([stage], { ...context, jobsAtOnce: 1 });
+  assert.deepEqual([outcomes.map(({ passed }) => passed), unsteady], [[1, 1], []]);
+});

@@ -14,6 +14,8 @@
  * @property {boolean} [quick] part of `npm run test:quick`
  * @property {readonly string[]} [soak] only `npm run test:soak` runs this stage, and with it the files below
  *   these folders whose inputs are random, many times as long: see tests/support/soak.ts
+ * @property {string} [alone] the files in this folder run last, each with nothing beside it: they compare
+ *   what a daemon holds at two times, which needs the same load at both
  * @property {number} [filesPerJob] test files that share a runner, where its start takes longer than they
  *   do; default 1
  * @property {number} [testsAtOnce] the tests of a file run side by side, where they mostly wait and each has
@@ -35,7 +37,7 @@
 /** Tests beside the code that wait for real files, processes and sockets, and so take minutes. */
 const outerTests = [
   ...['src/adapters', 'src/cli', 'src/client', 'src/daemon', 'src/doors', 'src/stores'],
-  ...['src/memberlist.test.ts', 'src/node/gossip'],
+  ...['src/controller/install.test.ts', 'src/memberlist.test.ts', 'src/node/gossip'],
   ...['src/node/gateway.test.ts', 'src/node/memory.test.ts'],
   ...['tests/setup/jobs.test.ts', 'tools/launch'],
 ];
@@ -197,6 +199,7 @@ export const stages = [
     about:
       'what takes long: everything random with fresh seeds, many times as long, and half an hour of use',
     tests: ['tests/soak'],
+    alone: 'tests/soak',
     soak: ['tests', 'src', 'console', 'tools'],
     startsMuster: true,
     root: true,
