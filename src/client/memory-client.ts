@@ -79,6 +79,7 @@ export class MemoryClient {
     const place = `${access.node} (${host}:${port})`;
     const socket = connect({
       ...{ host, port, ca },
+      rejectUnauthorized: true,
       // Nodes are known by their ids: their addresses change.
       checkServerIdentity: (_, certificate) => {
         const peer = readPeerCertificate(certificate);

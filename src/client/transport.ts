@@ -254,7 +254,11 @@ function isSuccess(status: number): boolean {
 
 function tlsOptions({ tls }: Endpoint): ConnectionOptions {
   if (tls === undefined) return {};
-  return { ca: tls.ca, ...(tls.anyHost ? { checkServerIdentity: () => undefined } : {}) };
+  return {
+    ca: tls.ca,
+    rejectUnauthorized: true,
+    ...(tls.anyHost ? { checkServerIdentity: () => undefined } : {}),
+  };
 }
 
 /** Where requests go, and who sends them. */

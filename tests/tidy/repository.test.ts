@@ -3,6 +3,7 @@ import { test } from 'node:test';
 import { boundedDoors } from './bounded-doors.ts';
 import { casts } from './casts.ts';
 import { changelog } from './changelog.ts';
+import { checkedPeers } from './checked-peers.ts';
 import { committedSeeds } from './committed-seeds.ts';
 import { docComments } from './doc-comments.ts';
 import { droppedPromises } from './dropped-promises.ts';
@@ -26,6 +27,7 @@ const rules: Readonly<Record<string, Rule>> = {
   'what a task may have written is opened with care': untrustedFiles,
   'folders that others have filled are deleted beside the daemon': untrustedTrees,
   'every door bounds its connections': boundedDoors,
+  'no variable switches off the check of a node': checkedPeers,
   'no time that another machine told keeps a list from being shown': shownTimes,
   'tests assert no measured time': timedTests,
   'tests have the same random inputs in every run': committedSeeds,

@@ -3,6 +3,7 @@ import { describe, test } from 'node:test';
 import { boundedDoors } from './bounded-doors.ts';
 import { casts } from './casts.ts';
 import { changelog } from './changelog.ts';
+import { checkedPeers } from './checked-peers.ts';
 import { committedSeeds } from './committed-seeds.ts';
 import { docComments } from './doc-comments.ts';
 import { droppedPromises } from './dropped-promises.ts';
@@ -164,6 +165,13 @@ test('a server that listens has a bound for its connections', () => {
   assert.deepEqual(places(boundedDoors([example('src/doors/x.ts', open)])), ['src/doors/x.ts:2']);
   assert.deepEqual(boundedDoors([example('src/doors/x.ts', bounded)]), []);
   assert.deepEqual(boundedDoors([example('src/doors/x.ts', trial)]), []);
+});
+
+test('who checks the name of a node says that a wrong one is refused', () => {
+  const lax = 'connect({\n  ca,\n  checkServerIdentity: check,\n});';
+  const strict = lax.replace('ca,', 'rejectUnauthorized: true,');
+  assert.deepEqual(places(checkedPeers([example('src/doors/x.ts', lax)])), ['src/doors/x.ts:3']);
+  assert.deepEqual(checkedPeers([example('src/doors/x.ts', strict)]), []);
 });
 
 test('times are shown by what never throws', () => {

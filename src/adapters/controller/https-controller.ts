@@ -175,6 +175,7 @@ export class HttpsControllerFiles implements ControllerDoor {
       key: keyPem,
       cert: certificatePem,
       ca: caPem,
+      rejectUnauthorized: true,
       checkServerIdentity: checkNodeIdentity(target.nodeId),
     });
     this.#known = { key, agent };
@@ -289,6 +290,7 @@ function trustOf(caPem: string | null) {
   if (caPem === null) return { rejectUnauthorized: false };
   return {
     ca: caPem,
+    rejectUnauthorized: true,
     checkServerIdentity: (_host: string, certificate: object) => {
       const peer = readPeerCertificate(certificate);
       return peer.ok ? undefined : new MusterError('UNAUTHENTICATED', peer.problem);

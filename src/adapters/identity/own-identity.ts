@@ -148,6 +148,7 @@ export async function controllerAt(
     agent: false,
     signal: AbortSignal.timeout(answerMs),
     ...{ key: keyPem, cert: certificatePem, ca: caPem },
+    rejectUnauthorized: true,
     checkServerIdentity: checkNodeIdentity(nodeId),
   });
   try {

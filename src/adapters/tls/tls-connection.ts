@@ -106,6 +106,7 @@ export function createTlsDialer(credentials: () => TlsCredentials): DialLine {
       cert: certificatePem,
       ca: caPem,
       minVersion: 'TLSv1.3',
+      rejectUnauthorized: true,
       // Nodes are known by their id, whatever address they have today.
       checkServerIdentity:
         target.nodeId === null ? () => undefined : checkNodeIdentity(target.nodeId),
@@ -144,6 +145,7 @@ export async function isNodeAt(nodeId: string, to: Endpoint, caPem: string): Pro
     ...to,
     ca: caPem,
     timeout: answerMs,
+    rejectUnauthorized: true,
     checkServerIdentity: checkNodeIdentity(nodeId),
   });
   socket.once('timeout', () => socket.destroy(new Error('no answer')));

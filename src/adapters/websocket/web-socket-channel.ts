@@ -129,6 +129,7 @@ export async function dialWebSocket(
     key: keyPem,
     cert: certificatePem,
     ca: caPem,
+    rejectUnauthorized: true,
     checkServerIdentity: checkNodeIdentity(nodeId),
   });
   const socket = new WebSocket(url, {

@@ -275,6 +275,13 @@ export const limits = {
   httpConnectionsMax: 4096,
   /** Requests under way at once on one connection of HTTP/2. Past it they wait in the client. */
   http2StreamsMax: 128,
+  /** Requests that wait behind another on one connection of HTTP/1.1. Past it the connection ends. */
+  pipelinedRequestsMax: 16,
+  /**
+   * Calls that a node passes on to a controller at once: half of what that has connections for. Past it the
+   * address that has most of them loses its oldest.
+   */
+  forwardedCallsMax: 2048,
   /**
    * Bytes of bodies on HTTP/2 connections that a door or a gateway keeps because their receivers do not take
    * them. Past it the address that has most loses its oldest request.

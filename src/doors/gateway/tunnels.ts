@@ -83,6 +83,7 @@ async function openTunnel(
     ca: caPem,
     minVersion: 'TLSv1.3',
     ALPNProtocols: [tunnelProtocol],
+    rejectUnauthorized: true,
     checkServerIdentity: checkNodeIdentity(nodeId),
   });
   socket.setNoDelay(true);

@@ -24,6 +24,7 @@ import type { App } from './app-types.ts';
 import { isOfGroup } from './authenticate.ts';
 import { failure } from './envelope.ts';
 import type { Http2Sessions } from './http2-sessions.ts';
+import { oneAtATime } from './pipelining.ts';
 import type { ClusterAuthorities } from './routes/open.ts';
 import { isWebSocket, routeUpgrade } from './upgrade.ts';
 
@@ -87,8 +88,9 @@ export class Door {
   async start(): Promise<void> {
     const { isLazy, host, port, socketPath, credentials, timing, clock } = this.#parts;
     if (!isLazy) await this.#ready();
-    this.#http1 = createServer(http1OptionsOf(timing), this.#answer);
-    this.#http1.on('checkExpectation', this.#answer);
+    const answer = oneAtATime(this.#answer);
+    this.#http1 = createServer(http1OptionsOf(timing), answer);
+    this.#http1.on('checkExpectation', answer);
     this.#http1.on('clientError', createBadRequestHandler(clock));
     this.#http1.on('upgrade', (request: IncomingMessage, socket: Duplex, head: Buffer) =>
       this.#withApp(socket, (app) => routeUpgrade(app, request, socket, head)),

@@ -10,6 +10,8 @@ import { type Duplex, Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { TLSSocket } from 'node:tls';
 import { MusterError, toMusterError } from '../../core/base/errors.ts';
+import { addressGroup, FairShare } from '../../core/base/fair-share.ts';
+import { limits } from '../../core/base/limits.ts';
 import { checkNodeIdentity } from '../../core/trust/certificates.ts';
 import { tlsError } from '../../core/trust/tls-errors.ts';
 import type { TlsCredentials } from '../../ports/identity.ts';
@@ -20,6 +22,8 @@ interface ForwarderParts {
   credentials(): TlsCredentials;
   /** In the order they are to be tried. */
   controllers(): readonly ForwardTarget[];
+  /** Default: `limits.forwardedCallsMax`. */
+  readonly callsMax?: number;
 }
 
 /** A controller that does not answer the connection within this time is passed over. */
@@ -40,10 +44,13 @@ export class Forwarder {
   readonly #parts: ForwarderParts;
   readonly #agents = new Map<string, Agent>();
   readonly #seal = randomUUID();
+  /** Each takes a connection to a controller, and a stranger can make over a hundred on one of theirs. */
+  readonly #calls: FairShare<AbortController>;
   #credentials = '';
 
   constructor(parts: ForwarderParts) {
     this.#parts = parts;
+    this.#calls = new FairShare(parts.callsMax ?? limits.forwardedCallsMax);
   }
 
   /** Cuts what is under way. */
@@ -56,14 +63,16 @@ export class Forwarder {
    * Sends the call to the first controller that can be reached, and resolves with its answer.
    * @param source where the call came from
    * @param extra headers that say for whom
+   * @param life aborts when the call is over, also when it went well
    * Rejects with UNAVAILABLE, and says which were tried and why they failed.
    */
   async send(
     request: IncomingMessage,
     source: string,
     extra: readonly string[],
-    signal: AbortSignal,
+    life: AbortSignal,
   ): Promise<IncomingMessage> {
+    const signal = this.#admit(source, life);
     const body = new UntakenBody(request);
     const headers = [...this.#headers(request, source, extra), ...body.framing];
     const failures: Failure[] = [];
@@ -108,6 +117,20 @@ export class Forwarder {
     throw unreachable(failures);
   }
 
+  /** Returns a signal that also aborts when the call has to make room for others. */
+  #admit(source: string, life: AbortSignal): AbortSignal {
+    if (life.aborted) throw toMusterError(life.reason);
+    const call = new AbortController();
+    const end = () => {
+      this.#calls.giveBack(call);
+      call.abort(life.reason);
+    };
+    life.addEventListener('abort', end, { once: true });
+    for (const surplus of this.#calls.take(addressGroup(source), call))
+      surplus.abort(tooManyCalls());
+    return call.signal;
+  }
+
   #headers({ rawHeaders }: IncomingMessage, source: string, extra: readonly string[]): string[] {
     const own = [sealHeader, this.#seal, forwardedForHeader, source, ...extra];
     return [...passedOn(rawHeaders), ...own];
@@ -123,8 +146,11 @@ export class Forwarder {
     }
     const known = this.#agents.get(`${id} ${https}`);
     if (known !== undefined) return known;
-    const checkServerIdentity = checkNodeIdentity(id);
-    const agent = new Agent({ keepAlive: true, key, cert, ca, checkServerIdentity });
+    const agent = new Agent({
+      ...{ keepAlive: true, key, cert, ca },
+      rejectUnauthorized: true,
+      checkServerIdentity: checkNodeIdentity(id),
+    });
     this.#agents.set(`${id} ${https}`, agent);
     return agent;
   }
@@ -251,6 +277,13 @@ class UntakenBody {
   }
 }
 
+function tooManyCalls(): MusterError {
+  return new MusterError('RESOURCE_EXHAUSTED', 'this node passes on too many calls at once', {
+    details: 'most of them came from this address',
+    suggestion: 'make fewer at a time, or ask a controller itself',
+  });
+}
+
 /** Why a controller did not answer. */
 interface Failure {
   readonly at: string;
@@ -335,6 +368,7 @@ async function askUpgrade(
     key: keyPem,
     cert: certificatePem,
     ca: caPem,
+    rejectUnauthorized: true,
     checkServerIdentity: checkNodeIdentity(id),
     // A connection of its own, which is the client's from then on.
     agent: false,

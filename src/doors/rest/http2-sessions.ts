@@ -118,6 +118,15 @@ class Http2Request extends Http2ServerRequest {
 }
 
 class Http2Response extends Http2ServerResponse<Http2Request> {
+  static {
+    // Node declares it, but has it only for HTTP/1.1.
+    Object.defineProperty(this.prototype, 'destroyed', {
+      get(this: Http2Response) {
+        return this.stream.destroyed;
+      },
+    });
+  }
+
   /** Node would end it in a way that lets half an answer look like a whole one. */
   override destroy(): this {
     this.stream.close(constants.NGHTTP2_INTERNAL_ERROR);

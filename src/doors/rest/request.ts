@@ -118,6 +118,12 @@ export class Reply {
     return this.code(status).header('location', to).send();
   }
 
+  /** Calls back when the answer is complete or its client gone: at once, if that is so already. */
+  whenOver(listener: () => void): void {
+    if (this.raw.destroyed) listener();
+    else this.raw.once('close', listener);
+  }
+
   /** Whoever calls it answers by `raw`. */
   hijack(): this {
     this.#isSent = true;
@@ -177,7 +183,7 @@ export class Reply {
       this.#isSent = false;
       this.#parts.fail(this, error);
     });
-    raw.once('close', () => source.destroy());
+    this.whenOver(() => source.destroy());
     source.pipe(raw);
   }
 }

@@ -9,7 +9,7 @@ const lookMs = 5000;
 /** Aborts when the client is gone, or the answer is complete. Ends with the caller's rights. */
 export function clientLife(reply: Reply): AbortSignal {
   const gone = new AbortController();
-  reply.raw.once('close', () => gone.abort(clientIsGone()));
+  reply.whenOver(() => gone.abort(clientIsGone()));
   cutWithoutRights(reply);
   return gone.signal;
 }
@@ -24,9 +24,8 @@ export function lifeOf(reply: Reply, stopping: AbortSignal): AbortSignal {
 }
 
 /** For what takes long: meanwhile a key may be revoked, a session end, a role be taken away. */
-export function cutWithoutRights({ request, raw }: Reply): void {
-  const stop = watchRights(request, () => raw.destroy());
-  raw.once('close', stop);
+export function cutWithoutRights(reply: Reply): void {
+  reply.whenOver(watchRights(reply.request, () => reply.raw.destroy()));
 }
 
 /** Calls back once the caller has less rights than when the request began. Returns how to stop that. */
