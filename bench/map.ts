@@ -21,7 +21,8 @@ export async function run(): Promise<void> {
   const timed = (program: string, ...args: readonly string[]) => {
     const startMs = performance.now();
     const env = { PATH: '/usr/bin:/bin', HOME: folder, SHELL: '/bin/sh', MUSTER_HOME: node.home };
-    const { status, stderr } = spawnSync(program, args, { env, input: items });
+    const { status, stderr, error } = spawnSync(program, args, { env, input: items });
+    if (error) throw new Error(`${program} cannot be started: is it installed?`, { cause: error });
     if (status !== 0) throw new Error(`${program} ended with ${status}: ${String(stderr)}`);
     return performance.now() - startMs;
   };
