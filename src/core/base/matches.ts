@@ -14,6 +14,8 @@ export interface Fault {
   readonly name?: string;
 }
 
+type Fields = Readonly<Record<string, unknown>>;
+
 /**
  * A schema as values are checked against it: taken apart once, so that each word of it has its place. To make
  * code of a schema, as the usual libraries do, takes longer than all that a node checks in its first hour.
@@ -21,26 +23,27 @@ export interface Fault {
 class Check {
   readonly #schema: JsonSchema;
   readonly #bounds: ReturnType<typeof boundsOf>;
-  readonly #types: readonly string[] | undefined;
+  /** Of `typeBits`. */
+  readonly #types: number;
   readonly #pattern: RegExp | undefined;
   readonly #anyOf: readonly Check[] | undefined;
   readonly #items: Check | undefined;
   readonly #required: readonly string[];
-  readonly #properties = new Map<string, Check>();
+  readonly #fields = new Map<string, { readonly check: Check; readonly isRequired: boolean }>();
   readonly #patterns: readonly (readonly [RegExp, Check])[];
   readonly #isClosed: boolean;
 
   constructor(schema: JsonSchema) {
-    const { type, pattern, anyOf, items, required = [], properties = {} } = schema;
+    const { pattern, anyOf, items, required = [], properties = {} } = schema;
     this.#schema = schema;
     this.#bounds = boundsOf(schema);
-    this.#types = type === undefined || typeof type === 'object' ? type : [type];
+    this.#types = allowedTypes(schema);
     this.#pattern = pattern === undefined ? undefined : new RegExp(pattern, 'u');
     this.#anyOf = anyOf?.map(checkOf);
     this.#items = items && checkOf(items);
     this.#required = required;
     for (const [name, property] of Object.entries(properties)) {
-      this.#properties.set(name, checkOf(property));
+      this.#fields.set(name, { check: checkOf(property), isRequired: required.includes(name) });
     }
     this.#patterns = Object.entries(schema.patternProperties ?? {}).map(([names, property]) => [
       new RegExp(names, 'u'),
@@ -50,15 +53,13 @@ class Check {
   }
 
   faultOf(value: unknown): Fault | null {
-    if (this.#types && !isOneOf(this.#types, value)) return this.#fault('type', value);
-    return (
-      (typeof value === 'string' && this.#faultOfText(value)) ||
-      (typeof value === 'number' && this.#faultOfNumber(value)) ||
-      this.#faultOfChoice(value) ||
-      (Array.isArray(value) && this.#faultOfList(value)) ||
-      (isObject(value) && this.#faultOfObject(value)) ||
-      null
-    );
+    if ((this.#types & typesOf(value)) === 0) return this.#fault('type', value);
+    if (typeof value === 'string') return this.#faultOfText(value) ?? this.#faultOfChoice(value);
+    if (typeof value === 'number') return this.#faultOfNumber(value) ?? this.#faultOfChoice(value);
+    const fault = this.#faultOfChoice(value);
+    if (fault || typeof value !== 'object' || value === null) return fault;
+    // What is no list has fields.
+    return Array.isArray(value) ? this.#faultOfList(value) : this.#faultOfObject(value as Fields);
   }
 
   #fault(keyword: Fault['keyword'], value: unknown, name?: string): Fault {
@@ -87,14 +88,12 @@ class Check {
     if (only !== undefined && value !== only) return this.#fault('const', value);
     if (choice && !choice.includes(value)) return this.#fault('enum', value);
     if (this.#anyOf === undefined) return null;
-    // Of several forms, the first is what is usually meant.
-    let first: Fault | null = null;
+    const types = typesOf(value);
     for (const form of this.#anyOf) {
-      const fault = form.faultOf(value);
-      if (fault === null) return null;
-      first ??= fault;
+      if ((form.#types & types) !== 0 && form.faultOf(value) === null) return null;
     }
-    return first;
+    // Of several forms, the first is what is usually meant.
+    return this.#anyOf[0]?.faultOf(value) ?? null;
   }
 
   #faultOfList(list: readonly unknown[]): Fault | null {
@@ -109,33 +108,41 @@ class Check {
     return isRepeated ? this.#fault('uniqueItems', list) : null;
   }
 
-  #faultOfObject(object: Readonly<Record<string, unknown>>): Fault | null {
-    const names = Object.keys(object);
+  #faultOfObject(object: Fields): Fault | null {
     const { maxProperties } = this.#bounds;
-    if (maxProperties !== undefined && names.length > maxProperties) {
+    if (maxProperties !== undefined && Object.keys(object).length > maxProperties) {
       return this.#fault('maxProperties', object);
     }
-    for (const name of this.#required) {
-      if (object[name] === undefined) return this.#fault('required', object, name);
+    // One pass, in which the engine reads each value by its place instead of looking for its name.
+    let requiredCount = 0;
+    for (const name in object) {
+      const value = object[name];
+      const field = this.#fields.get(name);
+      // What is undefined is as good as absent.
+      if (field && value !== undefined) {
+        const fault = field.check.faultOf(value);
+        if (fault) return this.#missing(object) ?? inside(name, fault);
+        if (field.isRequired) requiredCount += 1;
+      }
+      if (field && this.#patterns.length === 0) continue;
+      const fault = this.#faultOfName(object, name);
+      if (fault) return this.#missing(object) ?? fault;
     }
-    for (const name of names) {
-      const fault = this.#faultOfField(object, name);
-      if (fault) return fault;
-    }
-    return null;
+    return requiredCount < this.#required.length ? this.#missing(object) : null;
   }
 
-  #faultOfField(object: Readonly<Record<string, unknown>>, name: string): Fault | null {
-    const value = object[name];
-    const known = this.#properties.get(name);
-    let isKnown = known !== undefined;
-    // What is undefined is as good as absent.
-    const own = value === undefined ? undefined : known?.faultOf(value);
-    if (own) return inside(name, own);
+  #missing(object: Fields): Fault | null {
+    const name = this.#required.find((one) => object[one] === undefined);
+    return name === undefined ? null : this.#fault('required', object, name);
+  }
+
+  /** By the patterns that the name fits; or that nothing knows it. */
+  #faultOfName(object: Fields, name: string): Fault | null {
+    let isKnown = this.#fields.has(name);
     for (const [names, check] of this.#patterns) {
       if (!names.test(name)) continue;
       isKnown = true;
-      const fault = check.faultOf(value);
+      const fault = check.faultOf(object[name]);
       if (fault) return inside(name, fault);
     }
     return isKnown || !this.#isClosed ? null : this.#fault('additionalProperties', object, name);
@@ -192,33 +199,35 @@ function inside(name: string, fault: Fault): Fault {
   return { ...fault, path: `/${step}${fault.path}` };
 }
 
-function isObject(value: unknown): value is Readonly<Record<string, unknown>> {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
+/** The types of JSON Schema as bits; `other`: what JSON cannot say. */
+const typeBits = {
+  null: 1,
+  boolean: 2,
+  integer: 4,
+  number: 8,
+  string: 16,
+  array: 32,
+  object: 64,
+  other: 128,
+} as const;
+const anyType = -1;
+
+function allowedTypes({ type }: JsonSchema): number {
+  if (type === undefined) return anyType;
+  const named = Object.entries(typeBits).filter(([name]) => [type].flat().includes(name));
+  return named.reduce((bits, [, bit]) => bits | bit, 0);
 }
 
-function isOneOf(types: readonly string[], value: unknown): boolean {
-  for (const type of types) {
-    if (isOfType(type, value)) return true;
+function typesOf(value: unknown): number {
+  if (typeof value === 'string') return typeBits.string;
+  if (typeof value === 'number') {
+    if (Number.isInteger(value)) return typeBits.integer | typeBits.number;
+    // JSON's `1e999` is read as Infinity, which no sender can have meant and JSON cannot say again.
+    return Number.isFinite(value) ? typeBits.number : typeBits.other;
   }
-  return false;
-}
-
-function isOfType(type: string, value: unknown): boolean {
-  switch (type) {
-    case 'object':
-      return isObject(value);
-    case 'array':
-      return Array.isArray(value);
-    case 'null':
-      return value === null;
-    case 'integer':
-      return Number.isInteger(value);
-    case 'number':
-      // JSON's `1e999` is read as Infinity, which no sender can have meant and JSON cannot say again.
-      return Number.isFinite(value);
-    default:
-      return typeof value === type;
-  }
+  if (value === null) return typeBits.null;
+  if (typeof value === 'object') return Array.isArray(value) ? typeBits.array : typeBits.object;
+  return typeof value === 'boolean' ? typeBits.boolean : typeBits.other;
 }
 
 /** In characters (code points), of which some take two units of the text. */

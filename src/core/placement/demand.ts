@@ -76,8 +76,14 @@ export const features = [
 ] as const;
 export type Feature = (typeof features)[number];
 
+const isFeature: ReadonlySet<string> = new Set(features);
+
 function featuresOf(spec: TaskSpec): readonly Feature[] {
-  return features.filter((name) => spec[name] !== undefined);
+  // A spec has few fields: to look for each of these by its name takes longer than all the rest of a demand.
+  for (const name in spec) {
+    if (isFeature.has(name)) return features.filter((one) => spec[one] !== undefined);
+  }
+  return none;
 }
 
 /** Of the many tasks that ask for nothing of a kind. */
@@ -111,22 +117,18 @@ export function demandOf(spec: TaskSpec, group: string | null = null, account = 
     architecture: spec.requirements?.architecture ?? null,
     tags: spec.requirements?.tags ?? none,
     isolationLevels: levelsOf(spec),
-    hasSystemPort: Object.values(spec.ports ?? {}).some(
-      ({ number = systemPorts }) => number < systemPorts,
-    ),
+    hasSystemPort: spec.ports !== undefined && hasSystemPort(spec.ports),
   };
 }
 
+function hasSystemPort(ports: NonNullable<TaskSpec['ports']>): boolean {
+  return Object.values(ports).some(({ number = systemPorts }) => number < systemPorts);
+}
+
 /** What shows a program files in places of their own is a sandbox. */
-export function needsSandbox({
-  secrets = {},
-  volumes,
-  mounts,
-  workdir,
-  caches,
-}: TaskSpec): boolean {
-  const isPlaced = [volumes, mounts, workdir, caches].some((it) => it !== undefined);
-  return isPlaced || Object.values(secrets).some((place) => place.startsWith('/'));
+export function needsSandbox({ secrets, volumes, mounts, workdir, caches }: TaskSpec): boolean {
+  if ((volumes ?? mounts ?? workdir ?? caches) !== undefined) return true;
+  return secrets !== undefined && Object.values(secrets).some((place) => place.startsWith('/'));
 }
 
 /** An image has its place in a container, or in a sandbox. */

@@ -54,13 +54,17 @@ export function place<Node extends Candidate>(nodes: Iterable<Node>, demand: Dem
 
 /** Could any of these nodes run it if it were online, empty and not drained? */
 export function couldEverFit(nodes: Iterable<Candidate>, demand: Demand): boolean {
-  return nodesFor(nodes, demand).length > 0;
+  for (const node of nodes) if (couldFit(node, demand)) return true;
+  return false;
 }
 
 /** Those of them that could. */
 export function nodesFor<Node extends Candidate>(nodes: Iterable<Node>, demand: Demand): Node[] {
-  const lasting = rules.filter((rule) => rule.lasting);
-  return [...nodes].filter((node) => lasting.every((rule) => rule.passes(node, demand)));
+  return [...nodes].filter((node) => couldFit(node, demand));
+}
+
+function couldFit(node: Candidate, demand: Demand): boolean {
+  return rules.every((rule) => !rule.lasting || rule.passes(node, demand));
 }
 
 /** Every rule on every node that is known: the same rules that `place` applies. */

@@ -173,7 +173,14 @@ export class Dispatcher {
 
   /** Why no member could ever run this; null when one could, or when a member was not seen yet. */
   refusal(spec: TaskSpec): Explanation | null {
-    return refusal([...this.#fleet.values()], demandOf(spec));
+    const demand = demandOf(spec);
+    if (couldEverFit(this.#fleet.values(), demand)) return null;
+    const nodes = [...this.#fleet.values()];
+    // Of a member that was not seen yet only the name is known.
+    const mayYetFit = nodes.some(
+      (node) => !node.isSeen && demand.where?.missing(node, false) === undefined,
+    );
+    return mayYetFit ? null : explain(nodes, demand);
   }
 
   /** The nodes that could run it now if they were empty. */
@@ -583,13 +590,4 @@ export class Dispatcher {
     this.#fleet.sweepBefore(at.nowMs + this.#timing.resendMs);
     this.#send(node, this.#assignment(task, node));
   }
-}
-
-/** Why none of these nodes could ever run this; null when one could, or one was not seen yet. */
-function refusal(nodes: readonly FleetNode[], demand: Demand): Explanation | null {
-  // Of a member that was not seen yet only the name is known.
-  const mayYetFit = nodes.some(
-    (node) => !node.isSeen && demand.where?.missing(node, false) === undefined,
-  );
-  return mayYetFit || couldEverFit(nodes, demand) ? null : explain(nodes, demand);
 }
