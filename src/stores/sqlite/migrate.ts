@@ -7,6 +7,7 @@ import groups from './migrations/0002-groups.sql' with { type: 'text' };
 import arrays from './migrations/0003-arrays.sql' with { type: 'text' };
 import assigned from './migrations/0004-assigned.sql' with { type: 'text' };
 import listed from './migrations/0005-listed.sql' with { type: 'text' };
+import states from './migrations/0006-states.sql' with { type: 'text' };
 
 /**
  * Brings the schema up to date: all pending steps in one transaction, so that a crash leaves either
@@ -108,6 +109,7 @@ const files: Readonly<Record<string, string>> = {
   '0003-arrays': arrays,
   '0004-assigned': assigned,
   '0005-listed': listed,
+  '0006-states': states,
 };
 
 /** The steps of this engine's schema. Not for the store's thread, where their hashes would cost 1 MB. */

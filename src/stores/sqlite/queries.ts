@@ -75,7 +75,15 @@ export function createQueries(database: DatabaseSync): Queries {
         next: last === undefined ? undefined : Number(last) + 1,
       };
     },
-    taskCounts: () => all('select state, count(*) from tasks group by state'),
+    taskCounts: () => {
+      // To group is to sort: most tasks are completed, and need only be counted.
+      const others = all(
+        `select state, count(*) from tasks indexed by tasks_listed where state <> 'completed' group by state`,
+      );
+      const otherCount = others.reduce((sum, [, tasks]) => sum + Number(tasks), 0);
+      const completed = count('select count(*) from tasks') - otherCount;
+      return completed === 0 ? others : [...others, ['completed', completed]];
+    },
     attempts: (taskId) =>
       all(
         `select tasks.id, ${attemptColumns.slice(1).map((column) => `attempts.${column}`)}
@@ -164,11 +172,11 @@ function matching(filter: TaskFilter): { from: string; conditions: readonly Sql[
     name !== undefined && ((of: string) => condition(`${of}.name = ?`, name)),
     group != null &&
       ((of: string) => condition(`${of}.group_id = ? and ${of}.element is not null`, group)),
-    states.length > 0 && ((of: string) => condition(`${of}.state in (${marks})`, ...states)),
   ].filter((one) => one !== false);
   const listed = first ? 'listed' : 'found';
   const rest = [
     ...others.map((on) => on(listed)),
+    states.length > 0 && condition(`${listed}.state in (${marks})`, ...states),
     group === null && condition(`${listed}.element is null`),
     owner !== undefined && condition(`${listed}.owner = ?`, owner),
     nodeId !== undefined && condition(`${listed}.node_id = ?`, nodeId),
