@@ -78,7 +78,6 @@ test('a worker takes no GPU from one of its attempts, and tells which are held',
   worker.assign('u', 1, oneGpu, ['GPU-0']);
   worker.assign('v', 1, oneGpu);
   assert.deepEqual(worker.done(), [
-    'accepted t/1',
     'launch t/1',
     'rejected u/1: its GPUs are in use',
     'rejected v/1: it was given too few GPUs',

@@ -240,7 +240,6 @@ test('exclusive work is rejected without a lease, and when it has ended', () => 
   worker.assign('v', 1, exclusive);
   assert.deepEqual(worker.done(), [
     'rejected t/1: it holds no lease',
-    'accepted u/1',
     'launch u/1',
     'rejected v/1: it holds no lease',
   ]);
@@ -318,7 +317,7 @@ test('of two adopted attempts of one task the older is retired, in any order', (
     worker.end('t', 2);
     worker.done();
     worker.assign('u');
-    assert.deepEqual(worker.done(), ['accepted u/1', 'launch u/1']);
+    assert.deepEqual(worker.done(), ['launch u/1']);
   }
 });
 

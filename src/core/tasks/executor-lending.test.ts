@@ -19,7 +19,7 @@ test('a machine that is not lent now rejects what comes, and says why', () => {
   assert.deepEqual(worker.done(), ['rejected t/1: its owner lends it at night']);
   worker.lend(null);
   worker.assign('u');
-  assert.deepEqual(worker.done(), ['accepted u/1', 'launch u/1']);
+  assert.deepEqual(worker.done(), ['launch u/1']);
 });
 
 test('what runs may finish when its owner wants no more', () => {

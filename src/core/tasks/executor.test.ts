@@ -4,11 +4,12 @@ import { Executor, type Lending } from './executor.ts';
 import { assignDraft } from './outbox.ts';
 import { message, newRecord, success } from './test-cluster.ts';
 import { TestWorker } from './test-worker.ts';
+import { defaultTiming } from './timing.ts';
 
-test('an assignment is accepted, launched, reported and retired', () => {
+test('an assignment is launched, reported and retired', () => {
   const worker = new TestWorker();
   worker.assign('t');
-  assert.deepEqual(worker.done(), ['accepted t/1', 'launch t/1']);
+  assert.deepEqual(worker.done(), ['launch t/1']);
   assert.deepEqual(worker.attempts(), ['t/1 starting']);
   worker.start('t');
   assert.deepEqual(worker.done(), ['started t/1 at 5']);
@@ -35,11 +36,26 @@ test('what is launched is the spec with its environment', () => {
   );
   executor.handle(0, { type: 'message', message: message(draft) });
   const assignment = { taskId: 't', attempt: 3, spec, leaseMs: 30_000, account: 'ada' };
-  assert.deepEqual(executor.drain()[1], { type: 'launch', assignment });
+  assert.deepEqual(executor.drain()[0], { type: 'launch', assignment });
   assert.deepEqual(executor.drain(), []);
 });
 
-test('an assignment that comes again is accepted again and launched once', () => {
+test('an attempt is accepted in words only when it takes long to begin, and before it would be sent again', () => {
+  const worker = new TestWorker(8);
+  for (const id of ['slow', 'gone', 'quick', 'failed', 'stale']) worker.assign(id);
+  worker.exit('gone');
+  worker.start('quick');
+  worker.unprepared('failed', false);
+  worker.cancel('stale', 1, 'SIGKILL', true);
+  const accepted = () => worker.done().filter((it) => it.startsWith('accepted'));
+  assert.deepEqual(accepted(), []);
+  worker.advance(defaultTiming.resendMs / 2);
+  assert.deepEqual(accepted(), ['accepted slow/1', 'accepted gone/1']);
+  worker.advance(defaultTiming.resendMs);
+  assert.deepEqual(accepted(), []);
+});
+
+test('an assignment that comes again is accepted at once and launched once', () => {
   const worker = new TestWorker();
   worker.assign('t');
   worker.done();
@@ -72,7 +88,7 @@ test('a newer attempt waits until the older one is gone, which is ended without 
   worker.exit('t', 1);
   assert.deepEqual(worker.done(), []);
   worker.end('t', 1);
-  assert.deepEqual(worker.done(), ['retire t/1', 'accepted t/2', 'launch t/2']);
+  assert.deepEqual(worker.done(), ['retire t/1', 'launch t/2']);
 });
 
 test('a newer attempt takes the place of an older one whose result nobody wants', () => {
@@ -81,7 +97,7 @@ test('a newer attempt takes the place of an older one whose result nobody wants'
   worker.end('t', 1);
   worker.done();
   worker.assign('t', 2);
-  assert.deepEqual(worker.done(), ['retire t/1', 'accepted t/2', 'launch t/2']);
+  assert.deepEqual(worker.done(), ['retire t/1', 'launch t/2']);
 });
 
 test('of several newer attempts the newest is started', () => {
@@ -91,7 +107,7 @@ test('of several newer attempts the newest is started', () => {
   worker.assign('t', 3);
   worker.done();
   worker.end('t', 1);
-  assert.deepEqual(worker.done(), ['retire t/1', 'accepted t/3', 'launch t/3']);
+  assert.deepEqual(worker.done(), ['retire t/1', 'launch t/3']);
   assert.deepEqual(worker.attempts(), ['t/3 starting']);
 });
 
@@ -206,7 +222,7 @@ test('a rejected attempt is never taken when it is assigned again, until that is
   worker.assign('b');
   assert.deepEqual(worker.done(), ['rejected b/1: its CPUs are in use']);
   worker.assign('b', 2);
-  assert.deepEqual(worker.done(), ['accepted b/2', 'launch b/2']);
+  assert.deepEqual(worker.done(), ['launch b/2']);
   const other = new TestWorker(1);
   other.assign('x', 1, { resources: { cpus: 2 } });
   other.done();
@@ -215,7 +231,7 @@ test('a rejected attempt is never taken when it is assigned again, until that is
   assert.deepEqual(other.done(), ['rejected x/1: its CPUs are in use']);
   other.ack('x/1/rejected');
   other.assign('x', 1, { resources: { cpus: 1 } });
-  assert.deepEqual(other.done(), ['accepted x/1', 'launch x/1']);
+  assert.deepEqual(other.done(), ['launch x/1']);
 });
 
 test('a new link forgets rejections, since they are missing in its registration', () => {
@@ -224,7 +240,7 @@ test('a new link forgets rejections, since they are missing in its registration'
   worker.handle({ type: 'connected' });
   worker.done();
   worker.assign('x', 1, { resources: { cpus: 1 } });
-  assert.deepEqual(worker.done(), ['accepted x/1', 'launch x/1']);
+  assert.deepEqual(worker.done(), ['launch x/1']);
 });
 
 test('a result that the controller could not read is sent again in plain words, once', () => {

@@ -18,12 +18,20 @@ import { defaultTiming, type Timing } from './timing.ts';
 
 type Phase = 'starting' | 'running' | 'exited' | 'ended';
 
+/**
+ * Of the time after which an assignment is sent again, a worker waits so much before it accepts it in words,
+ * as TCP delays its acknowledgements: most attempts have begun by then, and to tell that says both.
+ */
+const acceptDelayShare = 1 / 10;
+
 interface Held {
   readonly assignment: Assignment;
   readonly demand: Demand;
   phase: Phase;
   /** Why it is being ended; its result will say so whatever the exit status. */
   ending: Ending | null;
+  /** When to say that it was taken; Infinity: that was said, or something that says it, too. */
+  acceptAtMs: number;
   /** When to send SIGKILL; Infinity: not being ended. */
   killAtMs: number;
   timeoutAtMs: number;
@@ -166,9 +174,9 @@ export class Executor {
 
   #wakeOf(held: Held): number {
     if (held.phase === 'ended') return held.resendAtMs;
-    if (held.phase === 'exited') return Number.POSITIVE_INFINITY;
+    if (held.phase === 'exited') return held.acceptAtMs;
     const leaseEndMs = held.ending ? Number.POSITIVE_INFINITY : this.#leaseEndMs(held);
-    return Math.min(held.timeoutAtMs, held.killAtMs, leaseEndMs);
+    return Math.min(held.acceptAtMs, held.timeoutAtMs, held.killAtMs, leaseEndMs);
   }
 
   /** When it must be gone if nothing is heard; Infinity: it need not. */
@@ -222,8 +230,7 @@ export class Executor {
     const demand = demandOf(assignment.spec);
     const refusal = this.#refusal(nowMs, demand, assignment);
     if (refusal !== null) return this.#reject(assignment, refusal);
-    const held = this.#hold(assignment, demand);
-    this.#accept(nowMs, held);
+    this.#hold(assignment, demand).acceptAtMs = nowMs + this.#timing.resendMs * acceptDelayShare;
     this.#commands.push({ type: 'launch', assignment });
   }
 
@@ -256,6 +263,7 @@ export class Executor {
       demand,
       phase: 'starting',
       ending: null,
+      acceptAtMs: Number.POSITIVE_INFINITY,
       killAtMs: Number.POSITIVE_INFINITY,
       timeoutAtMs: Number.POSITIVE_INFINITY,
       timeoutLeftMs: null,
@@ -333,6 +341,7 @@ export class Executor {
   }
 
   #accept(nowMs: number, held: Held): void {
+    held.acceptAtMs = Number.POSITIVE_INFINITY;
     if (held.result) return this.#sendResult(nowMs, held);
     const { taskId, attempt } = held.assignment;
     this.#send({ message_type: 'task_accepted', data: { task_id: taskId, attempt } });
@@ -347,6 +356,7 @@ export class Executor {
     const held = this.#current(input);
     if (held?.phase !== 'starting') return;
     held.phase = 'running';
+    held.acceptAtMs = Number.POSITIVE_INFINITY;
     const timeoutMs = held.assignment.spec.timeout_ms ?? Number.POSITIVE_INFINITY;
     const leftMs = timeoutMs - input.runningForMs;
     held.timeoutAtMs = nowMs + leftMs;
@@ -442,6 +452,7 @@ export class Executor {
   /** The controller has moved on: end it without a word. */
   #abandon(nowMs: number, held: Held): void {
     held.stale = true;
+    held.acceptAtMs = Number.POSITIVE_INFINITY;
     if (held.phase === 'ended') return this.#retire(nowMs, held);
     if (mayRun(held)) this.#end(nowMs, held, 'lost', 'replaced by a newer attempt', 'SIGKILL');
   }
@@ -481,6 +492,7 @@ export class Executor {
 
   #tick(nowMs: number): void {
     for (const held of [...this.#held.values()]) {
+      if (held.phase !== 'ended' && held.acceptAtMs <= nowMs) this.#accept(nowMs, held);
       if (this.#wakeOf(held) > nowMs) continue;
       if (held.phase === 'ended') this.#sendResult(nowMs, held);
       else if (held.killAtMs <= nowMs) this.#end(nowMs, held, 'lost', '', 'SIGKILL');
