@@ -149,7 +149,22 @@ test('a task goes to the node, and its result into the store before it is acknow
   const ack = await node.next('ack');
   assert.deepEqual(ack.data.result, { accepted: true });
   assert.equal((await store.task(id))?.state, 'completed');
-  assert.equal((await store.attempts(id))[0]?.state, 'completed');
+  assert.equal((await queue.attempts(id))[0]?.state, 'completed');
+});
+
+test('the attempt that completes a task is told by the task, and once where it has a record, too', async () => {
+  const node = new PlayedNode(queue);
+  const id = await submitOne();
+  await node.next('task_assign');
+  assert.deepEqual(await queue.attempts(id), []);
+  node.complete(id, 1);
+  await node.next('ack');
+  assert.deepEqual(await store.attempts(id), []);
+  const [attempt, ...others] = await queue.attempts(id);
+  assert.ok(attempt);
+  assert.deepEqual([attempt.attempt, attempt.outcome?.exit_code, others], [1, 0, []]);
+  await store.commit([{ kind: 'attempt.put', attempt }]);
+  assert.deepEqual(await queue.attempts(id), [attempt]);
 });
 
 test('what a node said last counts, however much it said before and although its link is gone', async () => {

@@ -25,6 +25,7 @@ import type { NodeStatus } from '../core/tasks/fleet-node.ts';
 import type { Batch, Send } from '../core/tasks/outbox.ts';
 import {
   type AttemptRecord,
+  completingAttempt,
   newTask,
   type TaskGroup,
   type TaskRecord,
@@ -47,7 +48,7 @@ import type { Volumes } from './volumes.ts';
  * Messages of nodes that one commit holds. With all that wait in one, store and nodes would take turns
  * instead of working at the same time, and the event loop would stand still meanwhile.
  */
-const commitMessagesMax = 384;
+const commitMessagesMax = 256;
 
 /** A daemon that is gone closes its link, unless its machine went down: then it is silent for so long. */
 const otherDaemonHeartbeats = 2;
@@ -276,7 +277,11 @@ export class Queue {
 
   /** Ended ones, oldest first; the facts of the current one stand in its task. */
   async attempts(id: string): Promise<readonly AttemptRecord[]> {
-    return this.#store.attempts(id);
+    // The task first: once it is completed, all attempts before the last are stored.
+    const [task, stored] = await Promise.all([this.#store.task(id), this.#store.attempts(id)]);
+    const last = task && completingAttempt(task);
+    // Earlier versions have stored that one, too.
+    return last && stored.at(-1)?.attempt !== last.attempt ? [...stored, last] : stored;
   }
 
   /** How many tasks are in each state (absent: 0). */

@@ -6,6 +6,7 @@ import type { Batch } from '../../src/core/tasks/outbox.ts';
 import type { AttemptRecord, TaskRecord } from '../../src/core/tasks/records.ts';
 import type { TaskSpec } from '../../src/core/tasks/spec.ts';
 import { isTerminal } from '../../src/core/tasks/states.ts';
+import { endedAttempts } from '../../src/core/tasks/test-cluster.ts';
 import type { Daemon } from './daemon.ts';
 import type { Machine } from './machine.ts';
 import { killMsMax, noticeMsMax, type Process, watchdogMs } from './process.ts';
@@ -72,7 +73,7 @@ export class Oracle {
       if (this.#refused.has(task.id)) this.#world.fail(`${task.id} was refused and comes again`);
     }
     for (const task of [...batch.inserts, ...batch.updates]) this.#changes(task);
-    for (const attempt of batch.attempts) this.#ends(attempt);
+    for (const attempt of endedAttempts(batch)) this.#ends(attempt);
   }
 
   #changes(task: TaskRecord): void {

@@ -1,6 +1,7 @@
 import type { Batch } from '../../src/core/tasks/outbox.ts';
 import type { AttemptRecord, TaskRecord } from '../../src/core/tasks/records.ts';
 import { isTerminal } from '../../src/core/tasks/states.ts';
+import { endedAttempts } from '../../src/core/tasks/test-cluster.ts';
 import type { World } from './world.ts';
 
 /** A member on record. */
@@ -31,7 +32,7 @@ export class SimStore {
       if (!this.tasks.has(task.id)) this.#world.fail(`task ${task.id} was never inserted`);
       this.#put(task);
     }
-    for (const attempt of batch.attempts) {
+    for (const attempt of endedAttempts(batch)) {
       if (!this.tasks.has(attempt.taskId)) this.#world.fail(`${keyOf(attempt)} has no task`);
       this.#refuseFractions(keyOf(attempt), attempt.assignedAt, attempt.startedAt, attempt.endedAt);
       this.attempts.set(keyOf(attempt), attempt);

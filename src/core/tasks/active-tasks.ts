@@ -360,6 +360,8 @@ export class ActiveTasks {
     record.retries = next.retries;
     record.losses = next.losses;
     this.#become(endedAt, task, next.state, next.reason);
+    // See `completingAttempt`.
+    if (next.state === 'completed') return;
     if (next.state === 'queued') this.#ready.push(task);
     if (next.state === 'pending') {
       record.notBefore = at.wallMs + next.delayMs;

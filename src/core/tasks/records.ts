@@ -1,5 +1,5 @@
 import { commandText } from '../base/command-text.ts';
-import type { AttemptOutcome } from './outcome.ts';
+import { type AttemptOutcome, withoutTails } from './outcome.ts';
 import type { TaskSpec } from './spec.ts';
 import type { AttemptState, TaskState } from './states.ts';
 
@@ -77,7 +77,7 @@ export function newTask(
   };
 }
 
-/** One ended attempt: history. The current attempt's facts stand in its task. */
+/** One ended attempt: history. The facts of the current one and of `completingAttempt` stand in its task. */
 export interface AttemptRecord {
   readonly taskId: string;
   readonly attempt: number;
@@ -88,6 +88,18 @@ export interface AttemptRecord {
   readonly startedAt: number | null;
   readonly endedAt: number;
   readonly outcome: AttemptOutcome | null;
+}
+
+/**
+ * The attempt by which a task was completed; null: it was not. The task says all of it, so that it has no
+ * record of its own: for most tasks that is a quarter of what would be stored.
+ */
+export function completingAttempt(task: TaskRecord): AttemptRecord | null {
+  const { id: taskId, state, attempt, nodeId, reason, startedAt, endedAt, outcome } = task;
+  if (state !== 'completed' || nodeId === null || endedAt === null) return null;
+  const assignedAt = task.assignedAt ?? task.createdAt;
+  const facts = outcome && withoutTails(outcome);
+  return { taskId, attempt, nodeId, state, reason, assignedAt, startedAt, endedAt, outcome: facts };
 }
 
 /** One line of the append-only audit log. */

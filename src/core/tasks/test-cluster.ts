@@ -7,7 +7,7 @@ import { Dispatcher } from './dispatcher.ts';
 import type { Member } from './fleet-node.ts';
 import type { Batch } from './outbox.ts';
 import type { AttemptOutcome } from './outcome.ts';
-import { type AttemptRecord, newTask, type TaskRecord } from './records.ts';
+import { type AttemptRecord, completingAttempt, newTask, type TaskRecord } from './records.ts';
 import type { TaskSpec } from './spec.ts';
 import { isTerminal, type TaskState } from './states.ts';
 import type { Moment } from './timing.ts';
@@ -100,7 +100,7 @@ export class TestCluster {
   commit(): Batch {
     const batch = this.dispatcher.drain(this.at);
     for (const task of [...batch.inserts, ...batch.updates]) this.stored.set(task.id, task);
-    this.attempts.push(...batch.attempts);
+    this.attempts.push(...endedAttempts(batch));
     for (const send of [...batch.promptSends, ...batch.sends]) {
       if (this.dispatcher.isCurrent(send)) this.#sent.push(`${send.nodeId}: ${shown(send.draft)}`);
     }
@@ -265,4 +265,12 @@ function shown({ message_type, data }: Draft): string {
     return `${data.stale ? 'stale ' : ''}${data.signal} ${data.task_id}/${data.attempt}`;
   }
   return message_type === 'ack' ? `ack ${data.original_message_id}` : message_type;
+}
+
+/** All that ended in a batch, with those that their tasks tell. */
+export function endedAttempts({ attempts, inserts, updates }: Batch): readonly AttemptRecord[] {
+  return [
+    ...attempts,
+    ...[...inserts, ...updates].flatMap((task) => completingAttempt(task) ?? []),
+  ];
 }
