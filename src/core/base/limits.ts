@@ -275,6 +275,8 @@ export const limits = {
   httpConnectionsMax: 4096,
   /** Requests under way at once on one connection of HTTP/2. Past it they wait in the client. */
   http2StreamsMax: 128,
+  /** The same on all of them, of a door or a gateway. Past it the address that has most loses its oldest. */
+  http2RequestsMax: 4096,
   /** Requests that wait behind another on one connection of HTTP/1.1. Past it the connection ends. */
   pipelinedRequestsMax: 16,
   /**
@@ -310,6 +312,8 @@ export const limits = {
   joinRequestsOpenedMax: 1000,
   /** Join codes that are neither used nor expired. Past it: 429. */
   joinCodesMax: 32,
+  /** How long a join code can be made to live. */
+  joinCodeMsMax: 24 * 3600 * 1000,
   /** Joins, renewals and removals that wait for each other. Past it: 429. */
   enrolmentQueueMax: 256,
   /**

@@ -20,7 +20,7 @@ import {
 } from '../../core/gateway/http1.ts';
 import { serviceOfHost } from '../../core/gateway/routes.ts';
 import type { Clock } from '../../ports/clock.ts';
-import { Http2Bodies, streamWindowBytes } from '../http2-bodies.ts';
+import { Http2Requests, streamWindowBytes } from '../http2-requests.ts';
 import { type Asker, Exchange } from './exchange.ts';
 import type { Gateway } from './gateway.ts';
 import { Grpc } from './grpc.ts';
@@ -32,12 +32,12 @@ export class Http2Visitors {
   readonly #gateway: Gateway;
   readonly #server: Http2Server;
   readonly #sessions = new Set<ServerHttp2Session>();
-  readonly #bodies: Http2Bodies;
+  readonly #requests: Http2Requests;
   readonly #grpc: Grpc;
 
   constructor(gateway: Gateway, clock: Clock) {
     this.#gateway = gateway;
-    this.#bodies = new Http2Bodies(clock);
+    this.#requests = new Http2Requests(clock);
     this.#grpc = new Grpc(gateway);
     this.#server = createServer({
       settings: {
@@ -58,7 +58,7 @@ export class Http2Visitors {
       this.#sessions.add(session);
       session.once('close', () => this.#sessions.delete(session));
       session.on('error', () => {});
-      this.#bodies.watch(session, address);
+      this.#requests.watch(session, address);
       session.on('stream', (stream, headers) => this.#begin(stream, headers, address));
     });
     this.#server.emit('connection', socket);
@@ -71,6 +71,7 @@ export class Http2Visitors {
   }
 
   #begin(stream: ServerHttp2Stream, headers: IncomingHttpHeaders, address: string): void {
+    if (stream.destroyed) return;
     stream.on('error', () => {});
     const text = requestText(headers, stream.endAfterHeaders);
     const accept = headers.accept ?? '';

@@ -18,7 +18,7 @@ import { TLSSocket } from 'node:tls';
 import { MusterError } from '../../core/base/errors.ts';
 import { limits } from '../../core/base/limits.ts';
 import type { Clock } from '../../ports/clock.ts';
-import { Http2Bodies, streamWindowBytes } from '../http2-bodies.ts';
+import { Http2Requests, streamWindowBytes } from '../http2-requests.ts';
 
 interface Http2Options {
   readonly clock: Clock;
@@ -34,10 +34,10 @@ interface Http2Options {
 export class Http2Sessions {
   readonly #server: Http2Server;
   readonly #open = new Set<ServerHttp2Session>();
-  readonly #bodies: Http2Bodies;
+  readonly #requests: Http2Requests;
 
   constructor({ clock, headBytesMax, idleMs }: Http2Options, answer: RequestListener) {
-    this.#bodies = new Http2Bodies(clock);
+    this.#requests = new Http2Requests(clock);
     const passOn = (request: Http2Request, response: unknown) => {
       // Its client has given it up, and who that was can no longer be told.
       if (!(request.socket instanceof TLSSocket)) return;
@@ -65,7 +65,7 @@ export class Http2Sessions {
       connections.set(session, socket);
       this.#open.add(session);
       session.once('close', () => this.#open.delete(session));
-      this.#bodies.watch(session, socket.remoteAddress ?? '');
+      this.#requests.watch(session, socket.remoteAddress ?? '');
     });
     this.#server.emit('connection', socket);
   }

@@ -1,19 +1,19 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { connect, createServer } from 'node:http2';
+import { connect, constants, createServer } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import test from 'node:test';
 import { until } from '../../tests/support/until.ts';
 import { createSystemClock } from '../adapters/clock/system-clock.ts';
 import { limits } from '../core/base/limits.ts';
-import { Http2Bodies, streamWindowBytes } from './http2-bodies.ts';
+import { Http2Requests, streamWindowBytes } from './http2-requests.ts';
 
 test('bodies that nobody reads fill no memory: who has most of them loses the oldest', async (context) => {
-  const bodies = new Http2Bodies(createSystemClock());
+  const requests = new Http2Requests(createSystemClock());
   const server = createServer({ settings: { initialWindowSize: streamWindowBytes } });
   const given = new Map<string, boolean>();
   server.on('session', (session) => {
-    bodies.watch(session, '10.0.0.1');
+    requests.watch(session, '10.0.0.1');
     session.on('error', () => {});
   });
   server.on('stream', (stream, { ':path': path = '' }) => {
@@ -41,4 +41,38 @@ test('bodies that nobody reads fill no memory: who has most of them loses the ol
   await until('one is given up', () => [...given.values()].includes(true));
   const left = [...given.values()].filter((isGone) => !isGone).length;
   assert.ok(left > given.size / 2, `${left} of ${given.size} are left`);
+});
+
+test('requests are bounded over all connections: who has most loses the oldest, and is told so', async (context) => {
+  const requests = new Http2Requests(createSystemClock());
+  const server = createServer();
+  let sessionCount = 0;
+  server.on('session', (session) => {
+    requests.watch(session, sessionCount++ === 0 ? '10.0.0.1' : '10.0.1.1');
+    session.on('error', () => {});
+  });
+  server.on('stream', (stream) => stream.on('error', () => {}).respond());
+  server.listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  context.after(() => server.close());
+  // It listens on TCP.
+  const { port } = server.address() as AddressInfo;
+  const open = async (count: number) => {
+    const session = connect(`http://127.0.0.1:${port}`).on('error', () => {});
+    context.after(() => session.destroy());
+    const streams = Array.from({ length: count }, () => session.request().on('error', () => {}));
+    await Promise.all(streams.map((stream) => once(stream.resume(), 'response')));
+    return streams;
+  };
+  const all = await open(1);
+  while (all.length < limits.http2RequestsMax) {
+    all.push(
+      ...(await open(Math.min(limits.http2StreamsMax, limits.http2RequestsMax - all.length))),
+    );
+  }
+  const ended = () => all.flatMap(({ closed, rstCode }, at) => (closed ? [[at, rstCode]] : []));
+  assert.deepEqual(ended(), []);
+  await open(1);
+  await until('one is given up', () => ended().length > 0);
+  assert.deepEqual(ended(), [[1, constants.NGHTTP2_INTERNAL_ERROR]]);
 });

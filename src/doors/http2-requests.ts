@@ -11,12 +11,13 @@ const sessionWindowBytes = 16 * streamWindowBytes;
 const lookMs = 250;
 
 /**
- * What this process keeps of the bodies on connections of HTTP/2, because whoever is to have it does not take
- * it: bounded in all and for each address, and the oldest request of who has most is given up.
+ * Bounds how many requests are under way on all connections of HTTP/2 together, and what is kept of their
+ * bodies because whoever is to have it does not take it. The oldest request of who has most is given up.
  */
-export class Http2Bodies {
+export class Http2Requests {
   readonly #clock: Clock;
   readonly #streams = new Map<ServerHttp2Stream, string>();
+  readonly #open = new FairShare<ServerHttp2Stream>(limits.http2RequestsMax);
   #isLooking = false;
 
   constructor(clock: Clock) {
@@ -29,7 +30,11 @@ export class Http2Bodies {
     session.setLocalWindowSize(sessionWindowBytes);
     session.on('stream', (stream) => {
       this.#streams.set(stream, from);
-      stream.once('close', () => this.#streams.delete(stream));
+      stream.once('close', () => {
+        this.#streams.delete(stream);
+        this.#open.giveBack(stream);
+      });
+      this.#open.take(from, stream).forEach(giveUp);
       this.#lookLater();
     });
   }
@@ -51,7 +56,12 @@ export class Http2Bodies {
     for (const [stream, from] of this.#streams) {
       const bytes = stream.readableLength + stream.writableLength;
       if (bytes === 0) continue;
-      for (const excess of held.take(from, stream, bytes)) excess.destroy();
+      held.take(from, stream, bytes).forEach(giveUp);
     }
   }
+}
+
+/** Without an error, its client would be told that all is well, and take half an answer for a whole one. */
+function giveUp(stream: ServerHttp2Stream): void {
+  stream.on('error', () => {}).destroy(new Error('too much is under way'));
 }
