@@ -12,7 +12,7 @@ import type {
   TableUpdate,
   TrendView,
 } from '../../src/client/client.ts';
-import { TableMirror } from '../../src/client/follow-devices.ts';
+import { TableMirror } from '../../src/client/table-mirror.ts';
 import { type ApiError, ask, isSignedOut, lostSince, whyRefused } from './api.ts';
 import { useLive } from './live.ts';
 

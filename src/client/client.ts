@@ -68,11 +68,11 @@ export { type ConnectOptions, connect } from './connect.ts';
 export { describeFile, type OnBytes, saveOutput, uploadFile } from './files.ts';
 export type { FollowedEvent, FollowOptions, NodeLogQuery } from './follow.ts';
 export type { FollowedDevices } from './follow-devices.ts';
-export { TableMirror } from './follow-devices.ts';
 export { type CallOptions, RemoteError } from './functions.ts';
 export type {
   LogQuery,
   MusterClient,
   SubmitOptions,
 } from './muster-client.ts';
+export { TableMirror } from './table-mirror.ts';
 export type { ListPage } from './transport.ts';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../tests/support/properties.ts';
-import { TableMirror } from '../../client/follow-devices.ts';
+import { TableMirror } from '../../client/table-mirror.ts';
 import { LiveTable } from './live-table.ts';
 
 interface Row {

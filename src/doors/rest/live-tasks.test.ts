@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { LiveTaskTotals, LiveTaskView, TaskView } from '../../api/tasks.ts';
-import { TableMirror } from '../../client/follow-devices.ts';
 import { readSse } from '../../client/sse.ts';
+import { TableMirror } from '../../client/table-mirror.ts';
 import { limits } from '../../core/base/limits.ts';
 import { startCluster } from './test-setup.ts';
 import { TestWorker } from './test-worker.ts';
