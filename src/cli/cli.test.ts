@@ -101,6 +101,18 @@ test('global flags work before the noun, at it, and after the command', async (t
   assert.deepEqual(JSON.parse(nearest.stdout), [nas]);
 });
 
+test('a flag that takes one value does not drop one of two without a word', async (t) => {
+  const { home } = await setup(t, (_, response) => sendData(response, []));
+  for (const line of ['tasks list --on a --node b', 'run --timeout 1s --timeout=2s true']) {
+    const { code, stderr } = await runCli(line.split(' '), { home });
+    assert.equal(code, 2, line);
+    assert.match(stderr, /this flag takes one value.*it was given '\w+' and '\w+'/s, line);
+  }
+  for (const line of ['tasks list --on a --on a', 'tasks list --state queued --state failed']) {
+    assert.equal((await runCli(line.split(' '), { home })).code, 0, line);
+  }
+});
+
 test('a wrong command line ends with 2, and says what was meant', async () => {
   const cases: readonly (readonly [string, RegExp])[] = [
     ['ndoes list', /did you mean nodes/],

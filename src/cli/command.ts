@@ -108,6 +108,19 @@ export class MusterCommand extends Command {
     return new MusterCommand(name);
   }
 
+  /** Of a flag that takes one value and is given two, commander would keep the last without a word. */
+  override addOption(option: Option): this {
+    let earlier = '';
+    if (option.required && !(option instanceof ListOption)) {
+      this.on(`option:${option.name()}`, (text: string) => {
+        const isGiven = this.getOptionValueSource(option.attributeName()) === 'cli';
+        if (isGiven && text !== earlier) throw givenTwice(option, earlier, text);
+        earlier = text;
+      });
+    }
+    return super.addOption(option);
+  }
+
   /**
    * An action that guests may have, too, without these flags. What reads or writes files, asks at the
    * keyboard, or concerns the machine that it runs on is not for them: so a new command has to be let in
@@ -146,6 +159,16 @@ export class MusterCommand extends Command {
     return this.addOption(valueOrWordOption(...of));
   }
 }
+
+function givenTwice({ flags }: Option, ...values: readonly string[]): MusterError {
+  return new MusterError('INVALID_ARGUMENT', `${flags}: this flag takes one value`, {
+    details: `it was given ${values.map((text) => `'${text.slice(0, 64)}'`).join(' and ')}`,
+    suggestion: 'give it once',
+  });
+}
+
+/** A flag that may be given several times. */
+class ListOption extends Option {}
 
 function named<T>(flags: string, parse: (text: string) => T): (text: string) => T {
   const name = /--[a-z-]+/.exec(flags)?.[0] ?? flags;
@@ -234,7 +257,7 @@ function valueOrWordOption<T>(
 
 /** May be given several times; its value is a list. */
 function repeatedOption(flags: string, description: string): Option {
-  return new Option(flags, `${description} (may be repeated)`).argParser(
+  return new ListOption(flags, `${description} (may be repeated)`).argParser(
     (text: string, earlier: readonly string[] | undefined) => [...(earlier ?? []), text],
   );
 }
@@ -245,7 +268,7 @@ function repeatedChoiceOption(
   description: string,
   choices: readonly string[],
 ): Option {
-  const option = new Option(flags, `${description} (several: with commas)`).choices(choices);
+  const option = new ListOption(flags, `${description} (several: with commas)`).choices(choices);
   const check = option.parseArg;
   return option.argParser((text: string, earlier: readonly string[] | undefined) => [
     ...(earlier ?? []),

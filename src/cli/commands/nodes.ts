@@ -1,4 +1,5 @@
 import { Option } from 'commander';
+import { limits } from '../../core/base/limits.ts';
 import { nodeStates } from '../../core/liveness/liveness.ts';
 import { localRoles } from '../../core/trust/roles.ts';
 import { choiceOption, group, leaf, type MusterCommand, type Run } from '../command.ts';
@@ -84,7 +85,10 @@ function defineJoining(nodes: MusterCommand, run: Run): void {
     ['muster nodes invite --ttl 1h --role worker', 'longer, for a node that only works'],
     ['muster nodes invite --quiet', 'the code alone'],
   ])
-    .duration('--ttl <duration>', 'how long the code is valid (default: 10m)')
+    .duration('--ttl <duration>', 'how long the code is valid (default: 10m)', {
+      minMs: 1000,
+      maxMs: limits.joinCodeMsMax,
+    })
     .choices('--role <role>', 'role of the node (default: worker and memory)', newRoleNames)
     .addOption(localRoleOption())
     .guestAction(run(async () => (await actions()).inviteNode));

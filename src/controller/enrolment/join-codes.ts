@@ -12,7 +12,6 @@ import {
   type JoinCodeRecord,
   type JoinCodeVerdict,
   joinCodeMsDefault,
-  joinCodeMsMax,
   joinCodeVerdict,
 } from '../../core/trust/join-code.ts';
 import type { JoinAnswer, JoinByCode } from '../../core/trust/join-messages.ts';
@@ -208,7 +207,7 @@ function checkOptions(addresses: readonly string[], ttlMs: number): void {
       details: `1 to ${codeAddressesMax} of the form host:port`,
     });
   }
-  if (!(ttlMs > 0 && ttlMs <= joinCodeMsMax)) {
+  if (!(ttlMs > 0 && ttlMs <= limits.joinCodeMsMax)) {
     throw new MusterError('INVALID_ARGUMENT', 'a join code lives a day at most', {
       details: `${ttlMs} ms was asked for`,
     });

@@ -115,8 +115,6 @@ function checksumOf(bytes: Uint8Array): Uint8Array {
 
 /** How long a join code lives, unless told otherwise. */
 export const joinCodeMsDefault = 10 * 60 * 1000;
-/** How long a join code can be made to live. */
-export const joinCodeMsMax = 24 * 3600 * 1000;
 
 /** One join code as the store keeps it (collection `join_codes`, by id). Times are wall-clock ms. */
 export interface JoinCodeRecord {
