@@ -21,6 +21,8 @@ const strayMsMax = 30_000;
 const endMsMax = 24 * 3_600_000;
 /** What nobody wants any more must be gone this long after that. */
 const cleanMs = 60_000;
+/** Delays are exponential: one message in 500 million takes so many times the mean. */
+const delaysMax = 20;
 
 /** What came out of one simulation. */
 export interface Summary {
@@ -92,7 +94,7 @@ function play(world: World, seed: number, faults: Faults): Summary {
   world.runUntil(world.nowMs + 10_000);
   workload.cancelTheHopeless(chaos.gone?.id ?? null);
   world.runUntil(world.nowMs + endMsMax, () => store.activeCount === 0);
-  world.runUntil(world.nowMs + cleanMs);
+  world.runUntil(world.nowMs + cleanMs + delaysMax * faults.delayMs);
   oracle.finish();
   checkClean(world, chaos, controller, store);
   return {
