@@ -20,6 +20,8 @@ import { freePort } from '../../adapters/tcp/free-port.ts';
 import { ManualClock } from '../../controller/enrolment/test-cluster.ts';
 import { limits } from '../../core/base/limits.ts';
 import type { Clock } from '../../ports/clock.ts';
+import { frameTypes, RawHttp2 } from '../rest/test-http2.ts';
+import type { Gateway } from './gateway.ts';
 import { PublishedPorts } from './published-ports.ts';
 import {
   everything,
@@ -443,6 +445,85 @@ test('calls of gRPC pass with their trailers', async (context) => {
   const [answer, flags] = await once(lost, 'response');
   assert.deepEqual([answer['grpc-status'], flags & constants.NGHTTP2_FLAG_END_STREAM], ['14', 1]);
   session.close();
+});
+
+/** A visitor of HTTP/2 who has sent a part of a body, in the ways in which they may go. */
+const breakingOff = {
+  reset: (visitor: RawHttp2) => visitor.reset(1),
+  'hung up': (visitor: RawHttp2) => visitor.socket.destroy(),
+};
+
+async function halfUpload(gateway: Gateway, ca: string, type: string): Promise<RawHttp2> {
+  const options = { ...at(gateway.port), ca, servername: 'web.local', ALPNProtocols: ['h2'] };
+  const visitor = new RawHttp2(connectTls(options).on('error', () => {}));
+  visitor.request(
+    1,
+    { ':method': 'POST', ':path': '/', ':authority': 'web.local', 'content-type': type },
+    true,
+  );
+  visitor.frame(frameTypes.data, 0, 1, Buffer.from('half'));
+  return visitor;
+}
+
+/** A replica that answers nothing: all that came on each connection to it, and whether that has ended. */
+async function listeningReplica(
+  context: TestContext,
+  { gateway, nodeId }: { gateway: Gateway; nodeId: string },
+) {
+  const connections: { bytes: Buffer; isOver: boolean }[] = [];
+  const server = createTcpServer((socket) => {
+    const heard = { bytes: Buffer.alloc(0), isOver: false };
+    connections.push(heard);
+    context.after(() => socket.destroy());
+    socket.on('error', () => {});
+    socket.on('data', (bytes: Buffer) => {
+      heard.bytes = Buffer.concat([heard.bytes, bytes]);
+    });
+    socket.once('close', () => {
+      heard.isOver = true;
+    });
+  }).listen(0, '127.0.0.1');
+  context.after(() => server.close());
+  await once(server, 'listening');
+  // It listens on TCP.
+  const { port } = server.address() as AddressInfo;
+  gateway.follow({ services: [{ name: 'web', replicas: [replica(nodeId, port)] }] });
+  return () => connections.filter(({ bytes }) => bytes.includes('half'));
+}
+
+for (const [how, breakOff] of Object.entries(breakingOff)) {
+  for (const [type, endOfBody] of [
+    ['text/plain', Buffer.from('0\r\n\r\n')],
+    // An empty frame of DATA that ends stream 1.
+    ['application/grpc', Buffer.from([0, 0, 0, frameTypes.data, 1, 0, 0, 0, 1])],
+  ] as const) {
+    test(`half an upload of ${type} by HTTP/2 is not passed on as a whole one: ${how}`, async (context) => {
+      const { gateway: create, caPem } = await testGateways(context);
+      const here = await create();
+      const uploads = await listeningReplica(context, here);
+      const visitor = await halfUpload(here.gateway, caPem, type);
+      await until('it arrives', () => uploads().length === 1);
+      breakOff(visitor);
+      visitor.socket.end();
+      await until('the replica is left', () => uploads().every(({ isOver }) => isOver));
+      const [{ bytes } = assert.fail()] = uploads();
+      assert.ok(!bytes.includes(endOfBody, bytes.indexOf('half')), bytes.toString('hex'));
+    });
+  }
+}
+
+test('visitors share no connection for gRPC: a replica ends one on which many calls are given up', async (context) => {
+  const { gateway: create, caPem } = await testGateways(context);
+  const here = await create();
+  const calls = await listeningReplica(context, here);
+  const first = await halfUpload(here.gateway, caPem, 'application/grpc');
+  await until('one arrives', () => calls().length === 1);
+  const second = await halfUpload(here.gateway, caPem, 'application/grpc');
+  await until('each has its own', () => calls().length === 2);
+  first.socket.destroy();
+  await until('it ends with its visitor', () => calls()[0]?.isOver === true);
+  assert.equal(calls()[1]?.isOver, false);
+  second.socket.destroy();
 });
 
 test('who comes without TLS is sent to where it is spoken', async (context) => {

@@ -13,8 +13,9 @@ import type { Http2Request } from './http2-visitors.ts';
 import type { Visit } from './visits.ts';
 
 /**
- * Calls of gRPC: HTTP/2 also towards the replica, without TLS and from the first byte, since what became of a
- * call stands in trailers.
+ * The calls of gRPC on one connection: HTTP/2 also towards the replica, without TLS and from the first byte,
+ * since what became of a call stands in trailers. Visitors share no connection to a replica: servers end one
+ * on which many calls are given up (CVE-2023-44487), and with it those of everybody.
  */
 export class Grpc {
   readonly #gateway: Gateway;
@@ -35,13 +36,14 @@ export class Grpc {
   async pass(stream: ServerHttp2Stream, about: Http2Request): Promise<void> {
     const { replicas } = this.#gateway;
     const tried: string[] = [];
-    for (;;) {
+    while (!stream.destroyed) {
       const replica = replicas.choose(about.service, tried);
       if (replica === undefined) {
         return failed(stream, about.visit, replicas.whyNone(about.service, tried.length).message);
       }
       try {
         const session = await this.#sessionTo(replica);
+        if (stream.destroyed || stream.closed) return;
         return this.#call(session, stream, { ...about, replicaId: replica.id });
       } catch {
         replicas.unreachable(replica.id);
@@ -77,13 +79,16 @@ export class Grpc {
     { request, visit, address, replicaId }: Http2Request & { readonly replicaId: string },
   ): void {
     const { replicas } = this.#gateway;
-    const call = session.request({
+    // Closed otherwise, it would first be ended like one whose messages have all come.
+    const givenUp = new AbortController();
+    const headers = {
       ...headersForReplica(request, { address }),
       ':method': request.method,
       ':path': request.target,
       ':authority': request.host,
       te: 'trailers',
-    });
+    };
+    const call = session.request(headers, { signal: givenUp.signal });
     replicas.took(replicaId);
     let trailers: IncomingHttpHeaders = {};
     call.on('response', (answer) => {
@@ -103,8 +108,11 @@ export class Grpc {
       replicas.gaveBack(replicaId);
       if (!stream.headersSent) failed(stream, visit, 'the service hung up before it answered');
     });
-    stream.once('close', () => call.close(constants.NGHTTP2_CANCEL));
-    stream.pipe(call);
+    stream.once('close', () => givenUp.abort());
+    stream.once('end', () => {
+      if (!stream.aborted) call.end();
+    });
+    stream.pipe(call, { end: false });
   }
 }
 

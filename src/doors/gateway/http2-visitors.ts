@@ -33,12 +33,10 @@ export class Http2Visitors {
   readonly #server: Http2Server;
   readonly #sessions = new Set<ServerHttp2Session>();
   readonly #requests: Http2Requests;
-  readonly #grpc: Grpc;
 
   constructor(gateway: Gateway, clock: Clock) {
     this.#gateway = gateway;
     this.#requests = new Http2Requests(clock);
-    this.#grpc = new Grpc(gateway);
     this.#server = createServer({
       settings: {
         maxConcurrentStreams: limits.http2StreamsMax,
@@ -56,10 +54,14 @@ export class Http2Visitors {
     if (socket.destroyed) return;
     this.#server.once('session', (session) => {
       this.#sessions.add(session);
-      session.once('close', () => this.#sessions.delete(session));
+      const grpc = new Grpc(this.#gateway);
+      session.once('close', () => {
+        this.#sessions.delete(session);
+        grpc.close();
+      });
       session.on('error', () => {});
       this.#requests.watch(session, address);
-      session.on('stream', (stream, headers) => this.#begin(stream, headers, address));
+      session.on('stream', (stream, headers) => this.#begin(stream, headers, { address, grpc }));
     });
     this.#server.emit('connection', socket);
   }
@@ -67,10 +69,13 @@ export class Http2Visitors {
   /** Each connection ends with the requests that are under way on it. */
   retire(): void {
     for (const session of this.#sessions) session.close();
-    this.#grpc.close();
   }
 
-  #begin(stream: ServerHttp2Stream, headers: IncomingHttpHeaders, address: string): void {
+  #begin(
+    stream: ServerHttp2Stream,
+    headers: IncomingHttpHeaders,
+    { address, grpc }: { readonly address: string; readonly grpc: Grpc },
+  ): void {
     if (stream.destroyed) return;
     stream.on('error', () => {});
     const text = requestText(headers, stream.endAfterHeaders);
@@ -83,7 +88,7 @@ export class Http2Visitors {
       visit.status = 404;
       refuse(stream, this.#gateway.whyNotFound(request.host), request.method, accept);
     } else if (/^application\/grpc(?:$|[+;])/.test(headers['content-type'] ?? '')) {
-      void this.#grpc.pass(stream, { service: visit.service, request, visit, address });
+      void grpc.pass(stream, { service: visit.service, request, visit, address });
     } else {
       const about = { service: visit.service, request, visit, address };
       new Http2Visitor(this.#gateway, stream, about).start();
@@ -132,6 +137,8 @@ class Http2Visitor implements Asker {
       if (!this.#exchange.write(framed)) this.#stream.pause();
     });
     this.#stream.once('end', () => {
+      // That is said also of a body that was broken off.
+      if (this.#stream.aborted) return;
       if (isChunked) this.#exchange.write(lastChunk);
       else if (!body.isDone) return this.cut();
       this.#exchange.complete();
