@@ -20,6 +20,7 @@ const filters = {
   'by an owner who has none': { owner: 'ann' },
   'by a state that all have': { group: 'none', state: 'completed' },
   'by a state that none has': { group: 'none', state: 'running' },
+  'by queued, which none is': { group: 'none', state: 'queued' },
   'by a name that all have': { group: 'none', name: 'render' },
 } as const;
 

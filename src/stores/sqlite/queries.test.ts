@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
+import { taskStates } from '../../core/tasks/states.ts';
 import type { TaskFilter } from '../../ports/store.ts';
 import { createMemoryStore } from '../test-memory-store.ts';
 import { insert, newTask, taskId } from '../test-records.ts';
@@ -10,6 +11,7 @@ import { temporaryStore } from './test-store.ts';
 
 const parts: readonly TaskFilter[] = [
   { states: ['queued', 'completed'] },
+  { states: ['running', 'failed'] },
   { nodeId: 'n1' },
   { owner: 'local' },
   { name: 'render' },
@@ -37,6 +39,30 @@ test('whatever a list asks for, indexes alone say which tasks are on its page an
       }
     }
   }
+});
+
+test('what runs or has failed is found without a look at the whole history', () => {
+  using database = new DatabaseSync(':memory:');
+  migrate(database, ownMigrations());
+  const queries = listQueries(
+    { states: ['running', 'failed'], group: null },
+    { offset: 0, limit: 50 },
+  );
+  for (const { sql, values } of Object.values(queries)) {
+    const [first] = database.prepare(`explain query plan ${sql}`).all(...values);
+    assert.match(
+      String(first?.['detail']),
+      /^SEARCH found USING COVERING INDEX tasks_by_rare_state/,
+    );
+  }
+});
+
+test('tasks of every state are counted, also of those that have no index', async (context) => {
+  const { store } = await temporaryStore(context);
+  const states = taskStates.flatMap((state, at) => Array.from({ length: at + 1 }, () => state));
+  await store.commit(states.map((state, n) => insert({ ...newTask(n), state })));
+  const wanted = Object.fromEntries(taskStates.map((state, at) => [state, at + 1]));
+  assert.deepEqual(await store.taskCounts(), wanted);
 });
 
 test('whatever a list asks for, it has the tasks that a look at each of them finds', async (context) => {

@@ -1,4 +1,5 @@
 import type { DatabaseSync, SQLInputValue, StatementSync } from 'node:sqlite';
+import { isTerminal, type TaskState } from '../../core/tasks/states.ts';
 import type { ElementsWanted, Page, TaskFilter, TaskPage } from '../../ports/store.ts';
 import { attemptColumns, auditColumns, type Row, taskColumns } from '../rows.ts';
 
@@ -36,6 +37,9 @@ export interface Queries {
 const activeTasksPerRead = 100;
 /** Sorts after every id that starts with the same prefix. */
 const lastCharacter = '\u{10FFFF}';
+
+/** Word for word as in `tasks_by_rare_state`: SQLite uses that index only where this is said. */
+const rareState = `state not in ('queued', 'completed')`;
 
 const selectTasks = `select ${taskColumns.join(', ')} from tasks join task_specs using (seq)`;
 
@@ -75,15 +79,12 @@ export function createQueries(database: DatabaseSync): Queries {
         next: last === undefined ? undefined : Number(last) + 1,
       };
     },
-    taskCounts: () => {
-      // To group is to sort: most tasks are completed, and need only be counted.
-      const others = all(
-        `select state, count(*) from tasks indexed by tasks_listed where state <> 'completed' group by state`,
-      );
-      const otherCount = others.reduce((sum, [, tasks]) => sum + Number(tasks), 0);
-      const completed = count('select count(*) from tasks') - otherCount;
-      return completed === 0 ? others : [...others, ['completed', completed]];
-    },
+    taskCounts: () =>
+      withCommonStates(
+        all(`select state, count(*) from tasks where ${rareState} group by state`),
+        count('select count(*) from tasks'),
+        count('select count(*) from tasks where finished_at is not null'),
+      ),
     attempts: (taskId) =>
       all(
         `select tasks.id, ${attemptColumns.slice(1).map((column) => `attempts.${column}`)}
@@ -105,6 +106,16 @@ export function createQueries(database: DatabaseSync): Queries {
       total: count('select count(*) from audit'),
     }),
   };
+}
+
+/** The two states that no index counts are what the others leave. @param rare state and count */
+function withCommonStates(rare: readonly Row[], total: number, ended: number): readonly Row[] {
+  const common = { queued: total - ended, completed: ended };
+  for (const [state, count] of rare) {
+    // Only states are written into that column.
+    common[isTerminal(state as TaskState) ? 'completed' : 'queued'] -= Number(count);
+  }
+  return [...rare, ...Object.entries(common).filter(([, count]) => count > 0)];
 }
 
 function elementsSql(by: ElementsWanted['by']): string {
@@ -168,15 +179,19 @@ function matching(filter: TaskFilter): { from: string; conditions: readonly Sql[
   const { name, group, owner, nodeId, createdSince } = filter;
   const states = [...new Set(filter.states)];
   const marks = states.map(() => '?').join(', ');
+  const isCommon = states.includes('queued') || states.includes('completed');
+  const isRare = states.length > 0 && !isCommon;
   const [first, ...others] = [
     name !== undefined && ((of: string) => condition(`${of}.name = ?`, name)),
     group != null &&
       ((of: string) => condition(`${of}.group_id = ? and ${of}.element is not null`, group)),
+    isRare &&
+      ((of: string) => condition(`${of}.state in (${marks}) and ${of}.${rareState}`, ...states)),
   ].filter((one) => one !== false);
   const listed = first ? 'listed' : 'found';
   const rest = [
     ...others.map((on) => on(listed)),
-    states.length > 0 && condition(`${listed}.state in (${marks})`, ...states),
+    isCommon && condition(`${listed}.state in (${marks})`, ...states),
     group === null && condition(`${listed}.element is null`),
     owner !== undefined && condition(`${listed}.owner = ?`, owner),
     nodeId !== undefined && condition(`${listed}.node_id = ?`, nodeId),
