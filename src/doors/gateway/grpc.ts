@@ -36,14 +36,14 @@ export class Grpc {
   async pass(stream: ServerHttp2Stream, about: Http2Request): Promise<void> {
     const { replicas } = this.#gateway;
     const tried: string[] = [];
-    while (!stream.destroyed) {
+    while (!isGone(stream)) {
       const replica = replicas.choose(about.service, tried);
       if (replica === undefined) {
         return failed(stream, about.visit, replicas.whyNone(about.service, tried.length).message);
       }
       try {
         const session = await this.#sessionTo(replica);
-        if (stream.destroyed || stream.closed) return;
+        if (isGone(stream)) return;
         return this.#call(session, stream, { ...about, replicaId: replica.id });
       } catch {
         replicas.unreachable(replica.id);
@@ -114,6 +114,10 @@ export class Grpc {
     });
     stream.pipe(call, { end: false });
   }
+}
+
+function isGone(stream: ServerHttp2Stream): boolean {
+  return stream.destroyed || stream.closed;
 }
 
 /** There is no answer: UNAVAILABLE, which is no status of HTTP but stands in an answer like any other. */
