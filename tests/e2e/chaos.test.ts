@@ -9,6 +9,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { TaskView } from '../../src/api/tasks.ts';
 import type { MusterClient } from '../../src/client/muster-client.ts';
 import { MusterError } from '../../src/core/base/errors.ts';
+import { isTerminal } from '../../src/core/tasks/states.ts';
 import { isSoak, seed } from '../support/soak.ts';
 import { until } from '../support/until.ts';
 import { Chaos } from './support/chaos.ts';
@@ -31,6 +32,7 @@ describe(`${taskCount} tasks on three nodes while daemons, supervisors and links
   const acknowledged = new Map<string, number>();
   /** Tasks whose stdin was stored as a whole. */
   const fed = new Set<string>();
+  const feedings: Promise<unknown>[] = [];
 
   useTestBed(async (made) => {
     bed = made;
@@ -47,7 +49,11 @@ describe(`${taskCount} tasks on three nodes while daemons, supervisors and links
     for (const [at, id] of ids.entries()) {
       acknowledged.set(id, numbers[at] ?? Number.NaN);
       const stdin = chores[at]?.stdin;
-      if (typeof stdin === 'string') void feed(id, stdin).catch(() => {});
+      if (typeof stdin !== 'string') continue;
+      const feeding = feed(id, stdin);
+      // Who waits for the end of the tasks hears of it.
+      feeding.catch(() => {});
+      feedings.push(feeding);
     }
   };
   /** A stream that was cut cannot be sent again, and ends its task. */
@@ -62,22 +68,30 @@ describe(`${taskCount} tasks on three nodes while daemons, supervisors and links
       return true;
     });
 
-  /** Waits for the end of every task of the cluster, and resolves with all of them. */
+  /** Their acknowledgement was lost, so nobody feeds them: they wait, and back off after each fault. */
+  const cancelUnfed = async (client: MusterClient): Promise<void> => {
+    for (const { id } of await client.all('GET /tasks')) {
+      if (acknowledged.has(id)) continue;
+      const { state, spec } = await client.ask('GET /tasks/:id', { id });
+      if (spec?.stdin !== 'stream' || isTerminal(state)) continue;
+      await client.ask('POST /tasks/:id/cancel', { id });
+    }
+  };
+
+  /** Waits for as long as tasks go on ending, however many a slow machine has left. Resolves with all. */
   const untilAllHaveEnded = async (): Promise<readonly TaskView[]> => {
     const client = await controller.client();
-    // Their acknowledgement was lost, so nobody feeds them.
-    const unfed = async () => {
-      const items = await client.all('GET /tasks', { state: 'running' });
-      for (const { id } of items)
-        if (!acknowledged.has(id)) await client.ask('POST /tasks/:id/cancel', { id });
-    };
-    await until('everything has ended', async () => {
-      await unfed();
-      const { tasks } = await client.ask('GET /status');
-      const left = tasks.pending + tasks.queued + tasks.assigned + tasks.running;
-      if (left > 0) throw new Error(await describeUnfinished(client));
-      return true;
-    });
+    await Promise.all(feedings);
+    await cancelUnfed(client);
+    for (let left = Number.POSITIVE_INFINITY; left > 0; ) {
+      const before = left;
+      left = await until('another task has ended', async () => {
+        const { tasks } = await client.ask('GET /status');
+        const now = tasks.pending + tasks.queued + tasks.assigned + tasks.running;
+        if (now >= before) throw new Error(await describeUnfinished(client));
+        return now;
+      });
+    }
     return await client.all('GET /tasks');
   };
 
