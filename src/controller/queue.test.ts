@@ -140,6 +140,12 @@ async function submitOne(wanted: Parameters<Queue['submit']>[1][number] = spec):
   return task.id;
 }
 
+async function attemptsOf(id: string) {
+  const task = await queue.task(id);
+  assert.ok(task);
+  return await queue.attempts(task);
+}
+
 test('a task goes to the node, and its result into the store before it is acknowledged', async () => {
   const node = new PlayedNode(queue);
   const id = await submitOne();
@@ -149,22 +155,22 @@ test('a task goes to the node, and its result into the store before it is acknow
   const ack = await node.next('ack');
   assert.deepEqual(ack.data.result, { accepted: true });
   assert.equal((await store.task(id))?.state, 'completed');
-  assert.equal((await queue.attempts(id))[0]?.state, 'completed');
+  assert.equal((await attemptsOf(id))[0]?.state, 'completed');
 });
 
 test('the attempt that completes a task is told by the task, and once where it has a record, too', async () => {
   const node = new PlayedNode(queue);
   const id = await submitOne();
   await node.next('task_assign');
-  assert.deepEqual(await queue.attempts(id), []);
+  assert.deepEqual(await attemptsOf(id), []);
   node.complete(id, 1);
   await node.next('ack');
   assert.deepEqual(await store.attempts(id), []);
-  const [attempt, ...others] = await queue.attempts(id);
+  const [attempt, ...others] = await attemptsOf(id);
   assert.ok(attempt);
   assert.deepEqual([attempt.attempt, attempt.outcome?.exit_code, others], [1, 0, []]);
   await store.commit([{ kind: 'attempt.put', attempt }]);
-  assert.deepEqual(await queue.attempts(id), [attempt]);
+  assert.deepEqual(await attemptsOf(id), [attempt]);
 });
 
 test('what a node said last counts, however much it said before and although its link is gone', async () => {

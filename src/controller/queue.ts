@@ -276,10 +276,9 @@ export class Queue {
   }
 
   /** Ended ones, oldest first; the facts of the current one stand in its task. */
-  async attempts(id: string): Promise<readonly AttemptRecord[]> {
-    // The task first: once it is completed, all attempts before the last are stored.
-    const [task, stored] = await Promise.all([this.#store.task(id), this.#store.attempts(id)]);
-    const last = task && completingAttempt(task);
+  async attempts(task: TaskRecord): Promise<readonly AttemptRecord[]> {
+    const stored = await this.#store.attempts(task.id);
+    const last = completingAttempt(task);
     // Earlier versions have stored that one, too.
     return last && stored.at(-1)?.attempt !== last.attempt ? [...stored, last] : stored;
   }

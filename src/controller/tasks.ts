@@ -214,7 +214,7 @@ export class TaskOperations {
       const { store, events, retention, clock, queue } = this.#parts;
       const task = await this.findToHandle(caller, id, endedStates);
       if (!isTerminal(task.state)) throw notEnded(task);
-      const attempts = await queue.attempts(task.id);
+      const attempts = await queue.attempts(task);
       const saying = commit.saying({ subject: task.id });
       await saying.commit(store, [{ kind: 'task.delete', id: task.id }]);
       const cause = `deleted by ${caller.principal.actor}`;
@@ -383,7 +383,7 @@ export class TaskOperations {
   }
 
   async #detail(caller: KnownCaller, task: TaskRecord): Promise<TaskView> {
-    const attempts = await this.#parts.queue.attempts(task.id);
+    const attempts = await this.#parts.queue.attempts(task);
     const found = taskDetailView(task, attempts, this.#nodeName);
     const view = { ...found, reason: this.#ending(task) ?? found.reason };
     const isOwn = this.isOwner(caller, task);

@@ -79,19 +79,21 @@ export class TaskWatch {
 
   /** Undefined while the attempt runs or has not begun. */
   async endOf(attempt: number): Promise<KnownOutcome | undefined> {
-    const { id, state, attempt: current, outcome } = this.#task;
+    const { state, attempt: current, outcome } = this.#task;
     const isNow = attempt === current;
     if (isNow && (state === 'assigned' || state === 'running')) return undefined;
     if (isNow && isTerminal(state)) return { outcome };
     if (attempt > current) return isTerminal(state) ? { outcome: null } : undefined;
-    const ended = (await this.#queue.attempts(id)).find((record) => record.attempt === attempt);
+    const ended = (await this.#queue.attempts(this.#task)).find(
+      (record) => record.attempt === attempt,
+    );
     return { outcome: ended?.outcome ?? null };
   }
 
   /** The node that holds the attempt's output; null when nobody knows. */
   async nodeOf(attempt: number): Promise<string | null> {
     if (attempt === this.#task.attempt) return this.#task.nodeId;
-    const records = await this.#queue.attempts(this.#task.id);
+    const records = await this.#queue.attempts(this.#task);
     return records.find((record) => record.attempt === attempt)?.nodeId ?? null;
   }
 }
