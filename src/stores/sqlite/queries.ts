@@ -38,8 +38,10 @@ const activeTasksPerRead = 100;
 /** Sorts after every id that starts with the same prefix. */
 const lastCharacter = '\u{10FFFF}';
 
+/** The state that most tasks have before their end, and after it: no index has them. */
+const commonStates = { active: 'queued', ended: 'completed' } as const;
 /** Word for word as in `tasks_by_rare_state`: SQLite uses that index only where this is said. */
-const rareState = `state not in ('queued', 'completed')`;
+const rareState = `state not in ('${commonStates.active}', '${commonStates.ended}')`;
 
 const selectTasks = `select ${taskColumns.join(', ')} from tasks join task_specs using (seq)`;
 
@@ -110,10 +112,11 @@ export function createQueries(database: DatabaseSync): Queries {
 
 /** The two states that no index counts are what the others leave. @param rare state and count */
 function withCommonStates(rare: readonly Row[], total: number, ended: number): readonly Row[] {
-  const common = { queued: total - ended, completed: ended };
+  const common = { [commonStates.active]: total - ended, [commonStates.ended]: ended };
   for (const [state, count] of rare) {
     // Only states are written into that column.
-    common[isTerminal(state as TaskState) ? 'completed' : 'queued'] -= Number(count);
+    common[isTerminal(state as TaskState) ? commonStates.ended : commonStates.active] -=
+      Number(count);
   }
   return [...rare, ...Object.entries(common).filter(([, count]) => count > 0)];
 }
@@ -179,7 +182,7 @@ function matching(filter: TaskFilter): { from: string; conditions: readonly Sql[
   const { name, group, owner, nodeId, createdSince } = filter;
   const states = [...new Set(filter.states)];
   const marks = states.map(() => '?').join(', ');
-  const isCommon = states.includes('queued') || states.includes('completed');
+  const isCommon = Object.values(commonStates).some((state) => states.includes(state));
   const isRare = states.length > 0 && !isCommon;
   const [first, ...others] = [
     name !== undefined && ((of: string) => condition(`${of}.name = ?`, name)),
