@@ -526,6 +526,27 @@ test('visitors share no connection for gRPC: a replica ends one on which many ca
   second.socket.destroy();
 });
 
+test('a call of gRPC that is given up while its replica is dialled is not begun', async (context) => {
+  const { gateway: create, caPem: ca } = await testGateways(context);
+  const here = await create();
+  const calls = await listeningReplica(context, here);
+  const options = { ca, servername: 'web.local', ALPNProtocols: ['h2'] };
+  const visitor = new RawHttp2(await visit(here.gateway, options));
+  context.after(() => visitor.socket.destroy());
+  const call = { ':method': 'POST', ':path': '/', ':authority': 'web.local' };
+  const headers = { ...call, 'content-type': 'application/grpc' };
+  // In one piece, so that the gateway has read all of it before it has a connection.
+  visitor.socket.cork();
+  visitor.request(1, headers, true);
+  visitor.reset(1);
+  visitor.request(3, headers, true);
+  visitor.frame(frameTypes.data, 0, 3, Buffer.from('half'));
+  visitor.socket.uncork();
+  const { bytes } = await until('the second arrives', () => calls()[0]);
+  // The last field of the head of a frame is the number of its stream.
+  assert.equal(bytes.readUInt32BE(bytes.indexOf('half') - 4), 1, 'it is not the first there');
+});
+
 test('who comes without TLS is sent to where it is spoken', async (context) => {
   const { gateway } = await withService(context);
   const port = await freePort('127.0.0.1');
