@@ -299,6 +299,20 @@ test('a full cluster queues and says why', async () => {
   assert.equal((await node.next('task_assign')).data.task.task_id, second);
 });
 
+test('a task that backs off says when it is tried again', async () => {
+  const node = new PlayedNode(queue);
+  const id = await submitOne({ ...spec, max_retries: 1, retry_delay_ms: 3_000_000 });
+  await node.next('task_assign');
+  const result = { exit_code: 1, execution_ms: 5 };
+  const data = { task_id: id, attempt: 1, status: 'failed' as const, execution_time: 0, result };
+  node.say({ message_type: 'task_result', data });
+  await node.next('ack');
+  assert.match(
+    (await queue.explain(id)).summary,
+    /^the task is pending; attempt 1 has ended, and the next is due in \d+m/,
+  );
+});
+
 test('cancelling a waiting task ends it at once, a finished one is a conflict', async () => {
   const id = await submitOne();
   assert.equal((await queue.cancel(id, 'by ada')).state, 'cancelled');

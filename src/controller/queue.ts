@@ -1,3 +1,4 @@
+import { formatDuration } from '../core/base/duration.ts';
 import { MusterError, toMusterError } from '../core/base/errors.ts';
 import { isGroupId, makeTaskId } from '../core/base/ids.ts';
 import {
@@ -303,10 +304,14 @@ export class Queue {
   async explain(id: string): Promise<Explanation> {
     const task = await this.task(id);
     if (!task) throw noSuchTask(id);
-    const explanation = this.#dispatcher.explain(this.#clock.wallNow(), task.spec, task);
+    const wallNow = this.#clock.wallNow();
+    const explanation = this.#dispatcher.explain(wallNow, task.spec, task);
     if (task.state === 'queued') return explanation;
     const why = task.reason === null ? '' : `: ${task.reason}`;
-    return { ...explanation, summary: `the task is ${task.state}${why}` };
+    return {
+      ...explanation,
+      summary: `the task is ${task.state}${why}${backOffOf(task, wallNow)}`,
+    };
   }
 
   /**
@@ -587,4 +592,10 @@ export function writesOf(batch: Batch): Write[] {
   for (const task of batch.updates) writes.push({ kind: 'task.update', task });
   for (const attempt of batch.attempts) writes.push({ kind: 'attempt.put', attempt });
   return writes;
+}
+
+/** The end of a sentence about a task that waits between two attempts; else empty. */
+function backOffOf({ state, attempt, notBefore }: TaskRecord, wallNow: number): string {
+  if (state !== 'pending' || attempt === 0 || notBefore === null) return '';
+  return `; attempt ${attempt} has ended, and the next is due in ${formatDuration(notBefore - wallNow)}`;
 }
