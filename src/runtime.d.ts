@@ -126,6 +126,10 @@ declare namespace Bun {
   ): Listener;
   /** Collects garbage, now. */
   function gc(isSynchronous: boolean): void;
+  namespace unsafe {
+    /** Multiplies how often code of this thread has to run before it is compiled. */
+    function setJITPolicy(scale: number): void;
+  }
 }
 
 interface RequestInit {

@@ -2,6 +2,7 @@ import { writeSync } from 'node:fs';
 import { createSystemClock } from '../adapters/clock/system-clock.ts';
 import { openLog } from '../adapters/log/pino-log.ts';
 import {
+  compileSparingly,
   endSoon,
   returnIdleMemory,
   stopOnSignals,
@@ -34,6 +35,7 @@ export async function main(
     ...{ ...given, home, config, log, logPath, report },
     join: joinTarget(given.isJoining),
   });
+  if (!node.isController) compileSparingly();
   stopOnSignals(() => void node.stop());
   const keepMemory = returnIdleMemory(createSystemClock());
   await node.stopped.finally(keepMemory);

@@ -62,6 +62,10 @@ export class RunningNode {
     return this.#stopped.promise;
   }
 
+  get isController(): boolean {
+    return this.#parts.store !== null;
+  }
+
   /** What its owner has to know of how tasks run here; null: nothing. */
   get exposure(): string | null {
     return this.#node.exposure;
