@@ -33,7 +33,7 @@ export function returnIdleMemory(clock: Clock): () => void {
   return () => cancel();
 }
 
-/** Millions of calls, or tens of millions of turns of a loop. A hundred only puts the growth off. */
+/** Millions of calls of a function. It puts compiling off and does not end it: see bench/RESULTS.md. */
 const compileThresholdScale = 10_000;
 
 /**
