@@ -176,6 +176,20 @@ describe('an image in a sandbox', () => {
     await assert.rejects(world.run(['true'], file), { code: 'INVALID_ARGUMENT' });
   });
 
+  test('starts in a non-ASCII working directory', async (t) => {
+    const world = await start(t);
+    if (!world) return;
+    // The first directory is in a layer. The second has to be created.
+    for (const [WorkingDir, listing] of [
+      ['/données', 'menü\n'],
+      ['/作業/\u012e\u012e', ''],
+    ]) {
+      const at = await ready(t, world, { config: { WorkingDir }, files: { 'données/menü': '' } });
+      const { stdout, stderr } = await world.run(['sh', '-c', 'pwd -P; echo * | grep -v "*"'], at);
+      assert.equal(stdout, `${WorkingDir}\n${listing}`, stderr);
+    }
+  });
+
   test('is unpacked once, whoever runs it, and stays the same', async (t) => {
     const world = await start(t, makeWorld);
     if (!world) return;

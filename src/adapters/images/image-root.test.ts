@@ -5,6 +5,7 @@ import { readdir } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { tarHeader } from '../../core/base/tar.ts';
 import { ImageRoot } from './image-root.ts';
 
 const boundless = { count: () => undefined };
@@ -105,4 +106,35 @@ test('places for mounts are no links', async (t) => {
     );
   }
   assert.deepEqual(await readdir(outside), ['file']);
+});
+
+test('characters whose low byte is "." or "/" do not traverse out of the root', async (t) => {
+  const { path, outside } = makeRoot(t);
+  const root = new ImageRoot(path, boundless);
+  // Latin-1 encoding truncates U+012E to "." and U+012F to "/".
+  for (const directory of ['/\u012e\u012e/outside/file', '/..\u012foutside\u012ffile']) {
+    root.enter(directory);
+    assert.equal(readFileSync(join(outside, 'file'), 'utf8'), 'safe\n');
+    assert.ok(statSync(join(path, directory)).isDirectory());
+  }
+});
+
+test('a whiteout must name an entry of its directory', async (t) => {
+  const { path } = makeRoot(t);
+  for (const name of ['.wh.', '.wh..', '.wh...', 'a/.wh...']) {
+    const header = tarHeader({ name: Buffer.from(name), sizeBytes: 0, mode: 0o644 });
+    const applied = new ImageRoot(path, boundless).apply(pieces([Buffer.from(header)]));
+    await assert.rejects(applied, /invalid file name/, name);
+    assert.ok(existsSync(path), name);
+  }
+});
+
+test('NUL bytes in PAX names and link targets are rejected', async (t) => {
+  const { path } = makeRoot(t);
+  for (const key of ['path', 'linkpath']) {
+    const script = `cd $(mktemp -d) && ln -s a b && tar -c --format=pax --pax-option ${key}:=..NUL b`;
+    const archive = execFileSync('sh', ['-c', script]);
+    archive[archive.indexOf('..NUL') + 2] = 0;
+    await assert.rejects(new ImageRoot(path, boundless).apply(pieces([archive])), /NUL byte/, key);
+  }
 });

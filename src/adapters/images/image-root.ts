@@ -18,6 +18,7 @@ import {
 import { readdir } from 'node:fs/promises';
 import { type TarEntry, TarReader } from '../../core/images/tar-reader.ts';
 import { removeTree } from '../process/remove-tree.ts';
+import { checkPathBytes, ImagePath, isAbsolutePath, isDotDot, splitPath } from './image-path.ts';
 import type { ImageBounds } from './packed-image.ts';
 
 /** Removes a name of an earlier layer; this one all that earlier layers have in its folder. */
@@ -35,7 +36,7 @@ const namesAtOnce = 256;
  * there meanwhile. Everything belongs to the daemon, can be read by everybody and written by nobody else:
  * who runs it has one uid, and shares it with others.
  *
- * Paths are below the root, and have a letter for each byte.
+ * Public methods take Unicode paths and encode them as UTF-8. All file access goes through `ImagePath`.
  */
 export class ImageRoot {
   readonly #root: string;
@@ -44,10 +45,10 @@ export class ImageRoot {
   readonly #trash: string;
   #trashCount = 0;
   /** Folders that were found, by the names that led there. */
-  readonly #found = new Map<string, string>();
+  readonly #found = new Map<string, ImagePath>();
 
   constructor(root: string, bounds: Pick<ImageBounds, 'count'>) {
-    this.#root = Buffer.from(root).toString('latin1');
+    this.#root = root;
     this.#trash = `${this.#root}.trash`;
     this.#bounds = bounds;
   }
@@ -88,15 +89,15 @@ export class ImageRoot {
 
   /** Deletes what has been taken away. */
   async settle(): Promise<void> {
-    const trash = Buffer.from(this.#trash, 'latin1').toString();
-    await removeTree(trash);
+    await removeTree(this.#trash);
   }
 
   /** Makes a folder, or an empty file, that is no link and lies behind none. */
   ensure(path: string, kind: 'folder' | 'file'): void {
-    const parts = path.split('/').filter(Boolean);
-    for (const [index] of parts.entries()) {
-      const at = `/${parts.slice(0, index + 1).join('/')}`;
+    const parts = partsOf(Buffer.from(path));
+    let at = ImagePath.root;
+    for (const [index, name] of parts.entries()) {
+      at = at.child(name);
       const isFolder = index < parts.length - 1 || kind === 'folder';
       const found = this.#look(at);
       if (isFolder ? found?.isDirectory() : found?.isFile()) continue;
@@ -108,14 +109,12 @@ export class ImageRoot {
 
   /** Makes the folder as the image sees it, where it is missing. */
   enter(path: string): void {
-    this.#enter(partsOf(path));
+    this.#enter(partsOf(Buffer.from(path)));
   }
 
   /** A short file, unless it is a link; '' when it is not there. */
   text(path: string): string {
-    const parts = partsOf(path);
-    const name = parts.pop() ?? '';
-    const file = `${this.#enter(parts)}/${name}`;
+    const file = this.#target(Buffer.from(path));
     const found = this.#look(file);
     return found?.isFile() && found.size <= textBytesMax
       ? readFileSync(this.#at(file), 'utf8')
@@ -124,64 +123,67 @@ export class ImageRoot {
 
   /** @returns where to write the content; null: it has none */
   async #add(entry: TarEntry, ofThisLayer: Set<string>): Promise<number | null> {
-    const parts = partsOf(entry.name);
+    const parts = partsOf(tarBytes(entry.name));
     const name = parts.pop();
     if (name === undefined) return null;
     const folder = this.#enter(parts);
-    if (name.startsWith(whiteout)) {
-      if (name === opaque) await this.#clear(folder, ofThisLayer);
-      else this.#remove(`${folder}/${name.slice(whiteout.length)}`);
+    const text = name.toString('latin1');
+    if (text.startsWith(whiteout)) {
+      if (text === opaque) await this.#clear(folder, ofThisLayer);
+      else this.#remove(folder.child(name.subarray(whiteout.length)));
       return null;
     }
-    const path = `${folder}/${name}`;
-    for (let at = path; at !== '' && !ofThisLayer.has(at); at = at.slice(0, at.lastIndexOf('/'))) {
-      ofThisLayer.add(at);
+    const path = folder.child(name);
+    for (let at = path; at.key !== '' && !ofThisLayer.has(at.key); at = at.parent) {
+      ofThisLayer.add(at.key);
     }
     return this.#place(entry, path);
   }
 
-  #place({ type, link, mode }: TarEntry, path: string): number | null {
+  #place({ type, link, mode }: TarEntry, path: ImagePath): number | null {
+    const target = tarBytes(link);
+    checkPathBytes(target);
     const found = this.#look(path);
     // Devices and pipes are for who may make them.
     if (['3', '4', '6'].includes(type) || (type === '5' && found?.isDirectory())) return null;
-    const source = type === '1' ? this.#target(link) : undefined;
-    if (source === path) return null;
+    const source = type === '1' ? this.#target(target) : undefined;
+    if (source?.key === path.key) return null;
     if (found) this.#remove(path);
     if (source !== undefined) linkSync(this.#at(source), this.#at(path));
-    else if (type === '2') symlinkSync(Buffer.from(link, 'latin1'), this.#at(path));
+    else if (type === '2') symlinkSync(target, this.#at(path));
     else if (type === '5') this.#makeFolder(path);
     else return this.#create(path, (mode & 0o111) === 0 ? 0o644 : 0o755);
     return null;
   }
 
-  /** Whose other name it is to be. */
-  #target(link: string): string {
-    const parts = partsOf(link);
-    const name = parts.pop() ?? '';
-    return `${this.#enter(parts)}/${name}`;
+  /** Resolves symbolic links in all components except the last one. */
+  #target(path: Buffer): ImagePath {
+    const parts = partsOf(path);
+    const name = parts.pop() ?? Buffer.alloc(0);
+    return this.#enter(parts).child(name);
   }
 
   /** Where these names lead inside the image; folders that are missing are made. */
-  #enter(parts: readonly string[]): string {
-    const key = parts.join('/');
+  #enter(parts: readonly Buffer[]): ImagePath {
+    const key = parts.map((part) => part.toString('latin1')).join('/');
     const known = this.#found.get(key);
     if (known !== undefined) return known;
     const rest = [...parts];
     let links = 0;
-    let at = '';
+    let at = ImagePath.root;
     for (let name = rest.shift(); name !== undefined; name = rest.shift()) {
-      if (name === '..') {
-        at = at.slice(0, Math.max(0, at.lastIndexOf('/')));
+      if (isDotDot(name)) {
+        at = at.parent;
         continue;
       }
-      const next = `${at}/${name}`;
+      const next = at.child(name);
       const found = this.#look(next);
       if (found?.isSymbolicLink()) {
         links += 1;
         if (links > linksMax) throw new Error('links of the image lead in a circle');
-        const target = readlinkSync(this.#at(next), { encoding: 'buffer' }).toString('latin1');
-        if (target.startsWith('/')) at = '';
-        rest.unshift(...target.split('/').filter((part) => part !== '' && part !== '.'));
+        const target = readlinkSync(this.#at(next), { encoding: 'buffer' });
+        if (isAbsolutePath(target)) at = ImagePath.root;
+        rest.unshift(...splitPath(target));
         continue;
       }
       if (!found?.isDirectory()) {
@@ -195,52 +197,57 @@ export class ImageRoot {
     return at;
   }
 
-  async #clear(folder: string, ofThisLayer: ReadonlySet<string>): Promise<void> {
+  async #clear(folder: ImagePath, ofThisLayer: ReadonlySet<string>): Promise<void> {
     const names = await readdir(this.#at(folder), { encoding: 'buffer' });
     for (const [index, name] of names.entries()) {
       if (index % namesAtOnce === 0) await new Promise(setImmediate);
-      const path = `${folder}/${name.toString('latin1')}`;
-      if (!ofThisLayer.has(path)) this.#remove(path);
+      const path = folder.child(Buffer.from(name));
+      if (!ofThisLayer.has(path.key)) this.#remove(path);
       else if (this.#look(path)?.isDirectory()) await this.#clear(path, ofThisLayer);
     }
   }
 
-  #remove(path: string): void {
+  #remove(path: ImagePath): void {
     // What was found may have led through it.
     this.#found.clear();
     const found = this.#look(path);
     if (found === undefined) return;
     if (!found.isDirectory()) return unlinkSync(this.#at(path));
-    mkdirSync(Buffer.from(this.#trash, 'latin1'), { recursive: true });
+    mkdirSync(this.#trash, { recursive: true });
     this.#trashCount += 1;
-    renameSync(this.#at(path), Buffer.from(`${this.#trash}/${this.#trashCount}`, 'latin1'));
+    renameSync(this.#at(path), `${this.#trash}/${this.#trashCount}`);
   }
 
   /** Whatever the daemon's umask. */
-  #makeFolder(path: string): void {
+  #makeFolder(path: ImagePath): void {
     mkdirSync(this.#at(path));
     chmodSync(this.#at(path), 0o755);
   }
 
-  #create(path: string, mode: number): number {
+  #create(path: ImagePath, mode: number): number {
     const { O_CREAT, O_EXCL, O_NOFOLLOW, O_WRONLY } = constants;
     const fd = openSync(this.#at(path), O_CREAT | O_EXCL | O_NOFOLLOW | O_WRONLY);
     fchmodSync(fd, mode);
     return fd;
   }
 
-  #look(path: string) {
+  #look(path: ImagePath) {
     return lstatSync(this.#at(path), { throwIfNoEntry: false });
   }
 
-  #at(path: string): Buffer {
-    return Buffer.from(`${this.#root}${path}`, 'latin1');
+  #at(path: ImagePath): Buffer {
+    return path.onHost(this.#root);
   }
 }
 
-function partsOf(name: string): string[] {
-  const parts = name.split('/').filter((part) => part !== '' && part !== '.');
-  if (!parts.includes('..')) return parts;
+/** `TarReader` returns names and link targets with one character per byte. */
+function tarBytes(name: string): Buffer {
+  return Buffer.from(name, 'latin1');
+}
+
+function partsOf(path: Buffer): Buffer[] {
+  const parts = splitPath(path);
+  if (!parts.some(isDotDot)) return parts;
   throw new Error('a file of the image leads out of it');
 }
 
