@@ -190,6 +190,17 @@ describe('an image in a sandbox', () => {
     }
   });
 
+  test('cannot become root through a UID that overflows 32 bits', async (t) => {
+    const world = await start(t);
+    if (!world) return;
+    for (const uid of [2 ** 32, -(2 ** 32)]) {
+      const files = { 'etc/passwd': `app:x:${uid}:1::/:/bin/sh\n` };
+      const at = await ready(t, world, { config: { User: 'app' }, files });
+      const rejection = { code: 'INVALID_ARGUMENT', message: /invalid UID/ };
+      await assert.rejects(world.run(['id', '-u'], at), rejection);
+    }
+  });
+
   test('is unpacked once, whoever runs it, and stays the same', async (t) => {
     const world = await start(t, makeWorld);
     if (!world) return;

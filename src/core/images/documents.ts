@@ -1,3 +1,4 @@
+import { MusterError } from '../base/errors.ts';
 import { matches } from '../base/matches.ts';
 import { type Static, type TSchema, Type } from '../base/schema.ts';
 
@@ -131,6 +132,9 @@ export interface ImageUser {
   readonly home: string;
 }
 
+/** uid_t has 32 bits, and the kernel reserves the highest value. */
+const uidMax = 2 ** 32 - 2;
+
 /** Who somebody is in an image that has nobody else for it. */
 export const plainUser = { uid: 1000, name: 'muster' } as const;
 
@@ -147,6 +151,12 @@ export function userOf({ config }: ImageConfig, passwd: string): ImageUser {
   const found = accounts.find(([name, , uid]) => name === wanted || uid === wanted);
   const uid = /^\d{1,9}$/.test(wanted) ? Number(wanted) : Number(found?.[2] ?? Number.NaN);
   if (!Number.isSafeInteger(uid)) throw new Error(`the image has no user ${wanted}`);
+  // bwrap truncates the number to 32 bits, which would turn 2^32 into root.
+  if (uid < 0 || uid > uidMax) {
+    throw new MusterError('INVALID_ARGUMENT', `the image's user has an invalid UID: ${uid}`, {
+      suggestion: `use a UID from 0 to ${uidMax} in the image's /etc/passwd`,
+    });
+  }
   const gid = /^\d{1,9}$/.test(group) ? Number(group) : Number(found?.[3] ?? 0);
   const home = found?.[5] ?? '';
   if (uid === 0) {
