@@ -201,6 +201,21 @@ describe('an image in a sandbox', () => {
     }
   });
 
+  test('cannot redirect mounts with its symbolic links', async (t) => {
+    const world = await start(t);
+    if (!world) return;
+    const builtIn = ['proc', 'dev', 'tmp', 'work', 'run', 'sys', 'var'];
+    const links = { ...Object.fromEntries(builtIn.map((name) => [name, 'etc'])), data: 'proc' };
+    const at = await ready(t, world, { links, config: { Volumes: { '/data': {} } } });
+    const script = `stat -c %F ${builtIn.join(' ')} | uniq; ls /etc/passwd /data/self/status`;
+    const { stdout } = await world.run(['sh', '-c', `cd /; ${script}`], at);
+    assert.equal(stdout, 'directory\n/data/self/status\n/etc/passwd\n');
+    for (const mountPoint of ['/data', '/data/self']) {
+      const run = world.run(['true'], { ...at, volumes: { [mountPoint]: 'linked' } });
+      await assert.rejects(run, { code: 'INVALID_ARGUMENT', details: /link/ });
+    }
+  });
+
   test('is unpacked once, whoever runs it, and stays the same', async (t) => {
     const world = await start(t, makeWorld);
     if (!world) return;

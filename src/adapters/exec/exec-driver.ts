@@ -44,6 +44,7 @@ import {
   signalAttempt,
 } from './attempt-processes.ts';
 import { AttemptWatch, currentLoad, currentUsage } from './attempt-watch.ts';
+import { checkMounts } from './check-mounts.ts';
 import { DiskUse } from './disk-use.ts';
 import { enterAttempt } from './enter-attempt.ts';
 import { type ExecHost, openSlots, prepareHost, uidsPerDaemon } from './host.ts';
@@ -342,6 +343,7 @@ export class ExecDriver implements Driver {
   }
 
   async #prepare(wanted: Launch, runner: Runner, events: DriverEvents): Promise<Attempt> {
+    await checkMounts(wanted);
     const begun = Promise.withResolvers<void>();
     const name = attemptName(wanted.key);
     const caches = this.#volumes.claimCaches(wanted.caches, name);

@@ -77,13 +77,9 @@ export function bubblewrapArguments(settings: SandboxSettings): string[] {
     ...groupFolder.flatMap((path) => ['--ro-bind', path, '/sys/fs/cgroup']),
     ...Object.entries(settings.shown).flatMap(([place, folder]) => ['--ro-bind', folder, place]),
     ...['--bind', settings.workFolder, '/work', '--chdir', settings.workdir],
-    // The shorter first: one may be inside another.
-    ...[
-      ...settings.volumes.map(([folder, place]) => ['--bind', folder, place] as const),
-      ...settings.mounts.map(([folder, place]) => ['--ro-bind', folder, place] as const),
-    ]
-      .toSorted(([, , a], [, , b]) => a.length - b.length)
-      .flat(),
+    // These come last so that no other mount point is resolved inside them. `checkMounts` rejects nesting.
+    ...settings.volumes.flatMap(([folder, place]) => ['--bind', folder, place]),
+    ...settings.mounts.flatMap(([folder, place]) => ['--ro-bind', folder, place]),
     ...(settings.hasSizes ? ['--remount-ro', '/dev'] : []),
     ...['--remount-ro', '/'],
     ...['--seccomp', String(settings.seccompFd)],

@@ -71,7 +71,8 @@ export const serviceKeys: Readonly<Record<string, Key>> = {
     read: readPorts,
   },
   volumes: {
-    about: 'named volumes, which only one service may use; folders of the host are refused',
+    about:
+      'named volumes, which only one service may use; folders of the host are refused, and so are nested mounts',
     read: readVolumes,
   },
   secrets: {

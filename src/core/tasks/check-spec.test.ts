@@ -82,6 +82,23 @@ test('a volume has a place that is nobody else’s', () => {
   assert.match(details({ volumes: { a: '/data' }, isolation: 'none' }) ?? '', /isolation/);
 });
 
+test('a mount point cannot be inside a volume or a shared directory', () => {
+  for (const spec of [
+    { volumes: { a: '/a', b: '/a/x' } },
+    { volumes: { b: '/a/x/y', a: '/a' }, image: 'nginx:1' },
+    { volumes: { a: '/a' }, mounts: { '/mnt': '/a/x' } },
+    { volumes: { a: '/a/x' }, mounts: { '/mnt': '/a' } },
+    { volumes: { a: '/tmp/a', b: '/var/tmp/a/x' } },
+    { volumes: { a: '/var/tmp', b: '/tmp/x' } },
+    { volumes: { a: '/var', b: '/var/tmp/x' } },
+  ]) {
+    assert.match(details(spec) ?? '', /is inside the mount point/, JSON.stringify(spec));
+  }
+  // Both unpaired surrogates are encoded as U+FFFD, so these paths would be nested.
+  assert.match(details({ volumes: { a: '/a\ud800', b: '/a\ud801/x' } }) ?? '', /valid Unicode/);
+  assert.equal(details({ volumes: { a: '/a', b: '/ab', c: '/b/a', d: '/données' } }), undefined);
+});
+
 test('two inputs at one path, or a file where a folder must be, are faults', () => {
   assert.match(details({ inputs: [input('a'), input('a')] }) ?? '', /"a" is named twice/);
   assert.match(

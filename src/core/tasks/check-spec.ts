@@ -3,6 +3,7 @@ import { limits } from '../base/limits.ts';
 import { parseImageName } from '../images/reference.ts';
 import { needsSandbox } from '../placement/demand.ts';
 import { whereOf } from '../placement/where.ts';
+import { checkMountPoints } from './mount-points.ts';
 import { inputOfImage, type TaskSpec } from './spec.ts';
 
 /** Not `__proto__`, which is no name like any other where names are keys of objects. */
@@ -146,32 +147,13 @@ function checkSecrets({ secrets, env = {} }: TaskSpec): Fault | undefined {
   return undefined;
 }
 
-/** Where a sandbox shows what is the machine's or its own. */
-const systemFolder =
-  /^\/(?:(?:bin|dev|etc|gnu|lib|lib32|lib64|libx32|nix|opt|proc|run|sbin|sys|usr|work)(?:\/|$)|(?:tmp\/?)?$)/;
-
-/**
- * The same where an image brings the system, in which servers keep files. In /etc, a file could have code
- * loaded by what leads into a sandbox.
- */
-const folderOfSandbox = /^\/(?:(?:dev|proc|run|sys|work)(?:\/|$)|etc(?:\/ld\.so|$)|tmp$|$)/;
-
 function checkVolumes({ volumes, mounts, image }: TaskSpec): Fault | undefined {
   if (volumes === undefined && mounts === undefined) return undefined;
-  const notThere = image === undefined ? systemFolder : folderOfSandbox;
-  const paths = [...Object.values(volumes ?? {}), ...Object.values(mounts ?? {})];
-  for (const [index, path] of paths.entries()) {
-    const isPlain = path
-      .split('/')
-      .every((part, at) => at === 0 || !['', '.', '..'].includes(part));
-    if (!isPlain) return fault('volumes', `${quote(path)} has an empty, "." or ".." part`);
-    if (notThere.test(path)) {
-      const field = Object.values(mounts ?? {}).includes(path) ? 'mounts' : 'volumes';
-      return fault(field, `${quote(path)} belongs to the system: choose a place like /data`);
-    }
-    if (paths.indexOf(path) !== index) return fault('volumes', `${quote(path)} is named twice`);
-  }
-  return undefined;
+  return checkMountPoints({
+    volumes: Object.values(volumes ?? {}),
+    mounts: Object.values(mounts ?? {}),
+    hasImage: image !== undefined,
+  });
 }
 
 function checkIsolation(spec: TaskSpec): Fault | undefined {

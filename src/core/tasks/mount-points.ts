@@ -1,0 +1,76 @@
+/**
+ * Rules for the mount points of volumes, caches and shared directories. The controller applies them to a task
+ * spec, and the node applies them again before it creates a sandbox.
+ *
+ * bwrap follows symbolic links when it resolves a mount point. A mount point inside another mount could
+ * therefore be redirected to /proc, /etc or /dev by a link that an earlier task left there.
+ */
+
+/** Where a sandbox shows what is the machine's or its own. */
+const systemFolder =
+  /^\/(?:(?:bin|dev|etc|gnu|lib|lib32|lib64|libx32|nix|opt|proc|run|sbin|sys|usr|work)(?:\/|$)|(?:tmp\/?)?$)/;
+
+/**
+ * The same where an image brings the system, in which servers keep files. In /etc, a file could have code
+ * loaded by what leads into a sandbox.
+ */
+const folderOfSandbox = /^\/(?:(?:dev|proc|run|sys|work)(?:\/|$)|etc(?:\/ld\.so|$)|tmp$|$)/;
+
+export interface MountPoints {
+  readonly volumes: readonly string[];
+  /** Mount points of shared directories. */
+  readonly mounts: readonly string[];
+  /** The node chooses these, below /work. */
+  readonly caches?: readonly string[];
+  readonly hasImage: boolean;
+}
+
+export interface MountPointFault {
+  readonly field: 'volumes' | 'mounts' | 'caches';
+  readonly details: string;
+}
+
+/** Returns the first violation, or undefined if all mount points are valid. */
+export function checkMountPoints(points: MountPoints): MountPointFault | undefined {
+  const reserved = points.hasImage ? folderOfSandbox : systemFolder;
+  const all = (['volumes', 'mounts', 'caches'] as const).flatMap((field) =>
+    (points[field] ?? []).map((path) => ({ field, path })),
+  );
+  for (const point of all) {
+    const { field, path } = point;
+    const isReserved = field === 'caches' ? !path.startsWith('/work/') : reserved.test(path);
+    const others = all.filter((other) => other !== point).map((other) => other.path);
+    const problem =
+      syntaxProblem(path) ??
+      (isReserved ? 'belongs to the system: choose a place like /data' : undefined) ??
+      overlapProblem(path, others);
+    if (problem !== undefined) return { field, details: `${JSON.stringify(path)} ${problem}` };
+  }
+  return undefined;
+}
+
+/** /var/tmp and /tmp are the same directory in a sandbox. Returns the path in its /tmp form. */
+export function resolveVarTmp(path: string): string {
+  return path.replace(/^\/var(?=\/tmp(?:\/|$))/, '');
+}
+
+/** Paths are compared as strings, so each directory must have only one spelling. */
+function syntaxProblem(path: string): string | undefined {
+  // All unpaired surrogates are encoded as the same bytes.
+  if (!path.isWellFormed() || path.includes('\0')) return 'must be valid Unicode without NUL bytes';
+  if (!path.startsWith('/')) return 'must be an absolute path';
+  const names = path.split('/').slice(1);
+  const isNormalized = names.every((name) => !['', '.', '..'].includes(name));
+  return isNormalized ? undefined : 'has an empty, "." or ".." part';
+}
+
+function overlapProblem(path: string, others: readonly string[]): string | undefined {
+  if (others.includes(path)) return 'is named twice';
+  const outer = others.find(
+    (other) =>
+      path.startsWith(`${other}/`) ||
+      `${resolveVarTmp(path)}/`.startsWith(`${resolveVarTmp(other)}/`),
+  );
+  if (outer === undefined) return undefined;
+  return `is inside the mount point ${JSON.stringify(outer)}. Nested mounts are not supported: choose separate directories, such as /data and /logs`;
+}
