@@ -216,6 +216,25 @@ describe('an image in a sandbox', () => {
     }
   });
 
+  test('reports file system errors without host paths', async (t) => {
+    const world = await start(t);
+    if (!world) return;
+    const tooLong = `/${'x'.repeat(300)}`;
+    const at = await ready(t, world);
+    for (const fail of [
+      () => ready(t, world, { config: { WorkingDir: tooLong } }),
+      () => ready(t, world, { config: { WorkingDir: '/a\0b' } }),
+      () => world.run(['true'], { ...at, volumes: { [tooLong]: 'long' } }),
+    ]) {
+      await assert.rejects(fail, (error: unknown) => {
+        assert.ok(error instanceof MusterError);
+        assert.equal(error.code, 'INVALID_ARGUMENT');
+        assert.ok(!`${error.message} ${error.details}`.includes(world.root), error.details);
+        return true;
+      });
+    }
+  });
+
   test('is unpacked once, whoever runs it, and stays the same', async (t) => {
     const world = await start(t, makeWorld);
     if (!world) return;

@@ -4,6 +4,7 @@ import { dirname, join } from 'node:path';
 import { Readable } from 'node:stream';
 import { MusterError, toMusterError } from '../../core/base/errors.ts';
 import { limits } from '../../core/base/limits.ts';
+import { redactHostPaths } from '../../core/images/redact-host-paths.ts';
 import {
   type ImageReference,
   isOnThisMachine,
@@ -118,6 +119,8 @@ export class EngineImages {
       if (parts.documents.length > 0) await this.#keepDocuments(image.digest, parts.documents);
       for (const own of [ownName(image.digest), lastName]) await engine.ask(['tag', id, own]);
       return id;
+    } catch (error) {
+      throw redactHostPaths(error);
     } finally {
       await rm(place, { force: true });
     }

@@ -5,6 +5,7 @@ import { basename, join } from 'node:path';
 import { promisify } from 'node:util';
 import { MusterError } from '../../core/base/errors.ts';
 import { commandOf, environmentOf } from '../../core/images/documents.ts';
+import { redactHostPaths } from '../../core/images/redact-host-paths.ts';
 import type { Launch } from '../../ports/driver.ts';
 import type { AttemptGroup } from '../cgroup/cgroups.ts';
 import { copyOwnFolders, isWithin, ownFolder, placesToCopy } from '../images/own-folders.ts';
@@ -97,7 +98,7 @@ export async function writeStartFiles(settings: FolderSettings): Promise<void> {
   const sandbox = record.isolationLevel >= 2 ? host.sandbox : undefined;
   const visibleFolder = join(host.visibleFolder, name);
   const marker = attemptName(launch.key);
-  const image = await imageOf(host, launch, visibleFolder);
+  const image = await imageOf(host, launch, visibleFolder).catch(throwRedacted);
   const work = sandbox ? (launch.workdir ?? image?.folder ?? '/work') : join(visibleFolder, 'work');
   // Without an account, programs that ask who they are go by these.
   const account = host.uidBase === undefined && !sandbox ? ownAccount().username : sandboxUser;
@@ -161,6 +162,10 @@ export async function writeStartFiles(settings: FolderSettings): Promise<void> {
     ...[...texts].map(([file, text]) => writeForGroup(join(launch.folder, file), text)),
     ...(launch.links ? [writeHosts(join(launch.folder, 'hosts'), launch.links)] : []),
   ]);
+}
+
+function throwRedacted(error: unknown): never {
+  throw redactHostPaths(error);
 }
 
 /** As bwrap reads them. What an image says of itself must not become an option of its own. */

@@ -6,6 +6,7 @@ import { pipeline } from 'node:stream/promises';
 import { MusterError, toMusterError } from '../../core/base/errors.ts';
 import { limits } from '../../core/base/limits.ts';
 import { ArchiveManifests, ImageConfig, parseDocument } from '../../core/images/documents.ts';
+import { redactHostPaths } from '../../core/images/redact-host-paths.ts';
 import { type TarEntry, TarReader } from '../../core/images/tar-reader.ts';
 import {
   findManifest,
@@ -146,7 +147,8 @@ export function blobName(digest: string): string {
 }
 
 /** What is wrong with an image is for who asked for it; what is wrong here is not. */
-export function unusable(name: string, error: unknown): MusterError {
+export function unusable(name: string, thrown: unknown): MusterError {
+  const error = redactHostPaths(thrown);
   const known = toMusterError(error);
   if (known.code !== 'INTERNAL') return known;
   return new MusterError('INVALID_ARGUMENT', `the image ${name} cannot be used`, {
