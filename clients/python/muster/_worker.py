@@ -126,8 +126,11 @@ def make_array(kind: Any, shape: tuple[int, ...], is_single: bool, content: byte
     dtype = files.descr_to_dtype(kind)
     if dtype.hasobject:
         raise ValueError("bytes are no objects")
+    # Copy the buffer: an untrusted pickle can keep a reference to `content` and resize it, which would leave the array
+    # pointing at freed memory. memoryview rejects integers, which bytearray would treat as a size.
+    private = bytearray(memoryview(content))
     # Content that is too short is refused.
-    array = numpy.ndarray(shape, dtype, content)
+    array = numpy.ndarray(shape, dtype, private)
     return array[()] if is_single else array
 
 

@@ -90,6 +90,14 @@ class Answers(unittest.TestCase):
             with self.subTest(made._how), self.assertRaises((MusterError, ValueError, TypeError)):
                 _pickles.loads(pickle.dumps(made), False)
 
+    @unittest.skipIf(numpy is None, "numpy is not installed")
+    def test_arrays_do_not_share_memory_with_other_values(self) -> None:
+        content = bytearray(8)
+        result = (_Made(_worker.make_array, ("<i8", (1,), False, content)), content)
+        array, buffer = _pickles.loads(pickle.dumps(result, 5), False)
+        buffer[0] = 1
+        self.assertEqual(array.tolist(), [0])
+
 
 if __name__ == "__main__":
     unittest.main()
