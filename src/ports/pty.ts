@@ -11,8 +11,8 @@ export type CommandDescriptor =
   /** Reading it yields the text, once. */
   | { readonly kind: 'text'; readonly text: string }
   | { readonly kind: 'file'; readonly path: string }
-  /** The user namespace of a process, or the one above it. */
-  | { readonly kind: 'user-namespace'; readonly pid: number; readonly parent: boolean };
+  /** The parent of a process's user namespace. */
+  | { readonly kind: 'parent-user-namespace'; readonly pid: number };
 
 /** A program to run on a terminal of its own. */
 export interface TerminalCommand {

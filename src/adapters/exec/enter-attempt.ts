@@ -1,12 +1,12 @@
-import { readdir, readFile, readlink } from 'node:fs/promises';
+import { readFile, readlink } from 'node:fs/promises';
 import { join } from 'node:path';
 import { MusterError } from '../../core/base/errors.ts';
 import type { Clock } from '../../ports/clock.ts';
-import type { CommandDescriptor, TerminalCommand } from '../../ports/pty.ts';
+import type { TerminalCommand } from '../../ports/pty.ts';
 import { pause } from '../clock/system-clock.ts';
 import { attemptVariable, readEnvironment, readProcessTable } from '../process/process-table.ts';
 import { type Attempt, supervisorPid } from './attempt.ts';
-import { type ExecHost, ownFolderName } from './host.ts';
+import { type ExecHost, enterFilterFile } from './host.ts';
 import { folderName } from './launch-attempt.ts';
 import { commandBeside, type Rlimits, renderUlimits, shellVariable } from './launch-script.ts';
 import { attemptOomScore, shellQuote } from './runner.ts';
@@ -25,14 +25,11 @@ const defaultShell = '[ -x /bin/bash ] && exec /bin/bash -i\nexec sh -i';
 /**
  * How to run a command beside the processes of an attempt: as its user, in its control group, with its
  * limits and environment, and with a sandbox in its namespaces, without capabilities and behind its filter
- * of system calls. Nothing that the attempt could have made is executed before it is inside.
- *
- * A sandbox of bwrap has two user namespaces: its mounts belong to the outer one, its processes to the
- * inner one. So `nsenter` goes to the outer one and to the mounts, and from there a second bwrap, which
- * shows the same files, to the inner one.
+ * of system calls. `wayIntoSandbox` describes how a sandbox is entered safely.
  *
  * @param command empty: a shell, or what the attempt is for
- * @throws NOT_FOUND when the attempt's command does not run, UNSATISFIABLE when a program is missing
+ * @throws NOT_FOUND when the attempt's command does not run, UNSATISFIABLE when a program is missing or
+ *   the task is root in its sandbox
  */
 export async function enterAttempt(
   host: ExecHost,
@@ -57,7 +54,6 @@ export async function enterAttempt(
   const isWhole = command.length === 0 && attempt.facts.record.terminal === true;
   const env = await environmentOf(pid);
   const inside = renderInside({
-    descriptors: isSandboxed ? [4, 6, 7, 8, 9] : [3],
     // Also of a command that has written over its own, so that what is started here ends with the attempt.
     env: [...env, [attemptVariable, attempt.name]],
     // An image may begin elsewhere.
@@ -66,30 +62,18 @@ export async function enterAttempt(
     isSandboxed,
   });
   const way = isSandboxed ? await wayIntoSandbox(host, attempt, pid) : wayToUser(host, attempt);
-  const seccompFile = join(host.attemptsFolder, ownFolderName, 'seccomp');
   const text = { kind: 'text', text: inside } as const;
   return {
-    argv: [
-      sh,
-      '-c',
-      outside,
-      'sh',
-      ...way,
-      '/bin/sh',
-      '-c',
-      `eval "$(cat <&${isSandboxed ? 6 : 3})"`,
-    ],
+    argv: [sh, '-c', outside, 'sh', ...way, '/bin/sh', '-c', 'eval "$(cat <&3)"'],
     env: { PATH: programPath },
     folder: '/',
     ...(isSandboxed && { within: { pid, uid: attempt.facts.uid ?? process.getuid?.() ?? 0 } }),
     ...(isWhole && { isWhole }),
     descriptors: isSandboxed
       ? [
-          { kind: 'user-namespace', pid, parent: !(await isRootInside(pid)) },
-          { kind: 'user-namespace', pid, parent: false },
-          { kind: 'file', path: seccompFile },
           text,
-          ...(await bwrapFiles(host)),
+          { kind: 'parent-user-namespace', pid },
+          { kind: 'file', path: join(host.attemptsFolder, enterFilterFile) },
         ]
       : [text],
   };
@@ -148,8 +132,25 @@ async function programAndEnvironment(pid: number): Promise<string | undefined> {
   return `${program}\0${environment}`;
 }
 
-/** Descriptors: 3 outer user namespace, 4 inner one, 5 filter of system calls, 6 script, 7 to 9 bwrap. */
+/**
+ * The programs that enter a sandbox. They expect the script on descriptor 3, the user namespace that owns
+ * the sandbox's other namespaces on 4, and the seccomp filter on 5.
+ *
+ * The task controls its whole file system, including /proc, and can inspect processes in its PID namespace.
+ * Every step therefore runs a host executable from the host's file system, and only the last step joins the
+ * sandbox's mount and PID namespaces:
+ *
+ * 1. Switch to the attempt's uid, set no_new_privs, join the owning user namespace and close descriptor 4.
+ * 2. bwrap loads the seccomp filter and closes descriptor 5. Only the script and the standard streams remain.
+ * 3. nsenter joins the sandbox's namespaces, which replaces its root and working directory. It joins the
+ *    task's nested user namespace last, and so loses all capabilities over the others. It closes each
+ *    namespace descriptor before it forks into the PID namespace and executes the task's shell. That execve
+ *    drops the remaining capabilities, because the task's uid is not 0.
+ *
+ * Do not add a step after the last nsenter: it would be loaded from the task's file system.
+ */
 async function wayIntoSandbox(host: ExecHost, attempt: Attempt, pid: number): Promise<string[]> {
+  await rejectRootTask(pid);
   const nsenter = programOf(host, 'nsenter');
   const sh = programOf(host, 'sh');
   const others = await otherNamespaces(pid);
@@ -157,43 +158,27 @@ async function wayIntoSandbox(host: ExecHost, attempt: Attempt, pid: number): Pr
   const isRoots = attempt.facts.uid !== undefined && others.includes('net');
   const network = isRoots ? [nsenter, '--target', String(pid), '--net', '--'] : [];
   const namespaces = others.filter((name) => name !== 'net' || !isRoots);
-  const inner = (await isRootInside(pid)) ? [] : ['--userns2', '4'];
   return [
     ...network,
     ...asUser(host, attempt),
-    ...[nsenter, '--preserve-credentials', '--user=/proc/self/fd/3', '--'],
-    ...[sh, '-c', 'exec 3<&-; exec "$@"', 'sh'],
-    ...[nsenter, '--target', String(pid), ...namespaces.map((name) => `--${name}`), '--'],
-    ...(await bwrapInside(host, pid)),
-    ...[...inner, '--cap-drop', 'ALL', '--dev-bind', '/', '/', '--chdir', '/work'],
+    ...[nsenter, '--preserve-credentials', '--user=/proc/self/fd/4', '--'],
+    ...[sh, '-c', 'exec 4<&-; exec "$@"', 'sh'],
+    ...[programOf(host, 'bwrap'), '--ro-bind', '/', '/', '--cap-add', 'ALL'],
     ...['--die-with-parent', '--seccomp', '5', '--'],
+    ...[nsenter, '--preserve-credentials', '--target', String(pid), '--mount', '--pid'],
+    ...[...namespaces.map((name) => `--${name}`), '--user', '--'],
   ];
 }
 
-/** An image has neither this program nor its libraries: they are brought along as open files. */
-async function bwrapInside(host: ExecHost, pid: number): Promise<readonly string[]> {
-  const bwrap = programOf(host, 'bwrap');
-  if ((await host.sandbox?.bwrapLoader()) === undefined) return [bwrap];
-  if ((await readdir(`/proc/${pid}/root/etc`)).includes('ld.so.preload')) {
-    throw new MusterError('UNSATISFIABLE', 'this image cannot be entered', {
-      details: 'its /etc/ld.so.preload would put code of its own into what leads there',
-      suggestion: 'run it on a node with Docker or Podman, or without that file',
-    });
-  }
-  const [loader, libraries, program] = [7, 8, 9].map((fd) => `/proc/self/fd/${fd}`);
-  return [loader, '--library-path', libraries, program].map(String);
-}
-
-async function bwrapFiles({ sandbox }: ExecHost): Promise<readonly CommandDescriptor[]> {
-  const loader = await sandbox?.bwrapLoader();
-  if (!sandbox || !loader) return [];
-  return [loader.program, loader.libraries, sandbox.bwrap].map((path) => ({ kind: 'file', path }));
-}
-
-/** Who is root to itself, as in many images, is in the namespace in which bwrap made the mounts. */
-async function isRootInside(pid: number): Promise<boolean> {
-  const maps = ['uid_map', 'gid_map'].map((name) => readFile(`/proc/${pid}/${name}`, 'latin1'));
-  return (await Promise.all(maps)).every((map) => map.trim().startsWith('0 '));
+/**
+ * bwrap may run a task with uid 0 directly in the owning user namespace, and uid 0 keeps its capabilities
+ * across execve. `userOf` replaces root with another user, but an image's uid can still wrap around to 0.
+ */
+async function rejectRootTask(pid: number): Promise<void> {
+  if (/^\s*[1-9]/.test(await readFile(`/proc/${pid}/uid_map`, 'latin1'))) return;
+  throw new MusterError('UNSATISFIABLE', 'cannot enter a sandbox whose task runs as uid 0', {
+    suggestion: "set the image's user to a uid between 1 and 65534, or use --isolation container",
+  });
 }
 
 /**
@@ -220,9 +205,8 @@ function programOf({ programs }: ExecHost, name: keyof ExecHost['programs']): st
   });
 }
 
+/** The namespaces that a sandbox may share with the host. It always has its own mount and PID namespaces. */
 const namespaceFiles = {
-  mount: 'mnt',
-  pid: 'pid',
   ipc: 'ipc',
   uts: 'uts',
   cgroup: 'cgroup',
@@ -270,15 +254,15 @@ async function rlimitsOf(pid: number): Promise<Rlimits> {
 
 /** What a shell inside is told: to let go of what led it there, and to become the command. */
 function renderInside(settings: {
-  readonly descriptors: readonly number[];
   readonly env: readonly (readonly [string, string])[];
   readonly folder: string;
   readonly command: readonly string[];
   readonly isSandboxed: boolean;
 }): string {
-  const { descriptors, env, folder, command, isSandboxed } = settings;
+  const { env, folder, command, isSandboxed } = settings;
   return [
-    `exec ${descriptors.map((descriptor) => `${descriptor}<&-`).join(' ')}`,
+    'exec 3<&-',
+    ...(isSandboxed ? ['cd /work'] : []),
     `cd ${shellQuote(folder)}`,
     ...env.map(([name, value]) => `export ${name}=${shellQuote(value)}`),
     'export TERM=xterm-256color',

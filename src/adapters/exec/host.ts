@@ -33,6 +33,9 @@ import runnerScript from './runner.sh' with { type: 'text' };
 /** The driver's own files, in the folder of all attempts so that runners can reach them. */
 export const ownFolderName = '.exec';
 
+/** The seccomp filter for commands that enter a sandbox, relative to the folder of all attempts. */
+export const enterFilterFile = `${ownFolderName}/seccomp-enter`;
+
 /** Root folders for sandboxes. */
 export const imagesFolder = `${ownFolderName}/images`;
 
@@ -41,8 +44,6 @@ const mountPoint = '/run/muster-attempts';
 
 export interface SandboxHost {
   readonly bwrap: string;
-  /** Looked for when an attempt is first entered: that takes seven processes. */
-  readonly bwrapLoader: () => Promise<Loader | undefined>;
   readonly system: SystemView;
   /** As the runners see it. */
   readonly seccompFile: string;
@@ -217,6 +218,8 @@ async function prepareSandbox(
   }
   const ownFolder = join(attemptsFolder, ownFolderName);
   await replaceFile(join(ownFolder, 'seccomp'), seccompFilter(process.arch, release()));
+  const enterFilter = seccompFilter(process.arch, release(), { allowSetns: true });
+  await replaceFile(join(attemptsFolder, enterFilterFile), enterFilter);
   await replaceFile(join(ownFolder, 'resolv.conf'), `nameserver ${wayOutResolver}\n`);
   const system = await prepareSystemView(join(ownFolder, 'etc'));
   const visibleOwn = join(visibleFolder, ownFolderName);
@@ -226,14 +229,9 @@ async function prepareSandbox(
     () => false,
   );
   const isUncounted = countedAnew === undefined && process.getuid?.() !== 0;
-  let loader: Promise<Loader | undefined> | undefined;
   return {
     sandbox: {
       bwrap,
-      bwrapLoader() {
-        loader ??= findLoader(bwrap);
-        return loader;
-      },
       system: { ...system, etcFolder: join(visibleOwn, 'etc') },
       seccompFile: join(visibleOwn, 'seccomp'),
       resolverFile: join(visibleOwn, 'resolv.conf'),
@@ -472,21 +470,4 @@ async function findPrograms(folders: readonly string[] = usualFolders): Promise<
   const found = await Promise.all(names.map(async (name) => [name, await find(name)]));
   // One pair for each name.
   return Object.fromEntries(found) as Programs;
-}
-
-/** With what a program can be started where its libraries are not in their places. */
-interface Loader {
-  readonly program: string;
-  /** The folder of all libraries. */
-  readonly libraries: string;
-}
-
-/** Undefined: it needs no libraries, has them in several folders, or this machine does not tell. */
-async function findLoader(program: string): Promise<Loader | undefined> {
-  const listed = await promisify(execFile)('ldd', [program]).catch(() => ({ stdout: '' }));
-  const loader = /^\s*(\/\S+) \(/m.exec(listed.stdout)?.[1];
-  const paths = [...listed.stdout.matchAll(/=> (\/\S+)/g)].map(([, path = '']) => dirname(path));
-  const [libraries, ...others] = new Set(paths);
-  if (loader === undefined || libraries === undefined || others.length > 0) return undefined;
-  return { program: loader, libraries };
 }

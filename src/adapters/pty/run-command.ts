@@ -3,6 +3,7 @@ import { closeSync, openSync } from 'node:fs';
 import { Socket } from 'node:net';
 import { clearTimeout, setTimeout } from 'node:timers';
 import type { CommandDescriptor, TerminalCommand } from '../../ports/pty.ts';
+import { sendSignal } from '../process/process-table.ts';
 import { parentOfNamespace } from './libc.ts';
 
 /** What is kept of its last words. */
@@ -19,7 +20,6 @@ function openDescriptor(descriptor: CommandDescriptor): number | 'pipe' {
   if (descriptor.kind === 'text') return 'pipe';
   if (descriptor.kind === 'file') return openSync(descriptor.path, 'r');
   const own = openSync(`/proc/${descriptor.pid}/ns/user`, 'r');
-  if (!descriptor.parent) return own;
   try {
     return parentOfNamespace(own);
   } finally {
@@ -52,6 +52,8 @@ export async function runCommand(
   const child = spawn(program, args, {
     cwd: command.folder,
     env: command.env,
+    // A new session keeps the command from signalling the daemon's process group or opening its terminal.
+    detached: true,
     stdio: ['ignore', 'pipe', 'pipe', ...opened],
   });
   for (const fd of opened) if (typeof fd === 'number') closeSync(fd);
@@ -69,7 +71,7 @@ export async function runCommand(
   tellTexts(command, child);
   const late = setTimeout(() => {
     resolve(`its check did not end within ${timeoutMs / 1000} s`);
-    child.kill('SIGKILL');
+    if (child.pid !== undefined) sendSignal(-child.pid, 'SIGKILL');
   }, timeoutMs);
   return await promise.finally(() => {
     clearTimeout(late);

@@ -52,6 +52,15 @@ for (const architecture of ['x64', 'arm64'] as const) {
     assert.equal(here(435), ENOSYS);
   });
 
+  test(`on ${architecture}, the filter for entering a sandbox differs only in setns`, () => {
+    const entering = seccompFilter(architecture, '6.1.0-18-amd64', { allowSetns: true });
+    const setns = architecture === 'x64' ? 308 : 268;
+    for (let call = 0; call < 600; call++) {
+      const expected = call === setns ? allow : here(call);
+      assert.equal(decide(entering, audit[architecture], call), expected, `call ${call}`);
+    }
+  });
+
   test(`on ${architecture}, calls of another architecture kill`, () => {
     const foreign = [0x40000003, audit[architecture === 'x64' ? 'arm64' : 'x64'], 0];
     for (const other of foreign) assert.equal(decide(program, other, 1), kill);

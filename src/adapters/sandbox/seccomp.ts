@@ -43,11 +43,18 @@ const CLONE_NEWUSER = 0x1000_0000;
  * fall back to `clone`. Everything else is allowed.
  *
  * @param kernel its release, e.g. `6.1.0-18-amd64`
+ * @param options `allowSetns` is for commands that load the filter before they join a sandbox. After they
+ *   have joined, setns fails because they have no capabilities over any namespace that they could join.
  * @returns the program as bwrap's `--seccomp` reads it: 8-byte little-endian instructions.
  */
-export function seccompFilter(architecture: SeccompArchitecture, kernel: string): Uint8Array {
+export function seccompFilter(
+  architecture: SeccompArchitecture,
+  kernel: string,
+  options = { allowSetns: false },
+): Uint8Array {
   const tracing = canTracersEvade(kernel) ? [ptraceNumbers] : [];
   const denied = [...Object.values(deniedSyscalls), ...tracing]
+    .filter((numbers) => !(options.allowSetns && numbers === deniedSyscalls.setns))
     .map((numbers) => numbers[architecture])
     .filter((number) => number !== null);
   const head: Instruction[] = [
