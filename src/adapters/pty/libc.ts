@@ -1,5 +1,5 @@
 import type { Pointer } from 'bun:ffi';
-import { closeSync, constants, fchownSync, fstatSync, openSync, writeSync } from 'node:fs';
+import { closeSync, constants, fchownSync, openSync, statfsSync, writeSync } from 'node:fs';
 import { endianness } from 'node:os';
 import { Readable, type Writable } from 'node:stream';
 import type { Clock } from '../../ports/clock.ts';
@@ -19,8 +19,8 @@ const requests = {
   lock: 0x40045431,
   openPeer: 0x5441,
 } as const;
-/** Device number of what makes terminals: 5, 2. */
-const makerDevice = 0x502;
+/** linux/magic.h: DEVPTS_SUPER_MAGIC. */
+const devptsType = 0x1cd1;
 /** O_CLOEXEC (asm-generic/fcntl.h), which the runtime does not name. */
 const closeOnExec = 0x80000;
 /** linux/nsfs.h: NS_GET_PARENT. */
@@ -81,14 +81,30 @@ export function openTerminal(size: TerminalSize, within?: TerminalCommand['withi
   }
 }
 
-/** A sandbox has terminals of its own, in a folder that nobody in there can move or replace. */
+/**
+ * Opens a terminal master of the host, or of the sandbox that contains `pid`. The task may control the
+ * sandbox's /dev, and a symbolic link there would resolve against the host's root. This function therefore
+ * follows no links, and opens a file only after it has verified that the directory is a devpts mount.
+ */
 function openMaster(pid: number | undefined): number {
-  const { O_RDWR, O_NOCTTY, O_NONBLOCK } = constants;
-  const path = pid === undefined ? '/dev/ptmx' : `/proc/${pid}/root/dev/pts/ptmx`;
-  const fd = openSync(path, O_RDWR | O_NOCTTY | O_NONBLOCK);
-  if (fstatSync(fd).rdev === makerDevice) return fd;
-  closeSync(fd);
-  throw new Error(`${path} makes no terminals`);
+  const { O_RDONLY, O_RDWR, O_NOCTTY, O_NONBLOCK, O_DIRECTORY, O_NOFOLLOW } = constants;
+  const flags = O_RDWR | O_NOCTTY | O_NONBLOCK;
+  if (pid === undefined) return openSync('/dev/ptmx', flags);
+  const opened: number[] = [];
+  try {
+    let directory = `/proc/${pid}/root`;
+    for (const name of ['dev', 'pts']) {
+      const fd = openSync(`${directory}/${name}`, O_RDONLY | O_DIRECTORY | O_NOFOLLOW);
+      opened.push(fd);
+      directory = `/proc/self/fd/${fd}`;
+    }
+    if (statfsSync(directory).type !== devptsType) {
+      throw new Error('/dev/pts in the sandbox is not a devpts mount');
+    }
+    return openSync(`${directory}/ptmx`, flags | O_NOFOLLOW);
+  } finally {
+    for (const fd of opened) closeSync(fd);
+  }
 }
 
 /** The kernel tells the programs in the foreground (SIGWINCH). */
