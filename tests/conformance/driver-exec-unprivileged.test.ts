@@ -9,6 +9,7 @@ const nobody = 65_534;
 /** Side by side where each test has all for itself, as `npm test` runs them; else one after the other. */
 const runs = [
   { more: ['--concurrent', '--max-concurrency=4'], files: ['driver-exec.test.ts'] },
+  { more: [], files: ['driver-enter-escape.test.ts'] },
   { more: [], files: ['driver-exec-host.test.ts', 'driver-many.test.ts', 'worker.test.ts'] },
   {
     more: [],

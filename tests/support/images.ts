@@ -23,6 +23,8 @@ export interface TestImage {
   readonly config?: Readonly<Record<string, unknown>>;
   readonly architecture?: string;
   readonly files?: Readonly<Record<string, string>>;
+  /** Executable files by path. They may replace busybox commands. */
+  readonly executables?: Readonly<Record<string, string>>;
   /** Symbolic links, each with where it leads. */
   readonly links?: Readonly<Record<string, string>>;
   /** What else the archive says that it has. */
@@ -47,6 +49,10 @@ export async function makeImage(
   for (const [name, text] of Object.entries(image.files ?? {})) {
     await mkdir(dirname(join(root, name)), { recursive: true });
     await writeFile(join(root, name), text);
+  }
+  for (const [name, text] of Object.entries(image.executables ?? {})) {
+    await rm(join(root, name), { force: true });
+    await writeFile(join(root, name), text, { mode: 0o755 });
   }
   for (const [name, target] of Object.entries(image.links ?? {})) {
     await symlink(target, join(root, name));
