@@ -114,11 +114,8 @@ export interface StreamHandlers {
 
 /** A connection, as requests need it: less than a socket of Node, which takes twice the time. */
 export interface PlainStream {
-  /**
-   * False: no more until `drained`.
-   * @param canWait for what others write in this turn, to leave with it; they are not changed until then
-   */
-  write(bytes: Uint8Array, canWait?: boolean): boolean;
+  /** False: no more until `drained`. */
+  write(bytes: Uint8Array): boolean;
   pause(): void;
   resume(): void;
   destroy(): void;

@@ -50,7 +50,6 @@ export class Exchange implements StreamHandlers {
   readonly #request: RequestHead;
   /** The head as the replica gets it. */
   readonly #text: string;
-  readonly #canWait: boolean;
   readonly #asker: Asker;
   readonly #tried: string[] = [];
   #replica: ServiceReplica | null = null;
@@ -71,14 +70,12 @@ export class Exchange implements StreamHandlers {
   /** Among those that are under way. */
   place = 0;
 
-  /** @param about.canWait for other requests of the same turn, to leave with them */
   constructor(
     replicas: Replicas,
     about: {
       readonly service: string;
       readonly request: RequestHead;
       readonly text: string;
-      readonly canWait?: boolean;
     },
     asker: Asker,
   ) {
@@ -86,7 +83,6 @@ export class Exchange implements StreamHandlers {
     this.#service = about.service;
     this.#request = about.request;
     this.#text = about.text;
-    this.#canWait = about.canWait === true;
     this.#asker = asker;
     this.#isRequestComplete = about.request.framing.kind === 'none';
   }
@@ -151,7 +147,7 @@ export class Exchange implements StreamHandlers {
     this.#connection = connection;
     connection.user = this;
     this.askedAt = this.#replicas.now();
-    connection.write(Buffer.from(this.#text, 'latin1'), this.#canWait);
+    connection.write(Buffer.from(this.#text, 'latin1'));
     if (this.#waiting.length === 0) return;
     for (const piece of this.#waiting) connection.write(piece);
     this.#isBodySent = true;

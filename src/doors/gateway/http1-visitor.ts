@@ -44,8 +44,6 @@ export class Http1Visitor implements Asker {
   #framing: 'as it is' | 'chunks' | 'open' = 'as it is';
   #isLast = false;
   #isOver = false;
-  /** What comes with the end of a handshake is told just before the runtime sleeps: nothing may wait then. */
-  #wasAnswered = false;
 
   constructor(gateway: Gateway, socket: Socket, address: string) {
     this.#gateway = gateway;
@@ -125,7 +123,7 @@ export class Http1Visitor implements Asker {
     if (visit.service === null) return this.refused(this.#gateway.whyNotFound(request.host));
     if (!this.#isSecure) return this.refused(this.#gateway.secureAddress(request));
     const text = forReplica(request, { address: this.#address });
-    const about = { service: visit.service, request, text, canWait: this.#wasAnswered };
+    const about = { service: visit.service, request, text };
     this.#exchange = new Exchange(this.#gateway.replicas, about, this);
     this.#exchange.start();
   }
@@ -207,7 +205,6 @@ export class Http1Visitor implements Asker {
     this.#exchange = null;
     this.#request = null;
     this.#framing = 'as it is';
-    this.#wasAnswered = true;
     if (this.#isLast) return this.#close();
     this.#deadline = this.#gateway.now() + limits.gatewayIdleMsMax;
     const unread = this.#unread;

@@ -40,8 +40,8 @@ export class ReplicaConnection implements StreamHandlers {
     return this.#stream?.isOpen === true;
   }
 
-  write(bytes: Uint8Array, canWait = false): boolean {
-    return this.#stream?.write(bytes, canWait) ?? true;
+  write(bytes: Uint8Array): boolean {
+    return this.#stream?.write(bytes) ?? true;
   }
 
   pause(): void {
