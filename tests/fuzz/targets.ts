@@ -10,7 +10,7 @@ import { printable } from '../../src/core/base/printable.ts';
 import { parseSize } from '../../src/core/base/size.ts';
 import { loadConfig } from '../../src/core/config/config.ts';
 import { BodyReader } from '../../src/core/gateway/body-reader.ts';
-import { readClientHello } from '../../src/core/gateway/client-hello.ts';
+import { ClientHelloReader } from '../../src/core/gateway/client-hello.ts';
 import { forReplica } from '../../src/core/gateway/for-replica.ts';
 import { HeadProblem, readRequest } from '../../src/core/gateway/http1.ts';
 import { readMdns } from '../../src/core/gateway/mdns.ts';
@@ -242,11 +242,10 @@ function checkChunks(input: Uint8Array): boolean {
 /** What has been read of the beginning stays so, whatever comes behind it. */
 function checkHello(input: Uint8Array): boolean {
   const bytes = Buffer.from(input);
-  const whole = readClientHello(bytes);
-  let length = 0;
+  const whole = new ClientHelloReader().read(bytes);
+  const reader = new ClientHelloReader();
   for (const part of pieces(input)) {
-    length += part.length;
-    const soFar = readClientHello(bytes.subarray(0, length));
+    const soFar = reader.read(Buffer.from(part));
     if (soFar === undefined) continue;
     assert.deepEqual(soFar, whole);
     break;

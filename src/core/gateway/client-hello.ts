@@ -1,3 +1,4 @@
+import { GrowingBuffer } from '../base/growing-buffer.ts';
 import { serviceOfHost } from './routes.ts';
 
 /** What a client says at the beginning of TLS, before anything is encrypted (RFC 8446, 4.1.2). */
@@ -15,25 +16,50 @@ const protocolsExtension = 16;
 /** Those of browsers have two, with keys that withstand quantum computers. */
 const helloBytesMax = 16 * 1024;
 
-/** Reads the beginning of what a client says. Undefined: more has to come; null: it is no TLS. */
-export function readClientHello(bytes: Buffer): ClientHello | null | undefined {
-  if (bytes.length > helloBytesMax) return null;
-  const pieces: Buffer[] = [];
-  let known = 0;
-  for (let at = 0; at < bytes.length; ) {
-    if (bytes[at] !== handshakeRecord) return null;
-    if (bytes.length < at + 5) return undefined;
-    const piece = bytes.subarray(at + 5, at + 5 + bytes.readUInt16BE(at + 3));
-    at += 5 + bytes.readUInt16BE(at + 3);
-    pieces.push(piece);
-    known += piece.length;
-    if (known < 4) continue;
-    const message = Buffer.concat(pieces);
-    const length = message.readUIntBE(1, 3);
-    if (message[0] !== clientHello) return null;
-    if (known >= 4 + length) return readMessage(message.subarray(4, 4 + length));
+const recordHeaderBytes = 5;
+const messageHeaderBytes = 4;
+
+/** Parses a ClientHello incrementally, so that each TLS record is processed once. */
+export class ClientHelloReader {
+  readonly #received = new GrowingBuffer();
+  /** The handshake message, reassembled from the payloads of the records. */
+  readonly #message = new GrowingBuffer();
+  /** Offset of the first unprocessed byte in `#received`. */
+  #offset = 0;
+  /** Payload bytes that are still missing from the current record. */
+  #payloadBytesLeft = 0;
+
+  /** All bytes that were passed to `read`. */
+  get received(): Buffer {
+    return this.#received.bytes;
   }
-  return undefined;
+
+  /**
+   * Returns undefined if more input is needed, and null if the input does not start with a ClientHello of
+   * at most 16 KiB. Do not call it again after any result other than undefined.
+   */
+  read(chunk: Buffer): ClientHello | null | undefined {
+    this.#received.append(chunk);
+    const bytes = this.received.subarray(0, helloBytesMax);
+    while (this.#offset < bytes.length) {
+      if (this.#payloadBytesLeft === 0) {
+        if (bytes[this.#offset] !== handshakeRecord) return null;
+        if (bytes.length < this.#offset + recordHeaderBytes) break;
+        this.#payloadBytesLeft = bytes.readUInt16BE(this.#offset + 3);
+        this.#offset += recordHeaderBytes;
+      }
+      const payload = bytes.subarray(this.#offset, this.#offset + this.#payloadBytesLeft);
+      this.#offset += payload.length;
+      this.#payloadBytesLeft -= payload.length;
+      this.#message.append(payload);
+      if (this.#message.length < messageHeaderBytes) continue;
+      const message = this.#message.bytes;
+      if (message[0] !== clientHello) return null;
+      const end = messageHeaderBytes + message.readUIntBE(1, 3);
+      if (message.length >= end) return readMessage(message.subarray(messageHeaderBytes, end));
+    }
+    return bytes.length < helloBytesMax ? undefined : null;
+  }
 }
 
 function readMessage(message: Buffer): ClientHello | null {

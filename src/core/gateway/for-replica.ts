@@ -50,13 +50,14 @@ const keptApart = new Set(['set-cookie', 'www-authenticate', 'proxy-authenticate
  * stand there once only: what is said twice then stands in one line, which means the same (RFC 9110, 5.3).
  */
 export function headersOf(lines: string): Record<string, string | string[]> {
-  const headers = new Map<string, string[]>();
+  const headers = new Map<string, Set<string>>();
   for (const [name, value] of fieldsOf(lines)) {
-    const known = headers.get(name);
-    if (known === undefined) headers.set(name, [value]);
-    else if (!known.includes(value)) known.push(value);
+    headers.set(name, (headers.get(name) ?? new Set<string>()).add(value));
   }
   return Object.fromEntries(
-    [...headers].map(([name, values]) => [name, keptApart.has(name) ? values : values.join(', ')]),
+    [...headers].map(([name, values]) => [
+      name,
+      keptApart.has(name) ? [...values] : [...values].join(', '),
+    ]),
   );
 }

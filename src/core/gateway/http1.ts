@@ -191,11 +191,12 @@ function readFields(text: string, start: number): Fields | HeadProblem {
     }
   }
   lines += text.slice(from);
-  const connection = said.includes(',') ? said.split(/[\t ]*,[\t ]*/) : [said];
+  const connection = said.split(',').map(trimmed);
   const fields = { lines, host, hosts, length, encoding, connection, upgrade, isWhole };
   if (connection.every((word) => connectionWords.has(word))) return fields;
+  const options = new Set(connection);
   // The length is not the client's to take away: it says where the next request begins.
-  const isOwn = ([name]: Field) => name === 'content-length' || !connection.includes(name);
+  const isOwn = ([name]: Field) => name === 'content-length' || !options.has(name);
   return { ...fields, lines: linesOf(fieldsOf(lines).filter(isOwn)) };
 }
 

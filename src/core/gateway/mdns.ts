@@ -6,6 +6,8 @@ const headBytes = 12;
 /** Those of one message that are looked at. */
 const entriesMax = 64;
 const nameLengthMax = 255;
+/** A name has at most 127 labels, and a valid encoding needs at most one compression pointer for each. */
+const pointersMax = 127;
 /** Another gateway, or a host that has the name? Gateways say this with their answers. */
 const mark = 'muster';
 /** How long an answer counts, s: a machine that is gone should not be asked for long. */
@@ -73,7 +75,7 @@ function read(view: DataView): MdnsMessage {
 /** Names may point to others before them. Throws RangeError when it is none. */
 function readName(view: DataView, from: number): { readonly name: string; readonly end: number } {
   const labels: string[] = [];
-  let [at, end, length] = [from, 0, 0];
+  let [at, end, length, pointers] = [from, 0, 0, 0];
   for (;;) {
     const size = view.getUint8(at);
     if (size === 0) return { name: labels.join('.').toLowerCase(), end: end || at + 1 };
@@ -81,6 +83,9 @@ function readName(view: DataView, from: number): { readonly name: string; readon
       end ||= at + 2;
       const target = view.getUint16(at) & 0x3fff;
       if (target >= at) throw new RangeError('it points forward');
+      pointers += 1;
+      if (pointers > pointersMax)
+        throw new RangeError('the name has too many compression pointers');
       at = target;
     } else {
       const label = textAt(view, at);

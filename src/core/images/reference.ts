@@ -56,6 +56,6 @@ export const imageHeaders = {
 /** What a registry wants to be asked with, as it says in `WWW-Authenticate: Bearer realm="…",…`. */
 export function parseChallenge(header: string): Readonly<Record<string, string>> | undefined {
   if (!/^bearer /i.test(header)) return undefined;
-  const found = [...header.matchAll(/(\w+)="([^"]*)"/g)];
+  const found = [...header.matchAll(/\b(\w+)="([^"]*)"/g)];
   return Object.fromEntries(found.map(([, key = '', value = '']) => [key, value]));
 }

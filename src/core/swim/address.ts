@@ -64,7 +64,7 @@ export function ipToText(bytes: Uint8Array): string | undefined {
 
 /** One spelling for each IP address: no zone, IPv4 in IPv6 form as IPv4. Undefined for anything else. */
 export function canonicalAddress(text: string): string | undefined {
-  const host = text.replace(/%.*$/, '');
+  const [host = ''] = text.split('%', 1);
   const bytes = ipToBytes(host);
   const canonical = bytes && ipToText(bytes);
   // `010.0.0.1` is another machine to some programs.

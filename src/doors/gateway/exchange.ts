@@ -1,6 +1,7 @@
 import type { Socket } from 'node:net';
 import { limits } from '../../core/base/limits.ts';
 import { BodyReader } from '../../core/gateway/body-reader.ts';
+import { HeadBuffer, headEnd } from '../../core/gateway/head-buffer.ts';
 import {
   type AnswerHead,
   HeadProblem,
@@ -18,7 +19,6 @@ const surelyOpenMs = 1000;
 const safeMethods = new Set(['GET', 'HEAD', 'OPTIONS']);
 /** `100 Continue`, and a few early hints; nobody needs more before an answer. */
 const informedMax = 16;
-export const headEnd = Buffer.from('\r\n\r\n');
 
 /** Who asked, and gets the answer. */
 export interface Asker {
@@ -59,7 +59,7 @@ export class Exchange implements StreamHandlers {
   #isBodySent = false;
   #isRequestComplete: boolean;
   /** What has come of the head of the answer. */
-  #unread: Buffer | null = null;
+  readonly #unread = new HeadBuffer();
   #informedCount = 0;
   #answer: AnswerHead | null = null;
   #body: BodyReader | null = null;
@@ -207,11 +207,15 @@ export class Exchange implements StreamHandlers {
       this.#finish();
       if (isWhole) this.#asker.ended();
       else this.#asker.cut();
-    } else if (this.#isRepeatable && this.#unread === null && connection?.isUsedAgain === true) {
+    } else if (
+      this.#isRepeatable &&
+      this.#unread.length === 0 &&
+      connection?.isUsedAgain === true
+    ) {
       // Its server had closed it while the request was on its way: the replica may well be there.
       this.#leave();
       this.start();
-    } else if (this.#isRepeatable && this.#unread === null) this.#next(replica);
+    } else if (this.#isRepeatable && this.#unread.length === 0) this.#next(replica);
     else this.#fail(hungUp);
   }
 
@@ -221,17 +225,16 @@ export class Exchange implements StreamHandlers {
   }
 
   #readHead(bytes: Buffer): void {
-    const unread = this.#unread === null ? bytes : Buffer.concat([this.#unread, bytes]);
-    const end = unread.indexOf(headEnd);
+    const end = this.#unread.append(bytes);
     if (end < 0 || end > limits.gatewayHeadBytesMax) {
-      this.#unread = unread;
-      if (unread.length > limits.gatewayHeadBytesMax) this.#wrong('its headers are too large');
+      if (this.#unread.length > limits.gatewayHeadBytesMax)
+        this.#wrong('its headers are too large');
       return;
     }
+    const unread = this.#unread.take();
     const head = readAnswer(unread.toString('latin1', 0, end), this.#request.method);
     if (head instanceof HeadProblem) return this.#wrong(head.problem);
     const rest = end + headEnd.length;
-    this.#unread = null;
     if (head.status === 101) return this.#upgrade(head, unread.subarray(rest));
     if (head.status < 200) {
       this.#informedCount += 1;

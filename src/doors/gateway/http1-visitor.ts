@@ -3,6 +3,7 @@ import { TLSSocket } from 'node:tls';
 import { limits } from '../../core/base/limits.ts';
 import { BodyReader } from '../../core/gateway/body-reader.ts';
 import { forReplica } from '../../core/gateway/for-replica.ts';
+import { HeadBuffer, headEnd } from '../../core/gateway/head-buffer.ts';
 import {
   type AnswerHead,
   fieldOf,
@@ -13,7 +14,7 @@ import {
   tooLarge,
 } from '../../core/gateway/http1.ts';
 import { serviceOfHost } from '../../core/gateway/routes.ts';
-import { type Asker, Exchange, headEnd } from './exchange.ts';
+import { type Asker, Exchange } from './exchange.ts';
 import type { Gateway } from './gateway.ts';
 import { type Refusal, refusalAnswer, refusalOf } from './refusal.ts';
 import { splice } from './splice.ts';
@@ -34,6 +35,9 @@ export class Http1Visitor implements Asker {
   readonly #isSecure: boolean;
   /** Monotonic ms: closed then, unless something happens. */
   #deadline: number;
+  /** The head of the next request, while it is incomplete. */
+  readonly #partialHead = new HeadBuffer();
+  /** Pipelined input that has not been parsed yet. The socket is paused while there is any. */
   #unread: Buffer | null = null;
   #request: RequestHead | null = null;
   #body: BodyReader | null = null;
@@ -58,7 +62,7 @@ export class Http1Visitor implements Asker {
 
   /** Waits for the next request, and there is none. */
   get #isIdle(): boolean {
-    return this.#request === null && this.#unread === null;
+    return this.#request === null && this.#unread === null && this.#partialHead.length === 0;
   }
 
   /** It has sent the next request before the answer to this one. */
@@ -94,18 +98,16 @@ export class Http1Visitor implements Asker {
   }
 
   #readHead(bytes: Buffer): void {
-    const isNew = this.#unread === null;
-    const unread = this.#unread === null ? bytes : Buffer.concat([this.#unread, bytes]);
-    const end = unread.indexOf(headEnd);
+    const isNew = this.#partialHead.length === 0;
+    const end = this.#partialHead.append(bytes);
     if (end < 0 || end > limits.gatewayHeadBytesMax) {
-      this.#unread = unread;
       if (isNew) this.#deadline = this.#gateway.now() + limits.gatewayHeadMsMax;
-      if (unread.length <= limits.gatewayHeadBytesMax) return;
+      if (this.#partialHead.length <= limits.gatewayHeadBytesMax) return;
       return this.#refuseBytes(tooLarge);
     }
+    const unread = this.#partialHead.take();
     const request = readRequest(unread.toString('latin1', 0, end));
     if (request instanceof HeadProblem) return this.#refuseBytes(request, unread);
-    this.#unread = null;
     this.#begin(request);
     if (end + headEnd.length === unread.length) return;
     const rest = unread.subarray(end + headEnd.length);
@@ -260,9 +262,9 @@ export class Http1Visitor implements Asker {
    * After bytes that mean nothing, none can be trusted.
    * @param heard what has come of the head: browsers say there that they show pages
    */
-  #refuseBytes(problem: HeadProblem, heard = this.#unread): void {
+  #refuseBytes(problem: HeadProblem, heard = this.#partialHead.bytes): void {
     if (this.#isOver) return;
-    const accept = heard?.includes('text/html') ? 'text/html' : '';
+    const accept = heard.includes('text/html') ? 'text/html' : '';
     const { status, reason, fields, body } = refusalAnswer(refusalOf(problem), accept);
     const lines = `${linesOf(Object.entries(fields))}\r\nconnection: close`;
     // An answer that has begun cannot be taken back.

@@ -1,6 +1,6 @@
 import { createServer, type Server, type Socket } from 'node:net';
 import { limits } from '../../core/base/limits.ts';
-import { readClientHello, showsSession } from '../../core/gateway/client-hello.ts';
+import { ClientHelloReader, showsSession } from '../../core/gateway/client-hello.ts';
 import { SessionHider } from '../../core/gateway/session-hider.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { LinkedNetwork, LinkedNetworks } from '../../ports/network.ts';
@@ -134,18 +134,17 @@ export class PublishedPorts {
   /** Looks at how a visitor begins: it may be a browser that would show the service who is signed in here. */
   #browserGuard(port: number, visitor: Socket): Guard {
     const { replicas, isOwnHost, sendBack } = this.#parts;
-    let heard: Buffer | null = Buffer.alloc(0);
+    let reader: ClientHelloReader | null = new ClientHelloReader();
     return (bytes, part) => {
-      if (heard === null) return true;
-      heard = Buffer.concat([heard, bytes]);
-      const hello = readClientHello(heard);
+      if (reader === null) return true;
+      const hello = reader.read(bytes);
       if (hello === undefined) return true;
       const isToGo = hello !== null && showsSession(hello, replicas.at(port) ?? '', isOwnHost);
       if (isToGo) {
         part();
-        sendBack(visitor, heard);
+        sendBack(visitor, reader.received);
       }
-      heard = null;
+      reader = null;
       return !isToGo;
     };
   }
