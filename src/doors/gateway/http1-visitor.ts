@@ -56,7 +56,10 @@ export class Http1Visitor implements Asker {
     this.#isSecure = socket instanceof TLSSocket;
     this.#deadline = gateway.now() + limits.gatewayHeadMsMax;
     socket.on('data', (bytes: Buffer) => this.#data(bytes));
-    socket.on('drain', () => this.#exchange?.resume());
+    socket.on('drain', () => {
+      this.#exchange?.resume();
+      this.#schedulePipelined();
+    });
     socket.on('close', () => this.#gone());
   }
 
@@ -65,15 +68,17 @@ export class Http1Visitor implements Asker {
     return this.#request === null && this.#unread === null && this.#partialHead.length === 0;
   }
 
-  /** It has sent the next request before the answer to this one. */
-  get #isAhead(): boolean {
-    return this.#request !== null && this.#unread !== null;
+  /** The previous response is complete, and the write buffer is below its high-water mark. */
+  get #canStartRequest(): boolean {
+    return this.#request === null && !this.#socket.writableNeedDrain;
   }
 
   /** Called now and then: what takes too long ends. */
   check(now: number): void {
     if (now < this.#deadline || this.#isOver || this.#exchange !== null) return;
     if (this.#isIdle) this.#socket.end();
+    // The client has sent more requests but has stopped reading the responses.
+    else if (this.#unread !== null) this.cut();
     else this.#refuseBytes(new HeadProblem(408, 'the request did not arrive in time'));
   }
 
@@ -86,7 +91,7 @@ export class Http1Visitor implements Asker {
   #data(bytes: Buffer): void {
     if (this.#isOver) return;
     if (this.#body !== null) this.#readBody(bytes);
-    else if (this.#request === null) this.#readHead(bytes);
+    else if (this.#canStartRequest && this.#unread === null) this.#readHead(bytes);
     else this.#keep(bytes);
   }
 
@@ -94,7 +99,20 @@ export class Http1Visitor implements Asker {
   #keep(bytes: Buffer): void {
     if (bytes.length === 0) return;
     this.#unread = this.#unread === null ? bytes : Buffer.concat([this.#unread, bytes]);
-    if (this.#request !== null) this.#socket.pause();
+    this.#socket.pause();
+  }
+
+  /** Starts the next pipelined request in a later turn of the event loop, so that other clients are served. */
+  #schedulePipelined(): void {
+    if (this.#unread === null) return;
+    setImmediate(() => {
+      const unread = this.#unread;
+      // The end of the current response, or the next 'drain' event, schedules another attempt.
+      if (unread === null || this.#isOver || !this.#canStartRequest) return;
+      this.#unread = null;
+      this.#readHead(unread);
+      if (this.#unread === null) this.#socket.resume();
+    });
   }
 
   #readHead(bytes: Buffer): void {
@@ -209,10 +227,8 @@ export class Http1Visitor implements Asker {
     this.#framing = 'as it is';
     if (this.#isLast) return this.#close();
     this.#deadline = this.#gateway.now() + limits.gatewayIdleMsMax;
-    const unread = this.#unread;
-    this.#unread = null;
-    if (unread !== null) this.#readHead(unread);
-    if (!this.#isAhead && this.#socket.isPaused()) this.#socket.resume();
+    if (this.#unread !== null) this.#schedulePipelined();
+    else if (this.#socket.isPaused()) this.#socket.resume();
   }
 
   #finishVisit(): void {
