@@ -11,10 +11,11 @@ export interface Visitor {
 
 /**
  * Lines that do not reach a replica as they are: what they say of the visitor is the gateway's word, or its
- * secret. For many programs an underscore is the same as a hyphen.
+ * secret. For many programs an underscore is the same as a hyphen. CGI servers turn `Proxy` into the
+ * environment variable HTTP_PROXY (httpoxy, CVE-2016-5385).
  */
 const changedLines =
-  /\r\n(?:(cookie)|forwarded|x[-_]forwarded[-_](?:for|host|port|proto|server)|x[-_]real[-_]ip|content_length|transfer_encoding):([^\r]*)/gi;
+  /\r\n(?:(cookie)|forwarded|proxy|x[-_]forwarded(?:[-_][^:]*)?|x[-_]real[-_]ip|content_length|transfer_encoding):([^\r]*)/gi;
 
 function linesForReplica({ lines }: RequestHead): string {
   return lines.replace(changedLines, (_line, cookie: string | undefined, value: string) => {

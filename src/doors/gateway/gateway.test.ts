@@ -79,6 +79,10 @@ test('what a service hears of its visitor is the word of the gateway', async (co
     x_forwarded_for: '6.6.6.6',
     content_length: '6',
     forwarded: 'for=6.6.6.6',
+    'X-Forwarded-Prefix': '/admin',
+    'x-forwarded-user': 'root',
+    x_forwarded_email: 'root@example.org',
+    proxy: 'http://6.6.6.6',
     connection: 'keep-alive, x-private',
     'x-private': 'for the gateway',
   };
@@ -88,7 +92,8 @@ test('what a service hears of its visitor is the word of the gateway', async (co
   assert.equal(heard['x-forwarded-proto'], 'https');
   assert.equal(heard['x-forwarded-host'], 'web.local');
   const left = ['forwarded', 'x-real-ip', 'x-private', 'x_forwarded_for', 'content_length'];
-  for (const name of left) assert.equal(heard[name], undefined);
+  const spoofed = ['x-forwarded-prefix', 'x-forwarded-user', 'x_forwarded_email', 'proxy'];
+  for (const name of [...left, ...spoofed]) assert.equal(heard[name], undefined, name);
 });
 
 test('a service that announces its answer without end gives none', async (context) => {
