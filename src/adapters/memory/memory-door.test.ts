@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
 import { connect } from 'node:net';
-import { connect as connectByTls } from 'node:tls';
 import { type TestContext, test } from 'node:test';
+import { connect as connectByTls } from 'node:tls';
 import { until } from '../../../tests/support/until.ts';
 import { MemoryClient } from '../../client/memory-client.ts';
 import { ManualClock } from '../../controller/enrolment/test-cluster.ts';
@@ -112,4 +113,15 @@ test('what comes by TLS behind a request that has to wait is written whole, howe
   }
   const { payload } = await client.ask(commands.READ, handle, encodeRead(0, data.length));
   assert.ok(data.equals(payload));
+});
+
+test('TLS 1.2 is accepted only with AEAD cipher suites', async (context) => {
+  const { door } = await testDoor(context, 1000);
+  const handshake = async (ciphers: string) => {
+    const options = { host: '127.0.0.1', port: door.port, rejectUnauthorized: false };
+    const socket = connectByTls({ ...options, maxVersion: 'TLSv1.2', ciphers });
+    await once(socket, 'secureConnect').finally(() => socket.destroy());
+  };
+  await handshake('ECDHE-ECDSA-AES128-GCM-SHA256');
+  await assert.rejects(handshake('ECDHE-ECDSA-AES128-SHA'));
 });

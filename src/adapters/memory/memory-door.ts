@@ -7,6 +7,7 @@ import { copyBytes } from '../../core/memory/incoming.ts';
 import { Answers, gatheredBytesMax } from '../../core/memory/outgoing.ts';
 import type { Regions } from '../../core/memory/regions.ts';
 import { readPeerCertificate } from '../../core/trust/certificates.ts';
+import { tlsServerOptions } from '../../core/trust/tls-server.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { TlsCredentials } from '../../ports/identity.ts';
 import { type MemoryQuestion, ticketMark } from '../../ports/memory.ts';
@@ -107,9 +108,9 @@ export class MemoryDoor {
   }
 
   /** For connections from now on; others go on. */
-  useCredentials({ keyPem, certificatePem, caPem, removedNodes = [] }: TlsCredentials): void {
-    this.#removedNodes = removedNodes;
-    this.#context = createSecureContext({ key: keyPem, cert: certificatePem, ca: caPem });
+  useCredentials(credentials: TlsCredentials): void {
+    this.#removedNodes = credentials.removedNodes ?? [];
+    this.#context = createSecureContext(tlsServerOptions(credentials));
   }
 
   close(): void {

@@ -19,6 +19,7 @@ import type { RequestHead } from '../../core/gateway/http1.ts';
 import { coversHost, type OwnCertificates } from '../../core/gateway/own-certificates.ts';
 import { type ServiceRoutes, serviceOfHost } from '../../core/gateway/routes.ts';
 import type { GatewayReport } from '../../core/gateway/visits.ts';
+import { tlsServerOptions } from '../../core/trust/tls-server.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { ServiceCertificate } from '../../ports/gateway.ts';
 import type { TlsCredentials } from '../../ports/identity.ts';
@@ -140,7 +141,7 @@ export class Gateway {
   ): Promise<void> {
     const server = createServer(
       {
-        ...contextOptions(this.#credentials),
+        ...tlsServerOptions(this.#credentials),
         noDelay: true,
         keepAlive: true,
         keepAliveInitialDelay: 30_000,
@@ -200,7 +201,7 @@ export class Gateway {
     this.#credentials = credentials;
     this.#tunnels.useCredentials(credentials);
     this.#ownContext = contextOf(credentials);
-    this.#server?.setSecureContext(contextOptions(credentials));
+    this.#server?.setSecureContext(tlsServerOptions(credentials));
     for (const shown of this.#shown.values()) shown.askedMs = Number.NEGATIVE_INFINITY;
   }
 
@@ -400,21 +401,6 @@ async function listening(server: PlainServer): Promise<void> {
   }
 }
 
-/** Of TLS 1.2, what no attack is known against; those of 1.3 are good without being named. */
-const ciphers = [
-  'ECDHE-ECDSA-AES128-GCM-SHA256',
-  'ECDHE-ECDSA-AES256-GCM-SHA384',
-  'ECDHE-ECDSA-CHACHA20-POLY1305',
-  // For what people bring themselves.
-  'ECDHE-RSA-AES128-GCM-SHA256',
-  'ECDHE-RSA-AES256-GCM-SHA384',
-  'ECDHE-RSA-CHACHA20-POLY1305',
-].join(':');
-
-function contextOptions({ keyPem, certificatePem, caPem }: TlsCredentials) {
-  return { key: keyPem, cert: certificatePem, ca: caPem, minVersion: 'TLSv1.2', ciphers } as const;
-}
-
 function contextOf(credentials: TlsCredentials): SecureContext {
-  return createSecureContext(contextOptions(credentials));
+  return createSecureContext(tlsServerOptions(credentials));
 }

@@ -15,6 +15,7 @@ import { createServer as createTlsServer, TLSSocket, type Server as TlsServer } 
 import { MusterError, toMusterError } from '../../core/base/errors.ts';
 import { addressGroup, FairShare } from '../../core/base/fair-share.ts';
 import { limits } from '../../core/base/limits.ts';
+import { tlsServerOptions } from '../../core/trust/tls-server.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { TlsCredentials } from '../../ports/identity.ts';
 import type { Log } from '../../ports/log.ts';
@@ -99,7 +100,7 @@ export class Door {
     this.#http1.setTimeout(timing.idleMs);
     this.#tls = createTlsServer({
       ...tcpOptions,
-      ...contextOf(credentials),
+      ...tlsServerOptions(credentials),
       requestCert: true,
       // Browsers have no certificate; whoever shows one is judged by it.
       rejectUnauthorized: false,
@@ -171,7 +172,7 @@ export class Door {
     credentials: TlsCredentials,
     isTrusted: (certificate: X509Certificate) => boolean,
   ): void {
-    this.#tls?.setSecureContext(contextOf(credentials));
+    this.#tls?.setSecureContext(tlsServerOptions(credentials));
     this.#showNamed(credentials);
     for (const socket of this.#speaking) {
       const certificate = socket instanceof TLSSocket ? socket.getPeerX509Certificate() : undefined;
@@ -181,7 +182,7 @@ export class Door {
 
   #showNamed({ named, ...credentials }: TlsCredentials): void {
     for (const name of named?.names ?? []) this.#names.add(name);
-    const context = contextOf({ ...credentials, ...named });
+    const context = tlsServerOptions({ ...credentials, ...named });
     // A name cannot be taken out again: later it gets what all others get.
     for (const name of this.#names) this.#tls?.addContext(name, context);
   }
@@ -280,22 +281,11 @@ function http1OptionsOf({ headMs, checkMs }: DoorTiming) {
   } as const;
 }
 
-/** Of TLS 1.2, what no attack is known against; those of 1.3 are good without being named. */
-const ciphers = [
-  'ECDHE-ECDSA-AES128-GCM-SHA256',
-  'ECDHE-ECDSA-AES256-GCM-SHA384',
-  'ECDHE-ECDSA-CHACHA20-POLY1305',
-].join(':');
-
 /** What ends because of it is told so. */
 function nodeStops(): MusterError {
   return new MusterError('UNAVAILABLE', 'this node is stopping', {
     suggestion: 'try again in a few seconds',
   });
-}
-
-function contextOf({ keyPem, certificatePem, caPem }: TlsCredentials) {
-  return { key: keyPem, cert: certificatePem, ca: caPem, minVersion: 'TLSv1.2', ciphers } as const;
 }
 
 function keep(sockets: Set<Socket>, socket: Socket): void {
