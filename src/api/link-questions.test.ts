@@ -88,3 +88,37 @@ test('a message without a handler is for somebody else', () => {
     false,
   );
 });
+
+test('invalid list entries in a response are dropped and reported, and the others are kept', async () => {
+  const line = {
+    ...{ number: 1, at: 1, service: 'web', method: 'GET', path: '/', address: '10.0.0.1' },
+    ...{ status: 200, bytes: 1, ms: 1 },
+  };
+  const region = {
+    ...{ handle: '0'.repeat(16), owner: null, label: '', size_bytes: 1 },
+    ...{ lease: 'time', seconds: 1 },
+  };
+  const reports: unknown[] = [];
+  const questions = new Questions(
+    () => () => {},
+    'b',
+    (dropped) => reports.push(dropped),
+  );
+  const respond = (kind: 'gateway_asked' | 'regions_asked', result: unknown) =>
+    questions.ask('a', kind, { lines: 10 }, ({ message_id: id = '' }) => {
+      const data = { original_message_id: id, result };
+      questions.take('a', message({ message_type: 'ack', data }));
+    });
+  const log = { connections: 1, services: {}, lines: [line, line] };
+  const lines = [line, { ...line, method: 'A'.repeat(33) }, line];
+  assert.deepEqual(await respond('gateway_asked', { ...log, services: { web: 1 }, lines }), log);
+  const memory = { lent_bytes: 1, used_bytes: 1, regions: [region] };
+  const regions = [{ ...region, owner: 'a'.repeat(257) }, region];
+  assert.deepEqual(await respond('regions_asked', { ...memory, regions }), memory);
+  assert.deepEqual(reports, [
+    { node: 'a', request: 'gateway_asked', count: 2, first: '/services/web' },
+    { node: 'a', request: 'regions_asked', count: 1, first: '/regions/0/owner' },
+  ]);
+  const invalid = respond('gateway_asked', { ...log, connections: -1 });
+  await assert.rejects(invalid, { code: 'UNAVAILABLE' });
+});

@@ -1,6 +1,6 @@
 import { type ErrorCode, errorMeanings, MusterError, toMusterError } from '../core/base/errors.ts';
 import { limits } from '../core/base/limits.ts';
-import { matches } from '../core/base/matches.ts';
+import { dropInvalidEntries, matches } from '../core/base/matches.ts';
 import { Count, type Static, Type } from '../core/base/schema.ts';
 import { GatewayReport } from '../core/gateway/visits.ts';
 import { LendingState } from '../core/lending/rules.ts';
@@ -87,6 +87,20 @@ const questions = {
 } as const;
 
 export type Question = keyof typeof questions;
+
+/** Responses that are listings for display, and are therefore still useful when an entry is missing. */
+const listings: ReadonlySet<Question> = new Set(['gateway_asked', 'regions_asked', 'kept_asked']);
+
+/** Describes the invalid entries that were dropped from a listing. */
+export interface DroppedEntries {
+  /** Id of the node that sent the listing. */
+  readonly node: string;
+  readonly request: Question;
+  readonly count: number;
+  /** JSON Pointer of the first invalid value. */
+  readonly first: string;
+}
+
 export type AnswerTo<Kind extends Question> = Static<(typeof questions)[Kind]>;
 
 /**
@@ -144,13 +158,20 @@ export class Questions {
   readonly #after: (delayMs: number, run: () => void) => () => void;
   readonly #boot: string;
   readonly #waiting = new Map<string, Waiting>();
+  readonly #onDropped: (dropped: DroppedEntries) => void;
   #count = 0;
 
   /**
    * @param after as `Clock.after`
    * @param boot tells the questions of this start of the daemon from those of earlier ones
+   * @param onDropped called when invalid entries are dropped from a listing
    */
-  constructor(after: (delayMs: number, run: () => void) => () => void, boot: string) {
+  constructor(
+    after: (delayMs: number, run: () => void) => () => void,
+    boot: string,
+    onDropped: (dropped: DroppedEntries) => void = () => {},
+  ) {
+    this.#onDropped = onDropped;
     this.#after = after;
     this.#boot = boot;
   }
@@ -173,7 +194,8 @@ export class Questions {
     try {
       // Kind and data belong together.
       send({ message_type: kind, message_id: id, data } as Draft);
-      const answer = await promise;
+      const response = await promise;
+      const answer = listings.has(kind) ? this.#validEntries(peerId, kind, response) : response;
       const schema: (typeof questions)[Question] = questions[kind];
       if (!matches(schema, answer)) throw noAnswer();
       // It has just been compared with the schema of the kind.
@@ -182,6 +204,14 @@ export class Questions {
       cancel();
       this.#waiting.delete(id);
     }
+  }
+
+  #validEntries(node: string, request: Question, response: unknown): unknown {
+    const { value, dropped } = dropInvalidEntries(questions[request], response);
+    // The pointer can contain a key of any length that the peer chose.
+    const first = dropped[0]?.slice(0, 256);
+    if (first !== undefined) this.#onDropped({ node, request, count: dropped.length, first });
+    return value;
   }
 
   /** Takes the message when it answers a question that this peer was asked; false: it does not. */

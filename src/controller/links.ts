@@ -1,5 +1,10 @@
 import { randomUUID } from 'node:crypto';
-import { type AnswerTo, type Question, Questions } from '../api/link-questions.ts';
+import {
+  type AnswerTo,
+  type DroppedEntries,
+  type Question,
+  Questions,
+} from '../api/link-questions.ts';
 import { MusterError } from '../core/base/errors.ts';
 import { limits } from '../core/base/limits.ts';
 import type { DataOf, Draft, LinkMessage, MessageType } from '../core/link/messages.ts';
@@ -42,10 +47,15 @@ export class Links {
     readonly clock: Clock;
     readonly boot: string;
     nameOf(nodeId: string): string | undefined;
+    readonly onDropped?: ((dropped: DroppedEntries) => void) | undefined;
   }) {
     this.#clock = parts.clock;
     this.#nameOf = (nodeId) => parts.nameOf(nodeId);
-    this.#questions = new Questions((ms, run) => parts.clock.after(ms, run), parts.boot);
+    this.#questions = new Questions(
+      (ms, run) => parts.clock.after(ms, run),
+      parts.boot,
+      parts.onDropped,
+    );
   }
 
   get(nodeId: string): LinkSession | undefined {

@@ -403,6 +403,8 @@ export class Controller {
       accountOf: (owner) => this.#accountOf(owner),
       happened: (all) => this.#happened(all),
       failed: (error) => log.error(...defectOf(error)),
+      onDropped: (dropped) =>
+        log.warn('dropped invalid entries from the response of a node', { ...dropped }),
     });
   }
 

@@ -1,3 +1,4 @@
+import type { DroppedEntries } from '../api/link-questions.ts';
 import { formatDuration } from '../core/base/duration.ts';
 import { MusterError, toMusterError } from '../core/base/errors.ts';
 import { isGroupId, makeTaskId } from '../core/base/ids.ts';
@@ -150,10 +151,13 @@ export class Queue {
     failed?: (error: unknown) => void;
     /** Tells the questions of this start to nodes from those of earlier ones. */
     boot?: string;
+    /** Called when invalid entries are dropped from a list that a node sent. */
+    onDropped?: (dropped: DroppedEntries) => void;
   }) {
     this.links = new Links({
       clock: parts.clock,
       boot: parts.boot ?? '',
+      onDropped: parts.onDropped,
       nameOf: (nodeId) => this.#members.get(nodeId)?.name,
     });
     this.#happened = parts.happened ?? (() => {});

@@ -216,6 +216,8 @@ export const limits = {
   accessLinesMax: 1000,
   /** Characters of the path of one of them; the rest is left out. */
   accessPathLengthMax: 256,
+  /** Characters of the HTTP method in an access log entry. A longer method is truncated. */
+  accessMethodLengthMax: 32,
   /** Secrets of one cluster; half of them of one owner. Past it: 429. */
   secretsMax: 1000,
   /** Length of a secret's name. */

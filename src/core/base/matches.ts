@@ -194,6 +194,44 @@ export function matches<Schema extends TSchema>(
   return faultOf(schema, value) === null;
 }
 
+/**
+ * Removes the invalid entries from the lists and maps that are direct properties of an object, so that one
+ * invalid entry does not invalidate the rest. Returns a copy, which still has to be checked with `matches`,
+ * and the JSON Pointer of the fault in each removed entry.
+ */
+export function dropInvalidEntries(
+  { properties = {} }: JsonSchema,
+  value: unknown,
+): { readonly value: unknown; readonly dropped: readonly string[] } {
+  if (!isObject(value)) return { value, dropped: [] };
+  const copy = { ...value };
+  const dropped: string[] = [];
+  for (const [name, schema] of Object.entries(properties)) {
+    const entries = value[name];
+    const keep = (fault: Fault | null) => {
+      if (fault) dropped.push(inside(name, fault).path);
+      return fault === null;
+    };
+    if (schema.items && Array.isArray(entries)) {
+      const check = checkOf(schema.items);
+      copy[name] = entries.filter((entry, index) => {
+        const fault = check.faultOf(entry);
+        return keep(fault && inside(String(index), fault));
+      });
+    } else if (schema.patternProperties && isObject(entries)) {
+      const check = checkOf(schema);
+      copy[name] = Object.fromEntries(
+        Object.entries(entries).filter(([key, entry]) => keep(check.faultOf({ [key]: entry }))),
+      );
+    }
+  }
+  return { value: copy, dropped };
+}
+
+function isObject(value: unknown): value is Fields {
+  return typesOf(value) === typeBits.object;
+}
+
 function inside(name: string, fault: Fault): Fault {
   const step = name.replaceAll('~', '~0').replaceAll('/', '~1');
   return { ...fault, path: `/${step}${fault.path}` };

@@ -37,7 +37,7 @@ export const AccessLine = Type.Object({
   /** When the request came; wall-clock ms. */
   at: Count,
   service: name,
-  method: Type.String({ maxLength: 32 }),
+  method: Type.String({ maxLength: limits.accessMethodLengthMax }),
   /** Without what follows the question mark, which is often secret. */
   path: Type.String({ maxLength: limits.accessPathLengthMax }),
   address: Type.String({ maxLength: 64 }),

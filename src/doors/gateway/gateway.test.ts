@@ -19,6 +19,8 @@ import { until } from '../../../tests/support/until.ts';
 import { freePort } from '../../adapters/tcp/free-port.ts';
 import { ManualClock } from '../../controller/enrolment/test-cluster.ts';
 import { limits } from '../../core/base/limits.ts';
+import { matches } from '../../core/base/matches.ts';
+import { GatewayReport } from '../../core/gateway/visits.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { frameTypes, RawHttp2 } from '../rest/test-http2.ts';
 import type { Gateway } from './gateway.ts';
@@ -329,6 +331,16 @@ test('what was asked is counted by service, without secrets in it', async (conte
   assert.deepEqual(services['web']?.answers, [0, 1, 0, 0, 0, 0]);
   const shown = lines.map(({ path, status }) => `${path} ${status}`);
   assert.deepEqual(shown, ['/page 200']);
+});
+
+test('a long method is truncated in the access log', async (context) => {
+  const { gateway, caPem } = await withService(context);
+  const socket = await visit(gateway, { ca: caPem, servername: 'web.local' });
+  socket.write(`${'A'.repeat(33)} / HTTP/1.1\r\nhost: web.local\r\nconnection: close\r\n\r\n`);
+  await everything(socket);
+  const { method } = await until('the request is logged', () => gateway.report().lines[0]);
+  assert.equal(method, 'A'.repeat(32));
+  assert.ok(matches(GatewayReport, gateway.report()));
 });
 
 test('HTTP/2 passes many requests on one connection, with bodies both ways', async (context) => {

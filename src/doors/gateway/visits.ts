@@ -87,7 +87,8 @@ function classOf(status: number): AnswerClass {
 }
 
 function lineOf(visit: Visit): AccessLine {
-  const { number, at, service, method, address, status, bytes, ms } = visit;
+  const { number, at, service, address, status, bytes, ms } = visit;
+  const method = visit.method.slice(0, limits.accessMethodLengthMax);
   // What follows the question mark is often secret.
   const [path = ''] = visit.target.slice(0, limits.accessPathLengthMax).split('?', 1);
   return { number, at, service: service ?? '', method, path, address, status, bytes, ms };
