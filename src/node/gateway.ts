@@ -221,7 +221,11 @@ export class NodeGateway {
     gateway.listen(
       (message) => {
         if (message.kind === 'here') resolve(message);
-        else if (message.kind === 'port_taken') {
+        else if (message.kind === 'uncaught_error') {
+          this.#parts.log.error('uncaught exception in the gateway process', {
+            error: message.error,
+          });
+        } else if (message.kind === 'port_taken') {
           const { port, problem } = message;
           this.#parts.log.warn('a published port cannot be had here', { port, problem });
         } else if (message.kind === 'certificate_wanted')

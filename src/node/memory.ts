@@ -261,7 +261,11 @@ export class NodeMemory {
     memory.listen(
       (message) => {
         if (message.kind === 'here') resolve(message);
-        else if (message.kind === 'asked') void this.#answer(memory, message);
+        else if (message.kind === 'uncaught_error') {
+          this.#parts.log.error('uncaught exception in the memory process', {
+            error: message.error,
+          });
+        } else if (message.kind === 'asked') void this.#answer(memory, message);
         else if (message.kind === 'problem') {
           const { problem, details } = message;
           this.#parts.log.warn('remote memory that survives a reboot has a problem', {

@@ -2,7 +2,7 @@ import type { OwnCertificates } from '../core/gateway/own-certificates.ts';
 import type { ServiceRoutes } from '../core/gateway/routes.ts';
 import type { GatewayReport } from '../core/gateway/visits.ts';
 import type { TlsCredentials } from './identity.ts';
-import type { LastingProcess, LastingProcesses } from './program-files.ts';
+import type { LastingProcess, LastingProcesses, UncaughtErrorReport } from './program-files.ts';
 
 /** A key and what is shown with it: PEM. */
 export interface ServiceCertificate {
@@ -51,6 +51,7 @@ export type ToGateway =
 
 /** What a gateway tells the daemon of its node. */
 export type FromGateway =
+  | UncaughtErrorReport
   /** As soon as there is somebody to talk to. */
   | {
       readonly kind: 'here';

@@ -1,7 +1,7 @@
 import type { RegionFacts } from '../core/memory/frames.ts';
 import type { ReplicaClaim } from '../core/memory/replica-record.ts';
 import type { TlsCredentials } from './identity.ts';
-import type { LastingProcess, LastingProcesses } from './program-files.ts';
+import type { LastingProcess, LastingProcesses, UncaughtErrorReport } from './program-files.ts';
 
 /** Where programs look for it. */
 export const usualMemoryPort = 9999;
@@ -134,6 +134,7 @@ export type ToMemory =
 
 /** What the memory of a node tells its daemon. */
 export type FromMemory =
+  | UncaughtErrorReport
   /** As soon as there is somebody to talk to. */
   | {
       readonly kind: 'here';

@@ -91,6 +91,13 @@ export interface LastingProcess<To, From> {
   release(): void;
 }
 
+/** Sent by the gateway and memory processes after an uncaught exception, for the daemon's log. */
+export interface UncaughtErrorReport {
+  readonly kind: 'uncaught_error';
+  /** The stack trace. */
+  readonly error: string;
+}
+
 export interface LastingProcesses<To, From> {
   /** Those that an earlier daemon has left. */
   find(): Promise<readonly LastingProcess<To, From>[]>;

@@ -30,3 +30,26 @@ test('one that dies in the moment in which it is found leaves nothing behind', a
   child.kill('SIGKILL');
   await until('its name is gone', async () => (await readdir(home)).length === 0);
 });
+
+for (const kind of ['gw', 'mem'] as const) {
+  test(`the ${kind} process reports an uncaught exception and keeps running`, async (context) => {
+    const home = await mkdtemp(join(tmpdir(), 'lasting-'));
+    context.after(() => rm(home, { recursive: true, force: true }));
+    const processes = lastingProcesses<unknown, { kind: string; error?: string }>(home, kind);
+    const child = await processes.start();
+    context.after(() => child.end({ kind: 'end' }));
+    const report = Promise.withResolvers<string | undefined>();
+    child.listen(
+      (message) => {
+        if (message.kind === 'uncaught_error') report.resolve(message.error);
+      },
+      () => report.resolve('the connection closed'),
+    );
+    // The message handler throws when it reads a property of null.
+    child.tell(null);
+    assert.match(String(await report.promise), /TypeError/);
+    const found = await processes.find();
+    for (const each of found) each.release();
+    assert.equal(found.length, 1);
+  });
+}

@@ -7,7 +7,12 @@ import { clearInterval, setInterval } from 'node:timers';
 import { MusterError } from '../../core/base/errors.ts';
 import { lastingEnvironment, partArguments } from '../../core/base/program.ts';
 import type { Clock } from '../../ports/clock.ts';
-import type { LastingProcess, LastingProcesses } from '../../ports/program-files.ts';
+import type {
+  LastingProcess,
+  LastingProcesses,
+  UncaughtErrorReport,
+} from '../../ports/program-files.ts';
+import { survive } from './own-process.ts';
 import { sendSignal } from './process-table.ts';
 
 /** How often such a process looks whether its folder is there: else nobody can reach it. */
@@ -94,12 +99,29 @@ export async function outliveDaemon(
   parts: { readonly ended: Promise<void>; heard(daemon: Socket): void },
 ): Promise<void> {
   const path = socketPath(home, kind, process.pid);
-  const server = createServer((socket) => parts.heard(socket));
+  const daemons = new Set<Socket>();
+  const server = createServer((socket) => {
+    daemons.add(socket);
+    socket.once('close', () => daemons.delete(socket));
+    parts.heard(socket);
+  });
   server.maxConnections = daemonsMax;
   await rm(path, { force: true });
   // Nobody else may connect in the moment before its mode is set.
   process.umask(0o177);
-  server.listen(path, () => void chmod(path, 0o600).then(() => process.stdout.write('ready\n')));
+  await once(server.listen(path), 'listening');
+  await chmod(path, 0o600);
+  // Not earlier: a process that fails to start must exit, because the daemon waits for that.
+  survive({
+    error(_message, fields) {
+      const report: UncaughtErrorReport = {
+        kind: 'uncaught_error',
+        error: String(fields?.['error']),
+      };
+      for (const daemon of daemons) writeJsonLine(daemon, report);
+    },
+  });
+  process.stdout.write('ready\n');
   const gone = Promise.withResolvers<void>();
   const look = () => void clock.after(lookMs, () => void lstat(path).then(look, gone.resolve));
   look();

@@ -63,7 +63,7 @@ function heapBytes(): number {
  * to, and not the node: its tasks, its doors and its cluster have nothing to do with it. Each is a
  * defect, and is logged as one.
  */
-export function survive(log: Log): void {
+export function survive(log: Pick<Log, 'error'>): void {
   const goOn = (error: unknown) => log.error(...defectOf(error));
   process.on('uncaughtException', goOn);
   process.on('unhandledRejection', goOn);
