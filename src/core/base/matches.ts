@@ -200,10 +200,11 @@ export function matches<Schema extends TSchema>(
  * and the JSON Pointer of the fault in each removed entry.
  */
 export function dropInvalidEntries(
-  { properties = {} }: JsonSchema,
+  objectSchema: TSchema,
   value: unknown,
 ): { readonly value: unknown; readonly dropped: readonly string[] } {
   if (!isObject(value)) return { value, dropped: [] };
+  const { properties = {} }: JsonSchema = objectSchema;
   const copy = { ...value };
   const dropped: string[] = [];
   for (const [name, schema] of Object.entries(properties)) {

@@ -102,7 +102,7 @@ export class Http1Visitor implements Asker {
     this.#socket.pause();
   }
 
-  /** Starts the next pipelined request in a later turn of the event loop, so that other clients are served. */
+  /** Starts the next pipelined request in a later event loop turn, so that other clients are served. */
   #schedulePipelined(): void {
     if (this.#unread === null) return;
     setImmediate(() => {
@@ -111,7 +111,7 @@ export class Http1Visitor implements Asker {
       if (unread === null || this.#isOver || !this.#canStartRequest) return;
       this.#unread = null;
       this.#readHead(unread);
-      if (this.#unread === null) this.#socket.resume();
+      this.#resumeReading();
     });
   }
 
@@ -165,6 +165,10 @@ export class Http1Visitor implements Asker {
   }
 
   drained(): void {
+    this.#resumeReading();
+  }
+
+  #resumeReading(): void {
     if (this.#unread === null) this.#socket.resume();
   }
 
