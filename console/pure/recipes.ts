@@ -3,7 +3,7 @@ import type { TaskSpec } from '../../src/core/tasks/spec.ts';
 /** The fields of the form for a service, as typed. */
 export const emptyService = {
   ...{ name: '', image: '', command: '', port: 'http', health: '', replicas: '1' },
-  ...{ memory: '', node: '', secrets: '', volume: '' },
+  ...{ memory: '', node: '', secrets: '', volume: '', expose: '' },
 };
 
 /** What fills in the form for a service that many people want. */
@@ -79,7 +79,8 @@ export const recipes: readonly Recipe[] = [
     form: {
       name: 'db',
       image: 'postgres:17',
-      port: '5432',
+      port: '',
+      expose: '5432',
       memory: '1g',
       secrets: 'POSTGRES_PASSWORD',
       volume: '/var/lib/postgresql/data',

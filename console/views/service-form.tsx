@@ -5,6 +5,7 @@ import { navigate } from '../api/location.ts';
 import { Form, partOf, TextField } from '../parts/form.tsx';
 import { Panel } from '../parts/panel.tsx';
 import { emptyService, type Recipe, recipes } from '../pure/recipes.ts';
+import { portsOf } from '../pure/service-ports.ts';
 import { emptyForm, specOf } from '../pure/task-form.ts';
 
 /** What was typed stays while somebody looks elsewhere, until it is deployed. */
@@ -13,7 +14,8 @@ const typed = (key: keyof typeof emptyService) => partOf(draft, key);
 
 /** What a service need not have: as the API calls it, its label, a hint. */
 const options = [
-  ['port', 'ports', 'Port', 'a name, or the number that it always has; empty: it listens nowhere'],
+  ['port', 'ports', 'Port', 'a name, or the number that it always has; empty: no public port'],
+  ['expose', 'expose', 'Private ports', 'numbers, such as 5432; reachable only by linked services'],
   ['health', 'health', 'Health', 'a path that answers when it is well, like /ready'],
   ['memory', 'memory_bytes', 'Memory', 'like 2g'],
   ['node', 'node', 'Only on node', 'empty: any'],
@@ -31,13 +33,14 @@ function take(recipe: Recipe): void {
 }
 
 async function deploy(): Promise<void> {
-  const { name, port, health, replicas, secrets, volume, ...task } = draft.value;
+  const { name, port, expose, health, replicas, secrets, volume, ...task } = draft.value;
   // Not every image has a shell.
   const wanted = specOf({ ...emptyForm, ...task, isShell: task.image === '' });
+  const ports = portsOf(port, expose);
   const spec = {
     ...checked(wanted).spec,
     ...(taken.value?.form.image === task.image && taken.value.more),
-    ...(port !== '' && { ports: portsOf(port) }),
+    ...(Object.keys(ports).length > 0 && { ports }),
     ...(secrets !== '' && { secrets: secretsOf(secrets) }),
     ...(volume !== '' && { volumes: { [name]: volume } }),
     ...(health !== '' && { health: { http: health } }),
@@ -121,8 +124,4 @@ function Recipes() {
 function secretsOf(text: string): Record<string, string> {
   const names = text.split(/[\s,]+/).filter((name) => name !== '');
   return Object.fromEntries(names.map((name) => [name, name]));
-}
-
-function portsOf(text: string): Record<string, { number?: number }> {
-  return /^\d+$/.test(text) ? { [`port_${text}`]: { number: Number(text) } } : { [text]: {} };
 }

@@ -52,6 +52,9 @@ export function ServicePanel({ name }: { readonly name: string }) {
             ? []
             : [['Image', <code key="image">{visible(image)}</code>] as const]),
           ['Command', <code key="command">{visible(service.command.join(' ') || '–')}</code>],
+          ...(service.private_ports.length === 0
+            ? []
+            : [['Private ports', service.private_ports.join(', ')] as const]),
           ['Owner', visible(service.owner)],
         ]}
       />

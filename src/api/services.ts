@@ -14,7 +14,10 @@ export const Service = namedObject('Service', {
   replicas: Type.Integer({ minimum: 0, description: 'how many there should be' }),
   each_node: Type.Boolean({ description: 'there should be one on each machine that matches' }),
   ready: Type.Integer({ minimum: 0, description: 'how many can be used now' }),
-  url: nullable(Type.String({ description: 'where it is opened; null: it listens nowhere' })),
+  url: nullable(Type.String({ description: 'where it is opened; null: it has no public port' })),
+  private_ports: Type.Array(Type.String(), {
+    description: 'ports that are reachable only through a link, by number or else by name',
+  }),
   version: Version,
   owner: Type.String({ description: 'who deployed it first' }),
   image: nullable(Type.String({ description: 'null: it runs programs of its machines' })),

@@ -16,6 +16,7 @@ import {
   stateOf,
   takenBack,
 } from '../core/groups/service.ts';
+import { publicPortNames } from '../core/tasks/ports.ts';
 import type { TaskSpec } from '../core/tasks/spec.ts';
 import { hasRole } from '../core/trust/roles.ts';
 import type { Clock } from '../ports/clock.ts';
@@ -295,6 +296,9 @@ export class ServiceOperations {
       replicas,
       each_node: service.isEach ?? false,
       url: urlOf(service, dispatcher),
+      private_ports: Object.entries(spec.ports ?? {}).flatMap(([name, port]) =>
+        port.private ? String(port.number ?? name) : [],
+      ),
       version: service.generation,
       owner: service.owner,
       image: spec.image ?? null,
@@ -357,7 +361,7 @@ function mergedSpec(spec: TaskSpec, change: Partial<TaskSpec>): TaskSpec {
 
 /** Where people open it: at any node that has a gateway, best at one with the port of HTTPS. */
 function urlOf({ name, spec }: ServiceRecord, tasks: DispatcherView): string | null {
-  if (spec.ports === undefined) return null;
+  if (publicPortNames(spec).length === 0) return null;
   const ports = [...tasks.nodes()].flatMap(({ registration }) => registration?.gateway_port ?? []);
   if (ports.length === 0) return null;
   const port = Math.min(...ports);

@@ -1,7 +1,12 @@
 import { isDeepStrictEqual } from 'node:util';
 import { toHex } from '../core/base/bytes.ts';
 import { limits } from '../core/base/limits.ts';
-import type { ServiceReplica, ServiceRoutes } from '../core/gateway/routes.ts';
+import type {
+  LinkRoute,
+  ServiceReplica,
+  ServiceRoute,
+  ServiceRoutes,
+} from '../core/gateway/routes.ts';
 import {
   type GroupMember,
   numberAmong,
@@ -21,6 +26,7 @@ import { addressText } from '../core/swim/address.ts';
 import type { ActiveTask, PlacesLeft } from '../core/tasks/active-tasks.ts';
 import type { Dispatcher } from '../core/tasks/dispatcher.ts';
 import { lastWords } from '../core/tasks/outcome.ts';
+import { isPrivatePort, linkedPortName, publicPortNames } from '../core/tasks/ports.ts';
 import type { TaskSpec } from '../core/tasks/spec.ts';
 import { defaultTiming, type Moment } from '../core/tasks/timing.ts';
 import type { Clock } from '../ports/clock.ts';
@@ -209,39 +215,74 @@ export class Services implements Steering {
     this.#isRouting ||= services.every(({ id }) => this.#isInformedOf(at, tasks, id));
     if (!this.#isRouting) return;
     let left = limits.routedReplicasMax;
-    const routes = services.flatMap(({ id, name, spec, isStopped, replicas: wanted }) => {
+    const routes: ServiceRoute[] = [];
+    const links: LinkRoute[] = [];
+    for (const { id, name, spec, isStopped, replicas: wanted } of services) {
       const serving = tasks.membersOf(id).filter(({ isServing }) => isServing);
-      return [{}, ...publishedBy(spec)].map((own: Partial<PublishedPort>) => {
+      // During a rolling update, a replica's spec can differ from the spec of its service.
+      const replicasAt = (portOf: (replica: TaskSpec) => string | undefined) => {
         const replicas = serving
           .slice(0, left)
-          .flatMap((task) => this.#replicaOf(tasks, task, own.name));
+          .flatMap((task) => this.#replicaOf(tasks, task, portOf(task.record.spec)));
         left -= replicas.length;
-        const stopped = (isStopped || wanted === 0) && { is_stopped: true };
-        return { name, ...(own.port !== undefined && { port: own.port }), replicas, ...stopped };
-      });
-    });
-    if (isDeepStrictEqual(routes, this.#routes.services)) return;
-    this.#routes = { services: routes };
+        return replicas;
+      };
+      const stopped = (isStopped || wanted === 0) && { is_stopped: true };
+      if (publicPortNames(spec).length > 0) {
+        const replicas = replicasAt((replica) => gatewayPortName(spec, replica));
+        routes.push({ name, replicas, ...stopped });
+      }
+      for (const { name: portName, port } of publishedBy(spec)) {
+        const replicas = replicasAt((it) => (isPrivatePort(it, portName) ? undefined : portName));
+        routes.push({ name, port, replicas, ...stopped });
+      }
+      const specs = [spec, ...serving.map(({ record }) => record.spec)];
+      if (specs.some(({ ports = {} }) => Object.values(ports).some((port) => port.private))) {
+        links.push({ name, replicas: replicasAt(linkedPortName) });
+      }
+      for (const { number: port } of Object.values(spec.ports ?? {}).slice(1)) {
+        if (port === undefined || serving.length === 0 || left === 0) continue;
+        // The route itself also takes space in the message.
+        left -= 1;
+        links.push({ name, port, replicas: replicasAt((it) => linkedPortName(it, port)) });
+      }
+    }
+    const next = { services: routes, ...(links.length > 0 && { links }) };
+    if (isDeepStrictEqual(next, this.#routes)) return;
+    this.#routes = next;
     this.#parts.tellRoutes(this.#routes);
   }
 
-  /** @param portName absent: its first port */
-  #replicaOf(tasks: Dispatcher, task: Readonly<ActiveTask>, portName?: string): ServiceReplica[] {
+  /** Returns an empty list if the replica has no such port or is stopping. */
+  #replicaOf(
+    tasks: Dispatcher,
+    task: Readonly<ActiveTask>,
+    portName: string | undefined,
+  ): ServiceReplica[] {
     const { id, attempt, nodeId, cancelReason } = task.record;
-    const ports = task.readiness?.ports ?? {};
-    const port = portName === undefined ? Object.values(ports)[0] : ports[portName];
+    const port = portName === undefined ? undefined : task.readiness?.ports[portName];
     if (port === undefined || nodeId === null || cancelReason !== null) return [];
     const host = this.#parts.addressOf(nodeId);
     const gatewayPort = tasks.node(nodeId)?.registration?.gateway_port;
     const isReached = host !== undefined && gatewayPort !== undefined;
     const gateway = isReached ? { gateway: addressText({ host, port: gatewayPort }) } : {};
-    const replicaId = [id, attempt, ...(portName === undefined ? [] : [port])].join('/');
+    const replicaId = [id, attempt, port].join('/');
     return [{ id: replicaId, node_id: nodeId, port, ...gateway }];
   }
 
   newId(): string {
     return toHex(this.#parts.random.bytes(8));
   }
+}
+
+/** The first port of a replica that is private neither in its own spec nor in its service's spec. */
+function gatewayPortName(service: TaskSpec, replica: TaskSpec): string | undefined {
+  const hidden = Object.values(service.ports ?? {}).flatMap((port) =>
+    port.private ? (port.number ?? []) : [],
+  );
+  return publicPortNames(replica).find(
+    (name) => !isPrivatePort(service, name) && !hidden.includes(replica.ports?.[name]?.number ?? 0),
+  );
 }
 
 interface PublishedPort {

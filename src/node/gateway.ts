@@ -110,7 +110,7 @@ export class NodeGateway {
     this.#routes = routes;
     void this.#inTurn(async () => {
       if (this.#current !== null) this.#current.tell({ kind: 'routes', routes });
-      if (routes.services.length === 0) this.#retire();
+      if (routes.services.length === 0 && !routes.links?.length) this.#retire();
       else if (this.#current === null) await this.#begin(null);
     });
   }

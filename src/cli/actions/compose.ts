@@ -3,6 +3,7 @@ import { dirname, resolve } from 'node:path';
 import type { ServiceView } from '../../api/services.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { MusterError } from '../../core/base/errors.ts';
+import { isPrivatePort } from '../../core/tasks/ports.ts';
 import type { TaskSpec } from '../../core/tasks/spec.ts';
 import { readGiven } from '../ask.ts';
 import type { Cli } from '../cli.ts';
@@ -33,6 +34,7 @@ export async function deployCompose(
   for (const service of wanted) specs.set(service, await specOf(cli, service, folder));
   const client = await cli.client();
   await setSecrets(client, file, wanted, { folder, env });
+  for (const note of wanted.flatMap(loopbackNotes)) await cli.note(note);
   const deployed: ServiceView[] = [];
   const problems: string[] = [];
   for (const [{ name, replicas }, spec] of specs) {
@@ -49,6 +51,16 @@ export async function deployCompose(
   await cli.showList(serviceListView, deployed, 'no services');
   for (const problem of problems) await cli.note(`muster: ${problem}`);
   return problems.length === 0 ? 0 : 1;
+}
+
+/** Explains how to reach each port that is private because it is bound to a loopback address. */
+function loopbackNotes({ name, spec, loopbackPorts }: ComposeService): string[] {
+  return [...loopbackPorts].flatMap(([number, host]) =>
+    isPrivatePort(spec, `port_${number}`)
+      ? `${name}: port ${number} is bound to ${host}, so it is private. ` +
+        `To reach it from this machine, run: muster forward ${name} --port port_${number}`
+      : [],
+  );
 }
 
 /** In the order of the file, with all that they need. */

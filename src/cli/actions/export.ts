@@ -70,7 +70,11 @@ async function forKubernetes(
   }
   const exported = services.filter(isPossible);
   const linkedAt = (name: string) => exported.flatMap(({ spec }) => spec?.links?.[name] ?? []);
-  return exported.map((one) => kubernetesObjects(one, domain, linkedAt(one.name))).join('');
+  const linkedBy = (name: string) =>
+    exported.filter(({ spec }) => Object.hasOwn(spec?.links ?? {}, name)).map((one) => one.name);
+  return exported
+    .map((one) => kubernetesObjects(one, domain, linkedAt(one.name), linkedBy(one.name)))
+    .join('');
 }
 
 /** What a proxy in front of the cluster is to know. */

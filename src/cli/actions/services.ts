@@ -6,13 +6,14 @@ import { MusterError } from '../../core/base/errors.ts';
 import { limits } from '../../core/base/limits.ts';
 import { printable } from '../../core/base/printable.ts';
 import type { ServiceState } from '../../core/groups/service.ts';
+import { publicPortNames } from '../../core/tasks/ports.ts';
 import type { TaskSpec } from '../../core/tasks/spec.ts';
 import { confirm } from '../ask.ts';
 import { type Cli, listing } from '../cli.ts';
 import { notPossible } from '../command.ts';
 import type { Output, Tone } from '../output.ts';
 import { ago, columnsOf, type Fields, viewOf } from '../render/column.ts';
-import type { RunOptions } from '../run/spec.ts';
+import { portsOf, type RunOptions } from '../run/spec.ts';
 import { prepareSpec, requireCommand } from './run.ts';
 
 type Arguments = readonly string[];
@@ -28,6 +29,7 @@ interface DeployOptions extends RunOptions {
   readonly replicas?: number | 'each';
   readonly health?: string;
   readonly publish?: readonly string[];
+  readonly expose?: readonly string[];
   readonly healthStart?: number;
   /** A Compose file, which says all the rest. */
   readonly file?: string;
@@ -70,8 +72,28 @@ export async function updateService(
 
 async function serviceSpec(cli: Cli, command: Arguments, options: DeployOptions) {
   const spec = await prepareSpec(cli, command, options, false);
-  const ports = options.publish && publishedPorts(spec.ports, options.publish);
+  const open = options.publish ? publishedPorts(spec.ports, options.publish) : spec.ports;
+  const ports = options.expose ? withPrivatePorts(open, options.expose) : open;
   return { ...spec, ...(ports && { ports }), ...healthOf(options) };
+}
+
+/** Appends the ports given with `--expose`. */
+function withPrivatePorts(
+  open: NonNullable<TaskSpec['ports']> = {},
+  texts: readonly string[],
+): NonNullable<TaskSpec['ports']> {
+  const ports = { ...open };
+  const published = Object.values(open).flatMap(({ publish }) => publish ?? []);
+  for (const [name, port] of Object.entries(portsOf(texts, '--expose'))) {
+    if (Object.hasOwn(open, name) || published.includes(port.number ?? 0)) {
+      const problem = `port ${port.number ?? name} cannot be both public and private`;
+      throw new MusterError('INVALID_ARGUMENT', problem, {
+        suggestion: 'remove it from --expose, or from --port and --publish',
+      });
+    }
+    ports[name] = { ...port, private: true };
+  }
+  return ports;
 }
 
 /** `5432:tcp` leads to the port of that number, or else to the first. */
@@ -162,7 +184,7 @@ export async function untilReady(cli: Cli, client: MusterClient, first: ServiceV
 async function withAddress(client: MusterClient, found: ServiceView): Promise<ServiceView> {
   if (found.state !== 'running' || found.url !== null) return found;
   let service = await client.ask('GET /services/:id', { id: found.name });
-  if (service.spec?.ports === undefined) return found;
+  if (publicPortNames(service.spec ?? {}).length === 0) return found;
   const nodes = await client.all('GET /nodes');
   if (!nodes.some(({ state, roles }) => state === 'online' && roles.includes('gateway')))
     return found;
@@ -375,6 +397,7 @@ const serviceView = viewOf<ServiceView>('name', {
   reason: {},
   ready,
   url: {},
+  private_ports: { title: 'private ports', value: (it) => it.private_ports.join(', ') || null },
   version: {},
   failure: {
     title: 'taken back',

@@ -121,6 +121,7 @@ function defineForward(program: MusterCommand, run: Run): void {
 function defineService(command: MusterCommand): void {
   command
     .optionsGroup('The service:')
+    .repeated('--expose <port>', 'a private port, reachable only with --link')
     .option(
       '--health <check>',
       'http:/PATH, cmd:COMMAND, or tcp (default: its port accepts connections)',
@@ -140,6 +141,7 @@ function defineDeploy(program: MusterCommand, run: Run): void {
     ['muster deploy api --port 8080 --health http:/ready -- ./api', 'one that knows its port'],
     ['muster deploy site --image nginx:1 --port 80', 'a container image'],
     ['muster deploy db --publish 5432:tcp -- ./db', 'no HTTP: port 5432 of every node'],
+    ['muster deploy db --expose 5432 -- ./db', 'private: only for --link db:5432'],
     ['muster deploy bot --env TOKEN -- ./bot', 'one that nobody opens'],
     ['muster deploy -f compose.yaml', 'all of a Compose file; with names, these'],
   ]);

@@ -1,3 +1,4 @@
+import { BlockList, isIP } from 'node:net';
 import { splitWords } from '../../core/base/command-text.ts';
 import { parseDuration } from '../../core/base/duration.ts';
 import { MusterError } from '../../core/base/errors.ts';
@@ -21,6 +22,8 @@ export interface ComposeService {
   readonly needs: Map<string, Place>;
   /** It has a profile: it starts only when it is asked for. */
   isOptional: boolean;
+  /** Container ports that the file binds to a loopback address, with that address. */
+  readonly loopbackPorts: Map<number, string>;
   spec: Omit<TaskSpec, 'command'>;
 }
 
@@ -67,7 +70,7 @@ export const serviceKeys: Readonly<Record<string, Key>> = {
   },
   ports: {
     about:
-      'the port in the container, over TCP; the one of the host does not count, since the service is opened at its own name',
+      'the port in the container, over TCP; the one of the host does not count, since the service is opened at its own name. A port that is bound to a loopback address (`127.0.0.1:8080:80`, `host_ip: ::1`) is private, as with `expose`',
     read: readPorts,
   },
   volumes: {
@@ -123,9 +126,12 @@ export const serviceKeys: Readonly<Record<string, Key>> = {
   },
   expose: {
     about:
-      'ports at which only services reach it; of databases and the like from Docker Hub they are known',
+      'private ports, which have no gateway route and are reachable only through a link. If a well-known image such as `postgres` lists no port, its usual port is added as a private port',
     read: (at, { spec }) => {
-      for (const one of at.items()) spec.ports = { ...spec.ports, ...portOf(one, one.text()) };
+      for (const one of at.items()) {
+        const number = portOf(one, one.text());
+        if (number !== undefined) spec.ports = withPort(spec.ports, number, true);
+      }
     },
   },
   working_dir: {
@@ -157,25 +163,59 @@ function readMemory(at: Place, { spec }: ComposeService): void {
   spec.resources = { ...spec.resources, memory_bytes: bytes };
 }
 
-function readPorts(at: Place, { spec }: ComposeService): void {
-  const ports: NonNullable<typeof spec.ports> = {};
+type Ports = NonNullable<TaskSpec['ports']>;
+
+function readPorts(at: Place, { spec, loopbackPorts }: ComposeService): void {
+  let ports: Ports = {};
   for (const one of at.items()) {
     const fields = new Map(one.isMap ? one.fields().map((field) => [field.key, field]) : []);
     const text = one.isMap
       ? `${fields.get('target')?.text() ?? ''}/${fields.get('protocol')?.text() ?? 'tcp'}`
       : one.text();
-    Object.assign(ports, portOf(one, text));
+    const number = portOf(one, text);
+    if (number === undefined) continue;
+    // The short syntax is [[HOST_IP:]HOST_PORT:]CONTAINER_PORT.
+    const host = one.isMap ? fields.get('host_ip')?.text() : hostIpOf(text);
+    const isPrivate = host !== undefined && host !== '' && isLoopback(one, host);
+    if (isPrivate) loopbackPorts.set(number, host);
+    ports = withPort(ports, number, isPrivate);
   }
-  // Its address leads to the first.
-  if (Object.keys(ports).length > 0) spec.ports = { ...ports, ...spec.ports };
+  // Entries of `ports` come before those of `expose`, whatever the order of the two keys.
+  if (Object.keys(ports).length > 0) spec.ports = { ...ports, ...spec.ports, ...ports };
 }
 
-/** Nothing when it is wrong, which is said. */
-function portOf(at: Place, text: string): NonNullable<ComposeService['spec']['ports']> {
+/** The host address in the short syntax. In `127.0.0.1:80`, the address is in place of the host port. */
+function hostIpOf(text: string): string {
+  return text.replace(/(?:^|:)[^:]*$/, '').replace(/(?:^|:)[\d-]*$/, '');
+}
+
+/** Reports an invalid address as a problem, so that a typing error cannot make a port public. */
+function isLoopback(at: Place, host: string): boolean {
+  const address = host.replace(/^\[(.*)\]$/, '$1');
+  const family = isIP(address);
+  if (family === 0) {
+    at.problem(`${host} is not an IP address; write the port like 127.0.0.1:8080:80`);
+    return true;
+  }
+  const loopback = new BlockList();
+  loopback.addSubnet('127.0.0.0', 8, 'ipv4');
+  loopback.addAddress('::1', 'ipv6');
+  return loopback.check(address, family === 4 ? 'ipv4' : 'ipv6');
+}
+
+/** Adds a port. A port that is listed several times is public if any of its entries is. */
+export function withPort(ports: Ports | undefined, number: number, isPrivate: boolean): Ports {
+  const name = `port_${number}`;
+  if (isPrivate && ports?.[name] !== undefined) return ports;
+  return { ...ports, [name]: { number, ...(isPrivate && { private: true }) } };
+}
+
+/** Returns the container port, or reports a problem and returns undefined. */
+function portOf(at: Place, text: string): number | undefined {
   const number = Number(/^(?:.*:)?(\d{1,5})(?:\/tcp)?$/.exec(text)?.[1]);
-  if (number >= 1 && number <= 65_535) return { [`port_${number}`]: { number } };
+  if (number >= 1 && number <= 65_535) return number;
   at.problem('one TCP port is needed here, e.g. 8080:80');
-  return {};
+  return undefined;
 }
 
 /** Where images of Docker Hub listen: files for Compose need not say it of what only services use. */

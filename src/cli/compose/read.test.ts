@@ -53,7 +53,7 @@ test('services come after those that they need, as specs of tasks', () => {
   assert.deepEqual(web?.command, ['./web', '--title', 'My shop', '--port', '8000']);
   assert.deepEqual([web?.replicas, web?.env], [2, { LEVEL: 'info', HOME: undefined }]);
   assert.deepEqual(web?.spec, {
-    ports: { port_8000: { number: 8000 } },
+    ports: { port_8000: { number: 8000, private: true } },
     resources: { cpus: 0.5, memory_bytes: 512 * 2 ** 20 },
     health: { http: '/ready', interval_ms: 10_000 },
   });
@@ -125,4 +125,27 @@ test('variables are read as Compose does it', () => {
   const text = '$A ${A} $$A ${EMPTY:-x} ${EMPTY-x} ${NO:-${A}} ${A:+y} ${NO} 5$';
   assert.equal(interpolate(text, env), '1 1 $A x  1 y  5$');
   assert.throws(() => interpolate('${NO:?say it}', env), /the variable NO is needed: say it/);
+});
+
+test('exposed ports, well-known ports and loopback bindings are private', () => {
+  const isPrivate = (keys: string) => {
+    const text = `services: { db: { image: redis, ${keys} }, app: { image: x, depends_on: [db] } }`;
+    return Object.values(read(text).services[0]?.spec.ports ?? {}).map((it) => it.private ?? false);
+  };
+  const loopback = ['127.0.0.1:81:80', '127.9.8.7::80/tcp', '127.0.0.1:80', '127.0.0.1:81-89:80'];
+  for (const text of [...loopback, '[::1]:81:80', '::1:81:80', '[::ffff:127.0.0.1]:81:80']) {
+    assert.deepEqual(isPrivate(`ports: ["${text}"]`), [true], text);
+  }
+  for (const text of ['80', '81:80', '0.0.0.0:81:80', '[::]:81:80', '192.168.1.5:81:80']) {
+    assert.deepEqual(isPrivate(`ports: ["${text}"]`), [false], text);
+  }
+  assert.deepEqual(isPrivate('ports: [{ target: 80, host_ip: "::1" }, { target: 81 }]'), [
+    true,
+    false,
+  ]);
+  assert.deepEqual(isPrivate(''), [true]);
+  assert.deepEqual(isPrivate('expose: [80, 81], ports: [80]'), [false, true]);
+  assert.deepEqual(isPrivate('ports: [80, "127.0.0.1:81:80"], expose: [80]'), [false]);
+  const [problem = ''] = problems('services: { a: { image: x, ports: ["localhost:81:80"] } }');
+  assert.match(problem, /localhost is not an IP address/);
 });

@@ -12,7 +12,7 @@ import {
 import { mostSimilar } from '../../core/base/compare-names.ts';
 import { MusterError, toMusterError } from '../../core/base/errors.ts';
 import type { Environment } from '../surroundings.ts';
-import { type ComposeService, interpolate, knownPortOf, serviceKeys } from './keys.ts';
+import { type ComposeService, interpolate, knownPortOf, serviceKeys, withPort } from './keys.ts';
 
 /** Problems that are told at once. */
 const problemsToldMax = 10;
@@ -111,7 +111,7 @@ function readService(at: Place): ComposeService {
     name: at.key,
     at,
     ...{ entrypoint: [], command: [], replicas: undefined, isOptional: false },
-    ...{ envFiles: [], env: {}, needs: new Map(), spec: {} },
+    ...{ envFiles: [], env: {}, needs: new Map(), loopbackPorts: new Map(), spec: {} },
   };
   if (!serviceName.test(at.key)) {
     at.problem('a service is called by small letters, digits and dashes: it is also a host name');
@@ -135,7 +135,7 @@ function openIfNeeded({ name, spec }: ComposeService, all: readonly ComposeServi
   const number = knownPortOf(spec.image);
   const isNeeded = all.some(({ needs }) => needs.has(name));
   if (!isNeeded || spec.ports !== undefined || number === undefined) return;
-  spec.ports = { [`port_${number}`]: { number } };
+  spec.ports = withPort({}, number, true);
 }
 
 /** Those that it needs are reached by their names, as in the network of Compose. */

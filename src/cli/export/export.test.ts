@@ -58,32 +58,34 @@ test('HAProxy takes what is written for it', (t) => {
   check(t, text, '/etc/haproxy', ['haproxy', '-c', '-f']);
 });
 
-test('a service becomes what Kubernetes calls so, with its files, secrets and port', () => {
-  const service: ServiceView = {
-    name: 'web',
-    state: 'running',
-    reason: null,
-    replicas: 2,
-    each_node: false,
-    ready: 2,
-    url: null,
-    version: 1,
-    owner: 'me',
+const service: ServiceView = {
+  name: 'web',
+  state: 'running',
+  reason: null,
+  replicas: 2,
+  each_node: false,
+  ready: 2,
+  url: null,
+  private_ports: [],
+  version: 1,
+  owner: 'me',
+  image: 'nginx:1',
+  command: [],
+  created_at: '',
+  failure: null,
+  spec: {
     image: 'nginx:1',
-    command: [],
-    created_at: '',
-    failure: null,
-    spec: {
-      image: 'nginx:1',
-      command: ['serve', '$PORT', '${MUSTER_PORT_HTTP}', '$PORTER', '$(x)'],
-      ports: { http: {}, admin: { number: 9000 } },
-      env: { LEVEL: 'debug' },
-      secrets: { DB_PASSWORD: 'PASSWORD', 'tls.key': '/run/secrets/tls.key' },
-      volumes: { data: '/data' },
-      resources: { cpus: 0.5, memory_bytes: 2 ** 30 },
-      health: { http: '/ready' },
-    },
-  };
+    command: ['serve', '$PORT', '${MUSTER_PORT_HTTP}', '$PORTER', '$(x)'],
+    ports: { http: {}, admin: { number: 9000 } },
+    env: { LEVEL: 'debug' },
+    secrets: { DB_PASSWORD: 'PASSWORD', 'tls.key': '/run/secrets/tls.key' },
+    volumes: { data: '/data' },
+    resources: { cpus: 0.5, memory_bytes: 2 ** 30 },
+    health: { http: '/ready' },
+  },
+};
+
+test('a service becomes what Kubernetes calls so, with its files, secrets and port', () => {
   const text = kubernetesObjects(service, 'example.org');
   const objects = parseAllDocuments(text).map((document) => document.toJS());
   const kinds = ['StatefulSet', 'Service', 'Ingress'];
@@ -122,4 +124,28 @@ test('a service becomes what Kubernetes calls so, with its files, secrets and po
   // Who links to it at a port finds it there.
   const [{ port: first }, { port: second }, { port: link }] = reached.spec.ports;
   assert.deepEqual([first, second, link], [80, 9000, 5432]);
+});
+
+test('the Kubernetes export opens private ports only to linked services', () => {
+  const exported = (
+    ports: NonNullable<NonNullable<ServiceView['spec']>['ports']>,
+    by: string[],
+  ) => {
+    const spec = { image: 'nginx:1', command: [], ports };
+    const text = kubernetesObjects({ ...service, spec }, 'example.org', [], by);
+    const objects = parseAllDocuments(text).map((document) => document.toJS());
+    return Object.fromEntries(objects.map((object) => [object.kind, object.spec]));
+  };
+  const admin = { number: 80, private: true };
+  const closed = exported({ admin }, []);
+  assert.deepEqual(Object.keys(closed), ['Deployment', 'Service', 'NetworkPolicy']);
+  assert.deepEqual(closed['NetworkPolicy'].ingress, []);
+
+  const mixed = exported({ admin, http: { number: 3000 } }, ['app']);
+  assert.equal(mixed['Ingress'].rules[0].http.paths[0].backend.service.port.number, 3000);
+  assert.deepEqual(mixed['Service'].ports[1], { name: 'http', port: 3000, targetPort: 3000 });
+  assert.deepEqual(mixed['NetworkPolicy'].ingress, [
+    { ports: [{ port: 3000 }] },
+    { from: [{ podSelector: { matchLabels: { app: 'app' } } }] },
+  ]);
 });

@@ -8,7 +8,7 @@ import type {
   Volume,
   VolumeMount,
 } from 'kubernetes-types/core/v1.js';
-import type { Ingress } from 'kubernetes-types/networking/v1.js';
+import type { Ingress, NetworkPolicy } from 'kubernetes-types/networking/v1.js';
 import { stringify } from 'yaml';
 import type { ServiceView } from '../../api/services.ts';
 
@@ -24,16 +24,19 @@ const secretFolder = '/run/secrets/';
  * @param service with its spec, which has an image
  * @param domain absent: nobody outside reaches it
  * @param linkedAt ports at which other services reach it by its name
+ * @param linkedBy names of the services that link to it, which may reach its private ports
  */
 export function kubernetesObjects(
   service: ServiceView,
   domain?: string,
   linkedAt: readonly number[] = [],
+  linkedBy: readonly string[] = [],
 ): string {
   const { name, spec, replicas } = service;
   if (spec === undefined) throw new Error('the service came without its spec');
   const labels = { app: name };
   const ports = portsOf(spec);
+  const entry = ports.find(({ isPrivate }) => !isPrivate);
   const pod = {
     replicas,
     selector: { matchLabels: labels },
@@ -62,7 +65,10 @@ export function kubernetesObjects(
           spec: { serviceName: name, ...pod, volumeClaimTemplates: claims },
         } satisfies StatefulSet),
     ...(ports.length === 0 ? [] : [serviceOf(name, labels, ports, linkedAt)]),
-    ...(ports.length === 0 || domain === undefined ? [] : [ingressOf(name, domain)]),
+    ...(entry === undefined || domain === undefined
+      ? []
+      : [ingressOf(name, domain, servicePortOf(entry, ports))]),
+    ...(ports.some(({ isPrivate }) => isPrivate) ? [policyOf(name, ports, linkedBy)] : []),
   ];
   return objects.map((object) => `---\n${stringify(object)}`).join('');
 }
@@ -70,13 +76,17 @@ export function kubernetesObjects(
 interface NamedPort {
   readonly name: string;
   readonly number: number;
+  readonly isPrivate: boolean;
 }
 
-/** The first is the one that visitors come to. */
+/** The Ingress routes to the first port that is not private. */
 function portsOf({ ports = {} }: Spec): readonly NamedPort[] {
   let free = firstPort;
-  return Object.entries(ports).map(([name, { number }]) => {
-    return { name, number: number ?? free++ };
+  const taken = new Set(Object.values(ports).map(({ number }) => number));
+  return Object.entries(ports).map(([name, { number, private: isPrivate = false }]) => {
+    // A public port must not get the number of a private port.
+    while (taken.has(free)) free++;
+    return { name, number: number ?? free++, isPrivate };
   });
 }
 
@@ -167,12 +177,13 @@ function serviceOf(
   ports: readonly NamedPort[],
   linkedAt: readonly number[],
 ): Service {
-  const shown = ports.map((port, at) => {
-    return { name: portName(port), port: at === 0 ? 80 : port.number, targetPort: port.number };
+  const shown = ports.map((port) => {
+    return { name: portName(port), port: servicePortOf(port, ports), targetPort: port.number };
   });
   const others = new Set(linkedAt.filter((port) => !shown.some((one) => one.port === port)));
   const linked = [...others].map((port) => {
-    return { name: `link-${port}`, port, targetPort: ports[0]?.number ?? port };
+    const target = ports.find(({ number }) => number === port) ?? ports[0];
+    return { name: `link-${port}`, port, targetPort: target?.number ?? port };
   });
   return {
     ...{ apiVersion: 'v1', kind: 'Service', metadata: { name } },
@@ -180,8 +191,36 @@ function serviceOf(
   };
 }
 
-function ingressOf(name: string, domain: string): Ingress {
-  const backend = { service: { name, port: { number: 80 } } };
+/** The first public port is port 80 of the Service, unless another port has that number. */
+function servicePortOf(port: NamedPort, ports: readonly NamedPort[]): number {
+  const isEntry = port === ports.find(({ isPrivate }) => !isPrivate);
+  return isEntry && !ports.some(({ number }) => number === 80) ? 80 : port.number;
+}
+
+/** Allows all clients on the public ports, and only linked services on the private ports. */
+function policyOf(
+  name: string,
+  ports: readonly NamedPort[],
+  linkedBy: readonly string[],
+): NetworkPolicy {
+  const open = ports.flatMap(({ number, isPrivate }) => (isPrivate ? [] : [{ port: number }]));
+  const from = linkedBy.map((app) => ({ podSelector: { matchLabels: { app } } }));
+  return {
+    ...{ apiVersion: 'networking.k8s.io/v1', kind: 'NetworkPolicy', metadata: { name } },
+    spec: {
+      podSelector: { matchLabels: { app: name } },
+      policyTypes: ['Ingress'],
+      // A rule with an empty list would allow everything.
+      ingress: [
+        ...(open.length > 0 ? [{ ports: open }] : []),
+        ...(from.length > 0 ? [{ from }] : []),
+      ],
+    },
+  };
+}
+
+function ingressOf(name: string, domain: string, port: number): Ingress {
+  const backend = { service: { name, port: { number: port } } };
   const host = `${name}.${domain}`;
   return {
     ...{ apiVersion: 'networking.k8s.io/v1', kind: 'Ingress', metadata: { name } },

@@ -209,14 +209,17 @@ function linksOf(texts: readonly string[]): Record<string, number> {
 }
 
 /** `http` or `8080`, or both: `admin=8081`. */
-function portsOf(texts: readonly string[]): Record<string, { number?: number }> {
+export function portsOf(
+  texts: readonly string[],
+  flag = '--port',
+): Record<string, { number?: number }> {
   return recordOf(texts, (text) => {
     const [, name, digits] = /^(?:([a-z][a-z0-9_]*)(?:=(?=\d))?)?(\d{1,5})?$/.exec(text) ?? [];
     const number = Number(digits);
     if ((name ?? digits) === undefined || number > 65_535 || number === 0) {
-      throw notPossible('--port', text, {
+      throw notPossible(flag, text, {
         details: 'a port has a name (small letters, digits), or a number up to 65535, or both',
-        suggestion: 'write --port http, --port 8080, or --port admin=8081',
+        suggestion: `write ${flag} http, ${flag} 8080, or ${flag} admin=8081`,
       });
     }
     return [name ?? `port_${digits}`, digits === undefined ? {} : { number }];

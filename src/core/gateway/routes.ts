@@ -27,10 +27,26 @@ export const ServiceRoute = Type.Object({
 });
 export type ServiceRoute = Static<typeof ServiceRoute>;
 
+/** A route that only links use. Clients of the gateway can never select it. */
+const LinkRoute = Type.Object({
+  name: ServiceRoute.properties.name,
+  /** The port number in the link. If absent, the route applies to every other number. */
+  port: ServiceRoute.properties.port,
+  replicas: ServiceRoute.properties.replicas,
+});
+export type LinkRoute = Static<typeof LinkRoute>;
+
 export const ServiceRoutes = Type.Object({
   services: Type.Array(ServiceRoute, {
     maxItems: limits.servicesMax + limits.publishedPortsMax,
   }),
+  /**
+   * A link that matches none of these uses the service's public route. This is a separate list so
+   * that an older gateway ignores private ports instead of serving them.
+   */
+  links: Type.Optional(
+    Type.Array(LinkRoute, { maxItems: limits.servicesMax * limits.portsPerTaskMax }),
+  ),
 });
 export type ServiceRoutes = Static<typeof ServiceRoutes>;
 

@@ -35,6 +35,7 @@ const checks: readonly ((spec: TaskSpec) => Fault | undefined)[] = [
   checkTerminal,
   checkHealth,
   checkPublished,
+  checkPrivatePorts,
   checkLinks,
   checkEnvironment,
   checkSecrets,
@@ -86,6 +87,24 @@ function checkPublished({ lifetime, ports }: TaskSpec): Fault | undefined {
   const name = Object.keys(ports).find((each) => ports[each]?.publish !== undefined);
   if (name === undefined) return undefined;
   return fault(`ports/${name}/publish`, 'only ports of services are published');
+}
+
+function checkPrivatePorts({ ports = {} }: TaskSpec): Fault | undefined {
+  const entries = Object.entries(ports);
+  for (const [index, [name, { number, publish, private: isPrivate }]] of entries.entries()) {
+    if (!isPrivate) continue;
+    const field = `ports/${name}`;
+    if (publish !== undefined) {
+      return fault(field, 'a private port cannot be published; remove `private` or `publish`');
+    }
+    if (number === undefined && index > 0) {
+      return fault(field, `links select this port by number; give it one, such as ${name}=9000`);
+    }
+    if (number !== undefined && entries.some(([, it]) => it.number === number && !it.private)) {
+      return fault(field, `port ${number} is both public and private; list it only once`);
+    }
+  }
+  return undefined;
 }
 
 function checkTerminal({ terminal, stdin, lifetime }: TaskSpec): Fault | undefined {

@@ -177,6 +177,10 @@ export const TaskSpec = Type.Object(
                 maximum: 65_535,
                 description: 'of a service: a TCP port of every gateway that leads there',
               }),
+              private: Type.Boolean({
+                description:
+                  'true: the port has no gateway route and is reachable only through a link',
+              }),
             }),
           },
           closed,

@@ -1,6 +1,7 @@
 import { createServer, type Server, type Socket } from 'node:net';
 import { limits } from '../../core/base/limits.ts';
 import { ClientHelloReader, showsSession } from '../../core/gateway/client-hello.ts';
+import type { ServiceReplica } from '../../core/gateway/routes.ts';
 import { SessionHider } from '../../core/gateway/session-hider.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { LinkedNetwork, LinkedNetworks } from '../../ports/network.ts';
@@ -105,7 +106,7 @@ export class PublishedPorts {
         void lead(
           socket,
           this.#parts.replicas,
-          publishedAt(port),
+          (tried) => this.#parts.replicas.choose(publishedAt(port), tried),
           this.#browserGuard(port, socket),
         );
       })
@@ -164,12 +165,12 @@ type Guard = (bytes: Buffer, part: () => void) => boolean;
 async function lead(
   visitor: Socket,
   replicas: Replicas,
-  service: string,
+  choose: (tried: readonly string[]) => ServiceReplica | undefined,
   guard: Guard = () => true,
 ): Promise<void> {
   const tried: string[] = [];
   for (;;) {
-    const replica = replicas.choose(service, tried);
+    const replica = choose(tried);
     if (replica === undefined) return void visitor.destroy();
     try {
       const socket = await replicas.connections.openSocket(replica);
@@ -247,7 +248,7 @@ export class LinkedPorts {
         { noDelay: true, allowHalfOpen: true, pauseOnConnect: true },
         (socket) => {
           arrived(socket);
-          void lead(socket, replicas, service);
+          void lead(socket, replicas, (tried) => replicas.chooseLinked(service, port, tried));
         },
       ).on('error', () => undefined),
       place: { host, port, reusePort: true },

@@ -33,6 +33,8 @@ export class Replicas {
   readonly #clock: Clock;
   readonly #ownNodeId: string;
   #services = new Map<string, readonly ServiceReplica[]>();
+  /** Routes for links, by `NAME` or `NAME:PORT`. Kept apart so that no host name can select one. */
+  #links = new Map<string, readonly ServiceReplica[]>();
   /** Names of services, by the ports that lead to them. */
   #published = new Map<number, string>();
   /** Names of those that somebody has stopped. */
@@ -78,27 +80,49 @@ export class Replicas {
 
   /** Whose port on this node another gateway may be led to. */
   here(replicaId: string): ServiceReplica | undefined {
-    for (const replicas of this.#services.values()) {
+    for (const replicas of [...this.#services.values(), ...this.#links.values()]) {
       const found = replicas.find(({ id }) => id === replicaId);
       if (found !== undefined) return found.node_id === this.#ownNodeId ? found : undefined;
     }
     return undefined;
   }
 
-  follow({ services }: ServiceRoutes): void {
+  follow({ services, links = [] }: ServiceRoutes): void {
+    this.#links = new Map(
+      links.map(({ name, port, replicas }) => [
+        port === undefined ? name : `${name}:${port}`,
+        replicas,
+      ]),
+    );
     const keyOf = ({ name, port }: ServiceRoute) => (port === undefined ? name : publishedAt(port));
     this.#services = new Map(services.map((route) => [keyOf(route), route.replicas]));
     this.#published = new Map(
       services.flatMap(({ name, port }) => (port === undefined ? [] : [[port, name]])),
     );
     this.#stopped = new Set(services.flatMap((one) => (one.is_stopped ? [keyOf(one)] : [])));
-    this.#ids = new Set(services.flatMap(({ replicas }) => replicas.map(({ id }) => id)));
+    this.#ids = new Set(
+      [...services, ...links].flatMap(({ replicas }) => replicas.map(({ id }) => id)),
+    );
     this.sweep();
   }
 
   choose(service: string, tried: readonly string[]): ServiceReplica | undefined {
+    return this.#chooseAmong(this.#services.get(service), tried);
+  }
+
+  /** Like `choose`, for a connection through a link. The result can be a private port. */
+  chooseLinked(
+    service: string,
+    port: number,
+    tried: readonly string[],
+  ): ServiceReplica | undefined {
+    const linked = this.#links.get(`${service}:${port}`) ?? this.#links.get(service);
+    return this.#chooseAmong(linked ?? this.#services.get(service), tried);
+  }
+
+  #chooseAmong(replicas: readonly ServiceReplica[] | undefined, tried: readonly string[]) {
     this.#turn += 1;
-    return chooseReplica(this.#services.get(service) ?? [], {
+    return chooseReplica(replicas ?? [], {
       ownNodeId: this.#ownNodeId,
       now: this.#clock.now(),
       turn: this.#turn,

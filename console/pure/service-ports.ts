@@ -1,0 +1,19 @@
+/** Converts the port fields of the service form into the ports of a spec. */
+import type { TaskSpec } from '../../src/core/tasks/spec.ts';
+
+/**
+ * A port that appears in both fields is private.
+ * @param port the name or number of the public port, or empty
+ * @param expose names or numbers of private ports, separated by spaces or commas
+ */
+export function portsOf(port: string, expose: string): NonNullable<TaskSpec['ports']> {
+  const entryOf = (text: string, more: { private?: true }) =>
+    /^\d+$/.test(text)
+      ? ([`port_${text}`, { number: Number(text), ...more }] as const)
+      : ([text, more] as const);
+  const exposed = expose.split(/[\s,]+/).filter((text) => text !== '');
+  return Object.fromEntries([
+    ...(port === '' ? [] : [entryOf(port, {})]),
+    ...exposed.map((text) => entryOf(text, { private: true })),
+  ]);
+}
