@@ -179,8 +179,11 @@ export function scheduleOperations(parts: {
     if (!tasks.isOwner(caller, schedule)) requireRole(caller, 'operator');
     return schedule;
   };
-  const pause = async (id: string, isPaused: boolean, { caller, commit }: Call) =>
-    view(await schedules.save({ ...findToHandle(caller, id), isPaused }, commit));
+  const pause = async (id: string, isPaused: boolean, { caller, commit }: Call) => {
+    const schedule = findToHandle(caller, id);
+    if (!isPaused) tasks.checkLinks(caller, schedule.spec);
+    return view(await schedules.save({ ...schedule, isPaused }, commit));
+  };
   return {
     list: (page) => {
       const { items, total } = pageOf(schedules.all, page);
@@ -206,6 +209,7 @@ export function scheduleOperations(parts: {
     resume: ({ id }, call) => pause(id, false, call),
     run: async ({ id }, { caller, commit }) => {
       const schedule = findToHandle(caller, id);
+      tasks.checkLinks(caller, schedule.spec);
       queue.refuseFull(schedule.owner, schedule.spec);
       await schedules.runNow(schedule, commit);
       // Whoever asks wants to follow what has begun.

@@ -95,6 +95,7 @@ export class ServiceOperations {
       const spec = await this.#checked(caller, name, own, find());
       const image = await this.#imageFor(caller, spec, spec.image, find());
       const known = find();
+      if (!known) this.#parts.tasks.checkLinksToNewService(caller, name);
       const next = known
         ? this.#with(known, spec, image)
         : this.#fresh(name, caller.principal.actor, { spec, image, isEach: isEach ?? false });
@@ -241,6 +242,8 @@ export class ServiceOperations {
     { caller, commit }: Pick<Call, 'caller' | 'commit'>,
   ): Promise<ServiceView> {
     refuseSharing(service);
+    if (!service.isStopped && service.replicas > 0)
+      this.#parts.tasks.checkLinks(caller, service.spec);
     if (service.spec.volumes !== undefined && !service.isStopped) {
       for (let number = 2; number <= service.replicas; number++)
         this.#refuseForeign(caller, specOfNumbered(service.spec, number), service);

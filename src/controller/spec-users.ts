@@ -1,4 +1,4 @@
-import { usesSecret, usesVolume } from '../core/groups/service.ts';
+import { usesLink, usesSecret, usesVolume } from '../core/groups/service.ts';
 import type { TaskSpec } from '../core/tasks/spec.ts';
 import type { Groups } from './groups.ts';
 import type { DispatcherView } from './queue.ts';
@@ -20,7 +20,7 @@ export interface SpecUsersParts extends Starters {
 }
 
 /** Does it have a secret or volume of that name, or get it back when its last change fails? */
-export const servicesUse = { secrets: usesSecret, volumes: usesVolume } as const;
+export const servicesUse = { secrets: usesSecret, volumes: usesVolume, links: usesLink } as const;
 
 interface SpecUser {
   /** Of a service its name, of others their id. */
@@ -35,7 +35,7 @@ interface SpecUser {
  */
 export function* specUsers(
   { services, groups, schedules, tasks }: SpecUsersParts,
-  kind: 'secrets' | 'volumes',
+  kind: keyof typeof servicesUse,
   name: string,
 ): Generator<SpecUser> {
   const uses = (spec: TaskSpec | undefined) => Object.hasOwn(spec?.[kind] ?? {}, name);
@@ -53,7 +53,9 @@ export function* specUsers(
   }
   for (const { id, owner, createdAt, spec, group, cancelReason } of tasks.activeTasks()) {
     // What a schedule has started outlives it, and may wait for long; what is being ended starts no more.
-    const isLeft = group !== null && !told.has(group.id) && cancelReason === null;
+    // A link stays open until its task has ended.
+    const isLive = cancelReason === null || kind === 'links';
+    const isLeft = group !== null && !told.has(group.id) && isLive;
     if ((group === null || isLeft) && uses(spec)) yield { id, owner, createdAt };
   }
 }

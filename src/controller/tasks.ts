@@ -39,7 +39,7 @@ import type { Notices } from './notices.ts';
 import type { Queue } from './queue.ts';
 import { filesOf, type Retention } from './retention.ts';
 import { noSuchSecret, type Secrets } from './secrets.ts';
-import { type Starters, specUsers } from './spec-users.ts';
+import { type Starters, type servicesUse, specUsers } from './spec-users.ts';
 import { type NodeNames, taskDetailView, taskView, withoutSecrets } from './task-views.ts';
 import type { Uploads } from './uploads.ts';
 import type { Users } from './users.ts';
@@ -117,7 +117,9 @@ export class TaskOperations {
       : this.#once.submit(owner, key, specs, since));
     const files = specs.flatMap(({ inputs = [] }) => inputs.map(({ sha256 }) => sha256));
     this.#parts.uploads.submitted(actor, new Set(files));
-    const guarded = tasks.filter(({ spec, state }) => spec.secrets && !isTerminal(state));
+    const guarded = tasks.filter(
+      ({ spec, state }) => (spec.secrets ?? spec.links) && !isTerminal(state),
+    );
     if (guarded.length > 0) await this.#refuseGone(caller, guarded, holder);
     return tasks;
   }
@@ -162,7 +164,7 @@ export class TaskOperations {
     try {
       for (const { spec } of active) this.refuseForeign(caller, spec, holder);
     } catch (error) {
-      const why = 'a secret of it was removed';
+      const why = 'a secret or a linked service changed while the task was being submitted';
       for (const { id } of active) await this.#parts.queue.cancel(id, why).catch(() => undefined);
       throw error;
     }
@@ -317,9 +319,9 @@ export class TaskOperations {
    */
   refuseForeign(
     caller: KnownCaller,
-    { secrets = {}, volumes = {}, lifetime, isolation }: TaskSpec,
+    { secrets = {}, volumes = {}, links = {}, lifetime, isolation }: TaskSpec,
     holder?: Owned,
-    has: (kind: 'secrets' | 'volumes', name: string) => boolean = () => false,
+    has: (kind: keyof typeof servicesUse, name: string) => boolean = () => false,
   ): void {
     refuseBelowSandbox(caller, isolation);
     const { queue, identities } = this.#parts;
@@ -345,6 +347,57 @@ export class TaskOperations {
       if (first && lifetime === 'service' && !isHolders(first) && !has('volumes', name))
         this.refuseGift(caller, first, `the volume ${name}`, 'take another name');
     }
+    this.checkLinks(caller, { links });
+    for (const name of Object.keys(links)) {
+      const target = this.#linkTarget(name);
+      if (!holder || !target || isHolders(target) || has('links', name)) continue;
+      if (this.#mayShareWith(caller, holder)) continue;
+      throw new MusterError('CONFLICT', `${holder.owner} may not link to the service ${name}`, {
+        details: `the service belongs to ${target.owner}`,
+        suggestion: 'remove the link, or run this work under your own account',
+      });
+    }
+  }
+
+  /** Throws PERMISSION_DENIED unless the caller owns every linked service or is an operator. */
+  checkLinks(caller: KnownCaller, { links = {} }: Pick<TaskSpec, 'links'>): void {
+    if (hasRole(caller.principal.role, 'operator')) return;
+    for (const name of Object.keys(links)) {
+      const target = this.#linkTarget(name);
+      if (target === undefined || this.isOwner(caller, target)) continue;
+      throw new MusterError('PERMISSION_DENIED', `you may not link to the service ${name}`, {
+        details: `the name belongs to ${target.owner}; a link requires the same owner or the operator role`,
+        suggestion: 'link to a service of your own, or ask an operator to run this work',
+      });
+    }
+  }
+
+  /**
+   * Links are resolved by name, so a new service would receive the connections of all existing links
+   * to its name. Throws CONFLICT if such a link belongs to another user, unless both are operators.
+   */
+  checkLinksToNewService(caller: KnownCaller, name: string): void {
+    const { actor, role } = caller.principal;
+    for (const user of this.#linkUsers(name)) {
+      if (this.isOwner(caller, user)) continue;
+      // An equal name that fails `isOwner` belongs to a removed account or key.
+      if (user.owner !== actor && this.#parts.identities.isSamePerson(actor, user.owner)) continue;
+      if (hasRole(role, 'operator') && this.#mayShareWith(caller, user)) continue;
+      throw new MusterError('CONFLICT', `the service name ${name} is reserved by a link`, {
+        details: `${user.id}, which belongs to ${user.owner}, links to ${name}`,
+        suggestion: `choose another name, or have ${user.id} or its link removed first`,
+      });
+    }
+  }
+
+  /** The service of that name. If there is none, work that already links to the name reserves it. */
+  #linkTarget(name: string): Owned | undefined {
+    const service = this.#parts.services.all.find((each) => each.name === name);
+    return service ?? [...this.#linkUsers(name).take(1)][0];
+  }
+
+  #linkUsers(name: string) {
+    return specUsers({ ...this.#parts, tasks: this.#parts.queue.dispatcher }, 'links', name);
   }
 
   /**
@@ -352,13 +405,8 @@ export class TaskOperations {
    * put something where somebody gets at it who may not handle the work of others.
    */
   refuseGift(caller: KnownCaller, thing: Owned, what: string, suggestion: string): void {
-    const { identities, enrolment } = this.#parts;
     const { owner } = thing;
-    if (this.isOwner(caller, thing)) return;
-    if (identities.isSamePerson(caller.principal.actor, owner)) return;
-    const members = enrolment.listNodes().filter(({ state }) => state === 'active');
-    const role = roleOfAnyOwner(owner, identities, members);
-    if (role === null || hasRole(role, 'operator')) return;
+    if (this.#mayShareWith(caller, thing)) return;
     throw new MusterError(
       'CONFLICT',
       `${what} is of ${owner}, who would get at what you put there`,
@@ -366,6 +414,16 @@ export class TaskOperations {
         suggestion,
       },
     );
+  }
+
+  /** Whether the owner of `thing` is the caller, is an operator, or no longer exists. */
+  #mayShareWith(caller: KnownCaller, thing: Owned): boolean {
+    const { identities, enrolment } = this.#parts;
+    if (this.isOwner(caller, thing)) return true;
+    if (identities.isSamePerson(caller.principal.actor, thing.owner)) return true;
+    const members = enrolment.listNodes().filter(({ state }) => state === 'active');
+    const role = roleOfAnyOwner(thing.owner, identities, members);
+    return role === null || hasRole(role, 'operator');
   }
 
   async #checkInput(input: FileRef, where: string, sizes: FileSizes): Promise<void> {

@@ -85,6 +85,12 @@ export function usesSecret({ spec, earlier }: ServiceRecord, name: string): bool
   return [spec, earlier[0]?.spec].some((each) => Object.hasOwn(each?.secrets ?? {}, name));
 }
 
+/** Whether it links to that service, now or after the automatic rollback of an update in progress. */
+export function usesLink({ spec, earlier, isProven }: ServiceRecord, name: string): boolean {
+  const specs = isProven ? [spec] : [spec, earlier[0]?.spec];
+  return specs.some((each) => Object.hasOwn(each?.links ?? {}, name));
+}
+
 /**
  * Another spec from now on. What worked until now is what it goes back to.
  * @param image as in `ServiceVersion`

@@ -13,6 +13,7 @@ import type { NodeMetrics } from '../../controller/nodes.ts';
 import { openController, type Seat } from '../../controller/open.ts';
 import type { Operations } from '../../controller/operations.ts';
 import type { Queue } from '../../controller/queue.ts';
+import type { Services } from '../../controller/services.ts';
 import type { Sessions } from '../../controller/sessions.ts';
 import { type TestLog, testNodeLog, testSeat } from '../../controller/test-seat.ts';
 import { freelyLent, type LendingChange } from '../../core/lending/rules.ts';
@@ -41,6 +42,7 @@ export interface TestCluster {
   readonly queue: Queue;
   readonly enrolment: Enrolment;
   readonly operations: Operations;
+  readonly services: Services;
   readonly sessions: Sessions;
   readonly alerts: Alerts;
   readonly metrics: NodeMetrics;
@@ -141,6 +143,7 @@ export async function testCluster(options: TestClusterOptions = {}): Promise<Tes
     queue,
     enrolment,
     operations,
+    services: controller.services,
     sessions: controller.sessions,
     alerts: controller.alerts,
     metrics: controller.metrics,
