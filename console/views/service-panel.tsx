@@ -55,6 +55,7 @@ export function ServicePanel({ name }: { readonly name: string }) {
           ...(service.private_ports.length === 0
             ? []
             : [['Private ports', service.private_ports.join(', ')] as const]),
+          ...(service.project === null ? [] : [['Compose project', service.project] as const]),
           ['Owner', visible(service.owner)],
         ]}
       />

@@ -1,5 +1,6 @@
 import { limits } from '../core/base/limits.ts';
 import { Count, nullable, optional, Texts, Time, Type, type Wire } from '../core/base/schema.ts';
+import { ComposeProject } from '../core/groups/project.ts';
 import { serviceStates } from '../core/groups/service.ts';
 import { TaskSpec } from '../core/tasks/spec.ts';
 import { Spec, State } from './tasks.ts';
@@ -20,6 +21,7 @@ export const Service = namedObject('Service', {
   }),
   version: Version,
   owner: Type.String({ description: 'who deployed it first' }),
+  project: nullable(Type.String({ description: 'name of its Compose project; null: it has none' })),
   image: nullable(Type.String({ description: 'null: it runs programs of its machines' })),
   command: Texts,
   created_at: Time,
@@ -76,6 +78,10 @@ const eachNode = Type.Boolean({
   description: 'one on each machine that matches, instead of a number',
 });
 
+const adopt = Type.Boolean({
+  description: 'take over services and volumes that belong to another Compose project, or to none',
+});
+
 const { command, ...optionalFields } = TaskSpec.properties;
 const SpecChange = Type.Object({ ...optionalFields, command: Type.Optional(command) }, closed);
 
@@ -122,6 +128,8 @@ export const services = verbsOf('services', {
       replicas: Type.Optional(replicas),
       each_node: Type.Optional(eachNode),
       spec: refTo(Spec),
+      project: Type.Optional(ComposeProject),
+      adopt: Type.Optional(adopt),
       dry_run: Type.Optional(
         Type.Boolean({
           description: 'only say whether it could be: nothing is started or changed',
@@ -133,6 +141,42 @@ export const services = verbsOf('services', {
       action: 'service.deploy',
       subject,
       ...(dryRun && { details: 'a dry run' }),
+    }),
+  }),
+  checkProject: verb({
+    at: 'POST /services/check-project',
+    does: 'Check all services of a Compose project for conflicts before deploying any of them',
+    more:
+      'Returns 409 if a service, a volume or a secret belongs to another project or to none. ' +
+      'The request changes nothing.',
+    needs: 'submitter of it',
+    takes: {
+      project: ComposeProject,
+      services: Type.Array(
+        Type.Object(
+          {
+            name,
+            replicas: Type.Optional(replicas),
+            each_node: Type.Optional(eachNode),
+            spec: refTo(Spec),
+          },
+          closed,
+        ),
+        { maxItems: limits.servicesMax },
+      ),
+      secrets: Type.Optional(
+        Type.Array(Id, {
+          maxItems: limits.secretsMax,
+          description: 'names of the secrets that the deploy sets',
+        }),
+      ),
+      adopt: Type.Optional(adopt),
+    },
+    gives: Type.Object({
+      adopt: Type.Array(Type.String(), {
+        description:
+          'services to deploy with `adopt`: those without a project, if the file matches what is already deployed',
+      }),
     }),
   }),
   update: verb({

@@ -172,7 +172,12 @@ export class Controller {
     const { clock, random, log, blobs } = seat;
     this.#seat = seat;
     this.events = new Events(seat.boot);
-    this.volumes = new Volumes(store, clock, (owner) => this.#accountOf(owner));
+    this.volumes = new Volumes(
+      store,
+      clock,
+      (owner) => this.#accountOf(owner),
+      (groupId) => this.services.all.find(({ id }) => id === groupId)?.project,
+    );
     const wake = () => this.queue.wake();
     this.services = new Services({
       ...{ store, clock, random },

@@ -6,6 +6,7 @@ import { compareNames } from '../core/base/compare-names.ts';
 import { MusterError } from '../core/base/errors.ts';
 import { limits } from '../core/base/limits.ts';
 import { isoTime, isoTimeOrNull } from '../core/base/wall-time.ts';
+import { inProject, isSameProject } from '../core/groups/project.ts';
 import {
   changed,
   earlierVersions,
@@ -21,13 +22,21 @@ import type { TaskSpec } from '../core/tasks/spec.ts';
 import { hasRole } from '../core/trust/roles.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Call } from './audit.ts';
-import { noSuch, refuseTooMany } from './collection.ts';
+import { noSuch, refuseTooMany, type Step } from './collection.ts';
 import type { Gateways } from './gateways.ts';
+import {
+  checkSecretProject,
+  checkServiceProject,
+  checkVolumeProjects,
+  isUntrackedCopy,
+  volumeNamesOf,
+} from './projects.ts';
 import type { DispatcherView } from './queue.ts';
 import { membersOf, publishedBy, replicasOf, type Services } from './services.ts';
 import { servicesUse } from './spec-users.ts';
 import { specWithoutSecrets } from './task-views.ts';
 import type { TaskOperations } from './tasks.ts';
+import type { Volumes } from './volumes.ts';
 
 /**
  * The name of an image with the digest that it has now. Resolves with null when there is none, or when its
@@ -39,6 +48,7 @@ export type ImageByDigest = (name: string | undefined) => Promise<string | null>
 export interface ServiceOperationsParts {
   readonly gateways: Gateways;
   readonly services: Services;
+  readonly volumes: Pick<Volumes, 'find' | 'assign'>;
   readonly tasks: TaskOperations;
   readonly clock: Clock;
   imageByDigest: ImageByDigest;
@@ -84,10 +94,12 @@ export class ServiceOperations {
     },
     deploy: async (wish, { caller, commit }) => {
       const { name, replicas, each_node: isEach, spec: wanted, dry_run: isDryRun } = wish;
+      const { project, adopt = false } = wish;
       const find = () => {
         const found = this.#parts.services.find(name) && this.#findToHandle(caller, name);
         const other = `take another name, or change what is there: muster services update ${name}`;
         if (found) this.#parts.tasks.refuseGift(caller, found, `the service ${name}`, other);
+        if (!adopt) checkServiceProject(found, project);
         return found;
       };
       // The schema's own type, which only the wire makes read-only: a copy is ours.
@@ -99,10 +111,42 @@ export class ServiceOperations {
       const next = known
         ? this.#with(known, spec, image)
         : this.#fresh(name, caller.principal.actor, { spec, image, isEach: isEach ?? false });
-      const service = scaled(next, replicas, isEach);
+      const service = inProject(scaled(next, replicas, isEach), project);
+      if (!adopt) checkVolumeProjects(this.#parts, service, project);
       refuseSharing(service);
       this.#refuseTaken(service);
-      return isDryRun ? this.#view(service) : await this.#save(service, { caller, commit });
+      if (isDryRun) return this.#view(service);
+      const { volumes } = this.#parts;
+      const owned = volumeNamesOf(service).filter(
+        (volume) => adopt || isSameProject(project, volumes.find(volume)?.project),
+      );
+      return await this.#store(service, { caller, commit }, volumes.assign(owned, project));
+    },
+    checkProject: ({ project, services: wanted, secrets = [], adopt = false }, { caller }) => {
+      const { services, tasks } = this.#parts;
+      const planned = wanted.map(({ name, spec: own, replicas }) => {
+        const known = services.find(name) && this.#findToHandle(caller, name);
+        // See `deploy`.
+        const spec: TaskSpec = { ...(own as TaskSpec), name, lifetime: 'service' };
+        // The file's secrets are set after this check, so they may not exist yet.
+        this.#refuseForeign(caller, { ...spec, secrets: {} }, known);
+        if (!known) tasks.checkLinksToNewService(caller, name);
+        return { name, spec, known, replicas: replicas ?? known?.replicas ?? 1 };
+      });
+      if (adopt) return { adopt: planned.map(({ name }) => name) };
+      // One equal service proves little, since many files have the same `redis` or `db`. All must match.
+      const others = planned.filter(
+        ({ known }) => !known || !isSameProject(project, known.project),
+      );
+      const isRedeploy = others.every(({ known, spec }) => isUntrackedCopy(known, spec));
+      const adopted = isRedeploy ? others.map(({ name }) => name) : [];
+      for (const service of planned) {
+        if (!isRedeploy) checkServiceProject(service.known, project);
+        checkVolumeProjects(this.#parts, service, project);
+      }
+      const users = services.all.map((it) => (adopted.includes(it.name) ? { ...it, project } : it));
+      for (const name of secrets) checkSecretProject(users, name, project);
+      return { adopt: adopted };
     },
     update: async ({ id, change }, { caller, commit }) => {
       const service = this.#findToHandle(caller, id);
@@ -237,9 +281,16 @@ export class ServiceOperations {
     return { ...about, ...state, generation: 1, lastGeneration: 1, ...version };
   }
 
-  async #save(
+  /** Stores a change that keeps the service in its project. */
+  async #save(service: ServiceRecord, call: Pick<Call, 'caller' | 'commit'>): Promise<ServiceView> {
+    checkVolumeProjects(this.#parts, service, service.project);
+    return await this.#store(service, call);
+  }
+
+  async #store(
     service: ServiceRecord,
     { caller, commit }: Pick<Call, 'caller' | 'commit'>,
+    related: readonly Step[] = [],
   ): Promise<ServiceView> {
     refuseSharing(service);
     if (!service.isStopped && service.replicas > 0)
@@ -249,7 +300,7 @@ export class ServiceOperations {
         this.#refuseForeign(caller, specOfNumbered(service.spec, number), service);
     }
     this.#refuseTaken(service);
-    await this.#parts.services.save(service, commit);
+    await this.#parts.services.save(service, commit, related);
     return this.#view(service);
   }
 
@@ -304,6 +355,7 @@ export class ServiceOperations {
       ),
       version: service.generation,
       owner: service.owner,
+      project: service.project?.name ?? null,
       image: spec.image ?? null,
       command: spec.command,
       created_at: isoTime(service.createdAt),

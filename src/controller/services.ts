@@ -32,7 +32,7 @@ import { defaultTiming, type Moment } from '../core/tasks/timing.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { RandomSource } from '../ports/random.ts';
 import type { Store } from '../ports/store.ts';
-import { type AuditedCommit, Collection } from './collection.ts';
+import { type AuditedCommit, Collection, type Step } from './collection.ts';
 import type { DispatcherView, Steered, Steering, WhatChanged } from './queue.ts';
 
 /** When the queue has no places for replicas, it is looked for them again. */
@@ -97,8 +97,17 @@ export class Services implements Steering {
     return versions.flatMap(({ spec }) => (spec.inputs ?? []).map(({ sha256 }) => sha256));
   }
 
-  async save(service: ServiceRecord, commit: AuditedCommit): Promise<void> {
-    await commit.commit(this.#parts.store, [], [this.#services.put(service.name, service)]);
+  /** @param related steps that are stored in the same transaction */
+  async save(
+    service: ServiceRecord,
+    commit: AuditedCommit,
+    related: readonly Step[] = [],
+  ): Promise<void> {
+    await commit.commit(
+      this.#parts.store,
+      [],
+      [this.#services.put(service.name, service), ...related],
+    );
     this.#lookAt(service);
   }
 

@@ -5,6 +5,7 @@ import { compareNames } from '../core/base/compare-names.ts';
 import { MusterError } from '../core/base/errors.ts';
 import { limits } from '../core/base/limits.ts';
 import { isoTime } from '../core/base/wall-time.ts';
+import { type ComposeProject, inProject } from '../core/groups/project.ts';
 import { VolumePlaces } from '../core/placement/volume-places.ts';
 import type { AccountOf } from '../core/tasks/active-tasks.ts';
 import type { NodeStatus } from '../core/tasks/fleet-node.ts';
@@ -25,6 +26,8 @@ interface VolumeRecord {
   readonly owner: string;
   /** Wall-clock milliseconds since 1970. */
   readonly createdAt: number;
+  /** The Compose project of the service that created or adopted it. It outlives that service. */
+  readonly project?: ComposeProject;
 }
 
 /** What `--cache` of the tasks of one account finds again on one node. */
@@ -35,6 +38,9 @@ interface CacheRecord extends VolumeRecord {
   readonly usedAt: number;
 }
 
+/** Returns the Compose project of the service with this group ID, if there is one. */
+type ProjectOf = (groupId: string) => ComposeProject | undefined;
+
 const dayMs = 24 * 3_600_000;
 
 /** Folders that outlive the tasks which use them: on which node each is. */
@@ -42,13 +48,15 @@ export class Volumes {
   readonly #store: Store;
   readonly #clock: Clock;
   readonly #accountOf: AccountOf;
+  readonly #projectOf: ProjectOf;
   readonly #volumes = new Collection<VolumeRecord>('volumes');
   /** Those used last stand last. */
   readonly #caches = new Collection<CacheRecord>('caches');
   /** For placement. */
   readonly places = new VolumePlaces();
 
-  constructor(store: Store, clock: Clock, accountOf: AccountOf) {
+  constructor(store: Store, clock: Clock, accountOf: AccountOf, projectOf: ProjectOf) {
+    this.#projectOf = projectOf;
     this.#accountOf = accountOf;
     this.#store = store;
     this.#clock = clock;
@@ -102,11 +110,21 @@ export class Volumes {
   }
 
   #volumesOf(tasks: readonly TaskRecord[]): readonly Step[] {
-    return tasks.flatMap(({ spec, state, nodeId, owner }) => {
+    return tasks.flatMap(({ spec, state, nodeId, owner, group }) => {
       if (spec.volumes === undefined || state !== 'assigned' || nodeId === null) return [];
       const fresh = Object.keys(spec.volumes).filter((name) => this.find(name) === undefined);
       const createdAt = this.#clock.wallNow();
-      return fresh.map((name) => this.#volumes.put(name, { name, nodeId, owner, createdAt }));
+      const project = group === null ? undefined : this.#projectOf(group.id);
+      const about = { nodeId, owner, createdAt, ...(project && { project }) };
+      return fresh.map((name) => this.#volumes.put(name, { name, ...about }));
+    });
+  }
+
+  /** Steps that record the project on those of the volumes that exist. */
+  assign(names: readonly string[], project: ComposeProject | undefined): readonly Step[] {
+    return names.flatMap((name) => {
+      const volume = this.find(name);
+      return volume === undefined ? [] : this.#volumes.put(name, inProject(volume, project));
     });
   }
 

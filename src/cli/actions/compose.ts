@@ -1,13 +1,13 @@
 import { readFile } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
 import type { ServiceView } from '../../api/services.ts';
-import type { MusterClient } from '../../client/muster-client.ts';
 import { MusterError } from '../../core/base/errors.ts';
 import { isPrivatePort } from '../../core/tasks/ports.ts';
 import type { TaskSpec } from '../../core/tasks/spec.ts';
 import { readGiven } from '../ask.ts';
 import type { Cli } from '../cli.ts';
 import type { ComposeService } from '../compose/keys.ts';
+import { projectOf } from '../compose/project.ts';
 import { type ComposeFile, readCompose } from '../compose/read.ts';
 import { parseVariables } from '../run/spec.ts';
 import { readEnvironment } from './run.ts';
@@ -21,7 +21,7 @@ export async function deployCompose(
   cli: Cli,
   path: string,
   names: readonly string[],
-  { detach = false }: { readonly detach?: boolean },
+  { detach = false, adopt = false }: { readonly detach?: boolean; readonly adopt?: boolean },
 ): Promise<number> {
   const folder = dirname(resolve(path));
   const text = (await readGiven(path)).toString();
@@ -30,15 +30,23 @@ export async function deployCompose(
   const file = readCompose(text, path, env);
   const wanted = wantedOf(file, names);
   // All that can be wrong here, before anything is changed there.
-  const specs = new Map<ComposeService, TaskSpec>();
-  for (const service of wanted) specs.set(service, await specOf(cli, service, folder));
+  const project = await projectOf(file.name, folder, env);
+  const services = [];
+  for (const service of wanted) {
+    const spec = await specOf(cli, service, folder);
+    services.push({ name: service.name, spec, ...countOf(service.replicas) });
+  }
+  const secrets = await readSecrets(file, wanted, { folder, env });
   const client = await cli.client();
-  await setSecrets(client, file, wanted, { folder, env });
+  const check = { project, services, secrets: [...secrets.keys()], adopt };
+  const { adopt: adopted } = await client.ask('POST /services/check-project', check);
+  for (const [name, value] of secrets) await client.ask('POST /secrets', { name, value });
   for (const note of wanted.flatMap(loopbackNotes)) await cli.note(note);
   const deployed: ServiceView[] = [];
   const problems: string[] = [];
-  for (const [{ name, replicas }, spec] of specs) {
-    const wish = { name, spec, ...countOf(replicas) };
+  for (const planned of services) {
+    const { name } = planned;
+    const wish = { ...planned, project, adopt: adopted.includes(name) };
     const first = await client.ask('POST /services', wish);
     const { service, problem } = detach
       ? { service: first, problem: null }
@@ -97,23 +105,24 @@ async function specOf(cli: Cli, service: ComposeService, folder: string): Promis
 }
 
 /** Those whose values the file says where to find. */
-async function setSecrets(
-  client: MusterClient,
+async function readSecrets(
   { secrets }: ComposeFile,
   services: readonly ComposeService[],
   { folder, env }: { readonly folder: string; readonly env: NodeJS.Dict<string> },
-): Promise<void> {
+): Promise<ReadonlyMap<string, string>> {
+  const values = new Map<string, string>();
   for (const name of new Set(services.flatMap(({ spec }) => Object.keys(spec.secrets ?? {})))) {
     const { file, variable } = secrets.get(name) ?? {};
     const value =
       file === undefined
         ? env[variable ?? '']
         : (await readGiven(resolve(folder, file))).toString();
-    if (value !== undefined) await client.ask('POST /secrets', { name, value });
+    if (value !== undefined) values.set(name, value);
     else if (variable !== undefined) {
       throw new MusterError('INVALID_ARGUMENT', `the secret ${name} has no value`, {
         details: `there is no variable ${variable} here`,
       });
     }
   }
+  return values;
 }

@@ -33,6 +33,7 @@ interface DeployOptions extends RunOptions {
   readonly healthStart?: number;
   /** A Compose file, which says all the rest. */
   readonly file?: string;
+  readonly adopt?: boolean;
 }
 
 export async function deploy(
@@ -48,8 +49,9 @@ export async function deploy(
   requireCommand(command, options);
   const spec = await serviceSpec(cli, command, options);
   const client = await cli.client();
-  const { replicas } = options;
-  const service = await client.ask('POST /services', { name, spec, ...countOf(replicas) });
+  const { replicas, adopt } = options;
+  const wish = { name, spec, ...countOf(replicas), ...(adopt && { adopt }) };
+  const service = await client.ask('POST /services', wish);
   return await showDeployed(cli, client, service, options);
 }
 
@@ -405,6 +407,7 @@ const serviceView = viewOf<ServiceView>('name', {
   },
   command,
   owner: {},
+  project: {},
   created_at: { title: 'created', as: ago },
   // Beside the number that is ready, in the command, and in tables of their own.
   replicas: [],

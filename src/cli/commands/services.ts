@@ -153,6 +153,7 @@ function defineDeploy(program: MusterCommand, run: Run): void {
       parse: (text) => parseNumber(text, replicasRange),
     })
     .repeated('--publish <port:tcp>', 'a port of every node that leads to it, for databases')
+    .option('--adopt', 'take over services and volumes of another Compose project, or of none')
     .option('-f, --file <compose>', 'deploy the services of a Compose file');
   command.guestAction(
     run(async () => (await import('../actions/services.ts')).deploy),

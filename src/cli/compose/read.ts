@@ -25,6 +25,8 @@ interface ComposeSecret {
 }
 
 export interface ComposeFile {
+  /** The top-level `name`, if the file has one. */
+  readonly name: string | undefined;
   /** Each after those that it needs. */
   readonly services: readonly ComposeService[];
   readonly secrets: ReadonlyMap<string, ComposeSecret>;
@@ -79,20 +81,21 @@ function refuseProblems({ problems }: ComposeSource, path: string): void {
 function readFile(root: Place): ComposeFile {
   const secrets = new Map<string, ComposeSecret>();
   const services: ComposeService[] = [];
+  let name: string | undefined;
   for (const part of root.fields()) {
-    if (part.key === 'services') services.push(...part.fields().map(readService));
+    if (part.key === 'name') name = part.text();
+    else if (part.key === 'services') services.push(...part.fields().map(readService));
     else if (part.key === 'secrets') {
       for (const one of part.fields()) secrets.set(one.key, readSecret(one));
     } else if (part.key === 'volumes') {
       for (const one of part.fields()) refuseOthers(one, ['driver', 'external', 'labels', 'name']);
-    } else if (!/^(name|version|networks|x-.*)$/.test(part.key))
-      part.problem('this is not supported');
+    } else if (!/^(version|networks|x-.*)$/.test(part.key)) part.problem('this is not supported');
   }
   if (services.length === 0) root.problem('there are no services');
   checkTogether(services, secrets);
   for (const service of services) openIfNeeded(service, services);
   for (const service of services) linkToNeeded(service, services);
-  return { services: inOrder(services), secrets };
+  return { name, services: inOrder(services), secrets };
 }
 
 function readSecret(at: Place): ComposeSecret {

@@ -69,6 +69,7 @@ const service: ServiceView = {
   private_ports: [],
   version: 1,
   owner: 'me',
+  project: null,
   image: 'nginx:1',
   command: [],
   created_at: '',

@@ -2,6 +2,7 @@ import { limits } from '../base/limits.ts';
 import type { TaskRecord } from '../tasks/records.ts';
 import type { TaskSpec } from '../tasks/spec.ts';
 import type { TaskState } from '../tasks/states.ts';
+import type { ComposeProject } from './project.ts';
 
 /** What a service runs since some time. */
 export interface ServiceVersion {
@@ -21,6 +22,8 @@ export interface ServiceRecord extends ServiceVersion {
   readonly id: string;
   readonly name: string;
   readonly owner: string;
+  /** Absent if the service was not deployed from a Compose file, or predates project tracking. */
+  readonly project?: ComposeProject;
   readonly createdAt: number;
   readonly replicas: number;
   readonly isStopped: boolean;

@@ -95,6 +95,7 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['GET', '/api/v1/services/none', 'viewer'],
   ['GET', '/api/v1/visits?service=none', 'submitter'],
   ['POST', '/api/v1/services', 'submitter', { name: 'x', replicas: 0, spec }],
+  ['POST', '/api/v1/services/check-project', 'submitter', { project: { name: 'x' }, services: [] }],
   ['POST', '/api/v1/services/none/update', 'submitter', { change: {} }],
   ['POST', '/api/v1/services/none/scale', 'submitter', { replicas: 1 }],
   ['POST', '/api/v1/services/none/restart', 'submitter', {}],
