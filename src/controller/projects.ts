@@ -1,4 +1,4 @@
-/** Checks that keep a deploy from taking over the services, volumes and secrets of another Compose project. */
+/** Checks that keep a deploy from taking over the resources of another Compose project. */
 import { isDeepStrictEqual } from 'node:util';
 import { MusterError } from '../core/base/errors.ts';
 import { type ComposeProject, isSameProject } from '../core/groups/project.ts';

@@ -223,7 +223,7 @@ export class Services implements Steering {
     const services = this.all.filter(({ spec }) => spec.ports !== undefined);
     this.#isRouting ||= services.every(({ id }) => this.#isInformedOf(at, tasks, id));
     if (!this.#isRouting) return;
-    let left = limits.routedReplicasMax;
+    let left: number = limits.routedReplicasMax;
     const routes: ServiceRoute[] = [];
     const links: LinkRoute[] = [];
     for (const { id, name, spec, isStopped, replicas: wanted } of services) {

@@ -45,7 +45,8 @@ describe('private ports', () => {
 
   test('a link reaches a private port on another node when no service is public', async () => {
     const flags = ['--expose', '5432', '--on', other.name, '--', ...serve('5432')];
-    const db = await controller.json<ServiceView>('deploy', 'db', ...flags);
+    await controller.expect('deploy', 'db', ...flags);
+    const db = await controller.json<ServiceView>('services', 'show', 'db');
     assert.deepEqual([db.url, db.private_ports], [null, ['5432']]);
     await until(
       'the link responds',
