@@ -109,45 +109,27 @@ describe('entering a sandbox', () => {
     });
   }
 
-  test('a task whose uid wraps around to 0 cannot be entered', async (t) => {
+  test('an image whose uid wraps around to 0 does not start', async (t) => {
     const world = await sandboxWorld(t);
     if (!world) return;
-    for (const gid of [0, 34]) {
+    const start = async () => {
       const launch = await withImage(t, world, {
         config: { User: 'big' },
-        files: { 'etc/passwd': `big:x:${2 ** 32}:${gid}::/:/bin/sh\n` },
+        files: { 'etc/passwd': `big:x:${2 ** 32}:34::/:/bin/sh\n` },
       });
-      const attempt = await world.launch(['sh', '-c', 'id -u; exec sleep 600'], launch);
-      await until('the task runs as uid 0', async () => (await attempt.stdout()) === '0\n');
-      await assert.rejects(world.driver.enter(attempt.key, []), /runs as uid 0/);
-    }
+      await world.launch(['id', '-u'], launch);
+    };
+    await assert.rejects(start, { code: 'INVALID_ARGUMENT' });
   });
 
-  test('executables that a task places in /proc are not run', async (t) => {
-    const world = await sandboxWorld(t);
-    if (!world) return;
-    const plant = `mkdir -p /proc/self/fd; cd /proc/self/fd
-      for fd in 3 4 5 6 7 8 9; do printf '#!/bin/sh\\necho planted; exit 1' >$fd; chmod +x $fd; done
-      echo ready; exec sleep 600`;
-    const volumes = { '/proc': 'proc' };
-    const attempt = await world.launch(['sh', '-c', plant], { ...sandboxed, volumes });
-    await until('the files exist', async () => (await attempt.stdout()) === 'ready\n');
-    assert.equal(await world.driver.check(attempt.key, ['true'], patienceMs), null);
-  });
-
-  test('a symbolic link in /dev does not give a task a terminal of the host', async (t) => {
-    const world = await sandboxWorld(t);
-    if (!world) return;
-    const link = await world.run(['ln', '-s', '/dev/pts', '/data/pts'], {
-      ...sandboxed,
-      volumes: { '/data': 'dev' },
+  for (const path of ['/proc', '/dev']) {
+    test(`a task cannot replace ${path} with a volume`, async (t) => {
+      const world = await sandboxWorld(t);
+      if (!world) return;
+      const launch = world.launch(['true'], { ...sandboxed, volumes: { [path]: 'planted' } });
+      await assert.rejects(launch, { code: 'INVALID_ARGUMENT', message: 'invalid mount point' });
     });
-    assert.equal(link.exit.exitCode, 0);
-    const volumes = { '/dev': 'dev' };
-    const { key, started } = await world.launch(['sleep', '600'], { ...sandboxed, volumes });
-    await started;
-    await assert.rejects(openScreen(t, await world.driver.enter(key, [])), { code: 'UNAVAILABLE' });
-  });
+  }
 
   test("a health check does not share the daemon's session or process group", async () => {
     const isLeader =

@@ -172,7 +172,7 @@ async function wayIntoSandbox(host: ExecHost, attempt: Attempt, pid: number): Pr
 
 /**
  * bwrap may run a task with uid 0 directly in the owning user namespace, and uid 0 keeps its capabilities
- * across execve. `userOf` replaces root with another user, but an image's uid can still wrap around to 0.
+ * across execve. `userOf` never selects uid 0; this check keeps entering safe if that changes.
  */
 async function rejectRootTask(pid: number): Promise<void> {
   if (/^\s*[1-9]/.test(await readFile(`/proc/${pid}/uid_map`, 'latin1'))) return;
