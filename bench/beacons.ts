@@ -1,12 +1,12 @@
-import { createBeaconCrypto } from '../src/adapters/cipher/gossip-cipher.ts';
-import { Beacon } from '../src/core/beacon/beacon.ts';
+import { Beacon } from '../src/cluster/discovery/model/beacon.ts';
 import {
   clusterKey,
   TestNode,
   testBeaconOptions,
   testKey,
-} from '../src/core/beacon/test-beacons.ts';
-import type { Address } from '../src/core/swim/address.ts';
+} from '../src/cluster/discovery/testing/beacons.ts';
+import { createBeaconCrypto } from '../src/cluster/gossip/cipher.ts';
+import type { Address } from '../src/cluster/gossip/model/swim/address.ts';
 
 const size = 254;
 const rounds = 6;

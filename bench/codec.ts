@@ -1,16 +1,16 @@
 import { createCipheriv, createDecipheriv, createSecretKey, randomBytes } from 'node:crypto';
-import { createNonceSource, makeAesGcmKey } from '../src/adapters/cipher/gossip-cipher.ts';
-import { concatBytes } from '../src/core/base/bytes.ts';
-import { serfTypes, userEvent } from '../src/core/serf/messages.ts';
-import { KeyRing } from '../src/core/wire/key-ring.ts';
-import { ack, alive, messageTypes, ping } from '../src/core/wire/messages.ts';
+import { createNonceSource, makeAesGcmKey } from '../src/cluster/gossip/cipher.ts';
+import { serfTypes, userEvent } from '../src/cluster/gossip/model/serf/messages.ts';
+import { KeyRing } from '../src/cluster/gossip/model/wire/key-ring.ts';
+import { ack, alive, messageTypes, ping } from '../src/cluster/gossip/model/wire/messages.ts';
 import {
   joinMessages,
   makePacket,
   openPacket,
   type WireSettings,
-} from '../src/core/wire/packet.ts';
-import { decode, encodeMessage, type WireType } from '../src/core/wire/struct.ts';
+} from '../src/cluster/gossip/model/wire/packet.ts';
+import { decode, encodeMessage, type WireType } from '../src/cluster/gossip/model/wire/struct.ts';
+import { concatBytes } from '../src/lib/bytes.ts';
 
 const meta = new Uint8Array(40).fill(120);
 const payload = new Uint8Array(46).fill(97);

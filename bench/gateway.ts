@@ -4,12 +4,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { lastingProcesses } from '../src/adapters/process/lasting-processes.ts';
-import { readProcessStat, readProcessTable } from '../src/adapters/process/process-table.ts';
-import { freePort, isPortTaken } from '../src/adapters/tcp/free-port.ts';
-import type { ServiceReplica } from '../src/core/gateway/routes.ts';
-import { testCertificates } from '../src/doors/gateway/test-gateways.ts';
-import type { FromGateway, ToGateway } from '../src/ports/gateway.ts';
+import { freePort, isPortTaken } from '../src/drivers/network/free-port.ts';
+import type { ServiceReplica } from '../src/gateway/model/routes.ts';
+import type { FromGateway, ToGateway } from '../src/gateway/ports.ts';
+import { testCertificates } from '../src/gateway/testing/gateways.ts';
+import { lastingProcesses } from '../src/lib/system/detached-processes.ts';
+import { readProcessStat, readProcessTable } from '../src/lib/system/process-table.ts';
 import { installPackages, missingPackages } from '../tests/setup/system-packages.js';
 
 const execute = promisify(execFile);

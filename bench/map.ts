@@ -2,7 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { partArguments } from '../src/core/base/program.ts';
+import { partArguments } from '../src/lib/executable.ts';
 import { spread } from './support/median.ts';
 import { startNode } from './support/node.ts';
 

@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
-import type { MemberChange } from '../src/core/serf/serf-types.ts';
-import { profiles, pushPullIntervalMs } from '../src/core/swim/profile.ts';
+import type { MemberChange } from '../src/cluster/gossip/model/serf/serf-types.ts';
+import { profiles, pushPullIntervalMs } from '../src/cluster/gossip/model/swim/profile.ts';
 import { MembershipNetwork } from '../tests/sim/membership-network.ts';
 import { type Series, svgPlot } from './support/svg-plot.ts';
 

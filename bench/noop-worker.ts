@@ -1,10 +1,10 @@
-import { createSystemClock } from '../src/adapters/clock/system-clock.ts';
-import { createSystemRandom } from '../src/adapters/random/system-random.ts';
-import { createTlsDialer } from '../src/adapters/tls/tls-connection.ts';
-import { LinkEnvelope } from '../src/core/link/line-codec.ts';
-import { Executor } from '../src/core/tasks/executor.ts';
-import { LinkClient } from '../src/node/link-client.ts';
-import type { TlsCredentials } from '../src/ports/identity.ts';
+import type { TlsCredentials } from '../src/cluster/identity/ports.ts';
+import { createSystemClock } from '../src/lib/system/clock.ts';
+import { createSystemRandom } from '../src/lib/system/random.ts';
+import { LinkEnvelope } from '../src/platform/link/model/line-codec.ts';
+import { LinkClient } from '../src/platform/link/node.ts';
+import { createTlsDialer } from '../src/platform/link/tls/connection.ts';
+import { Executor } from '../src/tasks/model/executor.ts';
 
 /** What it is told first. */
 export interface NoopWorker {

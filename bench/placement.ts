@@ -1,9 +1,9 @@
-import { makeTaskId } from '../src/core/base/ids.ts';
-import type { Draft } from '../src/core/link/messages.ts';
-import { Dispatcher } from '../src/core/tasks/dispatcher.ts';
-import type { TaskSpec } from '../src/core/tasks/spec.ts';
-import { message, newRecord, registration, success } from '../src/core/tasks/test-cluster.ts';
-import { defaultTiming } from '../src/core/tasks/timing.ts';
+import { makeTaskId } from '../src/lib/ids.ts';
+import type { Draft } from '../src/platform/link/model/messages.ts';
+import { Dispatcher } from '../src/tasks/model/scheduler/dispatcher.ts';
+import type { TaskSpec } from '../src/tasks/model/spec.ts';
+import { defaultTiming } from '../src/tasks/model/timing.ts';
+import { message, newRecord, registration, success } from '../src/tasks/testing/cluster.ts';
 
 const waitingMax = 100_000;
 /** Each machine runs so many tasks at once. */

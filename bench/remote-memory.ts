@@ -7,7 +7,8 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { freePort, isPortTaken } from '../src/adapters/tcp/free-port.ts';
+import { freePort, isPortTaken } from '../src/drivers/network/free-port.ts';
+import { testCertificates } from '../src/gateway/testing/gateways.ts';
 import {
   commands,
   decodeRefusal,
@@ -19,8 +20,7 @@ import {
   leases,
   readHeader,
   viewOf,
-} from '../src/core/memory/frames.ts';
-import { testCertificates } from '../src/doors/gateway/test-gateways.ts';
+} from '../src/memory/model/frames.ts';
 import { installPackages, missingPackages } from '../tests/setup/system-packages.js';
 import { type BenchNode, cpuMilliseconds, startNode } from './support/node.ts';
 

@@ -3,7 +3,7 @@ import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { MusterClient } from '../src/client/client.ts';
-import type { TaskSpec } from '../src/core/tasks/spec.ts';
+import type { TaskSpec } from '../src/tasks/model/spec.ts';
 import { spread } from './support/median.ts';
 import { startNode } from './support/node.ts';
 

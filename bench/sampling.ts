@@ -1,9 +1,9 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { createSystemClock } from '../src/adapters/clock/system-clock.ts';
-import { MachineGpus } from '../src/adapters/gpu/machine-gpus.ts';
-import { HostProbe } from '../src/adapters/host/host-probe.ts';
-import { KernelFiles } from '../src/adapters/linux/kernel-files.ts';
+import { HostProbe } from '../src/cluster/inventory/probes/host-probe.ts';
+import { MachineGpus } from '../src/cluster/inventory/probes/machine-gpus.ts';
+import { KernelFiles } from '../src/lib/linux/kernel-files.ts';
+import { createSystemClock } from '../src/lib/system/clock.ts';
 import { cpuMilliseconds, startNode, writtenBytes } from './support/node.ts';
 
 const looks = 2000;

@@ -1,13 +1,13 @@
 import { closeSync, fdatasyncSync, mkdtempSync, openSync, rmSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
-import type { TaskRecord } from '../src/core/tasks/records.ts';
-import type { Write } from '../src/ports/store.ts';
-import { encodeWrite } from '../src/stores/rows.ts';
-import { createCommitter } from '../src/stores/sqlite/commit.ts';
-import { openDatabase } from '../src/stores/sqlite/database.ts';
-import { migrate, ownMigrations } from '../src/stores/sqlite/migrate.ts';
-import { createSqliteStore } from '../src/stores/sqlite/store.ts';
-import { finishedTask, newTask } from '../src/stores/test-records.ts';
+import type { Write } from '../src/platform/store/ports.ts';
+import { encodeWrite } from '../src/platform/store/rows.ts';
+import { createCommitter } from '../src/platform/store/sqlite/commit.ts';
+import { openDatabase } from '../src/platform/store/sqlite/database.ts';
+import { migrate, ownMigrations } from '../src/platform/store/sqlite/migrate.ts';
+import { createSqliteStore } from '../src/platform/store/sqlite/store.ts';
+import { finishedTask, newTask } from '../src/platform/store/testing/records.ts';
+import type { TaskRecord } from '../src/tasks/model/records.ts';
 
 /** How long each row of the table is measured. */
 const measureMs = 1500;

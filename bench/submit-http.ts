@@ -1,7 +1,7 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
-import type { TaskSpec } from '../src/core/tasks/spec.ts';
+import type { TaskSpec } from '../src/tasks/model/spec.ts';
 import { createThrowawayAuthority } from '../tests/support/throwaway-authority.ts';
 import { applyLoad, type LoadFigures } from './support/https-load.ts';
 import { spread } from './support/median.ts';

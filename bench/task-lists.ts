@@ -1,9 +1,9 @@
 import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { limits } from '../src/core/base/limits.ts';
-import { createSqliteStore } from '../src/stores/sqlite/store.ts';
-import { finishedTask, insert } from '../src/stores/test-records.ts';
+import { limits } from '../src/lib/limits.ts';
+import { createSqliteStore } from '../src/platform/store/sqlite/store.ts';
+import { finishedTask, insert } from '../src/platform/store/testing/records.ts';
 import { median } from './support/median.ts';
 import { startNode } from './support/node.ts';
 

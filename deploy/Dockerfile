@@ -20,7 +20,7 @@ COPY --from=build /build/muster /usr/local/bin/muster
 
 # Everything that is written goes to the volume, so the root can be read-only.
 ENV MUSTER_HOME=/var/lib/muster
-# As `lastingEnvironment` in src/core/base/program.ts.
+# As `lastingEnvironment` in src/lib/executable.ts.
 ENV BUN_JSC_thresholdForJITAfterWarmUp=5000 \
   BUN_JSC_thresholdForJITSoon=1000 \
   BUN_JSC_thresholdForOptimizeAfterWarmUp=10000 \

@@ -1,4 +1,4 @@
-import type { Part } from './core/base/program.ts';
+import type { Part } from './lib/executable.ts';
 
 /**
  * The program: the command line of a person, and each part of Muster that is a process of its own. All is
@@ -6,17 +6,17 @@ import type { Part } from './core/base/program.ts';
  */
 const parts: Readonly<Record<Part, () => Promise<unknown>>> = {
   __daemon: async () => (await import('./daemon/main.ts')).runAsProcess(process.argv.slice(3)),
-  __certificates: () => import('./adapters/x509/helper.ts'),
-  __terminal: () => import('./adapters/pty/helper.ts'),
-  __accounts: () => import('./adapters/pam/helper.ts'),
-  __output: () => import('./adapters/exec/copy-output.ts'),
+  __certificates: () => import('./cluster/pki/x509/helper.ts'),
+  __terminal: () => import('./drivers/pty/helper.ts'),
+  __accounts: () => import('./accounts/pam/helper.ts'),
+  __output: () => import('./drivers/process/copy-output.ts'),
   __program: async () => {
-    const { buildAsProcess } = await import('./adapters/program-files/build-program.ts');
+    const { buildAsProcess } = await import('./install/build-executable.ts');
     await buildAsProcess(process.argv.slice(3));
   },
-  __gateway: async () => (await import('./gateway-process.ts')).runGateway(process.argv[3] ?? ''),
+  __gateway: async () => (await import('./gateway/main.ts')).runGateway(process.argv[3] ?? ''),
   __memory: async () => {
-    const { runMemory } = await import('./memory-process.ts');
+    const { runMemory } = await import('./memory/main.ts');
     await runMemory(process.argv[3] ?? '', process.argv[4] === 'gpu' ? 'gpu' : 'mem');
   },
 };
@@ -25,7 +25,7 @@ const [word = ''] = process.argv.slice(2);
 if (isPart(word)) await parts[word]();
 else {
   const { runCommandLine } = await import('./cli/command-line.ts');
-  const { ownProcess } = await import('./cli/surroundings.ts');
+  const { ownProcess } = await import('./cli/environment.ts');
   const surroundings = ownProcess({
     daemon: () => import('./daemon/main.ts'),
     commands: () => import('./daemon/commands.ts'),

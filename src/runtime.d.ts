@@ -183,7 +183,7 @@ declare module 'bun:ffi' {
 
 // Any of them may be a Buffer, and the lint rules refuse what is deprecated.
 interface Uint8Array<TArrayBuffer extends ArrayBufferLike> {
-  /** @deprecated that of a Buffer is no copy: take `copyOf` (src/core/base/bytes.ts), or `subarray` */
+  /** @deprecated that of a Buffer is no copy: take `copyOf` (src/lib/bytes.ts), or `subarray` */
   slice(start?: number, end?: number): Uint8Array<ArrayBuffer>;
 }
 

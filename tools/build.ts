@@ -11,9 +11,9 @@ import { hash } from 'node:crypto';
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { buildProgram } from '../src/adapters/program-files/build-program.ts';
-import { MusterError } from '../src/core/base/errors.ts';
-import { type Platform, platforms, programName } from '../src/core/base/program.ts';
+import { buildProgram } from '../src/install/build-executable.ts';
+import { MusterError } from '../src/lib/errors.ts';
+import { type Platform, platforms, programName } from '../src/lib/executable.ts';
 import { buildConsole } from './console/build-console.ts';
 
 const { values, positionals } = parseArgs({

@@ -4,7 +4,7 @@ import type { AddressInfo } from 'node:net';
 import { DatabaseSync } from 'node:sqlite';
 import type { Duplex } from 'node:stream';
 import { connect, createServer } from 'node:tls';
-import type { TlsCredentials } from '../../src/ports/identity.ts';
+import type { TlsCredentials } from '../../src/cluster/identity/ports.ts';
 
 /** Jobs under way at once. */
 const windowJobs = 200;

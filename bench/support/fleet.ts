@@ -1,9 +1,9 @@
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
-import { audit } from '../../src/controller/enrolment/test-cluster.ts';
-import type { Gpu } from '../../src/core/link/machine-messages.ts';
-import type { DataOf, LinkMessage } from '../../src/core/link/messages.ts';
-import { type TestCluster, testCluster } from '../../src/doors/rest/test-cluster.ts';
+import { audit } from '../../src/cluster/enrolment/testing/cluster.ts';
+import type { Gpu } from '../../src/cluster/inventory/model/schemas.ts';
+import { type TestCluster, testCluster } from '../../src/daemon/testing/cluster.ts';
+import type { DataOf, LinkMessage } from '../../src/platform/link/model/messages.ts';
 
 /** Machines that a controller believes to have. Each of them measures itself anew every second. */
 export interface FleetSize {

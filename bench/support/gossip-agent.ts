@@ -1,4 +1,4 @@
-import { startNode } from '../../src/memberlist.ts';
+import { startNode } from '../../src/cluster/gossip/memberlist.ts';
 
 /** A node of ours as an agent: name, address and key of the RPC as arguments. Runs until it is killed. */
 const [name = '', host = '', authKey = ''] = process.argv.slice(2);

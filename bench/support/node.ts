@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
 import { connect, type MusterClient } from '../../src/client/client.ts';
-import { lastingEnvironment, partArguments } from '../../src/core/base/program.ts';
+import { lastingEnvironment, partArguments } from '../../src/lib/executable.ts';
 
 /** A real daemon on loopback, in a folder that goes with it. */
 export interface BenchNode {

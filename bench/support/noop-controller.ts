@@ -4,15 +4,15 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
-import { createSystemClock } from '../../src/adapters/clock/system-clock.ts';
-import { createSystemRandom } from '../../src/adapters/random/system-random.ts';
-import { TlsListener } from '../../src/adapters/tls/tls-listener.ts';
-import { LinkServer } from '../../src/controller/link-server.ts';
-import { Queue } from '../../src/controller/queue.ts';
-import { lastingEnvironment } from '../../src/core/base/program.ts';
-import { LinkEnvelope } from '../../src/core/link/line-codec.ts';
-import type { TaskSpec } from '../../src/core/tasks/spec.ts';
-import { createSqliteStore } from '../../src/stores/sqlite/store.ts';
+import { lastingEnvironment } from '../../src/lib/executable.ts';
+import { createSystemClock } from '../../src/lib/system/clock.ts';
+import { createSystemRandom } from '../../src/lib/system/random.ts';
+import { LinkServer } from '../../src/platform/link/controller/server.ts';
+import { LinkEnvelope } from '../../src/platform/link/model/line-codec.ts';
+import { TlsListener } from '../../src/platform/link/tls/listener.ts';
+import { createSqliteStore } from '../../src/platform/store/sqlite/store.ts';
+import { Queue } from '../../src/tasks/controller/queue.ts';
+import type { TaskSpec } from '../../src/tasks/model/spec.ts';
 import { createThrowawayAuthority } from '../../tests/support/throwaway-authority.ts';
 
 /** Tasks that are submitted in one call. */

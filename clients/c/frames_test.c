@@ -1,5 +1,5 @@
 /* Every call sends the frames that other clients send, and reads the answers: no cluster is needed.
- *   cc frames_test.c -o frames_test && ./frames_test ../../src/core/memory/fixtures/frames.json */
+ *   cc frames_test.c -o frames_test && ./frames_test ../../src/memory/model/fixtures/frames.json */
 #define MUSTER_IMPLEMENTATION
 #include "muster.h"
 #include <sys/wait.h>

@@ -17,7 +17,7 @@ import (
 )
 
 func goldenFrames(t *testing.T) map[string][]byte {
-	text, err := os.ReadFile("../../src/core/memory/fixtures/frames.json")
+	text, err := os.ReadFile("../../src/memory/model/fixtures/frames.json")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,6 @@
 import { signal } from '@preact/signals';
-import { type Arguments, addressed } from '../../src/client/addressed.ts';
 import type { At, ErrorEnvelope, OutputAt, SuccessEnvelope } from '../../src/client/client.ts';
+import { type Arguments, addressed } from '../../src/client/request-builder.ts';
 import type { FormFault } from '../pure/task-form.ts';
 
 /** Why a call failed: the four parts of every error of Muster. */

@@ -1,7 +1,7 @@
 import { type Signal, useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
-import type { Arguments } from '../../src/client/addressed.ts';
 import type { At, OutputAt } from '../../src/client/client.ts';
+import type { Arguments } from '../../src/client/request-builder.ts';
 import { type ApiError, ask, isSignedOut, toApiError } from './api.ts';
 
 /** Something that is read again and again while somebody looks. */

@@ -1,4 +1,4 @@
-import { type Fields, parseFilter } from '../../src/core/base/filter.ts';
+import { type Fields, parseFilter } from '../../src/lib/filter.ts';
 import { query, setQuery } from '../api/location.ts';
 import { readSaved, save } from '../api/saved.ts';
 import { sortRows } from '../pure/rows.ts';

@@ -1,5 +1,5 @@
-import { parseDuration } from '../../src/core/base/duration.ts';
-import { parseSize } from '../../src/core/base/size.ts';
+import { parseDuration } from '../../src/lib/duration.ts';
+import { parseSize } from '../../src/lib/size.ts';
 
 /** Amounts as people type them into forms, read as on the command line. Null: it is none. */
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { freelyLent } from '../../src/core/lending/rules.ts';
+import { freelyLent } from '../../src/cluster/lending/model/rules.ts';
 import { lendingChangeOf, lendingFormOf, lendingWords } from './lending-form.ts';
 
 const rules = {

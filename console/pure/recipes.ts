@@ -1,4 +1,4 @@
-import type { TaskSpec } from '../../src/core/tasks/spec.ts';
+import type { TaskSpec } from '../../src/tasks/model/spec.ts';
 
 /** The fields of the form for a service, as typed. */
 export const emptyService = {

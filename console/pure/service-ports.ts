@@ -1,5 +1,5 @@
 /** Converts the port fields of the service form into the ports of a spec. */
-import type { TaskSpec } from '../../src/core/tasks/spec.ts';
+import type { TaskSpec } from '../../src/tasks/model/spec.ts';
 
 /**
  * A port that appears in both fields is private.

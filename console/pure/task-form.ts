@@ -1,5 +1,5 @@
 import type { TaskSpec } from '../../src/client/client.ts';
-import { shellWords, splitWords } from '../../src/core/base/command-text.ts';
+import { shellWords, splitWords } from '../../src/lib/command-text.ts';
 import { durationOf, numberOf, sizeOf, sizeUnits, timeUnits, withUnit } from './amounts.ts';
 
 /** The fields of the form, as typed. */

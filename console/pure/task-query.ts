@@ -1,5 +1,5 @@
 import type { TaskView } from '../../src/client/client.ts';
-import { parseTerms, type Term } from '../../src/core/base/filter.ts';
+import { parseTerms, type Term } from '../../src/lib/filter.ts';
 
 /** In the order of a task's life. */
 export const taskStates = [

@@ -1,6 +1,6 @@
 import { signal } from '@preact/signals';
 import { readSse } from '../../src/client/sse.ts';
-import { splitWords } from '../../src/core/base/command-text.ts';
+import { splitWords } from '../../src/lib/command-text.ts';
 import { ApiError, call, isSignedOut, toApiError } from '../api/api.ts';
 import { readSaved, save } from '../api/saved.ts';
 import { afterSubmit, insertText, type Line, newLine, pressKey } from '../pure/line-editor.ts';

@@ -1,7 +1,7 @@
 import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import type { EventView } from '../../src/client/client.ts';
-import { foldedEvents } from '../../src/core/events/telling-events.ts';
+import { foldedEvents } from '../../src/observability/events/model/notable-events.ts';
 import { type ApiError, ask } from '../api/api.ts';
 import { followStream } from '../api/follow-stream.ts';
 import { Empty, Loading, Problem } from '../parts/notice.tsx';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { LiveGpuView, NodeView } from '../../src/client/client.ts';
-import { parseFilter } from '../../src/core/base/filter.ts';
+import { parseFilter } from '../../src/lib/filter.ts';
 import { fleetFields, fleetQuestions, fleetRows } from './fleet-row.ts';
 
 const machine = {

@@ -1,6 +1,10 @@
 import type { LiveGpuView, NodeView } from '../../src/client/client.ts';
-import type { Fields } from '../../src/core/base/filter.ts';
-import { type Place, type PlaceGpu, whereFields } from '../../src/core/placement/where.ts';
+import type { Fields } from '../../src/lib/filter.ts';
+import {
+  type Place,
+  type PlaceGpu,
+  whereFields,
+} from '../../src/tasks/model/placement/selector.ts';
 import type { QuickFilter } from '../parts/list-bar.tsx';
 import type { Level } from '../parts/state.tsx';
 import { linkSpeed, person, plural, size, visible } from '../pure/format.ts';

@@ -1,7 +1,7 @@
 import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import type { GroupResultView, GroupView } from '../../src/client/client.ts';
-import { commandText } from '../../src/core/base/command-text.ts';
+import { commandText } from '../../src/lib/command-text.ts';
 import { useAct } from '../api/act.ts';
 import { ask } from '../api/api.ts';
 import { decoded } from '../api/follow-stream.ts';

@@ -1,5 +1,5 @@
 import type { ScheduleView } from '../../src/client/client.ts';
-import { commandText } from '../../src/core/base/command-text.ts';
+import { commandText } from '../../src/lib/command-text.ts';
 import { useAct } from '../api/act.ts';
 import { ask } from '../api/api.ts';
 import { useLive } from '../api/live.ts';

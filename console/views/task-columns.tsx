@@ -1,5 +1,5 @@
 import type { LiveTaskView, TaskView } from '../../src/client/client.ts';
-import { commandText } from '../../src/core/base/command-text.ts';
+import { commandText } from '../../src/lib/command-text.ts';
 import { State } from '../parts/state.tsx';
 import type { Column } from '../parts/table.tsx';
 import { ago, duration, visible } from '../pure/format.ts';

@@ -1,6 +1,6 @@
 import { useMemo } from 'preact/hooks';
 import type { TaskView } from '../../src/client/client.ts';
-import { shellWords } from '../../src/core/base/command-text.ts';
+import { shellWords } from '../../src/lib/command-text.ts';
 import { useAct } from '../api/act.ts';
 import { ask, call } from '../api/api.ts';
 import { useVerb } from '../api/live.ts';

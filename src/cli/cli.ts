@@ -1,14 +1,14 @@
 import { join, resolve } from 'node:path';
-import type { At, OutputAt } from '../api/all.ts';
-import type { Arguments } from '../client/addressed.ts';
+import type { At, OutputAt } from '../api.ts';
 import type { ConnectOptions } from '../client/connect.ts';
 import type { MusterClient } from '../client/muster-client.ts';
-import { MusterError } from '../core/base/errors.ts';
-import { musterHome, nodeSocketPath } from '../core/base/home.ts';
-import type { DaemonCode } from './daemon.ts';
+import type { Arguments } from '../client/request-builder.ts';
+import type { DaemonCode } from '../daemon/cli/launch.ts';
+import { musterHome, nodeSocketPath } from '../lib/data-directory.ts';
+import { MusterError } from '../lib/errors.ts';
+import type { Environment, Guest, Surroundings } from './environment.ts';
 import { Output, type Paint, painter } from './output.ts';
 import type { View } from './render/column.ts';
-import type { Environment, Guest, Surroundings } from './surroundings.ts';
 
 export const formats = ['table', 'json', 'csv', 'tsv'] as const;
 export type Format = (typeof formats)[number];

@@ -1,10 +1,10 @@
 import { type Command, CommanderError } from 'commander';
-import { toMusterError } from '../core/base/errors.ts';
+import { toMusterError } from '../lib/errors.ts';
 import { Cli, type GlobalOptions } from './cli.ts';
 import { globalOptions, keepGuestCommands, type Run } from './command.ts';
+import type { Surroundings } from './environment.ts';
 import { OutputClosed, painter } from './output.ts';
 import { buildProgram } from './program.ts';
-import type { Surroundings } from './surroundings.ts';
 
 /**
  * Runs one command line and resolves with its exit code. Everything it has to say is printed.
@@ -35,7 +35,7 @@ export async function runCommandLine(
   configureOutput(program, (text) => (help += text));
   try {
     // Not in the tree, because it is for shells and not for people.
-    if (argv[0] === '__complete') await (await import('./actions/shell.ts')).complete(cli, argv);
+    if (argv[0] === '__complete') await (await import('./completion.ts')).complete(cli, argv);
     else if (argv.length === 0) program.outputHelp();
     else if (asksVersion) help = `muster ${await ownVersion()}\n`;
     else await program.parseAsync(argv, { from: 'user' }).catch(unlessHelp);
@@ -55,7 +55,7 @@ function unlessHelp(error: unknown): void {
 }
 
 async function ownVersion(): Promise<string> {
-  return (await import('../core/base/program.ts')).version;
+  return (await import('../lib/executable.ts')).version;
 }
 
 /** The help of commander is collected; its complaints are printed by us. */

@@ -1,7 +1,7 @@
 import { Command, Option } from 'commander';
-import { formatDuration, parseDuration } from '../core/base/duration.ts';
-import { type ErrorExtras, MusterError, reworded } from '../core/base/errors.ts';
-import { parseSize } from '../core/base/size.ts';
+import { formatDuration, parseDuration } from '../lib/duration.ts';
+import { type ErrorExtras, MusterError, reworded } from '../lib/errors.ts';
+import { parseSize } from '../lib/size.ts';
 import { type Cli, type Format, formats, type GlobalOptions } from './cli.ts';
 
 /**

@@ -1,6 +1,6 @@
-import { MusterError } from '../core/base/errors.ts';
-import { printable } from '../core/base/printable.ts';
-import type { OutputStream } from './surroundings.ts';
+import { MusterError } from '../lib/errors.ts';
+import { printable } from '../lib/printable.ts';
+import type { OutputStream } from './environment.ts';
 
 /** Our output cannot be written any more, which ends the command. */
 export class OutputClosed extends Error {

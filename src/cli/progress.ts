@@ -1,5 +1,5 @@
-import { formatDuration } from '../core/base/duration.ts';
-import { formatSize } from '../core/base/size.ts';
+import { formatDuration } from '../lib/duration.ts';
+import { formatSize } from '../lib/size.ts';
 import type { Cli } from './cli.ts';
 import { truncateText } from './render/text-width.ts';
 

@@ -1,9 +1,9 @@
 import type { Command, CommanderError } from 'commander';
-import { shellWords } from '../core/base/command-text.ts';
-import { mostSimilar } from '../core/base/compare-names.ts';
-import { errorMeanings, MusterError } from '../core/base/errors.ts';
-import { commandFor } from '../core/base/former-names.ts';
-import { printable } from '../core/base/printable.ts';
+import { shellWords } from '../lib/command-text.ts';
+import { mostSimilar } from '../lib/compare-names.ts';
+import { errorMeanings, MusterError } from '../lib/errors.ts';
+import { commandFor } from '../lib/legacy-names.ts';
+import { printable } from '../lib/printable.ts';
 import type { Paint } from './output.ts';
 
 /** The command that the arguments name, as far as they do: where to look for help. */

@@ -6,33 +6,24 @@
  *     for await (const event of client.followLog(task.id)) …
  */
 
-export type {
-  AlertChannelView,
-  AlertRuleView,
-  AlertTrialView,
-  SilenceView,
-} from '../api/alerts.ts';
-export type { At, InputAt, ItemAt, ListAt, OutputAt } from '../api/all.ts';
-export type { AuditView } from '../api/audit.ts';
-export type { CaView } from '../api/ca.ts';
-export type { ClusterView, ControllerView, StatusView } from '../api/cluster.ts';
-export type { DeviceGpuView, DeviceView, LiveGpuView } from '../api/devices.ts';
-export type { ErrorEnvelope, PaginationView, SuccessEnvelope } from '../api/envelope.ts';
-export type { EventView } from '../api/events.ts';
-export type { GroupResultView, GroupView } from '../api/groups.ts';
-export type { BackupView, LeaveView, ShutdownView } from '../api/host.ts';
-export type { JoinCodeView, JoinRequestView, OpenJoinCodeView } from '../api/joining.ts';
-export type { CreatedKeyView, KeyView } from '../api/keys.ts';
-export type { LogEventView, OutputStreamName, StateEventView } from '../api/logs.ts';
-export type { MemberView } from '../api/members.ts';
-export type { MemoryAccessView, NodeMemoryView } from '../api/memory.ts';
+export type { AuditView } from '../accounts/api/audit.ts';
+export type { CreatedKeyView, KeyView } from '../accounts/api/keys.ts';
+export type { SessionView, SigninLinkView, WhoView } from '../accounts/api/sessions.ts';
+export type { UserView } from '../accounts/api/users.ts';
+export type { ApiRole } from '../accounts/model/roles.ts';
+export type { At, InputAt, ItemAt, ListAt, OutputAt } from '../api.ts';
+export type { ClusterView, ControllerView, StatusView } from '../cluster/api.ts';
 export type {
   DiscoveryView,
   HeardNodeView,
   NetworkInterfaceView,
   NetworkView,
   StrangerView,
-} from '../api/network.ts';
+} from '../cluster/discovery/api.ts';
+export type { JoinCodeView, JoinRequestView, OpenJoinCodeView } from '../cluster/enrolment/api.ts';
+export type { MemberView } from '../cluster/gossip/api.ts';
+export type { DeviceGpuView, DeviceView, LiveGpuView } from '../cluster/inventory/api.ts';
+export type { LendingChange, LendingRules } from '../cluster/lending/model/rules.ts';
 export type {
   GpuView,
   HistoryView,
@@ -42,28 +33,45 @@ export type {
   NodeMetricsView,
   NodeView,
   TrendView,
-} from '../api/nodes.ts';
-export type { ProgramView } from '../api/programs.ts';
-export type { ScheduleView } from '../api/schedules.ts';
-export type { SecretView } from '../api/secrets.ts';
-export type { ServiceView } from '../api/services.ts';
-export type { SessionView, SigninLinkView, WhoView } from '../api/sessions.ts';
+} from '../cluster/nodes/api.ts';
+export type { CaView } from '../cluster/pki/api.ts';
+export type { BackupView, LeaveView, ShutdownView } from '../daemon/api.ts';
+export type { ProgramView } from '../install/api.ts';
+export { type ErrorCode, MusterError } from '../lib/errors.ts';
+export type { MemoryAccessView, NodeMemoryView } from '../memory/api.ts';
+export type {
+  AlertChannelView,
+  AlertRuleView,
+  AlertTrialView,
+  SilenceView,
+} from '../observability/alerts/api.ts';
+export type { AlertView } from '../observability/alerts/model/alert.ts';
+export type { EventView } from '../observability/events/api.ts';
+export type { LogLineView } from '../observability/logs/model/log-line.ts';
+export type {
+  ErrorEnvelope,
+  PaginationView,
+  SuccessEnvelope,
+} from '../platform/http/api/envelope.ts';
+export type {
+  LiveListEvent,
+  TableSnapshot,
+  TableUpdate,
+} from '../platform/http/model/live-table.ts';
+export type { ServiceView } from '../services/api.ts';
+export type { SecretView } from '../services/secrets/api.ts';
+export type { VolumeView } from '../services/volumes/api.ts';
+export type { LogEventView, OutputStreamName, StateEventView } from '../tasks/api/logs.ts';
 export type {
   AttemptView,
   ExplanationView,
   LiveTaskTotals,
   LiveTaskView,
   TaskView,
-} from '../api/tasks.ts';
-export type { UserView } from '../api/users.ts';
-export type { VolumeView } from '../api/volumes.ts';
-export type { AlertView } from '../core/alerts/alert.ts';
-export { type ErrorCode, MusterError } from '../core/base/errors.ts';
-export type { LendingChange, LendingRules } from '../core/lending/rules.ts';
-export type { LiveListEvent, TableSnapshot, TableUpdate } from '../core/live/live-table.ts';
-export type { LogLineView } from '../core/node-log.ts';
-export type { FileRef, TaskSpec } from '../core/tasks/spec.ts';
-export type { ApiRole } from '../core/trust/roles.ts';
+} from '../tasks/api/tasks.ts';
+export type { GroupResultView, GroupView } from '../tasks/arrays/api.ts';
+export type { FileRef, TaskSpec } from '../tasks/model/spec.ts';
+export type { ScheduleView } from '../tasks/schedules/api.ts';
 export { type ConnectOptions, connect } from './connect.ts';
 export { describeFile, type OnBytes, saveOutput, uploadFile } from './files.ts';
 export type { FollowedEvent, FollowOptions, NodeLogQuery } from './follow.ts';

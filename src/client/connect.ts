@@ -1,9 +1,14 @@
 import { accessSync, constants, existsSync } from 'node:fs';
 import type { Duplex } from 'node:stream';
-import { MusterError, toMusterError } from '../core/base/errors.ts';
-import { groupSocketPath, membershipPath, musterHome, nodeSocketPath } from '../core/base/home.ts';
-import { parseApiKey } from '../core/trust/api-key.ts';
-import { defaultHttpsPort } from '../core/trust/join-code.ts';
+import { parseApiKey } from '../accounts/model/api-key.ts';
+import { defaultHttpsPort } from '../cluster/enrolment/model/join-code.ts';
+import {
+  groupSocketPath,
+  membershipPath,
+  musterHome,
+  nodeSocketPath,
+} from '../lib/data-directory.ts';
+import { MusterError, toMusterError } from '../lib/errors.ts';
 import { findLogin, readLogins } from './logins.ts';
 import { MusterClient } from './muster-client.ts';
 import { type Endpoint, Transport } from './transport.ts';

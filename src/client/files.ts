@@ -4,12 +4,12 @@ import { chmod, type FileHandle, lstat, mkdir, open, realpath, rename, rm } from
 import { basename, join } from 'node:path';
 import { Readable, Transform } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
-import { localPath, textOfName } from '../core/base/byte-names.ts';
-import { MusterError, toMusterError } from '../core/base/errors.ts';
-import { limits } from '../core/base/limits.ts';
-import { paddedBytes, parseTarHeader, tarBlockBytes } from '../core/base/tar.ts';
-import type { FileRef } from '../core/tasks/spec.ts';
-import { fileError, networkFailure, noFile } from './failures.ts';
+import { localPath, textOfName } from '../lib/byte-names.ts';
+import { MusterError, toMusterError } from '../lib/errors.ts';
+import { limits } from '../lib/limits.ts';
+import { paddedBytes, parseTarHeader, tarBlockBytes } from '../lib/tar.ts';
+import type { FileRef } from '../tasks/model/spec.ts';
+import { fileError, networkFailure, noFile } from './errors.ts';
 import { HttpFailure } from './http-connections.ts';
 import type { MusterClient } from './muster-client.ts';
 

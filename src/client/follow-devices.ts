@@ -1,7 +1,11 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import type { LiveGpuView } from '../api/devices.ts';
-import type { NodeView } from '../api/nodes.ts';
-import type { LiveListEvent, TableSnapshot, TableUpdate } from '../core/live/live-table.ts';
+import type { LiveGpuView } from '../cluster/inventory/api.ts';
+import type { NodeView } from '../cluster/nodes/api.ts';
+import type {
+  LiveListEvent,
+  TableSnapshot,
+  TableUpdate,
+} from '../platform/http/model/live-table.ts';
 import { type ReconnectOptions, reconnecting, signalOption } from './reconnecting.ts';
 import { TableMirror } from './table-mirror.ts';
 import type { Transport } from './transport.ts';

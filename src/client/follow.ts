@@ -1,6 +1,6 @@
-import type { LogEventView, OutputStreamName, StateEventView } from '../api/logs.ts';
-import type { TaskView } from '../api/tasks.ts';
-import type { LogLineView } from '../core/node-log.ts';
+import type { LogLineView } from '../observability/logs/model/log-line.ts';
+import type { LogEventView, OutputStreamName, StateEventView } from '../tasks/api/logs.ts';
+import type { TaskView } from '../tasks/api/tasks.ts';
 import { type ReconnectOptions, reconnecting } from './reconnecting.ts';
 import { type SseEvent } from './sse.ts';
 import { apiPath, type Transport } from './transport.ts';

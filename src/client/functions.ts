@@ -3,15 +3,15 @@ import { once } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Script } from 'node:vm';
 import type { WebSocket } from 'ws';
-import type { StatusView } from '../api/cluster.ts';
-import type { TaskView } from '../api/tasks.ts';
-import { Changes } from '../core/base/changes.ts';
-import { MusterError } from '../core/base/errors.ts';
-import type { TaskSpec } from '../core/tasks/spec.ts';
-import { isTerminal } from '../core/tasks/states.ts';
+import type { StatusView } from '../cluster/api.ts';
+import { MusterError } from '../lib/errors.ts';
+import { Changes } from '../lib/notifier.ts';
+import type { TaskView } from '../tasks/api/tasks.ts';
+import type { TaskSpec } from '../tasks/model/spec.ts';
+import { isTerminal } from '../tasks/model/states.ts';
 import { functionWorkerText } from './function-worker.ts';
 import { apiPath, type Transport } from './transport.ts';
-import { opened } from './web-socket.ts';
+import { opened } from './websocket.ts';
 
 /** Calls travel together: as many as take about so long. */
 const batchMs = 100;

@@ -2,7 +2,7 @@ import type Http from 'node:http';
 import type { Agent, ClientRequest, IncomingMessage } from 'node:http';
 import type { Duplex, Readable } from 'node:stream';
 import type { ConnectionOptions } from 'node:tls';
-import { MusterError } from '../core/base/errors.ts';
+import { MusterError } from '../lib/errors.ts';
 
 export interface HttpTarget {
   /** e.g. `https://nas:7443`; its host is only a label over a socket. */

@@ -8,8 +8,8 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { dirname } from 'node:path';
-import { suggestionFor } from '../core/base/compare-names.ts';
-import { MusterError, toMusterError } from '../core/base/errors.ts';
+import { suggestionFor } from '../lib/compare-names.ts';
+import { MusterError, toMusterError } from '../lib/errors.ts';
 
 type Environment = Readonly<Record<string, string | undefined>>;
 

@@ -1,7 +1,8 @@
 import { once } from 'node:events';
 import { connect, type TLSSocket } from 'node:tls';
-import type { MemoryAccessView } from '../api/memory.ts';
-import { type ErrorCode, MusterError, toMusterError } from '../core/base/errors.ts';
+import { readPeerCertificate } from '../cluster/pki/model/certificates.ts';
+import { type ErrorCode, MusterError, toMusterError } from '../lib/errors.ts';
+import type { MemoryAccessView } from '../memory/api.ts';
 import {
   commands,
   decodeRefusal,
@@ -13,9 +14,8 @@ import {
   payloadBytesMax,
   readHeader,
   viewOf,
-} from '../core/memory/frames.ts';
-import { readPeerCertificate } from '../core/trust/certificates.ts';
-import { networkFailure } from './failures.ts';
+} from '../memory/model/frames.ts';
+import { networkFailure } from './errors.ts';
 
 const connectMs = 10_000;
 const answerMsDefault = 60_000;

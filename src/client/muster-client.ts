@@ -1,17 +1,16 @@
 import type { IncomingMessage } from 'node:http';
 import type { Duplex, Readable } from 'node:stream';
-import type { At, InputAt, ItemAt, ListAt, OutputAt } from '../api/all.ts';
-import type { EventView } from '../api/events.ts';
-import type { GroupView } from '../api/groups.ts';
-import type { BackupView } from '../api/host.ts';
-import type { MemoryAccessView } from '../api/memory.ts';
-import type { TaskView } from '../api/tasks.ts';
-import { MusterError } from '../core/base/errors.ts';
-import type { Platform } from '../core/base/program.ts';
-import type { LogLineView } from '../core/node-log.ts';
-import type { TaskSpec } from '../core/tasks/spec.ts';
-import { type Arguments, addressed, type Loose } from './addressed.ts';
-import { isCutOff, unknownOutcome } from './failures.ts';
+import type { At, InputAt, ItemAt, ListAt, OutputAt } from '../api.ts';
+import type { BackupView } from '../daemon/api.ts';
+import { MusterError } from '../lib/errors.ts';
+import type { Platform } from '../lib/executable.ts';
+import type { MemoryAccessView } from '../memory/api.ts';
+import type { EventView } from '../observability/events/api.ts';
+import type { LogLineView } from '../observability/logs/model/log-line.ts';
+import type { TaskView } from '../tasks/api/tasks.ts';
+import type { GroupView } from '../tasks/arrays/api.ts';
+import type { TaskSpec } from '../tasks/model/spec.ts';
+import { isCutOff, unknownOutcome } from './errors.ts';
 import {
   type FollowedEvent,
   type FollowOptions,
@@ -24,9 +23,10 @@ import { type FollowedDevices, followDevices } from './follow-devices.ts';
 import type { CallOptions, Functions } from './functions.ts';
 import { type ReconnectOptions, reconnecting } from './reconnecting.ts';
 import { RemoteMemory } from './remote-memory.ts';
+import { type Arguments, addressed, type Loose } from './request-builder.ts';
 import { TerminalClient } from './terminal-client.ts';
 import { apiPath, type ListPage, type Transport } from './transport.ts';
-import { carryTo } from './web-socket.ts';
+import { carryTo } from './websocket.ts';
 
 export interface LogQuery {
   readonly stream: 'stdout' | 'stderr' | 'both';

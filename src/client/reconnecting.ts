@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { MusterError } from '../core/base/errors.ts';
+import { MusterError } from '../lib/errors.ts';
 
 /** How a stream is taken up again. */
 export interface ReconnectOptions {

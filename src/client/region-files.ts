@@ -3,8 +3,8 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
-import type { MemoryAccessView } from '../api/memory.ts';
-import { MusterError } from '../core/base/errors.ts';
+import { MusterError } from '../lib/errors.ts';
+import type { MemoryAccessView } from '../memory/api.ts';
 import { RemoteMemory } from './remote-memory.ts';
 
 /** What a task leaves in memory, nobody may want after all. */

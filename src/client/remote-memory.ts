@@ -1,5 +1,5 @@
-import type { MemoryAccessView } from '../api/memory.ts';
-import { MusterError } from '../core/base/errors.ts';
+import { MusterError } from '../lib/errors.ts';
+import type { MemoryAccessView } from '../memory/api.ts';
 import {
   commands,
   decodeAllocation,
@@ -17,7 +17,7 @@ import {
   rights,
   sameLease,
   viewOf,
-} from '../core/memory/frames.ts';
+} from '../memory/model/frames.ts';
 import type { MemoryAnswer, MemoryClient } from './memory-client.ts';
 
 /** Sent or asked for at once, and how many of them are under way. */

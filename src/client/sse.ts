@@ -1,4 +1,4 @@
-import { MusterError } from '../core/base/errors.ts';
+import { MusterError } from '../lib/errors.ts';
 
 /** One server-sent event. */
 export interface SseEvent {

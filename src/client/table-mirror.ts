@@ -1,4 +1,4 @@
-import type { TableSnapshot, TableUpdate } from '../core/live/live-table.ts';
+import type { TableSnapshot, TableUpdate } from '../platform/http/model/live-table.ts';
 
 /**
  * A followed list at the receiving end. A row whose values changed is a new object, others stay the same

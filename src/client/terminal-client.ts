@@ -1,9 +1,13 @@
 import type { WebSocket } from 'ws';
-import { MusterError } from '../core/base/errors.ts';
-import { limits } from '../core/base/limits.ts';
-import { errorOfControl, parseControl, type TerminalEnd } from '../core/terminal/control.ts';
+import { MusterError } from '../lib/errors.ts';
+import { limits } from '../lib/limits.ts';
+import {
+  errorOfControl,
+  parseControl,
+  type TerminalEnd,
+} from '../tasks/terminals/model/control.ts';
 import { apiPath, type Transport } from './transport.ts';
-import { opened } from './web-socket.ts';
+import { opened } from './websocket.ts';
 
 export interface TerminalTarget {
   readonly target: { readonly task: string } | { readonly node: string };

@@ -2,10 +2,10 @@ import type { IncomingMessage } from 'node:http';
 import type { Readable } from 'node:stream';
 import type { ConnectionOptions } from 'node:tls';
 import type { WebSocket } from 'ws';
-import type { PaginationView, SuccessEnvelope } from '../api/envelope.ts';
-import { MusterError } from '../core/base/errors.ts';
-import { limits } from '../core/base/limits.ts';
-import { answerFailure, localFailure, networkFailure, wasCut } from './failures.ts';
+import { MusterError } from '../lib/errors.ts';
+import { limits } from '../lib/limits.ts';
+import type { PaginationView, SuccessEnvelope } from '../platform/http/api/envelope.ts';
+import { answerFailure, localFailure, networkFailure, wasCut } from './errors.ts';
 import { type HttpCall, HttpConnections, type HttpTarget, wholeText } from './http-connections.ts';
 import { readSse, type SseEvent } from './sse.ts';
 

@@ -1,6 +1,6 @@
 import { createHash, X509Certificate } from 'node:crypto';
-import { MusterError } from '../core/base/errors.ts';
-import { networkFailure } from './failures.ts';
+import { MusterError } from '../lib/errors.ts';
+import { networkFailure } from './errors.ts';
 import { HttpConnections } from './http-connections.ts';
 
 const answerMs = 10_000;

@@ -1,25 +1,25 @@
 import { existsSync } from 'node:fs';
-import { openDoors, readMachineFacts } from '../adapters/doctor/machine-facts.ts';
-import { readStanding, refuseMember } from '../adapters/identity/membership-file.ts';
-import { readMachineMarks } from '../adapters/identity/own-identity.ts';
-import { whyUnreachable } from '../adapters/lan/interface-files.ts';
-import { KernelFiles } from '../adapters/linux/kernel-files.ts';
-import { hasContainerNetwork } from '../adapters/linux/machine-profile.ts';
-import { askTimeServer } from '../adapters/ntp/sntp-client.ts';
-import { hostSigninFacts } from '../adapters/pam/pam-accounts.ts';
-import { isPortTaken } from '../adapters/tcp/free-port.ts';
-import type { DiscoveryView, RunningNodeView } from '../api/network.ts';
-import { membershipPath, rootHome } from '../core/base/home.ts';
-import { textOf } from '../core/config/config.ts';
-import type { DoctorReport } from '../core/doctor/diagnose.ts';
-import { type DoctorTools, examine as examineMachine } from '../node/doctor.ts';
-import { discover as listen } from '../node/listen.ts';
-import { type RestoredBackup, restoreBackup as restore, stateProblem } from '../stores/backup.ts';
-import { storePath } from '../stores/home.ts';
+import { hostSigninFacts } from '../accounts/pam/pam-accounts.ts';
+import { type RestoredBackup, restoreBackup as restore, stateProblem } from '../cluster/backup.ts';
+import type { DiscoveryView, RunningNodeView } from '../cluster/discovery/api.ts';
+import { whyUnreachable } from '../cluster/discovery/interface-files.ts';
+import { discover as listen } from '../cluster/discovery/node/discover.ts';
+import { openDoors, readMachineFacts } from '../cluster/doctor/machine-facts.ts';
+import type { DoctorReport } from '../cluster/doctor/model/diagnose.ts';
+import { type DoctorTools, examine as examineMachine } from '../cluster/doctor/node.ts';
+import { readMachineMarks } from '../cluster/identity/local-identity.ts';
+import { readStanding, refuseMember } from '../cluster/identity/membership-file.ts';
+import { hasContainerNetwork } from '../cluster/inventory/probes/machine-profile.ts';
+import { askTimeServer } from '../cluster/inventory/probes/sntp-client.ts';
+import { isPortTaken } from '../drivers/network/free-port.ts';
+import { membershipPath, rootHome } from '../lib/data-directory.ts';
+import { KernelFiles } from '../lib/linux/kernel-files.ts';
+import { textOf } from '../platform/config/model/config.ts';
+import { storePath } from '../platform/store/data-directory.ts';
 import { ownHome, readArguments, readConfig } from './config.ts';
-import { machineOf } from './machine.ts';
+import { machineOf } from './node-deps.ts';
 
-export { removeState } from '../stores/home.ts';
+export { removeState } from '../platform/store/data-directory.ts';
 
 /** Brings a backup back into an empty data folder; see `restoreBackup` of the stores. */
 export async function restoreBackup(folder: string, home: string): Promise<RestoredBackup> {

@@ -1,10 +1,10 @@
 import { resolve } from 'node:path';
 import { parseArgs } from 'node:util';
-import { MusterError } from '../core/base/errors.ts';
-import { musterHome } from '../core/base/home.ts';
-import { type Config, type ConfigSources, loadConfig } from '../core/config/config.ts';
-import { settings } from '../core/config/settings.ts';
-import { readConfigFile } from '../stores/home.ts';
+import { musterHome } from '../lib/data-directory.ts';
+import { MusterError } from '../lib/errors.ts';
+import { type Config, type ConfigSources, loadConfig } from '../platform/config/model/config.ts';
+import { settings } from '../platform/config/model/settings.ts';
+import { readConfigFile } from '../platform/store/data-directory.ts';
 
 /** MUSTER_HOME, absolute. Throws INVALID_CONFIG. */
 export function ownHome(): string {

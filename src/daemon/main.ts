@@ -1,18 +1,18 @@
 import { writeSync } from 'node:fs';
-import { createSystemClock } from '../adapters/clock/system-clock.ts';
-import { openLog } from '../adapters/log/pino-log.ts';
+import { nodeSocketPath } from '../lib/data-directory.ts';
+import { errorMeanings, MusterError, toErrorData, toMusterError } from '../lib/errors.ts';
+import { createSystemClock } from '../lib/system/clock.ts';
 import {
   compileSparingly,
   endSoon,
   returnIdleMemory,
   stopOnSignals,
   survive,
-} from '../adapters/process/own-process.ts';
-import { errorMeanings, MusterError, toErrorData, toMusterError } from '../core/base/errors.ts';
-import { nodeSocketPath } from '../core/base/home.ts';
-import { textOf } from '../core/config/config.ts';
-import type { DaemonReport } from '../core/daemon-report.ts';
+} from '../lib/system/current-process.ts';
+import { openLog } from '../observability/logs/pino-log.ts';
+import { textOf } from '../platform/config/model/config.ts';
 import { ownHome, readArguments, readConfig } from './config.ts';
+import type { DaemonReport } from './model/start-report.ts';
 import { startNode } from './start.ts';
 
 /**

@@ -1,35 +1,35 @@
 import { mkdir } from 'node:fs/promises';
-import { readMembership, saveMembership } from '../adapters/identity/membership-file.ts';
+import { refuseHalfRestored } from '../cluster/backup.ts';
+import type { JoinAnswer } from '../cluster/enrolment/model/join-messages.ts';
+import { rpcLimits } from '../cluster/gossip/model/agent-rpc/messages.ts';
 import {
   ownIdentity,
   readMachineMarks,
   refuseAuthority,
   refuseSecond,
-} from '../adapters/identity/own-identity.ts';
-import { lockHome } from '../adapters/lock/home-lock.ts';
-import { createBoundedLog, createTappedLog, OwnLog } from '../adapters/log/own-log.ts';
-import { checkPorts, takeBackPorts } from '../adapters/tcp/free-port.ts';
-import { rpcLimits } from '../core/agent-rpc/messages.ts';
-import { toHex } from '../core/base/bytes.ts';
-import { type Config, textOf } from '../core/config/config.ts';
-import type { DaemonReport } from '../core/daemon-report.ts';
-import type { JoinAnswer } from '../core/trust/join-messages.ts';
-import type { Machine, NodeContext } from '../node/context.ts';
-import { ownMembership } from '../node/own-membership.ts';
-import type { NodeIdentity } from '../ports/identity.ts';
-import type { Log } from '../ports/log.ts';
-import type { Store } from '../ports/store.ts';
-import { refuseHalfRestored } from '../stores/backup.ts';
+} from '../cluster/identity/local-identity.ts';
+import { readMembership, saveMembership } from '../cluster/identity/membership-file.ts';
+import { ownMembership } from '../cluster/identity/node/membership.ts';
+import type { NodeIdentity } from '../cluster/identity/ports.ts';
+import { checkPorts, takeBackPorts } from '../drivers/network/free-port.ts';
+import { toHex } from '../lib/bytes.ts';
+import type { Log } from '../lib/ports/log.ts';
+import { lockHome } from '../lib/system/directory-lock.ts';
+import { createBoundedLog, createTappedLog, OwnLog } from '../observability/logs/node-log.ts';
+import { type Config, textOf } from '../platform/config/model/config.ts';
 import {
   attemptsRoot,
   makeRoomToStart,
   openStore,
   startReserve,
   storePath,
-} from '../stores/home.ts';
+} from '../platform/store/data-directory.ts';
+import type { Store } from '../platform/store/ports.ts';
 import type { DaemonArguments } from './config.ts';
-import { machineOf } from './machine.ts';
-import { RunningNode } from './node.ts';
+import type { DaemonReport } from './model/start-report.ts';
+import type { Machine, NodeContext } from './node/context.ts';
+import { machineOf } from './node-deps.ts';
+import { RunningNode } from './running-node.ts';
 
 interface StartOptions extends DaemonArguments {
   /** Absolute path of MUSTER_HOME. */
@@ -58,7 +58,7 @@ export async function startNode(options: StartOptions): Promise<RunningNode> {
     const identity = await ownIdentity({ home, log, marks, wallNow }, options);
     const kept = () => readMembership(home, identity);
     const known = isJoining
-      ? await (await import('../node/join.ts')).refuseMember(kept(), wallNow)
+      ? await (await import('../cluster/enrolment/node.ts')).refuseMember(kept(), wallNow)
       : await kept();
     const isController = known?.node.roles.includes('controller') ?? join === null;
     if (known && isController) await refuseSecond(known);
@@ -106,16 +106,16 @@ async function becomeMember(
   let membership: JoinAnswer;
   if (store) {
     const { createCluster, wantedCluster } = await import(
-      '../controller/enrolment/create-cluster.ts'
+      '../cluster/enrolment/controller/create-cluster.ts'
     );
-    const { KeptAuthorities } = await import('../adapters/x509/kept-authorities.ts');
+    const { KeptAuthorities } = await import('../cluster/pki/x509/authority-store.ts');
     const authorities = new KeptAuthorities(home, machine.clock, machine.place.domain);
     membership = await createCluster(
       { ...machine, store, identity, makeAuthority: (...about) => authorities.first(...about) },
       wantedCluster(config, machine.place),
     );
   } else {
-    const { joinCluster } = await import('../node/join.ts');
+    const { joinCluster } = await import('../cluster/enrolment/node.ts');
     membership = await joinCluster(machine, identity, join ?? '', (digits, cluster) => {
       // The log is all that people see of a node in a container.
       const asked = { digits, cluster };

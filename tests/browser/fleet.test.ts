@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
-import { audit } from '../../src/controller/enrolment/test-cluster.ts';
-import { TestClient } from '../../src/doors/rest/test-client.ts';
-import { type TestCluster, testCluster } from '../../src/doors/rest/test-cluster.ts';
-import { TestWorker } from '../../src/doors/rest/test-worker.ts';
+import { audit } from '../../src/cluster/enrolment/testing/cluster.ts';
+import { type TestCluster, testCluster } from '../../src/daemon/testing/cluster.ts';
+import { TestWorker } from '../../src/daemon/testing/worker.ts';
+import { TestClient } from '../../src/platform/http/testing/client.ts';
 import { launchBrowser, openPage } from './test-browser.ts';
 
 // Machines with GPUs, which the real controller believes to have.

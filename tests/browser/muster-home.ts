@@ -3,7 +3,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import type { TerminalCommand } from '../../src/ports/pty.ts';
+import type { TerminalCommand } from '../../src/drivers/pty/ports.ts';
 import { onlyAsks, typeHere } from '../support/command-line.ts';
 import { musterProgram } from '../support/muster-program.ts';
 import { patienceMs } from '../support/until.ts';

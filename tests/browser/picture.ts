@@ -4,10 +4,10 @@
  */
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
-import { audit } from '../../src/controller/enrolment/test-cluster.ts';
-import { TestClient } from '../../src/doors/rest/test-client.ts';
-import { testCluster } from '../../src/doors/rest/test-cluster.ts';
-import { TestWorker } from '../../src/doors/rest/test-worker.ts';
+import { audit } from '../../src/cluster/enrolment/testing/cluster.ts';
+import { testCluster } from '../../src/daemon/testing/cluster.ts';
+import { TestWorker } from '../../src/daemon/testing/worker.ts';
+import { TestClient } from '../../src/platform/http/testing/client.ts';
 import { buildConsole } from '../../tools/console/build-console.ts';
 import { launchBrowser, openPage } from './test-browser.ts';
 

@@ -9,7 +9,7 @@ import { rustEnvironment } from '../support/rust-environment.ts';
 const execute = promisify(execFile);
 const repository = join(import.meta.dirname, '../..');
 const clients = join(repository, 'clients');
-const frames = join(repository, 'src/core/memory/fixtures/frames.json');
+const frames = join(repository, 'src/memory/model/fixtures/frames.json');
 
 /** What clients of other languages try without a cluster: their own tests, by the frames that all share. */
 test('the client in Python', async () => {

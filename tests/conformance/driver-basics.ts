@@ -6,9 +6,9 @@ import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import test from 'node:test';
-import { stdinCompleteFile } from '../../src/adapters/exec/stdin-stream.ts';
-import { MusterError } from '../../src/core/base/errors.ts';
-import type { Launch } from '../../src/ports/driver.ts';
+import type { Launch } from '../../src/drivers/ports.ts';
+import { stdinCompleteFile } from '../../src/drivers/process/stdin-stream.ts';
+import { MusterError } from '../../src/lib/errors.ts';
 import { until } from '../support/until.ts';
 import {
   type DriverSubject,

@@ -7,9 +7,9 @@
  *   events: {"ready": …}, {"started": taskId}, {"exited": taskId}
  */
 import { createInterface } from 'node:readline';
-import { createSystemClock } from '../../src/adapters/clock/system-clock.ts';
-import { ExecDriver } from '../../src/adapters/exec/exec-driver.ts';
-import type { Launch } from '../../src/ports/driver.ts';
+import type { Launch } from '../../src/drivers/ports.ts';
+import { ExecDriver } from '../../src/drivers/process/exec-driver.ts';
+import { createSystemClock } from '../../src/lib/system/clock.ts';
 
 const tell = (event: unknown) => process.stdout.write(`${JSON.stringify(event)}\n`);
 const silent = () => undefined;

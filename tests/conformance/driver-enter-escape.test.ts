@@ -4,7 +4,7 @@ import { createHash } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, describe, type TestContext, test } from 'node:test';
-import { runCommand } from '../../src/adapters/pty/run-command.ts';
+import { runCommand } from '../../src/drivers/pty/run-command.ts';
 import { makeImage, needsBusybox, type TestImage } from '../support/images.ts';
 import { patienceMs, until } from '../support/until.ts';
 import { execDriver } from './driver-exec.ts';

@@ -4,9 +4,9 @@ import { chmod, chown, mkdir, mkdtemp, readFile, rm, symlink, writeFile } from '
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type TestContext } from 'node:test';
-import { createSystemClock } from '../../src/adapters/clock/system-clock.ts';
-import { ExecDriver, type ExecDriverOptions } from '../../src/adapters/exec/exec-driver.ts';
-import { claimUidRange } from '../../src/adapters/exec/host.ts';
+import { ExecDriver, type ExecDriverOptions } from '../../src/drivers/process/exec-driver.ts';
+import { claimUidRange } from '../../src/drivers/process/host.ts';
+import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { until } from '../support/until.ts';
 import { DriverWorld, pidsWith, uniqueSeconds } from './driver-world.ts';
 

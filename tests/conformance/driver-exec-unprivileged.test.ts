@@ -13,7 +13,9 @@ const runs = [
   { more: [], files: ['driver-exec-host.test.ts', 'driver-many.test.ts', 'worker.test.ts'] },
   {
     more: [],
-    files: ['free-port', 'own-ports'].map((name) => `../../src/adapters/tcp/${name}.test.ts`),
+    files: ['free-port', 'loopback-ports'].map(
+      (name) => `../../src/drivers/network/${name}.integration.test.ts`,
+    ),
   },
 ];
 

@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { createSystemClock } from '../../src/adapters/clock/system-clock.ts';
-import { ExecDriver } from '../../src/adapters/exec/exec-driver.ts';
+import { ExecDriver } from '../../src/drivers/process/exec-driver.ts';
+import { createSystemClock } from '../../src/lib/system/clock.ts';
 import type { DriverSubject } from './driver-world.ts';
 
 const silent = () => undefined;

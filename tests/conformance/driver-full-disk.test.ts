@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { createSystemClock } from '../../src/adapters/clock/system-clock.ts';
-import { ExecDriver } from '../../src/adapters/exec/exec-driver.ts';
-import { toMusterError } from '../../src/core/base/errors.ts';
+import { ExecDriver } from '../../src/drivers/process/exec-driver.ts';
+import { toMusterError } from '../../src/lib/errors.ts';
+import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { createSmallDisk, whyNoSmallDisks } from '../support/small-disk.ts';
 import { DriverWorld } from './driver-world.ts';
 

@@ -7,10 +7,10 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from 'node:test';
-import { FileAttemptFolders } from '../../src/adapters/attempts/attempt-folders.ts';
-import { createSystemClock } from '../../src/adapters/clock/system-clock.ts';
-import { limits } from '../../src/core/base/limits.ts';
-import type { Launch } from '../../src/ports/driver.ts';
+import type { Launch } from '../../src/drivers/ports.ts';
+import { limits } from '../../src/lib/limits.ts';
+import { createSystemClock } from '../../src/lib/system/clock.ts';
+import { FileAttemptFolders } from '../../src/tasks/files/attempt-directories.ts';
 import { until } from '../support/until.ts';
 import {
   type DriverSubject,

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import test from 'node:test';
-import type { Launch } from '../../src/ports/driver.ts';
+import type { Launch } from '../../src/drivers/ports.ts';
 import { type DriverSubject, launchAt, needsLevel, sharedWorld } from './driver-world.ts';
 
 /** How a leased attempt ends with its lease, at one level. */

@@ -3,9 +3,9 @@ import assert from 'node:assert/strict';
 import { symlink } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { createSystemClock } from '../../src/adapters/clock/system-clock.ts';
-import { ExecDriver } from '../../src/adapters/exec/exec-driver.ts';
-import type { Driver, Launch } from '../../src/ports/driver.ts';
+import type { Driver, Launch } from '../../src/drivers/ports.ts';
+import { ExecDriver } from '../../src/drivers/process/exec-driver.ts';
+import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { endSharedWorlds, needsLevel, sharedWorld } from './driver-world.ts';
 
 const silent = () => undefined;

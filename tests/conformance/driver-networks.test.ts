@@ -6,11 +6,11 @@ import { networkInterfaces } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
-import { createSystemClock } from '../../src/adapters/clock/system-clock.ts';
-import { ExecDriver } from '../../src/adapters/exec/exec-driver.ts';
-import { createSystemRandom } from '../../src/adapters/random/system-random.ts';
-import { OwnNetworks } from '../../src/adapters/tcp/own-networks.ts';
-import { LoopbackPorts } from '../../src/adapters/tcp/own-ports.ts';
+import { LoopbackPorts } from '../../src/drivers/network/loopback-ports.ts';
+import { OwnNetworks } from '../../src/drivers/network/network-namespaces.ts';
+import { ExecDriver } from '../../src/drivers/process/exec-driver.ts';
+import { createSystemClock } from '../../src/lib/system/clock.ts';
+import { createSystemRandom } from '../../src/lib/system/random.ts';
 import { until } from '../support/until.ts';
 import { DriverWorld, makeRoot, removeRoot } from './driver-world.ts';
 

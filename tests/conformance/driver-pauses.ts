@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import test from 'node:test';
-import { readProcessStat } from '../../src/adapters/process/process-table.ts';
+import { readProcessStat } from '../../src/lib/system/process-table.ts';
 import { until } from '../support/until.ts';
 import {
   type DriverSubject,

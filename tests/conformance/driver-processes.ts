@@ -6,8 +6,8 @@ import {
   type LaunchedAttempt,
   launchAt,
   needsLevel,
-  sharedWorld,
   pidsWith,
+  sharedWorld,
   uniqueSeconds,
   untilNoneWith,
 } from './driver-world.ts';

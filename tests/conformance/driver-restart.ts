@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import test from 'node:test';
-import type { Launch } from '../../src/ports/driver.ts';
+import type { Launch } from '../../src/drivers/ports.ts';
 import { until } from '../support/until.ts';
 import { DaemonProcess } from './driver-daemon-process.ts';
 import { memoryEater } from './driver-limits.ts';

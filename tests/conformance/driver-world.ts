@@ -4,14 +4,14 @@ import { chmod, mkdir, mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
-import { listPids } from '../../src/adapters/process/process-table.ts';
 import type {
   AttemptKey,
   Driver,
   DriverCapabilities,
   DriverExit,
   Launch,
-} from '../../src/ports/driver.ts';
+} from '../../src/drivers/ports.ts';
+import { listPids } from '../../src/lib/system/process-table.ts';
 import { patienceMs, until } from '../support/until.ts';
 
 /** How the suite makes a driver and reaches behind it. */

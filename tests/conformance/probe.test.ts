@@ -2,12 +2,12 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { availableParallelism, tmpdir, totalmem } from 'node:os';
 import { after, before, test } from 'node:test';
-import { createSystemClock } from '../../src/adapters/clock/system-clock.ts';
-import { MachineGpus } from '../../src/adapters/gpu/machine-gpus.ts';
-import { HostProbe } from '../../src/adapters/host/host-probe.ts';
-import { KernelFiles } from '../../src/adapters/linux/kernel-files.ts';
-import { decodeLine } from '../../src/core/link/line-codec.ts';
-import type { SystemMetrics } from '../../src/core/link/machine-messages.ts';
+import type { SystemMetrics } from '../../src/cluster/inventory/model/schemas.ts';
+import { HostProbe } from '../../src/cluster/inventory/probes/host-probe.ts';
+import { MachineGpus } from '../../src/cluster/inventory/probes/machine-gpus.ts';
+import { KernelFiles } from '../../src/lib/linux/kernel-files.ts';
+import { createSystemClock } from '../../src/lib/system/clock.ts';
+import { decodeLine } from '../../src/platform/link/model/line-codec.ts';
 
 /** The probe of this very machine against what else is known of it. */
 

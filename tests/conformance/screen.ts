@@ -1,9 +1,9 @@
 import { randomUUID } from 'node:crypto';
 import { finished } from 'node:stream/promises';
 import type { TestContext } from 'node:test';
-import { createSystemClock } from '../../src/adapters/clock/system-clock.ts';
-import { HelperPtys } from '../../src/adapters/pty/helper-pty.ts';
-import type { Pty, PtyExit, TerminalCommand, TerminalSize } from '../../src/ports/pty.ts';
+import { HelperPtys } from '../../src/drivers/pty/helper-pty.ts';
+import type { Pty, PtyExit, TerminalCommand, TerminalSize } from '../../src/drivers/pty/ports.ts';
+import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { patienceMs } from '../support/until.ts';
 
 /** A terminal as a person at it sees it. */

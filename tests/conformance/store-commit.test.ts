@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { limits } from '../../src/core/base/limits.ts';
+import { limits } from '../../src/lib/limits.ts';
 import {
   finishedTask,
   insert,
@@ -9,7 +9,7 @@ import {
   put,
   taskId,
   update,
-} from '../../src/stores/test-records.ts';
+} from '../../src/platform/store/testing/records.ts';
 import { storeTest } from './store-engines.ts';
 
 storeTest('what was committed is read back exactly', async (store) => {

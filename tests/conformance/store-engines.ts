@@ -2,9 +2,9 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import type { Store } from '../../src/ports/store.ts';
-import { createSqliteStore } from '../../src/stores/sqlite/store.ts';
-import { createMemoryStore } from '../../src/stores/test-memory-store.ts';
+import type { Store } from '../../src/platform/store/ports.ts';
+import { createSqliteStore } from '../../src/platform/store/sqlite/store.ts';
+import { createMemoryStore } from '../../src/platform/store/testing/memory-store.ts';
 
 /** One engine under test. */
 export interface StoreEngine {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Store } from '../../src/ports/store.ts';
-import { insert, newTask, taskId } from '../../src/stores/test-records.ts';
+import type { Store } from '../../src/platform/store/ports.ts';
+import { insert, newTask, taskId } from '../../src/platform/store/testing/records.ts';
 import { engines, storeTest } from './store-engines.ts';
 
 const uses: Readonly<Record<string, (store: Store) => Promise<unknown>>> = {

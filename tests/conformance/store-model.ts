@@ -1,6 +1,6 @@
-import type { AttemptRecord, AuditRecord, TaskRecord } from '../../src/core/tasks/records.ts';
-import { isTerminal } from '../../src/core/tasks/states.ts';
-import type { Retention, Store, Write } from '../../src/ports/store.ts';
+import type { Retention, Store, Write } from '../../src/platform/store/ports.ts';
+import type { AttemptRecord, AuditRecord, TaskRecord } from '../../src/tasks/model/records.ts';
+import { isTerminal } from '../../src/tasks/model/states.ts';
 
 /** What a store should hold, kept in the plainest way: the oracle of the property test. */
 export class StoreModel {

@@ -1,7 +1,5 @@
 import assert from 'node:assert/strict';
-import type { TaskRecord } from '../../src/core/tasks/records.ts';
-import type { TaskState } from '../../src/core/tasks/states.ts';
-import type { Page, TaskFilter } from '../../src/ports/store.ts';
+import type { Page, TaskFilter } from '../../src/platform/store/ports.ts';
 import {
   finishedTask,
   insert,
@@ -10,7 +8,9 @@ import {
   newTask,
   put,
   taskId,
-} from '../../src/stores/test-records.ts';
+} from '../../src/platform/store/testing/records.ts';
+import type { TaskRecord } from '../../src/tasks/model/records.ts';
+import type { TaskState } from '../../src/tasks/model/states.ts';
 import { storeTest } from './store-engines.ts';
 
 const states: readonly TaskState[] = [

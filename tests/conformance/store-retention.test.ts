@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import type { Store } from '../../src/ports/store.ts';
+import type { Store } from '../../src/platform/store/ports.ts';
 import {
   finishedTask,
   insert,
@@ -7,7 +7,7 @@ import {
   newAudit,
   newTask,
   taskId,
-} from '../../src/stores/test-records.ts';
+} from '../../src/platform/store/testing/records.ts';
 import { storeTest } from './store-engines.ts';
 
 async function pruneAll(store: Store, finishedTasksMax: number, auditMax: number) {

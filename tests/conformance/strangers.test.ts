@@ -3,12 +3,12 @@ import { once } from 'node:events';
 import { connect, type Socket, type TcpNetConnectOpts } from 'node:net';
 import { afterEach, describe, test } from 'node:test';
 import { type ConnectionOptions, connect as connectTls, type TLSSocket } from 'node:tls';
-import { createSystemClock } from '../../src/adapters/clock/system-clock.ts';
-import { TcpStreams } from '../../src/adapters/tcp/tcp-streams.ts';
-import { TlsListener } from '../../src/adapters/tls/tls-listener.ts';
-import { limits } from '../../src/core/base/limits.ts';
-import { doorTiming } from '../../src/doors/rest/door.ts';
-import { testCluster } from '../../src/doors/rest/test-cluster.ts';
+import { testCluster } from '../../src/daemon/testing/cluster.ts';
+import { limits } from '../../src/lib/limits.ts';
+import { TcpStreams } from '../../src/lib/net/tcp-streams.ts';
+import { createSystemClock } from '../../src/lib/system/clock.ts';
+import { doorTiming } from '../../src/platform/http/server.ts';
+import { TlsListener } from '../../src/platform/link/tls/listener.ts';
 import { createThrowawayAuthority } from '../support/throwaway-authority.ts';
 import { until } from '../support/until.ts';
 

@@ -3,7 +3,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
-import type { AlertMessage } from '../../src/core/alerts/alert.ts';
+import type { AlertMessage } from '../../src/observability/alerts/model/alert.ts';
 import { until } from '../support/until.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { type TestBed, untilOnline, useTestBed } from './support/test-bed.ts';

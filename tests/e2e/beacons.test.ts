@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
-import type { JoinRequestView } from '../../src/api/joining.ts';
-import type { MemberView } from '../../src/api/members.ts';
-import type { NetworkView } from '../../src/api/network.ts';
+import type { NetworkView } from '../../src/cluster/discovery/api.ts';
+import type { JoinRequestView } from '../../src/cluster/enrolment/api.ts';
+import type { MemberView } from '../../src/cluster/gossip/api.ts';
 import { until } from '../support/until.ts';
 import type { BeaconOrder } from './support/beacon-peer.ts';
 import type { Running } from './support/execute.ts';

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
-import type { JoinCodeView } from '../../src/api/joining.ts';
+import type { JoinCodeView } from '../../src/cluster/enrolment/api.ts';
 import { fakeClock } from './support/fake-clock.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { untilOnline, useTestBed } from './support/test-bed.ts';

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
-import type { ServiceView } from '../../src/api/services.ts';
+import type { ServiceView } from '../../src/services/api.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { useTestBed } from './support/test-bed.ts';
 

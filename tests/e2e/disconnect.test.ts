@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import type { TaskView } from '../../src/api/tasks.ts';
+import type { TaskView } from '../../src/tasks/api/tasks.ts';
 import { until } from '../support/until.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { useTestBed } from './support/test-bed.ts';

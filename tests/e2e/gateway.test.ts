@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
-import type { ServiceView } from '../../src/api/services.ts';
+import type { ServiceView } from '../../src/services/api.ts';
 import { until } from '../support/until.ts';
 import type { Machine } from './support/machine.ts';
 import type { MusterNode } from './support/muster-node.ts';
@@ -69,8 +69,8 @@ describe('a service, for a person with a browser', () => {
   };
 
   test('opens by its name, wherever it runs, without a DNS server and without a warning', async () => {
-    const args = ['-e', lookUp, module('adapters/lan/who-has.ts')];
-    const clock = module('adapters/clock/system-clock.ts');
+    const args = ['-e', lookUp, module('gateway/mdns-lookup.ts')];
+    const clock = module('lib/system/clock.ts');
     const found = await until('somebody has the name', async () => {
       const { stdout } = await phone.execute(process.execPath, [...args, clock]);
       return stdout.trim() !== '' && stdout.trim().split(',');

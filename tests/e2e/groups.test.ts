@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
-import type { GroupView } from '../../src/api/groups.ts';
+import type { GroupView } from '../../src/tasks/arrays/api.ts';
 import { until } from '../support/until.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { type TestBed, useTestBed } from './support/test-bed.ts';

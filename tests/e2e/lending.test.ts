@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import type { LendingView, NodeDetailView } from '../../src/api/nodes.ts';
+import type { LendingView, NodeDetailView } from '../../src/cluster/nodes/api.ts';
 import { until } from '../support/until.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { untilOnline, useTestBed } from './support/test-bed.ts';

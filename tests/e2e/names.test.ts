@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
-import type { MemberView } from '../../src/api/members.ts';
+import type { MemberView } from '../../src/cluster/gossip/api.ts';
 import { until } from '../support/until.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { type TestBed, untilOnline, useTestBed } from './support/test-bed.ts';

@@ -3,7 +3,7 @@ import { execFile } from 'node:child_process';
 import { readdir, readFile, rename } from 'node:fs/promises';
 import { describe, test } from 'node:test';
 import { promisify } from 'node:util';
-import type { SecretView } from '../../src/api/secrets.ts';
+import type { SecretView } from '../../src/services/secrets/api.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { type TestBed, useTestBed } from './support/test-bed.ts';
 

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { stat } from 'node:fs/promises';
 import { describe, test } from 'node:test';
-import type { ServiceView } from '../../src/api/services.ts';
-import type { VolumeView } from '../../src/api/volumes.ts';
+import type { ServiceView } from '../../src/services/api.ts';
+import type { VolumeView } from '../../src/services/volumes/api.ts';
 import { until } from '../support/until.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { type TestBed, untilOnline, useTestBed } from './support/test-bed.ts';

@@ -6,9 +6,9 @@ import {
   requestBodies,
   requestHeader,
   rpcLimits,
-} from '../../src/core/agent-rpc/messages.ts';
-import { concatBytes, copyOf } from '../../src/core/base/bytes.ts';
-import { encode, type WireType } from '../../src/core/wire/struct.ts';
+} from '../../src/cluster/gossip/model/agent-rpc/messages.ts';
+import { encode, type WireType } from '../../src/cluster/gossip/model/wire/struct.ts';
+import { concatBytes, copyOf } from '../../src/lib/bytes.ts';
 import { SeededRandom } from '../sim/membership-network.ts';
 import { effort, seed } from '../support/soak.ts';
 

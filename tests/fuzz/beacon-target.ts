@@ -1,17 +1,17 @@
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
-import { limits } from '../../src/core/base/limits.ts';
-import { Random } from '../../src/core/base/test-random.ts';
-import { Beacon } from '../../src/core/beacon/beacon.ts';
+import { Beacon } from '../../src/cluster/discovery/model/beacon.ts';
 import {
   type BeaconCrypto,
   type BeaconSeal,
   encodeBeacon,
   openBeacon,
-} from '../../src/core/beacon/beacon-codec.ts';
-import type { BeaconMessage, BeaconRecord } from '../../src/core/beacon/messages.ts';
-import { beaconTimings } from '../../src/core/beacon/timing.ts';
-import { nodeIdOfKey } from '../../src/core/trust/node-id.ts';
+} from '../../src/cluster/discovery/model/codec.ts';
+import type { BeaconMessage, BeaconRecord } from '../../src/cluster/discovery/model/messages.ts';
+import { beaconTimings } from '../../src/cluster/discovery/model/timing.ts';
+import { nodeIdOfKey } from '../../src/cluster/identity/model/node-id.ts';
+import { limits } from '../../src/lib/limits.ts';
+import { Random } from '../../src/lib/testing/random.ts';
 
 /** Every signature and every proof fits, so that the fuzzer gets to what is behind them. */
 const gullible: BeaconCrypto = {

@@ -1,6 +1,6 @@
-import { tarEnd, tarHeader } from '../../src/core/base/tar.ts';
-import { formatApiKey } from '../../src/core/trust/api-key.ts';
-import { encodeJoinCode } from '../../src/core/trust/join-code.ts';
+import { formatApiKey } from '../../src/accounts/model/api-key.ts';
+import { encodeJoinCode } from '../../src/cluster/enrolment/model/join-code.ts';
+import { tarEnd, tarHeader } from '../../src/lib/tar.ts';
 
 /** Small inputs of every kind that their parsers accept. Failures that were found are kept in `found`. */
 

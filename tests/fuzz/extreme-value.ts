@@ -1,5 +1,5 @@
-import type { TSchema } from '../../src/core/base/schema.ts';
-import type { Random } from '../../src/core/base/test-random.ts';
+import type { TSchema } from '../../src/lib/schema.ts';
+import type { Random } from '../../src/lib/testing/random.ts';
 
 /** Texts that views, tables and terminals stumble over. */
 const texts = [

@@ -1,5 +1,5 @@
 import { parentPort, workerData } from 'node:worker_threads';
-import { Random } from '../../src/core/base/test-random.ts';
+import { Random } from '../../src/lib/testing/random.ts';
 import { Mutator } from './mutator.ts';
 import { targets } from './targets.ts';
 

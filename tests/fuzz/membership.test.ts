@@ -1,19 +1,19 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { makeAesGcmKey } from '../../src/adapters/cipher/gossip-cipher.ts';
-import { copyOf } from '../../src/core/base/bytes.ts';
-import { matchesExpression } from '../../src/core/serf/expression.ts';
-import { Serf } from '../../src/core/serf/serf.ts';
-import { decodeTags } from '../../src/core/serf/serf-types.ts';
-import { Snapshot } from '../../src/core/serf/snapshot.ts';
-import { profiles } from '../../src/core/swim/profile.ts';
-import { compressLzw } from '../../src/core/wire/compression.ts';
-import { KeyRing } from '../../src/core/wire/key-ring.ts';
-import { compressed, messageTypes } from '../../src/core/wire/messages.ts';
-import { makePacket, type WireSettings } from '../../src/core/wire/packet.ts';
-import { StreamDecoder, type StreamMessage } from '../../src/core/wire/stream.ts';
-import { encodeMessage } from '../../src/core/wire/struct.ts';
+import { makeAesGcmKey } from '../../src/cluster/gossip/cipher.ts';
+import { matchesExpression } from '../../src/cluster/gossip/model/serf/expression.ts';
+import { Serf } from '../../src/cluster/gossip/model/serf/serf.ts';
+import { decodeTags } from '../../src/cluster/gossip/model/serf/serf-types.ts';
+import { Snapshot } from '../../src/cluster/gossip/model/serf/snapshot.ts';
+import { profiles } from '../../src/cluster/gossip/model/swim/profile.ts';
+import { compressLzw } from '../../src/cluster/gossip/model/wire/compression.ts';
+import { KeyRing } from '../../src/cluster/gossip/model/wire/key-ring.ts';
+import { compressed, messageTypes } from '../../src/cluster/gossip/model/wire/messages.ts';
+import { makePacket, type WireSettings } from '../../src/cluster/gossip/model/wire/packet.ts';
+import { StreamDecoder, type StreamMessage } from '../../src/cluster/gossip/model/wire/stream.ts';
+import { encodeMessage } from '../../src/cluster/gossip/model/wire/struct.ts';
+import { copyOf } from '../../src/lib/bytes.ts';
 import { SeededRandom } from '../sim/membership-network.ts';
 import { effort, seed } from '../support/soak.ts';
 
@@ -21,7 +21,10 @@ const captured: Record<
   'plain' | 'compressed',
   { readonly packets: readonly string[]; readonly streams: readonly string[] }
 > = JSON.parse(
-  readFileSync(new URL('../../src/core/wire/fixtures/serf-agents.json', import.meta.url), 'utf8'),
+  readFileSync(
+    new URL('../../src/cluster/gossip/model/wire/fixtures/serf-agents.json', import.meta.url),
+    'utf8',
+  ),
 );
 const attacker = { host: '10.9.9.9', port: 7946 };
 

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
-import { copyOf } from '../../src/core/base/bytes.ts';
-import { Conversation } from '../../src/core/memory/conversation.ts';
+import { copyOf } from '../../src/lib/bytes.ts';
 import {
   commands,
   frameMagic,
@@ -9,12 +8,13 @@ import {
   memoryErrors,
   readHeader,
   viewOf,
-} from '../../src/core/memory/frames.ts';
-import { Answers } from '../../src/core/memory/outgoing.ts';
-import { Regions } from '../../src/core/memory/regions.ts';
+} from '../../src/memory/model/frames.ts';
+import { Answers } from '../../src/memory/model/outgoing.ts';
+import { Regions } from '../../src/memory/model/regions.ts';
+import { Conversation } from '../../src/memory/model/session.ts';
 
 const golden: readonly { readonly name: string; readonly bytes: string }[] = JSON.parse(
-  readFileSync(new URL('../../src/core/memory/fixtures/frames.json', import.meta.url), 'utf8'),
+  readFileSync(new URL('../../src/memory/model/fixtures/frames.json', import.meta.url), 'utf8'),
 );
 const framesNamed = (...names: readonly string[]) =>
   names.map((name) => golden.find((each) => each.name.startsWith(name))?.bytes ?? '').join('');

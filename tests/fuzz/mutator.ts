@@ -1,4 +1,4 @@
-import type { Random } from '../../src/core/base/test-random.ts';
+import type { Random } from '../../src/lib/testing/random.ts';
 
 /** Values that parsers stumble over. */
 const hostileValues: readonly unknown[] = [

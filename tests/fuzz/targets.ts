@@ -1,33 +1,33 @@
 import assert from 'node:assert/strict';
 import { posix } from 'node:path';
-import { parseRunnerClaim, parseRunnerReport } from '../../src/adapters/exec/runner.ts';
+import { formatApiKey, parseApiKey } from '../../src/accounts/model/api-key.ts';
 import { SseDecoder } from '../../src/client/sse.ts';
-import { parseDuration } from '../../src/core/base/duration.ts';
-import { MusterError } from '../../src/core/base/errors.ts';
-import { limits } from '../../src/core/base/limits.ts';
-import { matches } from '../../src/core/base/matches.ts';
-import { printable } from '../../src/core/base/printable.ts';
-import { parseSize } from '../../src/core/base/size.ts';
-import { loadConfig } from '../../src/core/config/config.ts';
-import { BodyReader } from '../../src/core/gateway/body-reader.ts';
-import { ClientHelloReader } from '../../src/core/gateway/client-hello.ts';
-import { forReplica } from '../../src/core/gateway/for-replica.ts';
-import { HeadProblem, readRequest } from '../../src/core/gateway/http1.ts';
-import { readMdns } from '../../src/core/gateway/mdns.ts';
-import { TarReader } from '../../src/core/images/tar-reader.ts';
+import { decodeJoinCode, encodeJoinCode } from '../../src/cluster/enrolment/model/join-code.ts';
 import {
   gpuQueryFields,
   parseGpuLine,
   parseProcessLine,
-} from '../../src/core/inventory/nvidia-smi.ts';
-import { decodeLine, encodeLine, LineSplitter } from '../../src/core/link/line-codec.ts';
-import { Gpu } from '../../src/core/link/machine-messages.ts';
-import { demandKey, demandOf } from '../../src/core/placement/demand.ts';
-import { checkSpec } from '../../src/core/tasks/check-spec.ts';
-import { TaskSpec } from '../../src/core/tasks/spec.ts';
-import { formatApiKey, parseApiKey } from '../../src/core/trust/api-key.ts';
-import { readPeerCertificate } from '../../src/core/trust/certificates.ts';
-import { decodeJoinCode, encodeJoinCode } from '../../src/core/trust/join-code.ts';
+} from '../../src/cluster/inventory/model/nvidia-smi.ts';
+import { Gpu } from '../../src/cluster/inventory/model/schemas.ts';
+import { readPeerCertificate } from '../../src/cluster/pki/model/certificates.ts';
+import { TarReader } from '../../src/drivers/images/model/tar-reader.ts';
+import { parseRunnerClaim, parseRunnerReport } from '../../src/drivers/process/runner.ts';
+import { BodyReader } from '../../src/gateway/model/body-reader.ts';
+import { ClientHelloReader } from '../../src/gateway/model/client-hello.ts';
+import { HeadProblem, readRequest } from '../../src/gateway/model/http1.ts';
+import { readMdns } from '../../src/gateway/model/mdns.ts';
+import { forReplica } from '../../src/gateway/model/upstream-request.ts';
+import { parseDuration } from '../../src/lib/duration.ts';
+import { MusterError } from '../../src/lib/errors.ts';
+import { limits } from '../../src/lib/limits.ts';
+import { printable } from '../../src/lib/printable.ts';
+import { parseSize } from '../../src/lib/size.ts';
+import { matches } from '../../src/lib/validate.ts';
+import { loadConfig } from '../../src/platform/config/model/config.ts';
+import { decodeLine, encodeLine, LineSplitter } from '../../src/platform/link/model/line-codec.ts';
+import { checkSpec } from '../../src/tasks/model/check-spec.ts';
+import { demandKey, demandOf } from '../../src/tasks/model/placement/demand.ts';
+import { TaskSpec } from '../../src/tasks/model/spec.ts';
 import { beaconSamples, checkBeacon } from './beacon-target.ts';
 import * as corpora from './corpora.ts';
 import { checkMemory, memorySamples } from './memory-target.ts';

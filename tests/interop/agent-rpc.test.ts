@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { promisify } from 'node:util';
-import { type ClusterNode, startNode } from '../../src/memberlist.ts';
+import { type ClusterNode, startNode } from '../../src/cluster/gossip/memberlist.ts';
 import { musterProgram } from '../support/muster-program.ts';
 import { patienceMs, until } from '../support/until.ts';
 

@@ -1,4 +1,4 @@
-import { type NodeOptions, startNode } from '../../src/memberlist.ts';
+import { type NodeOptions, startNode } from '../../src/cluster/gossip/memberlist.ts';
 
 /**
  * One node of ours in a process of its own, so that it can stand in a network namespace and be killed.

@@ -16,7 +16,7 @@ import {
 
 const skip = whyNoLab();
 const queryTries = 3;
-/** Longer than a probe takes, shorter than a suspect has to answer: `lan` in src/core/swim/profile.ts. */
+/** Longer than a probe and shorter than the suspicion timeout of the `lan` gossip profile. */
 const pauseMs = 3500;
 const suspicionMs = 4000;
 

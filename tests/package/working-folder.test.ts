@@ -4,7 +4,7 @@ import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, test } from 'node:test';
-import { partArguments } from '../../src/core/base/program.ts';
+import { partArguments } from '../../src/lib/executable.ts';
 import { musterProgram } from '../support/muster-program.ts';
 
 const root = join(import.meta.dirname, '..', '..');

@@ -49,11 +49,12 @@ export function jobsOf(stage, root) {
   if (stage.command !== undefined) return [{ stage, files: [] }];
   const inFolders = (/** @type {readonly string[]} */ folders) =>
     folders.flatMap((folder) => testFiles(root, folder));
-  const others = new Set(inFolders(stage.except ?? []));
   const random = inFolders(stage.soak ?? []).filter((file) =>
     randomInputs.test(readText(join(root, file))),
   );
-  const files = [...inFolders(stage.tests ?? []), ...random].filter((file) => !others.has(file));
+  const files = [...inFolders(stage.tests ?? []), ...random].filter(
+    (file) => stage.filter?.(file) ?? true,
+  );
   const length = Math.max(1, Math.ceil(files.length / (stage.filesPerJob ?? 1)));
   // Dealt out in turn: neighbours are slow together, and their job would be left alone at the end.
   return Array.from({ length }, (_, job) => ({

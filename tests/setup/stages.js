@@ -10,7 +10,7 @@
  * @property {readonly string[]} [command] a check: program of node_modules/.bin and arguments
  * @property {readonly (readonly string[])[]} [moreCommands] run after it, as long as all pass
  * @property {readonly string[]} [tests] folders with *.test.ts, or single files, run by `bun test`
- * @property {readonly string[]} [except] folders below them that belong to another stage
+ * @property {(file: string) => boolean} [filter] selects among the files in `tests`; default: all
  * @property {boolean} [quick] part of `npm run test:quick`
  * @property {readonly string[]} [soak] only `npm run test:soak` runs this stage, and with it the files below
  *   these folders whose inputs are random, many times as long: see tests/support/soak.ts
@@ -34,13 +34,11 @@
  * @typedef {import('./system-packages.js').PackageName} PackageName
  */
 
-/** Tests beside the code that wait for real files, processes and sockets, and so take minutes. */
-const outerTests = [
-  ...['src/adapters', 'src/cli', 'src/client', 'src/daemon', 'src/doors', 'src/stores'],
-  ...['src/controller/install.test.ts', 'src/memberlist.test.ts', 'src/node/gossip'],
-  ...['src/node/gateway.test.ts', 'src/node/memory.test.ts'],
-  ...['tests/setup/jobs.test.ts', 'tools/launch'],
-];
+/** Directories whose tests stand next to the code that they test. */
+const codeDirectories = ['src', 'console', 'tools', 'tests/setup'];
+
+/** Tests that use real files, processes and sockets, and therefore take longer than unit tests. */
+const integrationTest = /\.integration\.test\.ts$/;
 
 const driverTests = [
   'tests/conformance/driver-exec.test.ts',
@@ -105,8 +103,8 @@ export const stages = [
   {
     name: 'unit',
     about: 'tests beside the code that wait for nothing: cores, controller, node, console',
-    tests: ['src', 'console', 'tools', 'tests/setup'],
-    except: outerTests,
+    tests: codeDirectories,
+    filter: (file) => !integrationTest.test(file),
     quick: true,
     filesPerJob: 64,
     sharesModules: true,
@@ -124,7 +122,7 @@ export const stages = [
     name: 'conformance',
     about: 'one suite for every other port, run against every implementation',
     tests: ['tests/conformance'],
-    except: driverTests,
+    filter: (file) => !driverTests.includes(file),
     wants: [...driverPackages, 'cargo', 'g++', 'golang-go'],
   },
   {
@@ -157,9 +155,10 @@ export const stages = [
     wants: ['chromium-headless-shell'],
   },
   {
-    name: 'outer',
+    name: 'integration',
     about: 'tests beside the code that need real files, processes and sockets',
-    tests: outerTests,
+    tests: codeDirectories,
+    filter: (file) => integrationTest.test(file),
     startsMuster: true,
     filesPerJob: 10,
     sharesModules: true,

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Random } from '../../src/core/base/test-random.ts';
-import { presenceOf } from '../../src/core/beacon/neighbours.ts';
-import { runLan, TestNode } from '../../src/core/beacon/test-beacons.ts';
+import { presenceOf } from '../../src/cluster/discovery/model/neighbours.ts';
+import { runLan, TestNode } from '../../src/cluster/discovery/testing/beacons.ts';
+import { Random } from '../../src/lib/testing/random.ts';
 import { seed } from '../support/soak.ts';
 
 const size = 254;

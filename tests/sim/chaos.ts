@@ -1,4 +1,4 @@
-import type { GossipVerdict } from '../../src/core/liveness/liveness.ts';
+import type { GossipVerdict } from '../../src/cluster/nodes/model/liveness.ts';
 import type { Controller } from './controller.ts';
 import { type Faults, noFaults } from './faults.ts';
 import { type Machine, type Surroundings } from './machine.ts';

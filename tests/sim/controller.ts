@@ -1,9 +1,9 @@
-import type { LinkMessage } from '../../src/core/link/messages.ts';
-import type { GossipVerdict } from '../../src/core/liveness/liveness.ts';
-import { Dispatcher, type DispatcherInput } from '../../src/core/tasks/dispatcher.ts';
-import type { Batch, Send } from '../../src/core/tasks/outbox.ts';
-import type { TaskRecord } from '../../src/core/tasks/records.ts';
-import type { Moment, Timing } from '../../src/core/tasks/timing.ts';
+import type { GossipVerdict } from '../../src/cluster/nodes/model/liveness.ts';
+import type { LinkMessage } from '../../src/platform/link/model/messages.ts';
+import type { TaskRecord } from '../../src/tasks/model/records.ts';
+import { Dispatcher, type DispatcherInput } from '../../src/tasks/model/scheduler/dispatcher.ts';
+import type { Batch, Send } from '../../src/tasks/model/scheduler/outbox.ts';
+import type { Moment, Timing } from '../../src/tasks/model/timing.ts';
 import type { Faults } from './faults.ts';
 import { Clock, Host } from './host.ts';
 import type { Receiver } from './link.ts';

@@ -1,10 +1,10 @@
-import type { DataOf, Draft, LinkMessage } from '../../src/core/link/messages.ts';
+import type { DataOf, Draft, LinkMessage } from '../../src/platform/link/model/messages.ts';
 import {
   type Assignment,
   Executor,
   type ExecutorCommand,
   type ExecutorInput,
-} from '../../src/core/tasks/executor.ts';
+} from '../../src/tasks/model/executor.ts';
 import { Host } from './host.ts';
 import type { Folder, Machine } from './machine.ts';
 import { noticeMsMax, type Process } from './process.ts';

@@ -1,4 +1,4 @@
-import type { Random } from '../../src/core/base/test-random.ts';
+import type { Random } from '../../src/lib/testing/random.ts';
 
 /** What goes wrong in one simulation, and how often. Times are mean times between, in ms. */
 export interface Faults {

@@ -1,5 +1,5 @@
-import { decodeLine, encodeLine } from '../../src/core/link/line-codec.ts';
-import type { Draft, LinkMessage } from '../../src/core/link/messages.ts';
+import { decodeLine, encodeLine } from '../../src/platform/link/model/line-codec.ts';
+import type { Draft, LinkMessage } from '../../src/platform/link/model/messages.ts';
 import type { Host } from './host.ts';
 import type { World } from './world.ts';
 

@@ -1,6 +1,6 @@
-import type { Resources } from '../../src/core/placement/demand.ts';
-import type { Assignment } from '../../src/core/tasks/executor.ts';
-import type { Timing } from '../../src/core/tasks/timing.ts';
+import type { Assignment } from '../../src/tasks/model/executor.ts';
+import type { Resources } from '../../src/tasks/model/placement/demand.ts';
+import type { Timing } from '../../src/tasks/model/timing.ts';
 import type { Controller } from './controller.ts';
 import { Daemon } from './daemon.ts';
 import type { Faults } from './faults.ts';

@@ -1,12 +1,16 @@
-import { Heap } from '../../src/core/base/heap.ts';
-import { Serf } from '../../src/core/serf/serf.ts';
-import type { MemberChange, SerfOptions, SerfOutput } from '../../src/core/serf/serf-types.ts';
-import type { Address } from '../../src/core/swim/address.ts';
-import { profiles } from '../../src/core/swim/profile.ts';
-import type { SwimRandom } from '../../src/core/swim/random.ts';
-import type { SwimInput } from '../../src/core/swim/swim-types.ts';
-import type { WireSettings } from '../../src/core/wire/packet.ts';
-import { StreamDecoder } from '../../src/core/wire/stream.ts';
+import { Serf } from '../../src/cluster/gossip/model/serf/serf.ts';
+import type {
+  MemberChange,
+  SerfOptions,
+  SerfOutput,
+} from '../../src/cluster/gossip/model/serf/serf-types.ts';
+import type { Address } from '../../src/cluster/gossip/model/swim/address.ts';
+import { profiles } from '../../src/cluster/gossip/model/swim/profile.ts';
+import type { SwimRandom } from '../../src/cluster/gossip/model/swim/random.ts';
+import type { SwimInput } from '../../src/cluster/gossip/model/swim/swim-types.ts';
+import type { WireSettings } from '../../src/cluster/gossip/model/wire/packet.ts';
+import { StreamDecoder } from '../../src/cluster/gossip/model/wire/stream.ts';
+import { Heap } from '../../src/lib/heap.ts';
 
 export const wire: WireSettings = {
   label: new Uint8Array(0),

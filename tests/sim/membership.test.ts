@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { concatBytes } from '../../src/core/base/bytes.ts';
 import {
   joinIntent,
   leaveIntent,
@@ -8,11 +7,16 @@ import {
   serfState,
   serfTypes,
   userEvent,
-} from '../../src/core/serf/messages.ts';
-import type { SwimInput } from '../../src/core/swim/swim-types.ts';
-import { accusation, alive as aliveStruct, messageTypes } from '../../src/core/wire/messages.ts';
-import { makePacket } from '../../src/core/wire/packet.ts';
-import { encodeMessage } from '../../src/core/wire/struct.ts';
+} from '../../src/cluster/gossip/model/serf/messages.ts';
+import type { SwimInput } from '../../src/cluster/gossip/model/swim/swim-types.ts';
+import {
+  accusation,
+  alive as aliveStruct,
+  messageTypes,
+} from '../../src/cluster/gossip/model/wire/messages.ts';
+import { makePacket } from '../../src/cluster/gossip/model/wire/packet.ts';
+import { encodeMessage } from '../../src/cluster/gossip/model/wire/struct.ts';
+import { concatBytes } from '../../src/lib/bytes.ts';
 import { seedsOr } from '../support/soak.ts';
 import { MembershipNetwork, wire } from './membership-network.ts';
 

@@ -1,7 +1,7 @@
-import type { GossipVerdict } from '../../src/core/liveness/liveness.ts';
-import type { DispatcherInput } from '../../src/core/tasks/dispatcher.ts';
-import type { TaskRecord } from '../../src/core/tasks/records.ts';
-import type { Timing } from '../../src/core/tasks/timing.ts';
+import type { GossipVerdict } from '../../src/cluster/nodes/model/liveness.ts';
+import type { TaskRecord } from '../../src/tasks/model/records.ts';
+import type { DispatcherInput } from '../../src/tasks/model/scheduler/dispatcher.ts';
+import type { Timing } from '../../src/tasks/model/timing.ts';
 
 /** What one start of the controller can know of a node, kept apart from the dispatcher's own view. */
 export interface Sight {

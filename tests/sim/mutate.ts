@@ -26,7 +26,7 @@ process.exitCode = missed > 0 ? 1 : 0;
 function play(mutation: Mutation): string | undefined {
   const copy = mkdtempSync(join(tmpdir(), 'muster-mutation-'));
   try {
-    cpSync(join(root, 'src/core'), join(copy, 'src/core'), { recursive: true });
+    cpSync(join(root, 'src'), join(copy, 'src'), { recursive: true });
     cpSync(join(root, 'tests/sim'), join(copy, 'tests/sim'), { recursive: true });
     cpSync(join(root, 'package.json'), join(copy, 'package.json'));
     symlinkSync(join(root, 'node_modules'), join(copy, 'node_modules'));

@@ -8,15 +8,15 @@ export interface Mutation {
   readonly to: string;
 }
 
-const dispatcher = 'src/core/tasks/dispatcher.ts';
-const tasks = 'src/core/tasks/active-tasks.ts';
-const executor = 'src/core/tasks/executor.ts';
-const node = 'src/core/tasks/fleet-node.ts';
-const fleet = 'src/core/tasks/fleet.ts';
-const liveness = 'src/core/liveness/liveness.ts';
-const outbox = 'src/core/tasks/outbox.ts';
-const after = 'src/core/tasks/after-attempt.ts';
-const rules = 'src/core/placement/rules.ts';
+const dispatcher = 'src/tasks/model/scheduler/dispatcher.ts';
+const tasks = 'src/tasks/model/scheduler/active-tasks.ts';
+const executor = 'src/tasks/model/executor.ts';
+const node = 'src/tasks/model/scheduler/fleet-node.ts';
+const fleet = 'src/tasks/model/scheduler/fleet.ts';
+const liveness = 'src/cluster/nodes/model/liveness.ts';
+const outbox = 'src/tasks/model/scheduler/outbox.ts';
+const after = 'src/tasks/model/scheduler/after-attempt.ts';
+const rules = 'src/tasks/model/placement/rules.ts';
 const controller = 'tests/sim/controller.ts';
 
 export const mutations: readonly Mutation[] = [
@@ -273,13 +273,13 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'a success counts as cancelled',
-    file: 'src/core/tasks/attempt-result.ts',
+    file: 'src/tasks/model/attempt-result.ts',
     from: 'if (isKnown && exitCode === 0 && reason === undefined)',
     to: 'if (isKnown && exitCode === 0 && reason === undefined && ending === null)',
   },
   {
     name: 'what ended by itself in time is called timed out',
-    file: 'src/core/tasks/attempt-result.ts',
+    file: 'src/tasks/model/attempt-result.ts',
     from: 'if (isKnown && (wasKilled || isEarly))',
     to: 'if (isKnown && wasKilled && !isEarly)',
   },
@@ -292,7 +292,7 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'a cancelled task is placed',
-    file: 'src/core/tasks/active-tasks.ts',
+    file: 'src/tasks/model/scheduler/active-tasks.ts',
     from: "return this.record.state === 'queued';",
     to: 'return true;',
   },

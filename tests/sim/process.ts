@@ -1,5 +1,5 @@
-import type { Assignment } from '../../src/core/tasks/executor.ts';
-import type { Signal } from '../../src/core/tasks/outbox.ts';
+import type { Assignment } from '../../src/tasks/model/executor.ts';
+import type { Signal } from '../../src/tasks/model/scheduler/outbox.ts';
 import type { Machine } from './machine.ts';
 import type { World } from './world.ts';
 

@@ -1,4 +1,4 @@
-import type { Draft } from '../../src/core/link/messages.ts';
+import type { Draft } from '../../src/platform/link/model/messages.ts';
 import { type Receiver, Wire } from './link.ts';
 import type { Machine } from './machine.ts';
 

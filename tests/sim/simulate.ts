@@ -1,4 +1,4 @@
-import { defaultTiming, type Timing } from '../../src/core/tasks/timing.ts';
+import { defaultTiming, type Timing } from '../../src/tasks/model/timing.ts';
 import { Chaos } from './chaos.ts';
 import { Controller } from './controller.ts';
 import { type Faults, randomFaults } from './faults.ts';

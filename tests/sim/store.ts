@@ -1,7 +1,7 @@
-import type { Batch } from '../../src/core/tasks/outbox.ts';
-import type { AttemptRecord, TaskRecord } from '../../src/core/tasks/records.ts';
-import { isTerminal } from '../../src/core/tasks/states.ts';
-import { endedAttempts } from '../../src/core/tasks/test-cluster.ts';
+import type { AttemptRecord, TaskRecord } from '../../src/tasks/model/records.ts';
+import type { Batch } from '../../src/tasks/model/scheduler/outbox.ts';
+import { isTerminal } from '../../src/tasks/model/states.ts';
+import { endedAttempts } from '../../src/tasks/testing/cluster.ts';
 import type { World } from './world.ts';
 
 /** A member on record. */

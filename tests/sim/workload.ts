@@ -1,7 +1,7 @@
-import { makeTaskId } from '../../src/core/base/ids.ts';
-import { priorityOf } from '../../src/core/placement/demand.ts';
-import { newTask, type TaskRecord } from '../../src/core/tasks/records.ts';
-import type { TaskSpec } from '../../src/core/tasks/spec.ts';
+import { makeTaskId } from '../../src/lib/ids.ts';
+import { priorityOf } from '../../src/tasks/model/placement/demand.ts';
+import { newTask, type TaskRecord } from '../../src/tasks/model/records.ts';
+import type { TaskSpec } from '../../src/tasks/model/spec.ts';
 import type { Controller } from './controller.ts';
 import { commandOf } from './process.ts';
 import type { SimStore } from './store.ts';

@@ -1,5 +1,5 @@
-import { Heap } from '../../src/core/base/heap.ts';
-import { Random } from '../../src/core/base/test-random.ts';
+import { Heap } from '../../src/lib/heap.ts';
+import { Random } from '../../src/lib/testing/random.ts';
 
 /** Events that a failure shows. */
 const traceLength = 400;

@@ -1,5 +1,5 @@
 import { runCommandLine } from '../../src/cli/command-line.ts';
-import type { Environment, OutputStream } from '../../src/cli/surroundings.ts';
+import type { Environment, OutputStream } from '../../src/cli/environment.ts';
 
 /** These look at the processes, ports or files of the machine they are typed on. */
 const ofTheMachine = ['up', 'down', 'join', 'leave', 'restore', 'doctor', 'config', 'mem'];

@@ -1,5 +1,5 @@
 import { fileURLToPath } from 'node:url';
-import { runtimeFlags } from '../../src/core/base/program.ts';
+import { runtimeFlags } from '../../src/lib/executable.ts';
 
 /** The one file that `npm test` has made of these sources; none for a test that is run by hand. */
 export const builtProgram = process.env['MUSTER_TEST_PROGRAM'];

@@ -1,7 +1,7 @@
 import { createHash, generateKeyPairSync, randomBytes } from 'node:crypto';
-import { createAuthority, openAuthority } from '../../src/adapters/x509/authority.ts';
-import { createCertificateRequest } from '../../src/adapters/x509/certificate-request.ts';
-import type { TlsCredentials } from '../../src/ports/identity.ts';
+import type { TlsCredentials } from '../../src/cluster/identity/ports.ts';
+import { createAuthority, openAuthority } from '../../src/cluster/pki/x509/authority.ts';
+import { createCertificateRequest } from '../../src/cluster/pki/x509/certificate-request.ts';
 
 /** A throw-away cluster CA that certifies any number of nodes. */
 export async function createThrowawayAuthority() {

@@ -2,7 +2,10 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { exportedMetrics, type MetricDefinition } from '../../src/core/prometheus/exposition.ts';
+import {
+  exportedMetrics,
+  type MetricDefinition,
+} from '../../src/observability/metrics/model/exposition.ts';
 import { root } from './source.ts';
 
 const table = new Map<string, MetricDefinition>(Object.entries(exportedMetrics));

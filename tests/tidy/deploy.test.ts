@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
-import { lastingEnvironment } from '../../src/core/base/program.ts';
-import { settings } from '../../src/core/config/settings.ts';
+import { lastingEnvironment } from '../../src/lib/executable.ts';
+import { settings } from '../../src/platform/config/model/settings.ts';
 import { root } from './source.ts';
 
 const read = (name: string): string => readFileSync(join(root, name), 'utf8');

@@ -1,21 +1,22 @@
 import { parseSync } from 'oxc-parser';
+import { layerOf } from './import-rules.ts';
 import { type Finding, isTest, lineAt, type SourceFile } from './source.ts';
 
 /** Layers that others build on, and the part of their exports that needs a doc comment. */
-const layers = ['core', 'ports', 'operations'];
+const layers = ['model', 'ports'];
 const documentedMin = 0.8;
 
 /** Finds exports without a doc comment, in the layers where too many have none. */
 export function docComments(files: readonly SourceFile[]): readonly Finding[] {
   return layers.flatMap((layer) => {
     const exports = files
-      .filter(({ path }) => path.startsWith(`src/${layer}/`) && path.endsWith('.ts'))
+      .filter(({ path }) => layerOf(path) === layer)
       .filter(({ path }) => !isTest(path))
       .flatMap(exportsOf);
     const bare = exports.filter(({ isDocumented }) => !isDocumented);
     const share = 1 - bare.length / Math.max(1, exports.length);
     if (share >= documentedMin) return [];
-    const told = `only ${Math.floor(share * 100)} % of the exports of src/${layer} have one`;
+    const told = `only ${Math.floor(share * 100)} % of the exports of the ${layer} layer have one`;
     return bare.map(({ path, line, name }) => ({
       path,
       line,

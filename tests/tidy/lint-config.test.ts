@@ -8,35 +8,35 @@ import { root } from './source.ts';
 
 /** Bad examples by the path they stand at, and the rules that must see them; none: it is allowed. */
 const examples: Readonly<Record<string, { readonly code: string; readonly rules: string[] }>> = {
-  'src/controller/time.ts': {
+  'src/tasks/controller/time.ts': {
     code: 'export const now = () => Date.now();',
     rules: ['eslint(no-restricted-properties)'],
   },
-  'src/controller/dice.ts': {
+  'src/tasks/controller/dice.ts': {
     code: 'export const dice = () => Math.random();',
     rules: ['eslint(no-restricted-properties)'],
   },
-  'src/controller/timer.ts': {
+  'src/tasks/controller/timer.ts': {
     code: 'export const later = (run: () => void) => setTimeout(run, 1000);',
     rules: ['eslint(no-restricted-globals)'],
   },
-  'src/controller/wait.ts': {
+  'src/tasks/controller/wait.ts': {
     code: "export { setTimeout as wait } from 'node:timers/promises';",
     rules: ['eslint(no-restricted-imports)'],
   },
-  'src/doors/settings.ts': {
+  'src/tasks/routes/settings.ts': {
     code: 'export const home = process.env.HOME;',
     rules: ['eslint(no-restricted-properties)'],
   },
-  'src/doors/end.ts': {
+  'src/tasks/routes/end.ts': {
     code: 'export const end = () => process.exit(1);',
     rules: ['eslint(no-restricted-properties)'],
   },
-  'src/controller/sort.ts': {
+  'src/tasks/controller/sort.ts': {
     code: 'export const sort = (a: string, b: string) => a.localeCompare(b);',
     rules: ['eslint(no-restricted-properties)'],
   },
-  'src/doors/print.ts': {
+  'src/tasks/routes/print.ts': {
     code: "export const print = () => console.log('x');",
     rules: ['eslint(no-console)'],
   },
@@ -48,25 +48,25 @@ const examples: Readonly<Record<string, { readonly code: string; readonly rules:
     code: "export const home = process.env.HOME;\nexport const p = () => console.log('x', Date.now());",
     rules: [],
   },
-  'src/adapters/clock/system-clock.ts': {
+  'src/lib/system/clock.ts': {
     code: 'export const later = (run: () => void) => setTimeout(run, Date.now());',
     rules: [],
   },
-  'src/core/own-timer.ts': {
+  'src/lib/own-timer.ts': {
     code: 'export const f = (setTimeout: () => void) => setTimeout();',
     rules: [],
   },
-  'src/core/default.ts': { code: 'export default 1;', rules: ['import(no-default-export)'] },
-  'src/core/any.ts': {
+  'src/lib/default.ts': { code: 'export default 1;', rules: ['import(no-default-export)'] },
+  'src/lib/any.ts': {
     code: 'export const size = (a: any) => a;',
     rules: ['typescript(no-explicit-any)'],
   },
-  'src/core/sure.ts': {
+  'src/lib/sure.ts': {
     code: 'export const size = (a?: string) => a!.length;',
     rules: ['typescript(no-non-null-assertion)'],
   },
-  'src/core/BadName.ts': { code: 'export const a = 1;', rules: ['unicorn(filename-case)'] },
-  'src/core/long-function.ts': {
+  'src/lib/BadName.ts': { code: 'export const a = 1;', rules: ['unicorn(filename-case)'] },
+  'src/lib/long-function.ts': {
     code: 'export function f(a: number[]) {\n' + '  a.push(1);\n'.repeat(70) + '}',
     rules: ['eslint(max-lines-per-function)'],
   },

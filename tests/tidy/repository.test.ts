@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { boundedDoors } from './bounded-doors.ts';
+import { boundedDoors } from './bounded-servers.ts';
 import { casts } from './casts.ts';
 import { changelog } from './changelog.ts';
 import { checkedPeers } from './checked-peers.ts';
@@ -8,7 +8,7 @@ import { committedSeeds } from './committed-seeds.ts';
 import { docComments } from './doc-comments.ts';
 import { droppedPromises } from './dropped-promises.ts';
 import { generatedDocs } from './generated-docs.ts';
-import { importLaw } from './import-law.ts';
+import { importRules } from './import-rules.ts';
 import { lateAwaits } from './late-awaits.ts';
 import { lockFile } from './lock-file.ts';
 import { rootEntries } from './root-entries.ts';
@@ -22,7 +22,7 @@ type Rule = (files: readonly SourceFile[]) => readonly Finding[] | Promise<reado
 
 /** The house rules, each by the sentence that it keeps true. */
 const rules: Readonly<Record<string, Rule>> = {
-  'layers import only what the import law allows': importLaw,
+  'layers import only what the import law allows': importRules,
   'the clock is read only where it has its home': wallClock,
   'what a task may have written is opened with care': untrustedFiles,
   'folders that others have filled are deleted beside the daemon': untrustedTrees,

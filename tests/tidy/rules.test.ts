@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { boundedDoors } from './bounded-doors.ts';
+import { boundedDoors } from './bounded-servers.ts';
 import { casts } from './casts.ts';
 import { changelog } from './changelog.ts';
 import { checkedPeers } from './checked-peers.ts';
@@ -8,7 +8,7 @@ import { committedSeeds } from './committed-seeds.ts';
 import { docComments } from './doc-comments.ts';
 import { droppedPromises } from './dropped-promises.ts';
 import { generatedDocs } from './generated-docs.ts';
-import { importLaw } from './import-law.ts';
+import { importRules } from './import-rules.ts';
 import { lateAwaits } from './late-awaits.ts';
 import { lockFile } from './lock-file.ts';
 import { rootEntries } from './root-entries.ts';
@@ -24,17 +24,17 @@ const places = (findings: readonly Finding[]) =>
 
 describe('the import law', () => {
   const lines = (path: string, ...code: readonly string[]) =>
-    importLaw([example(path, code.join('\n'))]).map(({ line }) => line);
+    importRules([example(path, code.join('\n'))]).map(({ line }) => line);
 
   test('keeps core pure', () => {
     assert.deepEqual(
       lines(
-        'src/core/tasks/x.ts',
+        'src/tasks/model/x.ts',
         "import { readFile } from 'node:fs';",
-        "import { limits } from '../base/limits.ts';",
+        "import { limits } from '../../lib/limits.ts';",
         "import Type from 'typebox';",
         "import pino from 'pino';",
-        "import type { Clock } from '../../ports/clock.ts';",
+        "import type { Clock } from '../../lib/ports/clock.ts';",
       ),
       [1, 4, 5],
     );
@@ -43,14 +43,14 @@ describe('the import law', () => {
   test('sees every way to name a module', () => {
     assert.deepEqual(
       lines(
-        'src/controller/x.ts',
-        "export { a } from '../stores/a.ts';",
-        "export * from '../stores/a.ts';",
-        "import '../stores/a.ts';",
-        "const b = await import('../stores/a.ts');",
-        "type C = import('../stores/a.ts').C;",
-        "import type { D } from '../stores/a.ts';",
-        "const e = 'import from ../stores/a.ts'; // import '../stores/a.ts'",
+        'src/tasks/controller/x.ts',
+        "export { a } from '../files/a.ts';",
+        "export * from '../files/a.ts';",
+        "import '../files/a.ts';",
+        "const b = await import('../files/a.ts');",
+        "type C = import('../files/a.ts').C;",
+        "import type { D } from '../files/a.ts';",
+        "const e = 'import from ../stores/a.ts'; // import '../files/a.ts'",
       ),
       [1, 2, 3, 4, 5, 6],
     );
@@ -58,19 +58,22 @@ describe('the import law', () => {
 
   test('lets nobody import the daemon', () => {
     assert.deepEqual(lines('src/cli/x.ts', "import { a } from '../daemon/a.ts';"), [1]);
-    assert.deepEqual(lines('src/doors/rest/x.ts', "import { a } from '../../daemon/a.ts';"), [1]);
+    assert.deepEqual(lines('src/tasks/routes/x.ts', "import { a } from '../../daemon/a.ts';"), [1]);
   });
 
   test('lets the daemon import everything, and layers themselves', () => {
-    assert.deepEqual(lines('src/daemon/x.ts', "import { a } from '../stores/a.ts';"), []);
-    assert.deepEqual(lines('src/stores/sqlite/x.ts', "import { a } from '../rows.ts';"), []);
+    assert.deepEqual(lines('src/daemon/x.ts', "import { a } from '../files/a.ts';"), []);
+    assert.deepEqual(
+      lines('src/platform/store/sqlite/x.ts', "import { a } from '../rows.ts';"),
+      [],
+    );
   });
 
   test('lets tests import everything, but nobody the tests', () => {
-    const code = "import { a } from '../stores/test-store.ts';";
-    assert.deepEqual(lines('src/core/x.test.ts', code), []);
-    assert.deepEqual(lines('src/stores/x.ts', code), [1]);
-    assert.deepEqual(lines('src/stores/x.ts', "import '../../tests/e2e/lan.ts';"), [1]);
+    const code = "import { a } from './testing/store.ts';";
+    assert.deepEqual(lines('src/lib/x.test.ts', code), []);
+    assert.deepEqual(lines('src/platform/store/x.ts', code), [1]);
+    assert.deepEqual(lines('src/platform/store/x.ts', "import '../../../tests/e2e/lan.ts';"), [1]);
   });
 
   test('knows every folder of src', () => {
@@ -98,17 +101,17 @@ describe('casts', () => {
       '',
       'const g = <string>h;',
     ].join('\n');
-    assert.deepEqual(places(casts([example('src/core/x.ts', code)])), [
-      'src/core/x.ts:1',
-      'src/core/x.ts:6',
+    assert.deepEqual(places(casts([example('src/lib/x.ts', code)])), [
+      'src/lib/x.ts:1',
+      'src/lib/x.ts:6',
     ]);
   });
 
   test('are free as const, in tests, and in words', () => {
     const code =
       "import { a as b } from './a.ts';\nconst c = [b] as const;\nconst d = 'as string';";
-    assert.deepEqual(casts([example('src/core/x.ts', code)]), []);
-    assert.deepEqual(casts([example('src/core/x.test.ts', 'const a = b as string;')]), []);
+    assert.deepEqual(casts([example('src/lib/x.ts', code)]), []);
+    assert.deepEqual(casts([example('src/lib/x.test.ts', 'const a = b as string;')]), []);
   });
 });
 
@@ -129,10 +132,10 @@ test('a promise that is thrown away is caught, or never rejects by what its func
     'async function go() {}',
     'setTimeout(() => void go());',
   ].join('\n');
-  assert.deepEqual(places(droppedPromises([example('src/core/x.ts', code)])), [
-    'src/core/x.ts:3',
-    'src/core/x.ts:4',
-    'src/core/x.ts:14',
+  assert.deepEqual(places(droppedPromises([example('src/lib/x.ts', code)])), [
+    'src/lib/x.ts:3',
+    'src/lib/x.ts:4',
+    'src/lib/x.ts:14',
   ]);
 });
 
@@ -144,16 +147,16 @@ test('a promise is not left alone while another is awaited', () => {
     'async function inner() { const a = write(); run(async () => await other()); await a; }',
     'async function caught() { const a = write(); a.catch(() => {}); await other(); await a; }',
   ].join('\n');
-  assert.deepEqual(places(lateAwaits([example('src/node/x.ts', code)])), [
-    'src/node/x.ts:1',
-    'src/node/x.ts:2',
+  assert.deepEqual(places(lateAwaits([example('src/tasks/node/x.ts', code)])), [
+    'src/tasks/node/x.ts:1',
+    'src/tasks/node/x.ts:2',
   ]);
 });
 
 test('new Date() reads the clock, new Date(ms) does not', () => {
   const code = 'const a = new Date();\nconst b = new Date(5);';
-  assert.deepEqual(places(wallClock([example('src/controller/x.ts', code)])), [
-    'src/controller/x.ts:1',
+  assert.deepEqual(places(wallClock([example('src/tasks/controller/x.ts', code)])), [
+    'src/tasks/controller/x.ts:1',
   ]);
   assert.deepEqual(wallClock([example('src/cli/x.ts', code)]), []);
 });
@@ -162,22 +165,26 @@ test('a server that listens has a bound for its connections', () => {
   const open = '\nconst server = createServer((socket) => serve(socket));\nserver.listen(port);';
   const bounded = `${open}\nserver.maxConnections = 10;`;
   const trial = 'const server = createServer();\nserver.listen(port);';
-  assert.deepEqual(places(boundedDoors([example('src/doors/x.ts', open)])), ['src/doors/x.ts:2']);
-  assert.deepEqual(boundedDoors([example('src/doors/x.ts', bounded)]), []);
-  assert.deepEqual(boundedDoors([example('src/doors/x.ts', trial)]), []);
+  assert.deepEqual(places(boundedDoors([example('src/tasks/routes/x.ts', open)])), [
+    'src/tasks/routes/x.ts:2',
+  ]);
+  assert.deepEqual(boundedDoors([example('src/tasks/routes/x.ts', bounded)]), []);
+  assert.deepEqual(boundedDoors([example('src/tasks/routes/x.ts', trial)]), []);
 });
 
 test('who checks the name of a node says that a wrong one is refused', () => {
   const lax = 'connect({\n  ca,\n  checkServerIdentity: check,\n});';
   const strict = lax.replace('ca,', 'rejectUnauthorized: true,');
-  assert.deepEqual(places(checkedPeers([example('src/doors/x.ts', lax)])), ['src/doors/x.ts:3']);
-  assert.deepEqual(checkedPeers([example('src/doors/x.ts', strict)]), []);
+  assert.deepEqual(places(checkedPeers([example('src/tasks/routes/x.ts', lax)])), [
+    'src/tasks/routes/x.ts:3',
+  ]);
+  assert.deepEqual(checkedPeers([example('src/tasks/routes/x.ts', strict)]), []);
 });
 
 test('times are shown by what never throws', () => {
   const code = 'const shown = new Date(wallMs).toISOString();';
-  assert.deepEqual(places(shownTimes([example('src/controller/x.ts', code)])), [
-    'src/controller/x.ts:1',
+  assert.deepEqual(places(shownTimes([example('src/tasks/controller/x.ts', code)])), [
+    'src/tasks/controller/x.ts:1',
   ]);
   assert.deepEqual(shownTimes([example('src/cli/x.ts', code)]), []);
 });
@@ -199,19 +206,21 @@ test('that something was quick is no assertion, that it was slow enough is one',
 describe('doc comments', () => {
   test('are missing where fewer than four of five exports have one', () => {
     const code = '/** A. */\nexport const a = 1;\n\nexport function b() {}';
-    assert.deepEqual(places(docComments([example('src/core/x.ts', code)])), ['src/core/x.ts:4']);
-    assert.deepEqual(docComments([example('src/controller/x.ts', code)]), []);
+    assert.deepEqual(places(docComments([example('src/lib/x.ts', code)])), ['src/lib/x.ts:4']);
+    assert.deepEqual(docComments([example('src/tasks/controller/x.ts', code)]), []);
   });
 
   test('on fields count for the shape, and a derived type needs none', () => {
     const shape = 'export interface A {\n  /** In ms. */\n  readonly b: number;\n}';
     const derived = '/** The names. */\nexport const c = 1;\nexport type C = typeof c;';
-    assert.deepEqual(docComments([example('src/ports/x.ts', `${shape}\n${derived}`)]), []);
+    assert.deepEqual(docComments([example('src/lib/ports/x.ts', `${shape}\n${derived}`)]), []);
   });
 
   test('do not count for what comes after something else', () => {
     const code = '/** A. */\nconst a = 1;\nexport const b = a;';
-    assert.deepEqual(places(docComments([example('src/ports/x.ts', code)])), ['src/ports/x.ts:3']);
+    assert.deepEqual(places(docComments([example('src/lib/ports/x.ts', code)])), [
+      'src/lib/ports/x.ts:3',
+    ]);
   });
 });
 
@@ -249,16 +258,16 @@ describe('text files', () => {
 
 test('folders that others have filled and the runtime deletes are found', () => {
   const code = `await rm(a, { force: true });\nawait rm(a, { recursive: true });\n`;
-  const paths = ['src/adapters/exec/volumes.ts', 'src/adapters/exec/secret-files.ts'];
+  const paths = ['src/drivers/process/volumes.ts', 'src/drivers/process/secret-files.ts'];
   const found = places(untrustedTrees(paths.map((path) => example(path, code))));
-  assert.deepEqual(found, ['src/adapters/exec/volumes.ts:2']);
+  assert.deepEqual(found, ['src/drivers/process/volumes.ts:2']);
 });
 
 test('what a task may have written is opened in one place', () => {
   const code = 'const a = 1;\nconst file = await open(path, constants.O_RDONLY);';
-  const paths = ['src/adapters/exec/x.ts', 'src/adapters/attempts/open-untrusted.ts'];
+  const paths = ['src/drivers/process/x.ts', 'src/tasks/files/open-untrusted.ts'];
   const found = places(untrustedFiles(paths.map((path) => example(path, code))));
-  assert.deepEqual(found, ['src/adapters/exec/x.ts:2']);
+  assert.deepEqual(found, ['src/drivers/process/x.ts:2']);
 });
 
 test('what a tool left at the root does not belong there', () => {

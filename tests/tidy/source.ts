@@ -45,7 +45,7 @@ export function example(path: string, text: string, isExecutable = false): Sourc
 }
 
 export function isTest(path: string): boolean {
-  return /(^|\/)(tests|bench)\//.test(path) || /(\.test|\/test-[a-z0-9-]+)\.ts$/.test(path);
+  return /(^|\/)(tests|testing|bench)\//.test(path) || path.endsWith('.test.ts');
 }
 
 /** The line of an offset in a text, from 1. */

@@ -1,5 +1,8 @@
 import { type Finding, matchesByLine, type SourceFile } from './source.ts';
 
+/** Only the daemon writes to the blob store, so its files are trusted. */
+const blobStore = /\/blob-store\./;
+
 /** Who deletes there what the daemon alone has written, or commands of its own. */
 const ownFolders = /\/(secret-files|output-pipes|settle-attempt|engine|self-test)\.ts$/;
 
@@ -8,8 +11,9 @@ const ownFolders = /\/(secret-files|output-pipes|settle-attempt|engine|self-test
  */
 export function untrustedTrees(files: readonly SourceFile[]): readonly Finding[] {
   return files
-    .filter(({ path }) => /^src\/adapters\/(attempts|exec|images|container)\//.test(path))
+    .filter(({ path }) => /^src\/(tasks\/files|drivers\/(process|images|container))\//.test(path))
     .filter(({ path }) => !path.endsWith('.test.ts') && !ownFolders.test(path))
+    .filter(({ path }) => !blobStore.test(path))
     .flatMap(({ path, text }) =>
       [...matchesByLine(text, /\brm\(.*\brecursive\b/g)].map(([, line]) => ({
         path,
@@ -19,7 +23,7 @@ export function untrustedTrees(files: readonly SourceFile[]): readonly Finding[]
     );
 }
 
-const home = 'src/adapters/attempts/open-untrusted.ts';
+const home = 'src/tasks/files/open-untrusted.ts';
 
 /**
  * Finds files of attempts that are opened for reading by hand: where a task could write there may be a link
@@ -27,7 +31,8 @@ const home = 'src/adapters/attempts/open-untrusted.ts';
  */
 export function untrustedFiles(files: readonly SourceFile[]): readonly Finding[] {
   return files
-    .filter(({ path }) => /^src\/adapters\/(attempts|exec)\/.*\.ts$/.test(path) && path !== home)
+    .filter(({ path }) => /^src\/(tasks\/files|drivers\/process)\/.*\.ts$/.test(path))
+    .filter(({ path }) => path !== home && !blobStore.test(path))
     .flatMap(({ path, text }) =>
       [...matchesByLine(text, /O_RDONLY|createReadStream/g)].map(([, line]) => ({
         path,

@@ -1,10 +1,10 @@
-import { serviceKeys } from '../../src/cli/compose/keys.ts';
+import { serviceKeys } from '../../src/services/compose/cli/keys.ts';
 import { generatedFrom } from './generated-from.ts';
 
 /** docs/compose.md: which keys of a Compose file work. */
 export function composePage(): string {
   return [
-    generatedFrom('src/cli/compose/keys.ts'),
+    generatedFrom('src/services/compose/cli/keys.ts'),
     '',
     '# Compose files',
     '',

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { parse } from 'smol-toml';
-import { settings } from '../../src/core/config/settings.ts';
+import { settings } from '../../src/platform/config/model/settings.ts';
 import { configPage } from './config-page.ts';
 
 test('the example file is TOML and has every setting that has a default', () => {

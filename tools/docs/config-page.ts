@@ -1,4 +1,8 @@
-import { type Setting, type SettingKind, settings } from '../../src/core/config/settings.ts';
+import {
+  type Setting,
+  type SettingKind,
+  settings,
+} from '../../src/platform/config/model/settings.ts';
 import { generatedFrom } from './generated-from.ts';
 
 const kinds: Readonly<Record<Extract<SettingKind, string>, string>> = {
@@ -24,7 +28,7 @@ const kinds: Readonly<Record<Extract<SettingKind, string>, string>> = {
 export function configPage(): string {
   const all: readonly Setting[] = settings;
   return [
-    generatedFrom('src/core/config/settings.ts'),
+    generatedFrom('src/platform/config/model/settings.ts'),
     '',
     '# Settings',
     '',

@@ -1,8 +1,8 @@
 import { readFileSync } from 'node:fs';
-import { formatDuration } from '../../src/core/base/duration.ts';
-import { limits } from '../../src/core/base/limits.ts';
-import { formatSize } from '../../src/core/base/size.ts';
-import { serfLimits, swimLimits, wireLimits } from '../../src/core/wire/limits.ts';
+import { serfLimits, swimLimits, wireLimits } from '../../src/cluster/gossip/model/wire/limits.ts';
+import { formatDuration } from '../../src/lib/duration.ts';
+import { limits } from '../../src/lib/limits.ts';
+import { formatSize } from '../../src/lib/size.ts';
 import { generatedFrom } from './generated-from.ts';
 
 interface Section {
@@ -12,10 +12,22 @@ interface Section {
 }
 
 const sections: readonly Section[] = [
-  { title: null, source: 'src/core/base/limits.ts', values: limits },
-  { title: 'Membership: who is alive', source: 'src/core/wire/limits.ts', values: swimLimits },
-  { title: 'Membership: Serf', source: 'src/core/wire/limits.ts', values: serfLimits },
-  { title: 'Membership: its bytes', source: 'src/core/wire/limits.ts', values: wireLimits },
+  { title: null, source: 'src/lib/limits.ts', values: limits },
+  {
+    title: 'Membership: who is alive',
+    source: 'src/cluster/gossip/model/wire/limits.ts',
+    values: swimLimits,
+  },
+  {
+    title: 'Membership: Serf',
+    source: 'src/cluster/gossip/model/wire/limits.ts',
+    values: serfLimits,
+  },
+  {
+    title: 'Membership: its bytes',
+    source: 'src/cluster/gossip/model/wire/limits.ts',
+    values: wireLimits,
+  },
 ];
 
 /** docs/limits.md: every bound, its value, and the comment that stands above it. */

@@ -1,4 +1,7 @@
-import { exportedMetrics, type MetricDefinition } from '../../src/core/prometheus/exposition.ts';
+import {
+  exportedMetrics,
+  type MetricDefinition,
+} from '../../src/observability/metrics/model/exposition.ts';
 import { generatedFrom } from './generated-from.ts';
 
 /** docs/metrics.md: everything that Prometheus can read of a cluster. */
@@ -8,7 +11,7 @@ export function metricsPage(): string {
       `| \`${name}\` | ${type} | ${labels.map((label) => `\`${label}\``).join(' ')} | ${help} |`,
   );
   return [
-    generatedFrom('src/core/prometheus/exposition.ts'),
+    generatedFrom('src/observability/metrics/model/exposition.ts'),
     '',
     '# Metrics',
     '',

@@ -1,8 +1,8 @@
-import { alertTransitions } from '../../src/core/alerts/alert.ts';
-import { nodeTransitions } from '../../src/core/liveness/liveness.ts';
-import { attemptTransitions, taskTransitions } from '../../src/core/tasks/states.ts';
-import { caTransitions } from '../../src/core/trust/ca-change.ts';
-import { joinRequestTransitions } from '../../src/core/trust/join-messages.ts';
+import { joinRequestTransitions } from '../../src/cluster/enrolment/model/join-messages.ts';
+import { nodeTransitions } from '../../src/cluster/nodes/model/liveness.ts';
+import { caTransitions } from '../../src/cluster/pki/model/ca-rotation.ts';
+import { alertTransitions } from '../../src/observability/alerts/model/alert.ts';
+import { attemptTransitions, taskTransitions } from '../../src/tasks/model/states.ts';
 import { generatedFrom } from './generated-from.ts';
 
 type Transitions = Readonly<Record<string, Readonly<Record<string, string>>>>;
@@ -12,38 +12,38 @@ const machines: readonly { title: string; about: string; source: string; table: 
   {
     title: 'Tasks',
     about: 'Work that runs to completion. Between attempts a task is `queued` or `pending` again.',
-    source: 'src/core/tasks/states.ts',
+    source: 'src/tasks/model/states.ts',
     table: taskTransitions,
   },
   {
     title: 'Attempts',
     about: 'One placement of a task on one node. Its number is the fencing epoch.',
-    source: 'src/core/tasks/states.ts',
+    source: 'src/tasks/model/states.ts',
     table: attemptTransitions,
   },
   {
     title: 'Nodes',
     about: 'How it stands with a machine, as the controller weighs its link, gossip and beacon.',
-    source: 'src/core/liveness/liveness.ts',
+    source: 'src/cluster/nodes/model/liveness.ts',
     table: nodeTransitions,
   },
   {
     title: 'Alerts',
     about: 'What is told to people. One that is `pending` nobody is told of.',
-    source: 'src/core/alerts/alert.ts',
+    source: 'src/observability/alerts/model/alert.ts',
     table: alertTransitions,
   },
   {
     title: 'Join requests',
     about: 'A machine that asks to become a node, until a person says yes or no.',
-    source: 'src/core/trust/join-messages.ts',
+    source: 'src/cluster/enrolment/model/join-messages.ts',
     table: joinRequestTransitions,
   },
   {
     title: 'The CA',
     about:
       'One signs at any moment. `settled`: it alone is trusted; otherwise those before it, too.',
-    source: 'src/core/trust/ca-change.ts',
+    source: 'src/cluster/pki/model/ca-rotation.ts',
     table: caTransitions,
   },
 ];

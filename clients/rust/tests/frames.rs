@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use muster::{connect, connect_tls, Code, Handle, Lease, Needs, Output, Region, State, Stream};
 
-const FRAMES: &str = include_str!("../../../src/core/memory/fixtures/frames.json");
+const FRAMES: &str = include_str!("../../../src/memory/model/fixtures/frames.json");
 const REGION: Handle = Handle(0x0102_0304_0506_0708);
 
 fn frame_called(name: &str) -> Vec<u8> {

@@ -1,4 +1,4 @@
-import { formatDuration } from '../../core/base/duration.ts';
+import { formatDuration } from '../../lib/duration.ts';
 import type { Tone } from '../output.ts';
 
 export type Value = string | number | boolean | null;

@@ -1,5 +1,5 @@
 import { stringify } from 'csv-stringify/sync';
-import { printable } from '../../core/base/printable.ts';
+import { printable } from '../../lib/printable.ts';
 import type { Column, Value } from './column.ts';
 
 /** Text stays on its line; numbers stay numbers, so that a minus is not taken for a formula. */

@@ -1,4 +1,4 @@
-import { printable } from '../../core/base/printable.ts';
+import { printable } from '../../lib/printable.ts';
 import type { Paint } from '../output.ts';
 import { type Column, columnText, columnTitle } from './column.ts';
 import { padText, takeWidth, textWidth, truncateText } from './text-width.ts';

@@ -1,6 +1,6 @@
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { Random } from '../../../src/core/base/test-random.ts';
+import { Random } from '../../../src/lib/testing/random.ts';
 import { isSoak } from '../../support/soak.ts';
 import { fakeClock } from './fake-clock.ts';
 import type { MusterNode } from './muster-node.ts';

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
-import type { TaskSpec } from '../../../src/core/tasks/spec.ts';
-import type { TaskState } from '../../../src/core/tasks/states.ts';
+import type { TaskSpec } from '../../../src/tasks/model/spec.ts';
+import type { TaskState } from '../../../src/tasks/model/states.ts';
 
 /** Commands for tasks whose result shows whether they ran as they should. */
 interface Chore {

@@ -1,7 +1,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { delimiter } from 'node:path';
-import { lastingEnvironment } from '../../../src/core/base/program.ts';
+import { lastingEnvironment } from '../../../src/lib/executable.ts';
 import { patienceMs } from '../../support/until.ts';
 
 /** How a program ended. */

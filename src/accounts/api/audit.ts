@@ -1,0 +1,22 @@
+import { nullable, Time, Type, type Wire } from '../../lib/schema.ts';
+import { list, namedObject, refTo, verbsOf } from '../../platform/http/api/endpoint.ts';
+
+export const AuditRow = namedObject('AuditLine', {
+  at: Time,
+  actor: Type.String({ description: 'who, e.g. local or key:ci' }),
+  action: Type.String({ description: 'e.g. node.approve' }),
+  subject: Type.String({ description: 'what it was done to' }),
+  source: Type.String({ description: 'address it came from, or local' }),
+  result: Type.Enum(['ok', 'denied', 'failed']),
+  details: nullable(Type.String()),
+});
+export type AuditView = Wire<typeof AuditRow>;
+
+export const audit = verbsOf('audit', {
+  list: list({
+    at: 'GET /audit',
+    does: 'Read the audit log, newest first',
+    needs: 'admin',
+    gives: refTo(AuditRow),
+  }),
+});

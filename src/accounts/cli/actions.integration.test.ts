@@ -1,0 +1,112 @@
+import assert from 'node:assert/strict';
+import { mkdtemp, rm, stat } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { before, test } from 'node:test';
+import { openScreen } from '../../../tests/conformance/screen.ts';
+import { musterProgram } from '../../../tests/support/muster-program.ts';
+import { askCli, cliEnvironment, runCli } from '../../cli/testing/run-cli.ts';
+import { startCluster } from '../../daemon/testing/setup.ts';
+import type { CreatedKeyView } from '../api/keys.ts';
+
+const { cluster, client } = await startCluster();
+const passwords = ['the first password', 'the second password', 'the third password'] as const;
+/** The command line of alice, an admin, with a key of her own. */
+let alice: { readonly MUSTER_SERVER: string; readonly MUSTER_API_KEY: string };
+
+const signIn = (password: string) =>
+  client.call('POST', '/api/v1/session', { json: { name: 'alice', password } });
+
+before(async () => {
+  const stdin = `${passwords[0]}\n`;
+  const made = await runCli(['users', 'create', 'alice', '--role', 'admin'], {
+    home: cluster.home,
+    stdin,
+  });
+  assert.equal(made.code, 0, made.stderr);
+  const server = `https://127.0.0.1:${cluster.door.port}`;
+  const signedIn = await signIn(passwords[0]);
+  const key = await client.call('POST', '/api/v1/keys', {
+    cookie: String(signedIn.headers['set-cookie']).split(';')[0] ?? '',
+    headers: { origin: server },
+    json: { name: 'of-alice', role: 'admin' },
+  });
+  const { key: secret }: CreatedKeyView = key.json.data;
+  alice = { MUSTER_SERVER: server, MUSTER_API_KEY: secret };
+});
+
+test('one’s own password is changed with the current one on the first line', async () => {
+  const passwd = (stdin: string) => runCli(['users', 'passwd', 'alice'], { env: alice, stdin });
+  const without = await passwd(`${passwords[1]}\n`);
+  assert.equal(without.code, 2);
+  assert.match(without.stderr, /the current password, and the new one on a line of its own/);
+  assert.equal((await passwd(`wrong\n${passwords[1]}\n`)).code, 5);
+  assert.equal((await signIn(passwords[0])).status, 201);
+  const changed = await passwd(`${passwords[0]}\n${passwords[1]}\n`);
+  assert.equal(changed.code, 0, changed.stderr);
+  assert.equal((await signIn(passwords[1])).status, 201);
+});
+
+test('at a terminal the current password is asked for first, and nothing typed is shown', async (t) => {
+  const argv = [...musterProgram, 'users', 'passwd', 'alice'] as const;
+  const env = { ...cliEnvironment({ env: alice }), TERM: 'dumb' };
+  const interrupted = await openScreen(t, { argv, env });
+  await interrupted.see(/Current password: /);
+  interrupted.type('\x03');
+  assert.deepEqual(await interrupted.pty.ended, { exitCode: null, signal: 'SIGINT' });
+  const screen = await openScreen(t, { argv, env });
+  await screen.see(/Current password: /);
+  screen.type(`${passwords[1]}\r`);
+  await screen.see(/New password: /);
+  screen.type(`${passwords[2]}\r`);
+  await screen.see(/The same again: /);
+  screen.type(`${passwords[2]}\r`);
+  await screen.see(/alice/);
+  assert.doesNotMatch(screen.text, /(second|third) password/);
+  assert.equal((await signIn(passwords[2])).status, 201);
+});
+
+test('an admin says how much of the cluster an account is due', async () => {
+  const limit = (...args: string[]) => askCli(['users', 'limit', 'alice', ...args], { env: alice });
+  const shown = async () => {
+    const { stdout } = await askCli(['users', 'list', '--format', 'json'], { env: alice });
+    const [{ weight, max_running: most }] = JSON.parse(stdout);
+    return [weight, most];
+  };
+  assert.match(
+    (await limit('--weight', '2.5', '--max-running', '20')).stdout,
+    /WEIGHT +2\.5\nAT ONCE +20\n/,
+  );
+  assert.equal((await limit('--weight', '2')).code, 0);
+  assert.deepEqual(await shown(), [2, 20], 'what is not named stays');
+  assert.equal((await limit('--max-running', 'all')).code, 0);
+  assert.deepEqual(await shown(), [2, null]);
+  for (const wrong of [[], ['--weight', '0'], ['--max-running', '0'], ['--max-running', 'few']]) {
+    assert.equal((await limit(...wrong)).code, 2, wrong.join(' '));
+  }
+});
+
+test('a cluster is used from elsewhere once one has signed in, and only its owner can read the key', async (t) => {
+  const folder = await mkdtemp(join(tmpdir(), 'cli-login-'));
+  t.after(() => rm(folder, { recursive: true, force: true }));
+  const { MUSTER_SERVER: server, MUSTER_API_KEY: stdin } = alice;
+  // No node was ever here.
+  const env = {
+    HOME: folder,
+    XDG_CONFIG_HOME: '',
+    XDG_DATA_HOME: `${folder}/data`,
+    MUSTER_HOME: '',
+  };
+  const run = (line: string, more: object = {}) => runCli(line.split(' '), { env, ...more });
+  const wrong = await run(`login ${server}`, { stdin: 'mk1_no_key' });
+  assert.equal(wrong.code, 5, wrong.stderr);
+  const signedIn = await run(`login ${server} --cluster home`, { stdin });
+  assert.match(signedIn.stderr, /^signed in to home as key:of-alice \(admin\)/);
+  assert.equal((await stat(join(folder, '.config/muster/clusters.json'))).mode & 0o777, 0o600);
+  assert.equal((await run('users list -q')).stdout, 'alice\n');
+  assert.equal((await run('users list -q --cluster home')).stdout, 'alice\n');
+  assert.match((await run('users list --cluster hme')).stderr, /did you mean home\?/);
+  assert.equal((await run('clusters -q')).stdout, 'home\n');
+  assert.equal((await run('logout home')).code, 0);
+  assert.match((await run('users list')).stderr, /no Muster node is running here/);
+});

@@ -1,0 +1,176 @@
+import { type Cli, listing, showing } from '../../cli/cli.ts';
+import { readNewPassword, readOwnPassword } from '../../cli/prompt.ts';
+import { type Fields, fromNow, viewOf, yesNo } from '../../cli/render/column.ts';
+import { MusterError } from '../../lib/errors.ts';
+import type { AuditView } from '../api/audit.ts';
+import type { CreatedKeyView, KeyView } from '../api/keys.ts';
+import type { SessionView, SigninLinkView } from '../api/sessions.ts';
+import type { UserView } from '../api/users.ts';
+import type { ApiRole, Scope } from '../model/roles.ts';
+
+type Arguments = readonly string[];
+const auditLimit = 50;
+
+export async function createKey(
+  cli: Cli,
+  _: Arguments,
+  options: { name: string; role: ApiRole; scope?: readonly Scope[]; expires?: number },
+): Promise<void> {
+  const { name, role, scope, expires } = options;
+  const key = await cli.ask('POST /keys', {
+    name,
+    role,
+    ...(scope && { scopes: scope }),
+    ...(expires === undefined ? {} : { expires_in_ms: expires }),
+  });
+  const view = viewOf<CreatedKeyView>('key', { key: {}, ...keyFields });
+  await cli.showOne(view, key);
+  if (cli.format === 'table') await cli.note('the key is not shown again: keep it in a safe place');
+}
+
+export async function createSigninLink(
+  cli: Cli,
+  _: Arguments,
+  { role }: { readonly role?: ApiRole },
+): Promise<void> {
+  await cli.showOne(signinLinkView, await cli.ask('POST /signin-links', { role }));
+}
+
+export async function showAudit(
+  cli: Cli,
+  _: Arguments,
+  options: { limit?: number },
+): Promise<void> {
+  const lines = await (await cli.client()).first('GET /audit', {}, options.limit ?? auditLimit);
+  await cli.showList(auditView, lines.items, 'nothing was changed yet');
+}
+
+const keyFields: Fields<KeyView> = {
+  id: {},
+  name: { mayShrink: true },
+  role: {},
+  scopes: {
+    title: 'for',
+    value: (key) => key.scopes?.join(' ') ?? null,
+    as: (all) => all.join(' '),
+    none: 'all',
+  },
+  created_at: {},
+  expires_at: { title: 'expires', as: fromNow, none: 'never' },
+  user: [],
+};
+const keyView = viewOf<KeyView>('id', keyFields);
+
+const auditView = viewOf<AuditView>('at', {
+  at: {},
+  actor: { mayShrink: true },
+  action: {},
+  subject: { mayShrink: true },
+  source: {},
+  result: { tone: (line) => (line.result === 'ok' ? 'plain' : 'danger') },
+  details: { mayShrink: true },
+});
+
+export const listKeys = listing(
+  keyView,
+  (cli) => cli.ask('GET /keys'),
+  'no keys; make one with: muster keys create',
+);
+export const removeKey = showing(keyView, (cli, id) => cli.ask('DELETE /keys/:id', { id }));
+
+const signinLinkView = viewOf<SigninLinkView>('url', {
+  url: {},
+  expires_at: { title: 'expires', as: fromNow },
+});
+
+export async function createUser(
+  cli: Cli,
+  [name = '']: Arguments,
+  { role }: { role: ApiRole },
+): Promise<void> {
+  const client = await cli.client();
+  const password = await readNewPassword(cli);
+  await cli.showOne(userView, await client.ask('POST /users', { name, role, password }));
+}
+
+export async function setPassword(cli: Cli, [name = '']: Arguments): Promise<void> {
+  const { user } = await cli.ask('GET /session');
+  // Whoever got hold of a key or an open browser must not be able to lock its owner out.
+  const { current, password } =
+    user === name
+      ? await readOwnPassword(cli)
+      : { current: undefined, password: await readNewPassword(cli) };
+  const wanted = { name, password, current_password: current };
+  await cli.showOne(userView, await cli.ask('POST /users/:name/password', wanted));
+}
+
+export async function setRole(cli: Cli, [name = '', role = '']: Arguments): Promise<void> {
+  // The node checks it, like every argument.
+  const wanted = role as ApiRole;
+  await cli.showOne(userView, await cli.ask('POST /users/:name/role', { name, role: wanted }));
+}
+
+export const setDisabled =
+  (disabled: boolean) =>
+  async (cli: Cli, [name = '']: Arguments): Promise<void> => {
+    await cli.showOne(userView, await cli.ask('POST /users/:name/disabled', { name, disabled }));
+  };
+
+export async function limitUser(
+  cli: Cli,
+  [name = '']: Arguments,
+  { weight, maxRunning }: { weight?: number; maxRunning?: number | 'all' },
+): Promise<void> {
+  if (weight === undefined && maxRunning === undefined) {
+    throw new MusterError('INVALID_ARGUMENT', 'nothing is to be changed', {
+      suggestion: `say what: muster users limit ${name} --weight 2 --max-running 20`,
+    });
+  }
+  const wanted = {
+    name,
+    ...(weight !== undefined && { weight }),
+    ...(maxRunning !== undefined && { max_running: maxRunning === 'all' ? null : maxRunning }),
+  };
+  await cli.showOne(userView, await cli.ask('POST /users/:name/limits', wanted));
+}
+
+const userView = viewOf<UserView>('name', {
+  name: {},
+  role: {},
+  disabled: { as: yesNo },
+  weight: { align: 'right' },
+  max_running: { title: 'at once', as: String, none: 'all', align: 'right' },
+  sessions: { align: 'right' },
+  created_at: {},
+  password_changed_at: { title: 'password of' },
+});
+
+export const listUsers = listing(
+  userView,
+  (cli) => cli.ask('GET /users'),
+  'no users; make one with: muster users create NAME --role admin',
+);
+export const removeUser = showing(userView, (cli, name) =>
+  cli.ask('DELETE /users/:name', { name }),
+);
+
+const sessionView = viewOf<SessionView>('id', {
+  id: {},
+  name: { mayShrink: true },
+  role: {},
+  source: {},
+  created_at: {},
+  expires_at: { title: 'expires', as: fromNow },
+  agent: { title: 'browser', mayShrink: true },
+  user: [],
+  is_current: [],
+});
+
+export const listSessions = listing(
+  sessionView,
+  (cli) => cli.ask('GET /sessions'),
+  'nobody is signed in with a browser',
+);
+export const endSession = showing(sessionView, (cli, id) =>
+  cli.ask('DELETE /sessions/:id', { id }),
+);

@@ -1,0 +1,116 @@
+import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
+import type { Step } from '../../platform/store/controller/collection.ts';
+import { type ApiRole, isMadeBy, lesserRole, type Maker } from '../model/roles.ts';
+import type { Identity, IdentitySource, KeyIdentity, SessionIdentity } from '../ports.ts';
+import type { HostSignins } from './host-signins.ts';
+import type { Keys } from './keys.ts';
+import type { Sessions } from './sessions.ts';
+import type { Users } from './users.ts';
+
+/** Finds who shows a key or a session. What depends on an account ends with it, and never has more rights. */
+export class Identities implements IdentitySource {
+  readonly #keys: Keys;
+  readonly #sessions: Sessions;
+  readonly #users: Users;
+  readonly #hosts: HostSignins | null;
+
+  /** @param hosts accounts of the machine; null: they may not sign in */
+  constructor(keys: Keys, sessions: Sessions, users: Users, hosts: HostSignins | null) {
+    this.#keys = keys;
+    this.#sessions = sessions;
+    this.#users = users;
+    this.#hosts = hosts;
+  }
+
+  ofKey(text: string): KeyIdentity | undefined {
+    const key = this.#keys.find(text);
+    if (key === undefined) return undefined;
+    const { id: keyId, name, user = null, scopes } = key;
+    const role = this.roleOf({ user, role: key.role });
+    return role && { name, user, role, keyId, scopes };
+  }
+
+  ofSession(secret: string): SessionIdentity | undefined {
+    const session = this.#sessions.find(secret);
+    if (session === undefined) return undefined;
+    const { name, user, maker = null } = session.record;
+    const role = this.roleOf(session.record);
+    return role && { name, user, role, sessionId: session.id, maker };
+  }
+
+  /** What the holder of a session or key may do now; undefined: the account is gone or disabled. */
+  roleOf({ user, role }: Pick<Identity, 'user' | 'role'>): ApiRole | undefined {
+    if (user === null) return role;
+    const account = this.#users.find(user);
+    if (account?.disabled === true) return undefined;
+    const ofUser = account?.role ?? this.#hosts?.roleOf(user);
+    return ofUser && lesserRole(role, ofUser);
+  }
+
+  /**
+   * What may they do now? Undefined: they are no more.
+   * @param owner as it stands in a task: `local`, `group`, `user:NAME`, `key:NAME`, `session:NAME`
+   */
+  roleOfOwner(owner: string): ApiRole | undefined {
+    const [kind, name = ''] = owner.split(/:(.*)/s);
+    if (kind === 'local') return 'admin';
+    // Who may use the node of root by its group.
+    if (kind === 'group') return 'submitter';
+    if (kind === 'user') return this.roleOf({ user: name, role: 'admin' });
+    const key = kind === 'key' ? this.#keys.named(name) : undefined;
+    if (key !== undefined) return this.roleOf({ user: key.user ?? null, role: key.role });
+    const sessions = kind === 'session' ? this.#sessions.list() : [];
+    const session = sessions.find(({ record }) => record.name === name);
+    return session && this.roleOf(session.record);
+  }
+
+  /** Are both of the same person, by whatever means? */
+  isSamePerson(owner: string, other: string): boolean {
+    const user = this.#userOf(owner);
+    return owner === other || (user !== null && user === this.#userOf(other));
+  }
+
+  /** The account behind an owner; null: none. */
+  #userOf(owner: string): string | null {
+    const [kind, name = ''] = owner.split(/:(.*)/s);
+    if (kind === 'user') return name;
+    const key = kind === 'key' ? this.#keys.named(name) : undefined;
+    return key?.user ?? null;
+  }
+
+  /** Was this maker made with the key, at first or second hand, or is it the key itself? */
+  isMadeWith(maker: Maker | null, keyId: string): boolean {
+    if (maker?.kind !== 'key') return false;
+    return maker.id === keyId || this.isMadeWith(this.#keys.byId(maker.id)?.maker ?? null, keyId);
+  }
+
+  /** Ends all that was made with it, at first or second hand: keys, sessions and sign-in links. */
+  endAllOf(maker: Maker, exceptSession?: string): readonly Step[] {
+    const keys = this.#keys.list().filter((key) => isMadeBy(key, maker));
+    return [
+      ...this.#sessions.endAllOf(maker, exceptSession),
+      ...keys.flatMap(({ id }) => [this.#keys.end(id), ...this.endAllOf({ kind: 'key', id })]),
+    ];
+  }
+
+  /** May who made a join code by such means still make one? */
+  mayInvite({ kind, id }: Maker): boolean {
+    const key = kind === 'key' ? this.#keys.byId(id) : undefined;
+    if (kind === 'key' && key === undefined) return false;
+    const user = kind === 'user' ? id : (key?.user ?? null);
+    return this.roleOf({ user, role: key?.role ?? 'admin' }) === 'admin';
+  }
+}
+
+/** The same of owners that are the people at a machine, too. Null: they are no more, or may do nothing. */
+export function roleOfAnyOwner(
+  owner: string,
+  identities: Pick<Identities, 'roleOfOwner'>,
+  members: readonly NodeRecord[],
+): ApiRole | null {
+  if (!owner.startsWith('node:')) return identities.roleOfOwner(owner) ?? null;
+  const [name = '', group] = owner.slice('node:'.length).split('/');
+  const node = members.find((one) => [one.name, ...(one.formerNames ?? [])].includes(name));
+  if (node === undefined || node.localRole === 'none') return null;
+  return lesserRole(node.localRole, group === undefined ? 'admin' : 'submitter');
+}

@@ -1,0 +1,90 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { audit, ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
+import { createSystemRandom } from '../../lib/system/random.ts';
+import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
+import { Keys } from './keys.ts';
+
+async function setup() {
+  const store = createMemoryStore();
+  await store.open();
+  const clock = new ManualClock();
+  const open = async () => {
+    const keys = new Keys({
+      store,
+      clock,
+      random: createSystemRandom(),
+      authority: { fingerprint: 'ab'.repeat(32) },
+    });
+    await keys.start();
+    return keys;
+  };
+  return { store, clock, open, keys: await open() };
+}
+
+const wanted = { name: 'ci', role: 'operator', expiresInMs: null } as const;
+
+test('a key is found however it is spelled, and nothing like it', async () => {
+  const { keys } = await setup();
+  const { key, record } = await keys.create(wanted, audit);
+  for (const text of [key, key.toUpperCase(), ` ${key}\n`, key]) {
+    assert.equal(keys.find(text)?.id, record.id);
+  }
+  const last = key.at(-1) === 'q' ? 'p' : 'q';
+  for (const text of ['', key.slice(0, -1), key.slice(0, -1) + last, `${key}0`, 'x'.repeat(9999)]) {
+    assert.equal(keys.find(text), undefined, text);
+  }
+});
+
+test('a key ends when it expires or is removed, by id or name', async () => {
+  const { clock, keys } = await setup();
+  const short = await keys.create({ ...wanted, name: 'short', expiresInMs: 1000 }, audit);
+  const byName = await keys.create(wanted, audit);
+  const byId = await keys.create({ ...wanted, name: 'other' }, audit);
+  assert.ok(keys.find(short.key) && keys.find(byName.key) && keys.find(byId.key));
+  clock.advance(1000);
+  assert.equal(keys.find(short.key), undefined);
+  await keys.remove('ci', audit);
+  assert.equal(keys.find(byName.key), undefined);
+  await keys.remove(byId.record.id, audit);
+  assert.equal(keys.find(byId.key), undefined);
+  await assert.rejects(keys.remove('ci', audit), { code: 'NOT_FOUND' });
+});
+
+test('keys outlive a restart, and the store does not know them', async () => {
+  const { store, keys, open } = await setup();
+  const { key, record } = await keys.create(wanted, audit);
+  assert.equal((await open()).find(key)?.name, 'ci');
+  const stored = JSON.stringify(await store.documents('api_keys'));
+  assert.ok(!stored.includes(key) && !stored.includes(key.split('_')[3] ?? 'none'));
+  assert.ok(stored.includes(record.hash));
+});
+
+test('a name is given once, and a key whose commit fails does not exist', async () => {
+  const { store, keys } = await setup();
+  const twice = await Promise.allSettled([keys.create(wanted, audit), keys.create(wanted, audit)]);
+  assert.deepEqual(
+    twice.map(({ status }) => status),
+    ['fulfilled', 'rejected'],
+  );
+  await store.close();
+  await assert.rejects(keys.create({ ...wanted, name: 'new' }, audit));
+  assert.deepEqual(
+    keys.list().map(({ name }) => name),
+    ['ci'],
+  );
+});
+
+test('a name leads to the key that has it now, also after a restart', async () => {
+  const { keys, open } = await setup();
+  assert.equal(keys.named('ci'), undefined);
+  const first = await keys.create(wanted, audit);
+  assert.equal(keys.named('ci')?.id, first.record.id);
+  const takeBack = keys.end(first.record.id).apply();
+  assert.equal(keys.named('ci'), undefined);
+  takeBack();
+  assert.equal(keys.named('ci')?.id, first.record.id);
+  await keys.remove('ci', audit);
+  const second = await keys.create(wanted, audit);
+  for (const one of [keys, await open()]) assert.equal(one.named('ci')?.id, second.record.id);
+});

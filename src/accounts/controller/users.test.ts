@@ -1,0 +1,84 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { audit, ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
+import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
+import type { StoredPassword } from '../model/roles.ts';
+import type { Passwords } from '../ports.ts';
+import { Users } from './users.ts';
+
+/** As cheap as scrypt is dear; its own tests are with it. */
+const passwords: Passwords = {
+  seal: async (password) => ({ n: 1, r: 1, p: 1, salt: '', hash: password }),
+  isRight: async (password, stored: StoredPassword | undefined) => stored?.hash === password,
+};
+const password = 'a long password';
+const alice = { name: 'alice', role: 'operator', password } as const;
+
+async function setup() {
+  const store = createMemoryStore();
+  await store.open();
+  const clock = new ManualClock();
+  const open = async () => {
+    const users = new Users({ store, clock, passwords });
+    await users.start();
+    return users;
+  };
+  return { store, clock, open, users: await open() };
+}
+
+test('an account is there after a restart, until it is removed', async () => {
+  const { users, open } = await setup();
+  await users.create(alice, audit);
+  const again = await open();
+  assert.equal((await again.verify('alice', password))?.role, 'operator');
+  assert.equal(await again.verify('alice', `${password}x`), undefined);
+  assert.equal(await again.verify('nobody', password), undefined);
+  await again.remove('alice', audit);
+  assert.equal(await again.verify('alice', password), undefined);
+  assert.deepEqual((await open()).list(), []);
+});
+
+test('a name belongs to one account, also when two are made at once', async () => {
+  const { users } = await setup();
+  const made = await Promise.allSettled([users.create(alice, audit), users.create(alice, audit)]);
+  assert.deepEqual(made.map(({ status }) => status).toSorted(), ['fulfilled', 'rejected']);
+  await assert.rejects(users.create(alice, audit), { code: 'CONFLICT' });
+});
+
+test('a new password counts at once, the old one no more', async () => {
+  const { users, clock } = await setup();
+  const made = await users.create(alice, audit);
+  clock.advance(5);
+  const changed = await users.setPassword('alice', 'another password', audit);
+  assert.equal(changed.passwordChangedAt, made.createdAt + 5);
+  assert.equal(await users.verify('alice', password), undefined);
+  assert.ok(await users.verify('alice', 'another password'));
+});
+
+test('names and passwords that are no good are refused with the reason', async () => {
+  const { users } = await setup();
+  for (const name of ['', 'Alice', 'a b', '../x', 'a:b', 'x'.repeat(33), '1st', 'a\n']) {
+    await assert.rejects(
+      users.create({ ...alice, name }, audit),
+      { code: 'INVALID_ARGUMENT' },
+      name,
+    );
+  }
+  for (const bad of ['short', 'x'.repeat(257), 'alice-alice1'.slice(0, 9), 'aliceadmin']) {
+    const wanted = { ...alice, name: 'aliceadmin', password: bad };
+    await assert.rejects(users.create(wanted, audit), { code: 'INVALID_ARGUMENT' }, bad);
+  }
+});
+
+test('what the store refuses has not happened', async () => {
+  const { store, users } = await setup();
+  await users.create(alice, audit);
+  await store.close();
+  await assert.rejects(users.create({ ...alice, name: 'bob' }, audit));
+  await assert.rejects(users.change('alice', { role: 'admin' }, audit));
+  await assert.rejects(users.remove('alice', audit));
+  assert.deepEqual(
+    users.list().map(({ name, role }) => [name, role]),
+    [['alice', 'operator']],
+  );
+});

@@ -1,0 +1,201 @@
+import assert from 'node:assert/strict';
+import { execFileSync, spawnSync } from 'node:child_process';
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
+import { MusterError } from '../../lib/errors.ts';
+import { partArguments } from '../../lib/executable.ts';
+import type { Clock } from '../../lib/ports/clock.ts';
+import type { Log, LogFields } from '../../lib/ports/log.ts';
+import { createSystemClock } from '../../lib/system/clock.ts';
+import { hasPamService, PamAccounts, pamProblem } from './pam-accounts.ts';
+
+const folder = mkdtempSync(join(tmpdir(), 'muster-pam-'));
+after(() => rmSync(folder, { recursive: true }));
+const system = createSystemClock();
+const noop = () => {};
+const nextTurn = () => new Promise((resolve) => setImmediate(resolve));
+const warned: LogFields[] = [];
+const log: Log = {
+  debug() {},
+  info() {},
+  warn: (_message, fields = {}) => warned.push(fields),
+  error() {},
+};
+
+/** Accounts by a PAM service of these lines. */
+function accountsBy(lines: readonly string[], clock: Clock = system): PamAccounts {
+  writeFileSync(join(folder, 'test'), `${lines.join('\n')}\n`);
+  return new PamAccounts({ service: 'test', serviceFolder: folder }, clock, log);
+}
+
+/** A line that runs a script as a module of PAM: it gets the password on its standard input. */
+function script(lines: string): string {
+  const path = join(folder, 'module.sh');
+  writeFileSync(path, `#!/bin/sh\n${lines}\n`, { mode: 0o755 });
+  return `auth required pam_exec.so quiet expose_authtok ${path}`;
+}
+
+const permit = 'account required pam_permit.so';
+const verify = (accounts: PamAccounts, password = 'right') =>
+  accounts.verify('root', password, '192.0.2.7');
+
+test('a password is right when PAM says so, whatever letters it has', async () => {
+  const accounts = accountsBy([script('[ "$(cat)" = "päss wörd \\"$" ]'), permit]);
+  assert.deepEqual(await verify(accounts, 'päss wörd "$'), { kind: 'good' });
+  assert.deepEqual(await verify(accounts, 'wrong'), { kind: 'wrong' });
+  assert.deepEqual(await verify(accounts, ''), { kind: 'wrong' });
+  assert.deepEqual(await verify(accounts, 'päss wörd "$\0'), { kind: 'wrong' });
+});
+
+test('PAM learns who asks from where, and nothing of the daemon’s environment', async () => {
+  const seen = join(folder, 'seen');
+  process.env['MUSTER_SECRET_OF_A_TEST'] = 'x';
+  const accounts = accountsBy([script(`cat >/dev/null; env > ${seen}`), permit]);
+  await verify(accounts);
+  delete process.env['MUSTER_SECRET_OF_A_TEST'];
+  const environment = readFileSync(seen, 'utf8');
+  assert.match(environment, /^PAM_USER=root$/m);
+  assert.match(environment, /^PAM_RHOST=192\.0\.2\.7$/m);
+  assert.doesNotMatch(environment, /MUSTER_SECRET/);
+});
+
+test('a password is in no command line and no environment while PAM looks at it', async () => {
+  const seen = join(folder, 'processes');
+  const look = `cat >/dev/null; tr '\\0' '\\n' < /proc/$PPID/cmdline > ${seen}; tr '\\0' '\\n' < /proc/$PPID/environ >> ${seen} || true`;
+  await verify(accountsBy([script(look), permit]), 'the very secret');
+  const shown = readFileSync(seen, 'utf8');
+  assert.match(shown, /__accounts/);
+  assert.doesNotMatch(shown, /very secret/);
+});
+
+for (const [outcome, reason] of [
+  ['acct_expired', /the account has expired/],
+  ['new_authtok_reqd', /set a new one on the machine/],
+  ['perm_denied', /does not let the account in/],
+] as const) {
+  test(`an account that is ${outcome} is told so, when the password is right`, async () => {
+    const accounts = accountsBy([
+      script('[ "$(cat)" = right ]'),
+      `account required pam_debug.so acct=${outcome}`,
+    ]);
+    const verdict = await verify(accounts);
+    assert.equal(verdict.kind, 'unusable');
+    assert.match(verdict.kind === 'unusable' ? verdict.reason : '', reason);
+    assert.deepEqual(await verify(accounts, 'wrong'), { kind: 'wrong' });
+    assert.doesNotMatch(JSON.stringify(warned), /right"|wrong"/);
+  });
+}
+
+test('a module that asks for more than a password is not answered twice', async () => {
+  const accounts = accountsBy([
+    script('[ "$(cat)" = right ]'),
+    // pam_unix asks by itself when it is not told to use what was given.
+    'auth required pam_unix.so nodelay',
+    permit,
+  ]);
+  assert.notDeepEqual(await verify(accounts), { kind: 'good' });
+});
+
+test('a module that hangs is killed at the deadline, with all that it has started', async () => {
+  const pidFile = join(folder, 'pid');
+  const begun = Promise.withResolvers<() => void>();
+  const clock = {
+    ...system,
+    after: (_ms: number, back: () => void) => (begun.resolve(back), noop),
+  };
+  const accounts = accountsBy(
+    [script(`echo $$ > ${pidFile}.new; mv ${pidFile}.new ${pidFile}; exec sleep 1000`), permit],
+    clock,
+  );
+  const verified = verify(accounts);
+  const deadlineIsOver = await begun.promise;
+  while (!existsSync(pidFile)) await nextTurn();
+  deadlineIsOver();
+  await assert.rejects(verified, { code: 'TIMEOUT' });
+  const stat = `/proc/${readFileSync(pidFile, 'utf8').trim()}/stat`;
+  // Killed, though perhaps not yet taken away by init.
+  const isGone = () => !existsSync(stat) || /\) [ZX] /.test(readFileSync(stat, 'utf8'));
+  while (!isGone()) await nextTurn();
+});
+
+test('a module that crashes takes only the helper along', async () => {
+  const accounts = accountsBy([script('kill -SEGV $PPID'), permit]);
+  await assert.rejects(
+    verify(accounts),
+    (error) => error instanceof MusterError && error.details?.includes('SIGSEGV') === true,
+  );
+  assert.deepEqual(await verify(accountsBy(['auth required pam_permit.so', permit])), {
+    kind: 'good',
+  });
+});
+
+test('a service that is not there, or asks for a module that is not there, lets nobody in', async () => {
+  const none = new PamAccounts({ service: 'none', serviceFolder: folder }, system, log);
+  await assert.rejects(verify(none), { code: 'UNAVAILABLE' });
+  assert.match(JSON.stringify(warned.at(-1)), /PAM service none/);
+  assert.notEqual((await verify(accountsBy(['auth required nosuch.so', permit]))).kind, 'good');
+});
+
+test('groups are those of the host, and unknown names have none and are not logged', async () => {
+  warned.length = 0;
+  const accounts = accountsBy([permit]);
+  assert.ok((await accounts.groupsOf('root'))?.includes('root'));
+  assert.equal(await accounts.groupsOf('no-such-account'), undefined);
+  assert.equal(await accounts.groupsOf('--help'), undefined);
+  assert.equal(await accounts.isClosed('no-such-account'), false);
+  assert.deepEqual(warned, []);
+});
+
+test('it is known whether PAM can be used', async () => {
+  assert.equal(await pamProblem(system), null);
+  assert.equal(await hasPamService('other'), true);
+  assert.equal(await hasPamService('no-such-service'), false);
+});
+
+const isRoot = process.getuid?.() === 0;
+test('where there is no PAM, it is said in a sentence', {
+  skip: !isRoot && 'only root can hide a library',
+}, async () => {
+  const hide =
+    'mount --bind /dev/null "$(ldconfig -p | sed -n "s/.*libpam.so.0 .* => //p" | head -1)"';
+  const helper = partArguments('__accounts', import.meta.url);
+  const shell = `${hide} && exec "$@" 3>&1 >/dev/null`;
+  const command = ['--mount', 'sh', '-c', shell, 'sh', process.execPath, ...helper];
+  const { stdout } = spawnSync('unshare', command, { input: '{}', encoding: 'utf8' });
+  const answer = JSON.parse(stdout);
+  assert.equal(answer.kind, 'unusable');
+  assert.match(answer.problem, /^the library libpam\.so\.0 cannot be used: /);
+});
+
+test('a real account signs in with its real password until it is locked or expires', {
+  skip: !isRoot && 'only root may make accounts',
+}, async () => {
+  const name = `mustert${process.pid}`;
+  execFileSync('useradd', ['--no-create-home', '--shell', '/bin/sh', name]);
+  try {
+    execFileSync('chpasswd', { input: `${name}:correct horse battery\n` });
+    const accounts = accountsBy([
+      'auth required pam_unix.so nodelay',
+      'account required pam_unix.so',
+    ]);
+    const check = (password: string) => accounts.verify(name, password, '127.0.0.1');
+    assert.deepEqual(await check('correct horse battery'), { kind: 'good' });
+    assert.deepEqual(await check('correct horse'), { kind: 'wrong' });
+    assert.ok((await accounts.groupsOf(name))?.includes(name));
+    assert.equal(await accounts.isClosed(name), false);
+    execFileSync('usermod', ['--lock', name]);
+    assert.equal(await accounts.isClosed(name), true);
+    execFileSync('usermod', ['--unlock', name]);
+    assert.equal(await accounts.isClosed(name), false);
+    execFileSync('chage', ['--expiredate', '1', name]);
+    assert.equal(await accounts.isClosed(name), true);
+    assert.deepEqual(await check('correct horse battery'), {
+      kind: 'unusable',
+      reason: 'the account has expired',
+    });
+  } finally {
+    execFileSync('userdel', [name]);
+  }
+});

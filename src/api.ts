@@ -1,0 +1,67 @@
+import { audit } from './accounts/api/audit.ts';
+import { keys } from './accounts/api/keys.ts';
+import { sessions } from './accounts/api/sessions.ts';
+import { users } from './accounts/api/users.ts';
+import { cluster } from './cluster/api.ts';
+import { network } from './cluster/discovery/api.ts';
+import { joining } from './cluster/enrolment/api.ts';
+import { members } from './cluster/gossip/api.ts';
+import { nodes } from './cluster/nodes/api.ts';
+import { ca } from './cluster/pki/api.ts';
+import { host, state } from './daemon/api.ts';
+import { certificates } from './gateway/api.ts';
+import { programs } from './install/api.ts';
+import { memory } from './memory/api.ts';
+import { alerts } from './observability/alerts/api.ts';
+import { events } from './observability/events/api.ts';
+import type { Input, Output } from './platform/http/api/endpoint.ts';
+import { services } from './services/api.ts';
+import { secrets } from './services/secrets/api.ts';
+import { volumes } from './services/volumes/api.ts';
+import { files } from './tasks/api/files.ts';
+import { tasks } from './tasks/api/tasks.ts';
+import { groups } from './tasks/arrays/api.ts';
+import { schedules } from './tasks/schedules/api.ts';
+
+/** Every noun of the API with its verbs. */
+export const nouns = {
+  alerts,
+  audit,
+  ca,
+  certificates,
+  cluster,
+  events,
+  files,
+  groups,
+  host,
+  joining,
+  keys,
+  members,
+  memory,
+  network,
+  nodes,
+  programs,
+  schedules,
+  secrets,
+  services,
+  sessions,
+  state,
+  tasks,
+  users,
+  volumes,
+};
+
+type Nouns = typeof nouns;
+type Every = { [Noun in keyof Nouns]: Nouns[Noun][keyof Nouns[Noun]] }[keyof Nouns];
+// As tables, so that the compiler works each of them out once, and not at every call.
+type Table = { readonly [It in Every as It['at']]: It };
+type Inputs = { readonly [Where in keyof Table]: Input<Table[Where]> };
+type Outputs = { readonly [Where in keyof Table]: Output<Table[Where]> };
+
+/** Where a verb is: `POST /nodes/:id/drain`. It stands for the verb wherever one is called. */
+export type At = keyof Table;
+/** Of those, the lists that come in pages. */
+export type ListAt = Extract<Every, { readonly isPaged: true }>['at'];
+export type InputAt<Where extends At> = Inputs[Where];
+export type OutputAt<Where extends At> = Outputs[Where];
+export type ItemAt<Where extends ListAt> = Outputs[Where]['items'][number];

@@ -1,0 +1,270 @@
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { type TestContext, test } from 'node:test';
+import { promisify } from 'node:util';
+import { musterProgram } from '../../tests/support/muster-program.ts';
+import { type Respond, sendData, sendError, startTestNode } from '../client/testing/fake-node.ts';
+import { askCli, runCli } from './testing/run-cli.ts';
+
+async function setup(t: TestContext, respond: Respond) {
+  const node = await startTestNode(respond);
+  t.after(() => node.close());
+  return node;
+}
+
+const nas = {
+  id: 'n1',
+  name: 'nas',
+  state: 'online',
+  draining: false,
+  roles: ['worker'],
+  address: '192.168.1.10',
+  version: '0.1.0',
+  platform: 'linux',
+  os: 'linux debian Debian GNU/Linux 13',
+  architecture: 'x64',
+  hostname: 'nas',
+  cpus: 4,
+  memory_bytes: 8 * 2 ** 30,
+  cpus_reserved: 1.5,
+  memory_reserved_bytes: 2 ** 30,
+  gpu_count: 0,
+  gpus_reserved: 0,
+  cpu_usage: null,
+  memory_usage: null,
+  nic_mbps: null,
+  nic_max_mbps: null,
+  clock_drift_s: null,
+  muster_network_bytes_per_s: null,
+  tasks_running: 2,
+  tags: [],
+  drivers: ['exec'],
+  isolation_levels: [0, 1],
+  last_seen_at: '2026-01-01T00:00:00.000Z',
+  joined_at: '2026-01-01T00:00:00.000Z',
+  labels: {},
+};
+const hostile = {
+  ...nas,
+  id: 'n2',
+  name: '=cmd|\x1b[31m\n\u202e',
+  state: 'offline',
+  address: null,
+};
+
+test('nodes list prints a table, and the same data as JSON, CSV and TSV', async (t) => {
+  const { home } = await setup(t, (_, response) => sendData(response, [nas, hostile]));
+  const table = await runCli(['nodes', 'list'], { home });
+  assert.equal(
+    table.stdout,
+    [
+      'NAME                     STATE    ROLES   ADDRESS        CPUS       MEMORY  GPUS  TASKS  VERSION  ID',
+      'nas                      online   worker  192.168.1.10  1.5/4  1 GiB/8 GiB     -      2  0.1.0    n1',
+      '=cmd|\\x1b[31m\\n\\u{202e}  offline  worker  -             1.5/4  1 GiB/8 GiB     -      2  0.1.0    n2',
+      '',
+    ].join('\n'),
+  );
+  const json = await runCli(['nodes', 'list', '--format', 'json'], { home });
+  assert.deepEqual(JSON.parse(json.stdout), [nas, hostile]);
+  assert.doesNotMatch(json.stdout, /\p{Cc}(?<!\n)|\u202e/u);
+  const csv = await runCli(['nodes', 'list', '-f', 'csv'], { home });
+  assert.equal(
+    csv.stdout,
+    [
+      'name,state,roles,address,cpus,memory_bytes,gpu_count,tasks_running,version,id',
+      'nas,online,worker,192.168.1.10,4,8589934592,0,2,0.1.0,n1',
+      "'=cmd|\\x1b[31m\\n\\u{202e},offline,worker,,4,8589934592,0,2,0.1.0,n2",
+      '',
+    ].join('\n'),
+  );
+  const tsv = await runCli(['nodes', 'list', '-f', 'tsv', '--state', 'online'], { home });
+  assert.equal(
+    tsv.stdout.split('\n')[1],
+    'nas\tonline\tworker\t192.168.1.10\t4\t8589934592\t0\t2\t0.1.0\tn1',
+  );
+  const quiet = await runCli(['nodes', 'list', '-q'], { home });
+  assert.equal(quiet.stdout.split('\n')[0], 'nas');
+});
+
+test('global flags work before the noun, at it, and after the command', async (t) => {
+  const { home } = await setup(t, (_, response) => sendData(response, [nas]));
+  const lines = [
+    '--format json nodes list',
+    'nodes --format json list',
+    'nodes list --format=json',
+  ];
+  for (const line of lines) {
+    const { stdout } = await askCli(line.split(' '), { home });
+    assert.deepEqual(JSON.parse(stdout), [nas], line);
+  }
+  const nearest = await runCli(['-f', 'csv', 'nodes', 'list', '-f', 'json'], { home });
+  assert.deepEqual(JSON.parse(nearest.stdout), [nas]);
+});
+
+test('a flag that takes one value does not drop one of two without a word', async (t) => {
+  const { home } = await setup(t, (_, response) => sendData(response, []));
+  for (const line of ['tasks list --on a --node b', 'run --timeout 1s --timeout=2s true']) {
+    const { code, stderr } = await runCli(line.split(' '), { home });
+    assert.equal(code, 2, line);
+    assert.match(stderr, /this flag takes one value.*it was given '\w+' and '\w+'/s, line);
+  }
+  for (const line of ['tasks list --on a --on a', 'tasks list --state queued --state failed']) {
+    assert.equal((await runCli(line.split(' '), { home })).code, 0, line);
+  }
+});
+
+test('a wrong command line ends with 2, and says what was meant', async () => {
+  const cases: readonly (readonly [string, RegExp])[] = [
+    ['ndoes list', /did you mean nodes/],
+    ['nodes lst', /did you mean list/],
+    ['devices list', /did you mean muster nodes\?/],
+    ['drain nas', /unknown command 'drain'[^]*did you mean nodes drain/],
+    ['submit echo hi', /to run a command: muster run -- echo hi/],
+    ['lend shw', /unknown command 'shw'[^]*did you mean show/],
+    ['config', /one of show/],
+    ['nodes list --fromat json', /did you mean --format/],
+    ['nodes list --format xml', /table, json, csv, tsv/],
+    ['nodes list more', /too many arguments/],
+    ['nodes show', /missing required argument 'node'/],
+    ['tasks list --state sleeping', /pending, queued/],
+    ['tasks list --since yesterday', /--since: 'yesterday' is not a duration/],
+    ['tasks list --limit -1', /--limit: '-1' is not possible/],
+    ['tasks cancel', /--all/],
+    ['tasks cancel 01hf3k --all', /both were given/],
+    ['tasks logs x -n 1k', /whole number/],
+    ['run', /missing required argument 'command'/],
+    ['run --cpus 0 -- x', /--cpus: '0'/],
+    ['run --memory lots -- x', /--memory: 'lots' is not a size/],
+    ['run --timeout 5 -- x', /the unit is missing/],
+    ['run --env 1A=1 -- x', /'1A' is not the name of a variable/],
+    ['run --env SURELY_NOT_SET -- x', /no variable SURELY_NOT_SET/],
+    ['run --env-from /nowhere -- x', /--env-from: the file cannot be read/],
+    ['run --input /etc/hostname:../x -- x', /must lie in the work folder/],
+    ['run --priority top -- x', /low, normal, high, urgent/],
+    ['top --interval 0', /--interval: '0' is not possible[^]*250ms to 1h/],
+    ['top --interval 30d', /250ms to 1h/],
+    ['keys create --name x', /--role/],
+    ['keys create --name x --role king', /viewer, submitter, operator, admin/],
+    ['completion tcsh', /bash, zsh, fish/],
+    ['tasks submit /nowhere.json', /cannot be read/],
+  ];
+  for (const [line, pattern] of cases) {
+    const { code, stderr, stdout } = await askCli(line.split(' '));
+    assert.equal(code, 2, line);
+    assert.match(stderr, /^ERROR: .*\nCode: INVALID_ARGUMENT\n/, line);
+    assert.match(stderr, pattern, line);
+    assert.equal(stdout, '', line);
+  }
+});
+
+test('every error is four lines, or JSON when JSON was asked for', async (t) => {
+  const { home } = await setup(t, (_, response) => sendError(response, 403, 'PERMISSION_DENIED'));
+  const text = await runCli(['keys', 'list'], { home });
+  assert.equal(text.code, 7);
+  assert.equal(
+    text.stderr,
+    'ERROR: it was refused\nCode: PERMISSION_DENIED\nDetails: the particulars\nSuggestion: what to do\n',
+  );
+  const json = await runCli(['keys', 'list', '--format', 'json'], { home });
+  assert.deepEqual(JSON.parse(json.stderr), {
+    status: 'error',
+    error_code: 'PERMISSION_DENIED',
+    message: 'it was refused',
+    details: 'the particulars',
+    suggestion: 'what to do',
+  });
+  const usage = await runCli(['--format=json', 'keys', 'lst']);
+  assert.equal(JSON.parse(usage.stderr).error_code, 'INVALID_ARGUMENT');
+});
+
+test('exit codes follow the table of errors', async (t) => {
+  const codes = [
+    'NOT_FOUND',
+    'UNAUTHENTICATED',
+    'TIMEOUT',
+    'CONFLICT',
+    'INVALID_CONFIG',
+    'INTERNAL',
+  ];
+  let wanted = '';
+  const { home } = await setup(t, (_, response) => sendError(response, 500, wanted));
+  const seen: (number | null)[] = [];
+  for (wanted of codes) seen.push((await askCli(['status'], { home })).code);
+  assert.deepEqual(seen, [6, 5, 8, 1, 3, 1]);
+});
+
+test('where no node runs, every command that needs one says how to start it', async () => {
+  const lines = [
+    'status',
+    'nodes list',
+    'tasks list',
+    'why 01hf3k',
+    'run -- true',
+    'audit',
+    'backup /x',
+  ];
+  for (const line of lines) {
+    const { code, stderr } = await askCli(line.split(' '));
+    assert.equal(code, 4, line);
+    assert.match(
+      stderr,
+      /no Muster node is running here\n.*\n.*nobody-here.*\nSuggestion: start one with: muster up/,
+    );
+  }
+});
+
+test('a server without a key, and a key that is none, are sign-in errors', async () => {
+  const env = { MUSTER_SERVER: 'https://127.0.0.1:1' };
+  const without = await runCli(['status'], { env });
+  assert.equal(without.code, 5);
+  assert.match(without.stderr, /MUSTER_API_KEY is not/);
+  const wrong = await runCli(['status'], { env: { ...env, MUSTER_API_KEY: 'secret-thing' } });
+  assert.equal(wrong.code, 5);
+  assert.doesNotMatch(wrong.stderr, /secret-thing/);
+});
+
+test('the quiet form of keys create is the key alone', async (t) => {
+  const key = {
+    id: 'k1',
+    name: 'ci',
+    role: 'operator',
+    created_at: '',
+    expires_at: null,
+    key: 'mk1_x',
+  };
+  const { home, seen } = await setup(t, (_, response) => sendData(response, key));
+  const line = 'keys create --role operator --name ci --expires 90d --quiet';
+  const { stdout, stderr } = await runCli(line.split(' '), { home });
+  assert.equal(stdout, 'mk1_x\n');
+  assert.equal(stderr, '');
+  assert.deepEqual(JSON.parse(String(seen[0]?.body)), {
+    name: 'ci',
+    role: 'operator',
+    expires_in_ms: 90 * 86_400_000,
+  });
+});
+
+test('a reader that goes away is not an error', async (t) => {
+  const many = Array.from({ length: 5000 }, (_, index) => ({ ...nas, id: `n${index}` }));
+  const { home } = await setup(t, (_, response) => sendData(response, many));
+  const line = `"${musterProgram.join('" "')}" nodes list`;
+  const env = { PATH: process.env['PATH'], MUSTER_HOME: home };
+  const script = `${line} | head -1; echo \${PIPESTATUS[0]}`;
+  const { stdout, stderr } = await promisify(execFile)('bash', ['--norc', '-c', script], { env });
+  assert.match(stdout, /^NAME .*\n0\n$/);
+  assert.equal(stderr, '');
+});
+
+test('colours are for terminals only', async (t) => {
+  const { home } = await setup(t, (_, response) => sendData(response, [nas]));
+  const { stdout } = await runCli(['nodes', 'list'], { home, env: { FORCE_COLOR: '1' } });
+  assert.ok(!stdout.includes('\x1b'));
+});
+
+test('help and version need no node, and every command has examples', async () => {
+  assert.match((await runCli(['--version'])).stdout, /^muster \d+\.\d+\.\d+\n$/);
+  const help = await runCli([]);
+  assert.equal(help.code, 0);
+  assert.match(help.stdout, /^Usage: muster/);
+  assert.match((await runCli(['help', 'run'])).stdout, /Examples:\n {2}muster run -- uname -a/);
+});

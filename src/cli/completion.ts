@@ -1,0 +1,221 @@
+import { setTimeout as delay } from 'node:timers/promises';
+import type { Argument, Command, Option } from 'commander';
+import { shellWords } from '../lib/command-text.ts';
+import { version } from '../lib/executable.ts';
+import { printable } from '../lib/printable.ts';
+import type { Cli } from './cli.ts';
+import { keepGuestCommands } from './command.ts';
+import { buildProgram } from './program.ts';
+
+type Arguments = readonly string[];
+/** Somebody waits with a finger on the Tab key. */
+const liveNamesMs = 2000;
+const liveTasksMax = 100;
+
+export async function printCompletion(cli: Cli, [shell = '']: Arguments): Promise<void> {
+  await cli.out.write(completionScripts[shell] ?? '');
+}
+
+export async function printVersion(
+  cli: Cli,
+  _: Arguments,
+  { licenses }: { readonly licenses?: boolean },
+): Promise<void> {
+  if (licenses) {
+    const { default: text } = await import('./licenses.txt', { with: { type: 'text' } });
+    return cli.out.write(text);
+  }
+  const row = { muster: version, bun: process.versions['bun'] ?? '' };
+  await cli.showOne(
+    {
+      id: ({ muster }) => muster,
+      columns: [
+        { key: 'muster', value: ({ muster }) => muster },
+        { key: 'bun', value: ({ bun }) => bun },
+      ],
+    },
+    row,
+  );
+}
+
+/**
+ * Candidates for the last of the words, one per line; see `candidatesFor`.
+ * @param argv `__complete -- WORD …`
+ */
+export async function complete(cli: Cli, argv: Arguments): Promise<void> {
+  const program = await buildProgram(() => async () => {});
+  if (cli.guest !== null) keepGuestCommands(program);
+  const { words: fixed, live, files } = candidatesFor(program, argv.slice(2));
+  const all = [...fixed, ...(live ? await liveNames(cli, live) : [])];
+  const lines = all.map(([word, meaning]) => (meaning ? `${word}\t${printable(meaning)}` : word));
+  if (files) lines.unshift(':files');
+  await cli.out.write(lines.map((line) => `${line}\n`).join(''));
+}
+
+/** What the cluster knows; nothing when it does not answer at once. */
+async function liveNames(cli: Cli, kind: LiveNames): Promise<readonly [string, string][]> {
+  const asked = kind === 'nodes' ? nodeNames(cli) : taskIds(cli);
+  const late = delay(liveNamesMs, [], { ref: false });
+  return Promise.race([asked.catch(() => []), late]);
+}
+
+async function nodeNames(cli: Cli): Promise<[string, string][]> {
+  const nodes = await (await cli.client()).all('GET /nodes');
+  return nodes.map(({ name, state }) => [printable(name), state]);
+}
+
+async function taskIds(cli: Cli): Promise<[string, string][]> {
+  const { items } = await (await cli.client()).first('GET /tasks', {}, liveTasksMax);
+  return items.flatMap(({ id, name, state, command }): [string, string][] => {
+    const meaning = `${state}: ${shellWords(command)}`;
+    const words = name ? [name, id] : [id];
+    return words.map((word) => [printable(word), meaning]);
+  });
+}
+
+/** Names that only the cluster knows. */
+type LiveNames = 'nodes' | 'tasks';
+
+/** What may stand where the cursor is. */
+interface Candidates {
+  /** With a short meaning; empty where there is none. */
+  readonly words: readonly (readonly [word: string, meaning: string])[];
+  readonly live?: LiveNames;
+  /** Does the shell complete names of files here? */
+  readonly files: boolean;
+}
+
+const nothing: Candidates = { words: [], files: false };
+const filesHere: Candidates = { words: [], files: true };
+const fileValues = /file|folder|local|dir/;
+
+/**
+ * What may stand in place of the last word, which may be empty.
+ * @param words the command line so far without the program's name, the last word included
+ */
+export function candidatesFor(program: Command, words: readonly string[]): Candidates {
+  const current = words.at(-1) ?? '';
+  let command = program;
+  let operands = 0;
+  // bash breaks words at `=`: `--format`, `=`, `json` is the flag and its value.
+  const earlier = words.slice(0, -1).filter((word) => word !== '=');
+  for (let at = 0; at < earlier.length; at++) {
+    const word = earlier[at] ?? '';
+    if (word === '--') return filesHere;
+    if (word.startsWith('-')) {
+      const option = findOption(command, word);
+      const takesNext = option && (option.required || option.optional) && !word.includes('=');
+      if (!takesNext) continue;
+      if (at === earlier.length - 1) return optionValues(option, '');
+      at++;
+      continue;
+    }
+    const next = command.commands.find((one) => one.name() === word);
+    if (next && operands === 0) command = next;
+    else if (isVerbatim(command)) return filesHere;
+    else operands++;
+  }
+  return inCommand(command, current, operands);
+}
+
+/** `run`: what follows its first argument is another program's business. */
+function isVerbatim(command: Command): boolean {
+  return command.registeredArguments[0]?.name() === 'command';
+}
+
+function inCommand(command: Command, current: string, operands: number): Candidates {
+  const equals = current.indexOf('=');
+  if (current.startsWith('--') && equals > 0) {
+    const option = findOption(command, current.slice(0, equals));
+    return option ? optionValues(option, current.slice(0, equals + 1)) : nothing;
+  }
+  if (current.startsWith('-')) return { words: flagWords(command), files: false };
+  if (command.commands.length > 0) {
+    return { words: command.commands.map((one) => [one.name(), one.description()]), files: false };
+  }
+  const declared = command.registeredArguments;
+  const argument = declared[Math.min(operands, declared.length - 1)];
+  const isFull = operands >= declared.length && !declared.at(-1)?.variadic;
+  return argument && !isFull ? argumentValues(argument) : nothing;
+}
+
+/** The flags of the command, those of every command last. */
+function flagWords(command: Command): readonly [string, string][] {
+  const visible = command.createHelp().visibleOptions(command);
+  return visible.map((option) => [option.long ?? option.short ?? '', option.description]);
+}
+
+function findOption(command: Command, word: string): Option | undefined {
+  const name = word.split('=', 1)[0];
+  return command.options.find((option) => option.long === name || option.short === name);
+}
+
+function optionValues(option: Option, prefix: string): Candidates {
+  if (option.argChoices) {
+    return { words: option.argChoices.map((choice) => [prefix + choice, '']), files: false };
+  }
+  if (/<(node|where)>/.test(option.flags)) return { words: [], live: 'nodes', files: false };
+  return fileValues.test(option.flags) ? filesHere : nothing;
+}
+
+function argumentValues(argument: Argument): Candidates {
+  if (argument.argChoices) {
+    return { words: argument.argChoices.map((choice) => [choice, '']), files: false };
+  }
+  const name = argument.name();
+  if (name === 'node') return { words: [], live: 'nodes', files: false };
+  if (name === 'task') return { words: [], live: 'tasks', files: false };
+  return fileValues.test(name) || name === 'command' ? filesHere : nothing;
+}
+
+/**
+ * Scripts that ask `muster __complete` for candidates. It prints one per line, a tab and its meaning
+ * after it; a first line of `:files` tells the shell to complete names of files as well.
+ */
+const bash = `# Completion of muster for bash: source <(muster completion bash)
+_muster() {
+  local line current="\${COMP_WORDS[COMP_CWORD]}" files=
+  [ "$current" = = ] && current=
+  COMPREPLY=()
+  while IFS= read -r line; do
+    if [ "$line" = :files ]; then files=1; continue; fi
+    line="\${line%%$'\\t'*}"
+    # bash breaks words at =, so only what follows it is replaced.
+    case "\${COMP_WORDS[COMP_CWORD]}" in --*=*) ;; *) line="\${line##--*=}" ;; esac
+    case "$line" in "$current"*) COMPREPLY+=("$line") ;; esac
+  done < <("\${COMP_WORDS[0]}" __complete -- "\${COMP_WORDS[@]:1:COMP_CWORD}" 2>/dev/null)
+  if [ -n "$files" ]; then compopt -o default -o filenames 2>/dev/null; fi
+}
+complete -F _muster muster ./muster
+`;
+
+const zsh = `#compdef muster
+# Completion of muster for zsh: source <(muster completion zsh)
+_muster() {
+  local line files=
+  local -a candidates
+  while IFS= read -r line; do
+    if [[ "$line" == :files ]]; then files=1; continue; fi
+    candidates+=("\${\${line//:/\\\\:}/$'\\t'/:}")
+  done < <("\${words[1]}" __complete -- "\${(@)words[2,CURRENT]}" 2>/dev/null)
+  (( \${#candidates} )) && _describe muster candidates
+  [[ -n "$files" ]] && _files
+}
+compdef _muster muster
+`;
+
+const fish = `# Completion of muster for fish
+function __muster_complete
+    set -l words (commandline -opc) (commandline -ct)
+    for line in ($words[1] __complete -- $words[2..-1] 2>/dev/null)
+        if test "$line" = :files
+            __fish_complete_path (commandline -ct)
+        else
+            echo $line
+        end
+    end
+end
+complete -c muster -f -a '(__muster_complete)'
+`;
+
+const completionScripts: Readonly<Record<string, string>> = { bash, zsh, fish };

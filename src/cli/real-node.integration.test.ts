@@ -1,0 +1,514 @@
+import assert from 'node:assert/strict';
+import { execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { existsSync } from 'node:fs';
+import {
+  chmod,
+  mkdir,
+  mkdtemp,
+  readdir,
+  readFile,
+  realpath,
+  rm,
+  stat,
+  writeFile,
+} from 'node:fs/promises';
+import { connect } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { after, before, test } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
+import { musterProgram } from '../../tests/support/muster-program.ts';
+import { whyNoSmallDisks } from '../../tests/support/small-disk.ts';
+import { until } from '../../tests/support/until.ts';
+import { attemptsElsewhere } from '../platform/store/data-directory.ts';
+import type { TaskView } from '../tasks/api/tasks.ts';
+import { askCli, type CliOptions, cliEnvironment, runCli, startCli } from './testing/run-cli.ts';
+
+/** The command line against a real daemon, started and stopped by the command line itself. */
+
+let folder = '';
+let home = '';
+/** An address of this machine that no other test uses, so that the ports can be the usual ones. */
+const bind = `127.21.${(process.pid >> 8) % 256}.${process.pid % 256}`;
+const upFlags = ['--detach', '--bind', bind, '--name', 'real'];
+const muster = (line: string, options: CliOptions = {}) => {
+  const isTypedAnywhere = options.cwd === undefined && options.stdin === undefined;
+  const run = isTypedAnywhere ? askCli : runCli;
+  return run(line.split(' '), { home, cwd: folder, ...options });
+};
+const command = (flags: string, script: string) => [
+  'run',
+  ...flags.split(' '),
+  '--',
+  'sh',
+  '-c',
+  script,
+];
+
+/** Processes of the daemons started here. */
+const started: number[] = [];
+
+async function startNode(): Promise<string> {
+  const { code, stdout, stderr } = await runCli(['up', ...upFlags], { home });
+  assert.equal(code, 0, stderr);
+  const { pid }: { pid: number } = JSON.parse(await readFile(join(home, 'muster.pid'), 'utf8'));
+  started.push(pid);
+  return stdout;
+}
+
+before(async () => {
+  folder = await mkdtemp(join(tmpdir(), 'cli-real-'));
+  home = join(folder, 'home');
+  const stdout = await startNode();
+  const head = `Node real of cluster home is up.\n\n  Console  https://${bind}:7443/`;
+  assert.equal(stdout.slice(0, head.length), head);
+  assert.match(stdout, /Join {5}muster join muster1-/);
+});
+
+after(async () => {
+  await muster('down --kill-tasks');
+  await Promise.all(started.map(killLeftover));
+  await rm(folder, { recursive: true, force: true });
+});
+
+/** No test leaves a daemon behind, whatever went wrong in it. */
+async function killLeftover(pid: number): Promise<void> {
+  const isAlive = (): boolean => existsSync(`/proc/${pid}`);
+  for (let tries = 0; isAlive() && tries < 40; tries++) await delay(50);
+  if (isAlive()) process.kill(pid, 'SIGKILL');
+}
+
+test('a node whose disk takes no change any more is stopped all the same', {
+  skip: whyNoSmallDisks,
+}, async (t) => {
+  const lock = join(home, 'muster.pid');
+  execFileSync('mount', ['--bind', lock, lock]);
+  t.after(async () => {
+    execFileSync('umount', [lock]);
+    await startNode();
+  });
+  const { code, stderr } = await muster('down --timeout 20s');
+  assert.equal(code, 0, stderr);
+  assert.ok(existsSync(lock), 'it cannot be deleted');
+});
+
+test('a second node in the same home is refused, and who only wants one there is content', async () => {
+  const again = await runCli(['up', ...upFlags], { home });
+  assert.equal(again.code, 0, again.stderr);
+  assert.match(again.stderr, /^node real is up already/);
+  const { code, stderr } = await runCli(['up', ...upFlags.slice(1)], { home });
+  assert.equal(code, 1);
+  assert.match(
+    stderr,
+    /^ERROR: a node already runs.*\nCode: CONFLICT\n.*\nSuggestion: .*muster down/,
+  );
+});
+
+test('a node ends when it is told to, with hardly any file descriptors and strangers at every port', async () => {
+  const few = { home: join(folder, 'few') };
+  const host = bind.replace('127.21.', '127.20.');
+  const up = ['up', '--detach', '--bind', host, '--name', 'few'];
+  // One that is beyond the limit, as shells and service managers leave them.
+  const others = Array.from({ length: 150 }, (_, index) => (index < 149 ? 'ignore' : 2));
+  const shell = ['-c', 'ulimit -n 100; exec "$@"', 'sh', ...musterProgram, ...up];
+  const child = spawn('sh', shell, {
+    env: cliEnvironment(few),
+    stdio: ['ignore', 'ignore', 'ignore', ...others],
+  });
+  await once(child, 'exit');
+  for (const port of [7443, 7946, 7947]) {
+    const stranger = connect({ host, port });
+    stranger.on('error', () => {});
+    await once(stranger, 'connect');
+  }
+  assert.equal((await muster('down', few)).code, 0);
+  const log = await readFile(join(few.home, 'logs', 'muster.log'), 'utf8');
+  assert.doesNotMatch(log, /something kept it/);
+});
+
+test('a wrong flag of the daemon ends with 2, in the background too', async () => {
+  const other = { home: join(folder, 'other') };
+  for (const detach of [[], ['--detach']]) {
+    const { code, stderr } = await runCli(['up', '--http-port', '99999', ...detach], other);
+    assert.equal(code, 2);
+    assert.match(stderr, /Code: INVALID_ARGUMENT\nDetails: --http-port: "99999"/);
+  }
+});
+
+test('nodes and tasks are listed with the names that programs rely on', async () => {
+  await muster('run -- true');
+  const nodes = JSON.parse((await muster('nodes list --format json')).stdout);
+  assert.equal(nodes.length, 1);
+  assert.equal(nodes[0].name, 'real');
+  for (const key of ['id', 'name', 'state', 'roles', 'address']) assert.ok(key in nodes[0], key);
+  const tasks = JSON.parse((await muster('tasks list --format json')).stdout);
+  for (const key of ['id', 'state', 'node', 'attempt', 'exit_code'])
+    assert.ok(key in tasks[0], key);
+});
+
+test('output, stdin and the exit code pass through unchanged', async () => {
+  const shouted = await muster('run -- tr a-z A-Z', { stdin: 'hello\n' });
+  assert.deepEqual([shouted.code, shouted.stdout, shouted.stderr], [0, 'HELLO\n', '']);
+  const failed = await runCli(command('-q', 'echo out; echo err >&2; exit 42'), { home });
+  assert.deepEqual([failed.code, failed.stdout, failed.stderr], [42, 'out\n', 'err\n']);
+  const binary = await runCli(command('-q', "printf '\\377\\000\\033x'"), { home });
+  assert.deepEqual([...binary.stdoutBytes], [0xff, 0, 0x1b, 0x78]);
+});
+
+test('a reader that is slower than the output gets all of it', async () => {
+  const line = [...musterProgram, 'run', '--', 'seq', '30000'].map((word) => `'${word}'`).join(' ');
+  // The shell reads a byte at a time.
+  const reader = 'n=0; while read -r line; do n=$((n + 1)); done; echo $n';
+  const piped = ['-c', `${line} | { ${reader}; }`];
+  const options = { env: cliEnvironment({ home }), encoding: 'utf8', cwd: folder } as const;
+  assert.equal(execFileSync('sh', piped, options), '30000\n');
+});
+
+test('a large output arrives whole and in order', async () => {
+  const { stdout } = await runCli(command('-q', 'seq 1 300000'), { home });
+  const lines = stdout.split('\n');
+  assert.equal(lines.length, 300_001);
+  assert.ok(lines.slice(0, -1).every((line, index) => line === String(index + 1)));
+});
+
+test('the end of what a running task wrote comes without the rest', async () => {
+  const script = 'seq 1 300000; echo written >&2; sleep 600';
+  const id = (await runCli(command('--detach', script), { home })).stdout.trim();
+  const marks = startCli(['tasks', 'logs', id, '--stderr', '--follow'], { home });
+  await once(marks.stderr as NodeJS.ReadableStream, 'data');
+  marks.kill();
+  assert.equal((await muster(`tasks logs ${id} --stdout -n 1`)).stdout, '300000\n');
+  assert.equal((await muster(`tasks cancel ${id}`)).code, 0);
+});
+
+test('a writer that never closes does not hold up a task that ended', async () => {
+  const { code } = await muster('run -- true', { stdin: { open: true } });
+  assert.equal(code, 0);
+});
+
+test('inputs are there, outputs come back, and only those asked for', async () => {
+  const cwd = join(folder, 'work');
+  await mkdir(cwd);
+  await writeFile(join(cwd, 'data.csv'), 'b\na\n');
+  const script = 'mkdir out; sort data.csv > out/sorted; echo x > other';
+  const flags = '--input data.csv --output out/*';
+  const { code, stderr } = await runCli(command(flags, script), { home, cwd });
+  assert.deepEqual([code, stderr], [0, '']);
+  assert.equal(await readFile(join(cwd, 'out/sorted'), 'utf8'), 'a\nb\n');
+  assert.deepEqual((await readdir(cwd)).toSorted(), ['data.csv', 'out']);
+});
+
+test('outputs of a detached task are listed, and fetched later', async () => {
+  const cwd = join(folder, 'later');
+  await mkdir(cwd);
+  const id = (
+    await runCli(command('-d -o out/', 'mkdir out; echo a >out/a; echo b >out/b'), { home })
+  ).stdout.trim();
+  await muster(`tasks wait ${id}`);
+  assert.equal((await muster(`tasks outputs ${id} -q`)).stdout, 'out/a\nout/b\n');
+  assert.equal((await muster(`fetch ${id} ./out/b`, { cwd })).code, 0);
+  assert.deepEqual(await readdir(join(cwd, 'out')), ['b']);
+  assert.equal((await muster(`fetch ${id} --into all`, { cwd })).code, 0);
+  assert.equal(await readFile(join(cwd, 'all/out/a'), 'utf8'), 'a\n');
+  const missing = await muster(`fetch ${id} none`, { cwd });
+  assert.equal(missing.code, 6);
+  assert.match(missing.stderr, /no such output file\n[^]*Details: none\n/);
+});
+
+test('files of somebody else come into no folder that was not named for them', async () => {
+  const cwd = join(folder, 'careful');
+  await mkdir(cwd);
+  await writeFile(join(cwd, '.bashrc'), 'mine\n');
+  const made = await muster('keys create --role submitter --name other -q');
+  const env = { MUSTER_API_KEY: made.stdout.trim(), MUSTER_SERVER: `https://${bind}:7443` };
+  const make = (flags: string) =>
+    runCli(command(`-d -q -o .bashrc ${flags}`, 'echo theirs >.bashrc'), { cwd, env });
+  for (const flags of ['--no-stdin', '--array 1-1']) {
+    const { stdout, stderr } = await make(flags);
+    const id = stdout.trim();
+    assert.equal((await muster(`tasks wait ${id}`)).code, 0, stderr);
+    const refused = await muster(`fetch ${id}`, { cwd });
+    assert.equal(refused.code, 2, refused.stderr);
+    assert.match(refused.stderr, /files of key:other are to go\n[^]*--into FOLDER\n/);
+    assert.equal(await readFile(join(cwd, '.bashrc'), 'utf8'), 'mine\n');
+    const fetched = await muster(`fetch ${id} --into ${id}`, { cwd });
+    assert.equal(fetched.code, 0, fetched.stderr);
+    const files = await readdir(join(cwd, id), { recursive: true });
+    assert.match(files.join(' '), /\.bashrc/);
+    // Who submitted it knows what it makes.
+    assert.equal((await runCli(['fetch', id], { cwd: join(cwd, id), env })).code, 0);
+  }
+});
+
+test('nothing is pruned unasked, and outputs of just now only when that is said', async () => {
+  const cwd = join(folder, 'pruned');
+  await mkdir(cwd);
+  const begin = async (line: string) =>
+    (await runCli(command('-d -o a', line), { home })).stdout.trim();
+  const running = await begin('sleep 600');
+  const { stderr } = await muster(`fetch ${running}`, { cwd });
+  assert.match(stderr, /: muster fetch \w+ --follow\n/);
+  assert.equal((await muster(`tasks cancel ${running}`)).code, 0);
+  const id = await begin('echo a >a');
+  assert.equal((await muster(`fetch ${id} --follow`, { cwd })).code, 0);
+  assert.equal(await readFile(join(cwd, 'a'), 'utf8'), 'a\n');
+  const unasked = await muster('prune --unused 0');
+  assert.equal(unasked.code, 2);
+  assert.match(unasked.stderr, /nobody can be asked here\n[^]*--yes/);
+  assert.equal((await muster('prune --yes')).code, 0);
+  assert.equal((await muster(`fetch ${id}`, { cwd })).code, 0);
+  assert.equal((await muster('prune --unused 0 --yes')).code, 0);
+  assert.equal((await muster(`fetch ${id}`, { cwd })).code, 6);
+});
+
+test('what a task left under another name than it was to have is fetched from its node, and deleted with it', async () => {
+  const cwd = join(folder, 'left');
+  await mkdir(join(cwd, 'in'), { recursive: true });
+  await writeFile(join(cwd, 'in/data'), 'sent along');
+  const make = [
+    'mkdir -p out in; seq 100000 >model.pt; echo new >in/new; echo b >"out/a[1] b"; echo x >.bashrc',
+    'mkfifo pipe; ln -s /etc/passwd secrets; ln -s model.pt latest; truncate -s 64M hole; chmod 600 model.pt',
+  ].join('; ');
+  const ran = await runCli(command('--input in -o modle.pt', make), { home, cwd });
+  assert.notEqual(ran.code, 0);
+  const id = /muster fetch (\w+)/.exec(ran.stderr)?.[1] ?? assert.fail(ran.stderr);
+  const names = ['hole', 'in/new', 'latest', 'model.pt', 'out/a[1] b'];
+  const listed = await muster(`tasks outputs ${id} -q`);
+  assert.deepEqual(listed.stdout.trimEnd().split('\n'), names, listed.stderr);
+  assert.equal((await muster(`fetch ${id} model.pt in/data --into some`, { cwd })).code, 0);
+  assert.deepEqual((await readdir(join(cwd, 'some'), { recursive: true })).toSorted(), [
+    ...['in', 'in/data', 'model.pt'],
+  ]);
+  await mkdir(join(cwd, 'all'));
+  await writeFile(join(cwd, 'all/latest'), 'mine');
+  const all = await muster(`fetch ${id} --into all`, { cwd });
+  assert.equal(all.code, 0);
+  assert.match(all.stderr, /^muster: not fetched, .*: latest\n$/);
+  assert.equal(await readFile(join(cwd, 'all/latest'), 'utf8'), 'mine');
+  const found = await readdir(join(cwd, 'all'), { recursive: true });
+  assert.deepEqual(found.toSorted(), [...names, 'in', 'out'].toSorted());
+  const { size, blocks } = await stat(join(cwd, 'all/hole'));
+  assert.ok(size === 2 ** 26 && blocks * 512 < 1 << 20, `${size} ${blocks}`);
+  const missing = await muster(`fetch ${id} modal.pt`, { cwd });
+  assert.equal(missing.code, 6);
+  assert.match(
+    missing.stderr,
+    /left no such file\n.*\nDetails: .*modal\.pt, but there is model\.pt/,
+  );
+  const kept = [join(home, 'attempts'), attemptsElsewhere(home)]
+    .map((attempts) => join(attempts, 'ended', `${id}.1`))
+    .find(existsSync);
+  assert.ok(kept);
+  assert.equal((await muster(`tasks delete ${id}`)).code, 0);
+  await until('it is gone from its node', () => !existsSync(kept));
+});
+
+test('why a command was not started is said in words, not in those of its sandbox', async () => {
+  const answers = [
+    await muster('run --name nowhere --workdir nosuch -- ls'),
+    await muster('run --name unknown-program -- ./nosuch'),
+    await muster('run --name bare --isolation none -- ./nosuch'),
+    await muster('run --array 1-1 -- ./nosuch'),
+  ];
+  for (const { code } of answers) assert.notEqual(code, 0);
+  // Whoever reads its output later is told the same.
+  for (const name of ['nowhere', 'unknown-program', 'bare'])
+    answers.push(await muster(`logs ${name}`));
+  answers.push(await muster('logs nowhere --follow'));
+  for (const { stderr } of answers) {
+    assert.match(stderr, /could not be started: .*nosuch/);
+    assert.doesNotMatch(stderr, /bwrap|runner\.sh/);
+  }
+});
+
+test('a timeout ends with 8, a signal with 128 + n', async () => {
+  assert.equal((await muster('run --timeout 300ms -- sleep 60')).code, 8);
+  assert.equal((await runCli(command('-q', 'kill -9 $$'), { home })).code, 137);
+});
+
+test('Ctrl-C ends the task, not only the command line', async () => {
+  const child = startCli(command('--name interrupted', 'echo started; sleep 60'), { home });
+  child.stdout?.once('data', () => child.kill('SIGINT'));
+  await once(child, 'close');
+  assert.ok((child.exitCode ?? 0) > 128, String(child.exitCode));
+  const tasks = JSON.parse((await muster('tasks list --name interrupted -f json')).stdout);
+  assert.equal(tasks[0].state, 'cancelled');
+  assert.match((await muster('status')).stdout, /^TASKS .*\b\d+ cancelled$/m);
+});
+
+test('a task that can never fit is refused with the reason', async () => {
+  const { code, stderr } = await muster('run --on nobody -- true');
+  assert.equal(code, 1);
+  assert.match(stderr, /Code: UNSATISFIABLE/);
+});
+
+test('tasks read the folders that are shared, and write only in caches', async (context) => {
+  const data = await realpath(await mkdtemp(join(tmpdir(), 'cli-shared-')));
+  context.after(() => rm(data, { recursive: true, force: true }));
+  await chmod(data, 0o755);
+  await writeFile(join(data, 'weights'), 'w');
+  const place = `--mount ${data}:/models`;
+  assert.match((await muster(`run ${place} -- ls`)).stderr, /shares none: muster share, there/);
+  assert.equal((await muster(`share ${data} -q`)).stdout, `${data}\n`);
+  const script = 'cat weights; touch new 2>/dev/null; echo $?; echo kept > ~/.cache/x/y';
+  const flags = `${place} --workdir /models --cache x`;
+  assert.equal((await runCli(command(flags, script), { home })).stdout, 'w1\n');
+  const again = await runCli(command('--cache x', 'cat ~/.cache/x/y'), { home });
+  assert.equal(again.stdout, 'kept\n');
+  assert.equal((await muster(`unshare ${data}`)).code, 0);
+  assert.equal((await muster(`run ${place} -- ls`)).code, 1);
+});
+
+test('a running task says how far it is, wherever it is listed', async () => {
+  const script = 'echo "40% of it" >> "$MUSTER_PROGRESS"; sleep 60';
+  const id = (await runCli(command('--detach', script), { home })).stdout.trim();
+  const shown = async () => (await muster(`tasks show ${id}`)).stdout;
+  await until('its progress is known', async () => /^REASON +40%/m.test(await shown()));
+  assert.match((await muster('ps')).stdout, new RegExp(`^${id.slice(0, 8)} +running 40% `, 'm'));
+  assert.equal((await muster(`stop ${id}`)).code, 0);
+});
+
+test('a plan takes the flags of run, and names the node', async () => {
+  const planned = await runCli(
+    ['plan', '--on', 'platform:linux -other', '--input', 'x', '--', 'ls'],
+    {
+      home,
+    },
+  );
+  assert.match(planned.stdout, /^it would go to real: 1 of 1 nodes can take it now\n/);
+  assert.equal((await muster('plan --cpus 0.1 -q')).stdout, 'real\n');
+  assert.equal((await muster('plan --on os:plan9 -q --queue-if-unsatisfiable')).stdout, '');
+  assert.equal((await muster('nodes list --on platform:linux -q')).stdout, 'real\n');
+});
+
+test('a followed task survives a restart of a daemon that had stood still, and so does its output', async () => {
+  const script = 'for i in $(seq 1 40); do echo $i; sleep 0.1; done';
+  const child = startCli(command('-q', script), { home });
+  // It may have ended before the start says that it is done.
+  const closed = once(child, 'close');
+  const shown = text(child.stdout as NodeJS.ReadableStream);
+  await once(child.stdout as NodeJS.ReadableStream, 'readable');
+  process.kill(started.at(-1) ?? 0, 'SIGSTOP');
+  assert.equal((await muster('down')).code, 0);
+  await startNode();
+  await closed;
+  assert.equal(child.exitCode, 0);
+  assert.equal(await shown, Array.from({ length: 40 }, (_, index) => `${index + 1}\n`).join(''));
+});
+
+test('detached tasks are waited for, read, retried and cancelled by id', async () => {
+  const first = (
+    await runCli(command('--detach', 'echo one; echo two >&2; exit 3'), { home })
+  ).stdout.trim();
+  const waited = await muster(`tasks wait ${first} --exit-code --format json`);
+  assert.equal(waited.code, 3);
+  assert.equal(JSON.parse(waited.stdout)[0].state, 'failed');
+  assert.equal((await muster(`tasks logs ${first.slice(0, 18)}`)).stdout, 'one\n');
+  const followed = await muster(`tasks logs ${first} --stderr --follow`);
+  assert.deepEqual([followed.stdout, followed.stderr], ['', 'two\n']);
+  const again = (await muster(`tasks retry ${first}`)).stdout.trim();
+  assert.notEqual(again, first);
+  const sleeping = (await muster('run -d -- sleep 60')).stdout.trim();
+  assert.equal((await muster(`tasks cancel ${sleeping}`)).code, 0);
+  assert.equal((await muster(`tasks wait ${sleeping} --exit-code --timeout 30s`)).code, 143);
+  const { stderr } = await muster(`tasks cancel ${sleeping} nothing`);
+  assert.match(
+    stderr,
+    new RegExp(`${sleeping}: the task is already cancelled; nothing: there is no`),
+  );
+});
+
+test('a batch from stdin is submitted in order, and waited for as a whole', async () => {
+  const specs = Array.from({ length: 20 }, (_, index) => ({ command: ['echo', String(index)] }));
+  const submitted = await muster('tasks submit', { stdin: JSON.stringify(specs) });
+  const ids = submitted.stdout.trim().split('\n');
+  assert.equal(ids.length, 20);
+  const waited = await muster(`tasks wait ${ids.join(' ')} -f json`);
+  const tasks: TaskView[] = JSON.parse(waited.stdout);
+  assert.ok(tasks.every(({ state }) => state === 'completed'));
+  assert.equal((await muster(`logs ${ids[19]}`)).stdout, '19\n');
+});
+
+test('an API key reaches the same node over HTTPS, with its role and no more', async () => {
+  const { stdout } = await muster('keys create --role viewer --name eyes --quiet');
+  const env = { MUSTER_SERVER: `${bind}:7443`, MUSTER_API_KEY: stdout.trim() };
+  const elsewhere = { env, home: '/tmp/cli-nobody-here' };
+  assert.equal((await muster('nodes list -q', elsewhere)).stdout, 'real\n');
+  assert.equal((await muster('run -- true', elsewhere)).code, 7);
+  assert.equal((await muster('keys remove eyes')).code, 0);
+  assert.equal((await muster('nodes list', elsewhere)).code, 5);
+});
+
+test('an API key with a scope runs tasks, and sees nothing else', async () => {
+  const made = await muster('keys create --role operator --scope tasks --name worker-bee --quiet');
+  const env = { MUSTER_SERVER: `${bind}:7443`, MUSTER_API_KEY: made.stdout.trim() };
+  const elsewhere = { env, home: '/tmp/cli-nobody-here' };
+  assert.equal((await muster('run -- echo done', elsewhere)).stdout, 'done\n');
+  const refused = await muster('nodes list', elsewhere);
+  assert.equal(refused.code, 7);
+  assert.match(refused.stderr, /is for: tasks/);
+});
+
+test('a join code is listed without its secret, and ended by its id', async () => {
+  const { code } = JSON.parse((await muster('nodes invite -f json')).stdout);
+  const [listed = ''] = (await muster('nodes invites -q')).stdout.split('\n');
+  assert.match(listed, /^[0-9a-f]{10}$/);
+  assert.ok(!(await muster('nodes invites -f json')).stdout.includes(code));
+  assert.equal((await muster(`nodes uninvite ${listed}`)).code, 0);
+  assert.equal((await muster(`nodes uninvite ${listed}`)).code, 6);
+});
+
+test('an account is made with a password from stdin, never from the command line', async () => {
+  const made = await muster('users create eve --role viewer', { stdin: 'a long password\n' });
+  assert.equal(made.code, 0, made.stderr);
+  assert.ok(!(made.stdout + made.stderr).includes('a long password'));
+  assert.equal((await muster('users role eve operator')).code, 0);
+  assert.equal((await muster('users role eve emperor')).code, 2);
+  assert.equal((await muster('users passwd eve', { stdin: 'short' })).code, 2);
+  assert.equal((await muster('users passwd eve', { stdin: 'another long one' })).code, 0);
+  const [listed] = JSON.parse((await muster('users list -f json')).stdout);
+  assert.deepEqual([listed.name, listed.role, listed.sessions], ['eve', 'operator', 0]);
+  assert.equal((await muster('sessions list -q')).stdout, '');
+  assert.equal((await muster('sessions revoke none')).code, 6);
+  assert.equal((await muster('users disable eve')).code, 0);
+  const [disabled] = JSON.parse((await muster('users list -f json')).stdout);
+  assert.equal(disabled.disabled, true);
+  assert.equal((await muster('users enable eve')).code, 0);
+  assert.equal((await muster('users remove eve')).code, 0);
+  assert.equal((await muster('users remove eve')).code, 6);
+});
+
+test('the configuration is shown with where it comes from', async () => {
+  const { stdout } = await muster('config show -f json', { env: { MUSTER_NAME: 'other' } });
+  const settings: { key: string; value: string | null }[] = JSON.parse(stdout);
+  const find = (wanted: string) => settings.find(({ key }) => key === wanted);
+  assert.deepEqual(find('name'), { key: 'name', value: 'other', origin: 'MUSTER_NAME' });
+  assert.equal(find('home')?.value, home);
+  await writeFile(join(folder, 'bad.toml'), 'name = "x"\n\n[ports]\nhttps = "many"\n');
+  const bad = await muster('config show --config bad.toml');
+  assert.equal(bad.code, 3);
+  assert.match(bad.stderr, /bad\.toml line 4/);
+});
+
+test('a backup is restored into an empty home, and nowhere else', async () => {
+  const backup = join(folder, 'backup');
+  assert.equal((await muster(`backup ${backup}`)).code, 0);
+  const empty = { home: join(folder, 'restored') };
+  const restored = await muster(`restore ${backup}`, empty);
+  assert.equal(restored.code, 0);
+  assert.match(restored.stderr, /as it was at 20.* removed since are back\n.*muster up\n$/s);
+  assert.equal((await muster(`restore ${backup}`, empty)).code, 1);
+});
+
+test('a sign-in link allows what it was made for', async () => {
+  const { stdout } = await muster('signin-link --role viewer --format json');
+  const { url }: { url: string } = JSON.parse(stdout);
+  assert.ok(url.startsWith(`https://${bind}:7443/signin?token=`), url);
+  const { code, stderr } = await muster('signin-link --role king');
+  assert.equal(code, 2);
+  assert.match(stderr, /viewer, submitter, operator, admin/);
+  const { stdout: audit } = await muster('audit --format json');
+  assert.match(audit, /viewer/);
+});

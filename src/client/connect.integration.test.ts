@@ -1,0 +1,216 @@
+import 'reflect-metadata';
+import assert from 'node:assert/strict';
+import { createHash, webcrypto } from 'node:crypto';
+import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { createServer } from 'node:https';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import * as x509 from '@peculiar/x509';
+import { formatApiKey } from '../accounts/model/api-key.ts';
+import { MusterError } from '../lib/errors.ts';
+import { connect, serverOrigin } from './connect.ts';
+
+x509.cryptoProvider.set(crypto);
+const algorithm = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' } as const;
+
+interface Authority {
+  readonly certificate: x509.X509Certificate;
+  readonly keys: webcrypto.CryptoKeyPair;
+  readonly pem: string;
+  readonly apiKey: string;
+}
+
+async function makeAuthority(name: string): Promise<Authority> {
+  const keys = await webcrypto.subtle.generateKey(algorithm, true, ['sign', 'verify']);
+  const certificate = await x509.X509CertificateGenerator.createSelfSigned({
+    name: `CN=${name}`,
+    keys,
+    signingAlgorithm: algorithm,
+    extensions: [new x509.BasicConstraintsExtension(true, 0, true)],
+  });
+  const digest = createHash('sha256').update(Buffer.from(certificate.rawData)).digest();
+  const apiKey = formatApiKey({
+    caFingerprint: digest.subarray(0, 16),
+    keyId: 'abcdefgh',
+    secret: new Uint8Array(20).fill(7),
+  });
+  return { certificate, keys, pem: certificate.toString('pem'), apiKey };
+}
+
+/** A certificate by one CA for the key of another. */
+async function linkOf(by: Authority, to: Authority, isCa = true): Promise<string> {
+  const link = await x509.X509CertificateGenerator.create({
+    subject: to.certificate.subject,
+    issuer: by.certificate.subject,
+    publicKey: to.keys.publicKey,
+    signingKey: by.keys.privateKey,
+    signingAlgorithm: algorithm,
+    extensions: [new x509.BasicConstraintsExtension(isCa, undefined, true)],
+  });
+  return link.toString('pem');
+}
+
+/** An HTTPS server that has a certificate for `host` of this CA, and serves some CA at /ca.pem. */
+async function startServer(
+  t: TestContext,
+  authority: Authority,
+  served: string,
+  host: string,
+  history = '',
+) {
+  const keys = await webcrypto.subtle.generateKey(algorithm, true, ['sign', 'verify']);
+  const certificate = await x509.X509CertificateGenerator.create({
+    subject: `CN=${host}`,
+    issuer: authority.certificate.subject,
+    publicKey: keys.publicKey,
+    signingKey: authority.keys.privateKey,
+    signingAlgorithm: algorithm,
+    extensions: [new x509.SubjectAlternativeNameExtension([{ type: 'dns', value: host }])],
+  });
+  const key = await webcrypto.subtle.exportKey('pkcs8', keys.privateKey);
+  const pemKey = x509.PemConverter.encode(key, 'PRIVATE KEY');
+  const authorizations: (string | undefined)[] = [];
+  const server = createServer(
+    { key: pemKey, cert: certificate.toString('pem') },
+    (request, response) => {
+      authorizations.push(request.headers.authorization);
+      if (request.url === '/ca.pem') response.end(served);
+      else if (request.url === '/ca-history.pem') response.end(history);
+      else response.end(JSON.stringify({ status: 'success', data: { id: 'c1' } }));
+    },
+  );
+  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
+  t.after(() => {
+    server.closeAllConnections();
+    server.close();
+  });
+  const address = server.address();
+  assert.ok(typeof address === 'object' && address);
+  return { server: `https://127.0.0.1:${address.port}`, authorizations };
+}
+
+const own = await makeAuthority('own');
+const foreign = await makeAuthority('foreign');
+const refused = (error: unknown) =>
+  error instanceof MusterError && error.code === 'UNAUTHENTICATED' && !!error.suggestion;
+
+test('an address and a key are enough: the CA is fetched and compared with the key', async (t) => {
+  const { server, authorizations } = await startServer(t, own, own.pem, 'nas.lab');
+  const client = await connect({ server, apiKey: own.apiKey });
+  t.after(() => client.close());
+  assert.deepEqual(await client.ask('GET /cluster'), { id: 'c1' });
+  assert.deepEqual(authorizations, [undefined, `Bearer ${own.apiKey}`]);
+});
+
+test('a server with another CA never sees the key', async (t) => {
+  const { server, authorizations } = await startServer(t, foreign, foreign.pem, 'nas.lab');
+  await assert.rejects(connect({ server, apiKey: own.apiKey }), refused);
+  assert.deepEqual(authorizations, [undefined, undefined]);
+});
+
+test('a key still finds its cluster when each CA since has vouched for the next', async (t) => {
+  const [second, third] = [await makeAuthority('second'), await makeAuthority('third')];
+  const history = [second.pem, await linkOf(second, third), own.pem, await linkOf(own, second)];
+  const { server } = await startServer(t, third, third.pem, 'nas.lab', history.join('\n'));
+  const client = await connect({ server, apiKey: own.apiKey });
+  t.after(() => client.close());
+  assert.deepEqual(await client.ask('GET /cluster'), { id: 'c1' });
+});
+
+test('a history that does not lead from the CA of the key to the one of now convinces nobody', async (t) => {
+  const histories = {
+    'no link': [own.pem],
+    'a link to another CA': [own.pem, await linkOf(own, await makeAuthority('other'))],
+    'a link by another CA': [own.pem, await linkOf(foreign, foreign)],
+    // As every node of the cluster has one, for a key of its own.
+    'a certificate of a node': [own.pem, await linkOf(own, foreign, false)],
+  };
+  for (const [what, history] of Object.entries(histories)) {
+    const { server, authorizations } = await startServer(
+      t,
+      foreign,
+      foreign.pem,
+      'nas.lab',
+      history.join('\n'),
+    );
+    await assert.rejects(connect({ server, apiKey: own.apiKey }), refused, what);
+    assert.deepEqual(authorizations, [undefined, undefined], what);
+  }
+});
+
+test('a server that shows our CA but has a certificate of another never sees the key', async (t) => {
+  const { server, authorizations } = await startServer(t, foreign, own.pem, 'nas.lab');
+  const client = await connect({ server, apiKey: own.apiKey });
+  t.after(() => client.close());
+  await assert.rejects(client.ask('GET /cluster'), refused);
+  assert.deepEqual(authorizations, [undefined]);
+});
+
+test('MUSTER_CA_FILE is trusted, with host names compared unless it is the cluster CA', async (t) => {
+  const folder = await mkdtemp(join(tmpdir(), 'cli-ca-'));
+  t.after(() => rm(folder, { recursive: true }));
+  const caFile = join(folder, 'ca.pem');
+
+  await writeFile(caFile, own.pem);
+  const cluster = await startServer(t, own, '', 'nas.lab');
+  const client = await connect({ server: cluster.server, apiKey: own.apiKey, caFile });
+  t.after(() => client.close());
+  assert.deepEqual(await client.ask('GET /cluster'), { id: 'c1' });
+
+  await writeFile(caFile, foreign.pem);
+  const proxy = await startServer(t, foreign, '', 'proxy.lab');
+  const misnamed = await connect({ server: proxy.server, apiKey: own.apiKey, caFile });
+  t.after(() => misnamed.close());
+  await assert.rejects(misnamed.ask('GET /cluster'), refused);
+  const local = await startServer(t, foreign, '', 'localhost');
+  const named = await connect({
+    server: local.server.replace('127.0.0.1', 'localhost'),
+    apiKey: own.apiKey,
+    caFile,
+  });
+  t.after(() => named.close());
+  assert.deepEqual(await named.ask('GET /cluster'), { id: 'c1' });
+});
+
+test('a CA file that is missing or holds no certificate is a configuration error', async (t) => {
+  const folder = await mkdtemp(join(tmpdir(), 'cli-ca-'));
+  t.after(() => rm(folder, { recursive: true }));
+  await writeFile(join(folder, 'bad.pem'), 'hello');
+  for (const caFile of [join(folder, 'none.pem'), join(folder, 'bad.pem'), folder]) {
+    await assert.rejects(connect({ server: 'https://127.0.0.1:1', apiKey: own.apiKey, caFile }), {
+      code: 'INVALID_CONFIG',
+    });
+  }
+});
+
+test('what is not an API key is refused before anything is sent', async () => {
+  for (const apiKey of ['', 'hello', `${own.apiKey}x`, 'mk1___']) {
+    await assert.rejects(connect({ server: 'https://127.0.0.1:1', apiKey }), refused);
+  }
+});
+
+test('a server may be written with or without scheme and port', () => {
+  const cases: readonly (readonly [string, string])[] = [
+    ['nas', 'https://nas:7443'],
+    ['192.168.1.10', 'https://192.168.1.10:7443'],
+    ['nas:443', 'https://nas'],
+    ['https://nas:443/', 'https://nas'],
+    ['https://nas', 'https://nas:7443'],
+    ['https://[fd00::1]:8443', 'https://[fd00::1]:8443'],
+    ['[fd00::1]', 'https://[fd00::1]:7443'],
+  ];
+  for (const [text, origin] of cases) assert.equal(serverOrigin(text), origin, text);
+  const bad = [
+    'http://nas',
+    'https://nas/path',
+    'https://u:p@nas',
+    '',
+    'nas:99999',
+    'a b',
+    'nas?x',
+  ];
+  for (const text of bad) {
+    assert.throws(() => serverOrigin(text), { code: 'INVALID_CONFIG' }, text);
+  }
+});

@@ -1,0 +1,258 @@
+import assert from 'node:assert/strict';
+import { createHash } from 'node:crypto';
+import { createReadStream } from 'node:fs';
+import { mkdir, mkdtemp, readdir, readFile, rm, stat, symlink, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { Readable } from 'node:stream';
+import { type TestContext, test } from 'node:test';
+import * as fc from '../../tests/support/properties.ts';
+import { createSmallDisk, whyNoSmallDisks } from '../../tests/support/small-disk.ts';
+import { MusterError } from '../lib/errors.ts';
+import { packFiles } from '../tasks/files/collect-files.ts';
+import { connect } from './connect.ts';
+import { describeFile, saveOutput, saveOutputs, uploadFile } from './files.ts';
+import { HttpFailure } from './http-connections.ts';
+import { sendData, startTestNode } from './testing/fake-node.ts';
+
+const opens = (text: string) => async () => Readable.from(text ? [Buffer.from(text)] : []);
+const sha256 = (text: string) => createHash('sha256').update(text).digest('hex');
+const ref = (path: string, text: string) => ({
+  path,
+  sha256: sha256(text),
+  size_bytes: text.length,
+});
+
+async function makeFolder(t: Pick<TestContext, 'after'>): Promise<string> {
+  const folder = await mkdtemp(join(tmpdir(), 'cli-files-'));
+  t.after(() => rm(folder, { recursive: true, force: true }));
+  return folder;
+}
+
+async function setup(t: TestContext) {
+  const stored = new Map<string, Buffer>();
+  const node = await startTestNode(({ method, url, body }, response) => {
+    const hash = url.pathname.split('/').at(-1) ?? '';
+    if (method === 'HEAD') response.statusCode = stored.has(hash) ? 200 : 404;
+    if (method === 'HEAD') return void response.end();
+    stored.set(hash, body);
+    sendData(response, {});
+  });
+  const client = await connect({ socketPath: node.socketPath });
+  t.after(async () => {
+    await client.close();
+    await node.close();
+  });
+  return { client, node, stored, folder: await makeFolder(t) };
+}
+
+test('a file is described, sent once, and not sent again', async (t) => {
+  const { client, node, stored, folder } = await setup(t);
+  const path = join(folder, 'data.csv');
+  const text = 'x'.repeat(3 << 20);
+  await writeFile(path, text, { mode: 0o750 });
+  const file = await describeFile(path, 'in/data.csv');
+  assert.deepEqual(file, { ...ref('in/data.csv', text), mode: 0o750 });
+  let sent = 0;
+  await uploadFile(client, path, file, (count) => (sent += count));
+  assert.equal(sent, text.length);
+  assert.equal(stored.get(file.sha256)?.equals(Buffer.from(text)), true);
+  await uploadFile(client, path, file);
+  assert.deepEqual(
+    node.seen.map(({ method }) => method),
+    ['HEAD', 'PUT', 'HEAD'],
+  );
+});
+
+test('an empty file is a file', async (t) => {
+  const { client, stored, folder } = await setup(t);
+  const path = join(folder, 'empty');
+  await writeFile(path, '');
+  const file = await describeFile(path, 'empty');
+  await uploadFile(client, path, file);
+  assert.equal(stored.get(sha256(''))?.length, 0);
+});
+
+test('a file that grew or shrank since it was hashed is a CONFLICT', async (t) => {
+  const { client, folder } = await setup(t);
+  const path = join(folder, 'log');
+  for (const [before, after] of [
+    ['short', 'now longer'],
+    ['quite long', 'short'],
+    ['gone', ''],
+  ]) {
+    await writeFile(path, before ?? '');
+    const file = await describeFile(path, 'log');
+    await writeFile(path, after ?? '');
+    await assert.rejects(uploadFile(client, path, file), { code: 'CONFLICT' });
+  }
+});
+
+test('what is no readable file is refused by name', async (t) => {
+  const folder = await makeFolder(t);
+  await assert.rejects(describeFile(join(folder, 'none'), 'x'), { code: 'NOT_FOUND' });
+  await assert.rejects(describeFile(folder, 'x'), { code: 'INVALID_ARGUMENT' });
+  await assert.rejects(describeFile('/dev/zero', 'x'), { code: 'INVALID_ARGUMENT' });
+});
+
+test('an output is written with its mode, over an older file of that name', async (t) => {
+  const folder = await makeFolder(t);
+  await mkdir(join(folder, 'out'));
+  await writeFile(join(folder, 'out/a.sh'), 'old');
+  const file = { ...ref('out/a.sh', 'new'), mode: 0o4755 & 0o777 };
+  const target = await saveOutput(opens('new'), file, folder);
+  assert.equal(await readFile(target, 'utf8'), 'new');
+  assert.equal((await stat(target)).mode & 0o7777, 0o755);
+});
+
+test('a full disk is named by the folder that was to hold the file', {
+  skip: whyNoSmallDisks,
+}, async (t) => {
+  const disk = createSmallDisk(1);
+  t.after(disk.remove);
+  const text = 'x'.repeat(2 ** 21);
+  await assert.rejects(saveOutput(opens(text), ref('a', text), disk.folder), {
+    code: 'STORAGE_FULL',
+    suggestion: `free some space on the disk that holds ${disk.folder}`,
+  });
+});
+
+test('an output has the name that its task gave it, byte by byte', async (t) => {
+  const folder = await makeFolder(t);
+  await saveOutput(opens('x'), ref('d\\xE9/a\\x5Cb\\xFF', 'x'), folder);
+  const path = Buffer.from(`${folder}/d\xe9/a\\b\xff`, 'latin1');
+  assert.equal(await readFile(path, 'utf8'), 'x');
+});
+
+test('an archive of outputs is taken apart, and only what is wanted of it is written', async (t) => {
+  const [from, to] = [await makeFolder(t), await makeFolder(t)];
+  const produced = [];
+  for (const [path, sizeBytes] of [
+    ['frames/1', 0],
+    ['frames/2', 512],
+    [`frames/${'x'.repeat(200)}`, 100_000],
+    ['.bashrc', 1],
+  ] as const) {
+    const absolutePath = join(from, String(sizeBytes));
+    await writeFile(absolutePath, 'y'.repeat(sizeBytes));
+    produced.push({ path, absolutePath, sizeBytes, mode: 0o640 });
+  }
+  const archive = join(from, 'outputs.tar');
+  const size = await packFiles(produced, archive);
+  const file = await describeFile(archive, 'outputs.tar');
+  assert.equal(file.size_bytes, size);
+  const read = async () => createReadStream(archive, { highWaterMark: 1000 });
+  const isWanted = (path: string) => path.startsWith('frames/');
+  await saveOutputs(read, file, to, { isWanted });
+  assert.deepEqual(await readdir(to), ['frames']);
+  for (const { path, sizeBytes } of produced.slice(0, 3)) {
+    const { size: written, mode } = await stat(join(to, path));
+    assert.deepEqual([written, mode & 0o777], [sizeBytes, 0o640]);
+  }
+  const other = { ...file, sha256: sha256('other') };
+  await assert.rejects(saveOutputs(read, other, to, { isWanted }), { code: 'INTERNAL' });
+  const cut = async () => createReadStream(archive, { end: 2000 });
+  await assert.rejects(saveOutputs(cut, file, to, { isWanted }), { code: 'INTERNAL' });
+});
+
+test('what is nothing but zeros takes no room', async (t) => {
+  const folder = await makeFolder(t);
+  const text = `begin${'\0'.repeat(8 << 20)}end`;
+  const pieces = async () =>
+    Readable.from(
+      Buffer.from(text)
+        .toString('latin1')
+        .match(/.{1,65536}/gs) ?? [],
+      { objectMode: false },
+    );
+  const target = await saveOutput(pieces, ref('image', text), folder);
+  assert.equal(await readFile(target, 'latin1'), text);
+  assert.ok((await stat(target)).blocks * 512 < 1 << 20);
+});
+
+test('damaged, short and endless outputs leave the older file as it was', async (t) => {
+  const folder = await makeFolder(t);
+  await writeFile(join(folder, 'a'), 'old');
+  for (const bytes of ['nEw', 'ne', 'new and more', '']) {
+    await assert.rejects(saveOutput(opens(bytes), ref('a', 'new'), folder), { code: 'INTERNAL' });
+  }
+  assert.deepEqual(await readdir(folder), ['a']);
+  assert.equal(await readFile(join(folder, 'a'), 'utf8'), 'old');
+});
+
+test('a server that falls silent in the middle of a file is no defect of Muster', async (t) => {
+  const folder = await makeFolder(t);
+  const content = Readable.from(
+    (async function* () {
+      yield Buffer.from('ab');
+      throw new HttpFailure('PAUSE_TIMEOUT', 'the rest of the answer did not come');
+    })(),
+  );
+  const saved = saveOutput(async () => content, ref('a', 'abcd'), folder);
+  await assert.rejects(saved, { code: 'TIMEOUT', message: 'the server stopped sending' });
+  assert.deepEqual(await readdir(folder), []);
+});
+
+test('an output that is no longer wanted leaves nothing', async (t) => {
+  const folder = await makeFolder(t);
+  const ending = new AbortController();
+  const endless = new Readable({ read() {} });
+  endless.push('part');
+  const onBytes = () => ending.abort();
+  const saving = saveOutput(async () => endless, ref('a', 'whole'), folder, {
+    onBytes,
+    signal: ending.signal,
+  });
+  await assert.rejects(saving);
+  assert.deepEqual(await readdir(folder), []);
+});
+
+test('no path leads out of the folder', async (t) => {
+  const outside = await makeFolder(t);
+  const folder = await makeFolder(t);
+  await symlink(outside, join(folder, 'link'));
+  await symlink(join(outside, 'planted'), join(folder, 'file'));
+  await mkdir(join(folder, 'sub'));
+  const bad = [
+    '../x',
+    'a/../../x',
+    '/etc/x',
+    '',
+    '.',
+    '..',
+    'a//b',
+    'a\0b',
+    'a\\..\\b',
+    'a\\x2F..',
+    '\\x2E\\x2E/b',
+    'link/x',
+    'link/y/z',
+    'sub',
+  ];
+  for (const path of bad) {
+    await assert.rejects(
+      saveOutput(opens('x'), ref(path, 'x'), folder),
+      (error) => error instanceof MusterError && error.code === 'PERMISSION_DENIED',
+      path,
+    );
+  }
+  // A link in the file's own place is replaced, not followed.
+  await saveOutput(opens('x'), ref('file', 'x'), folder);
+  assert.equal(await readFile(join(folder, 'file'), 'utf8'), 'x');
+  assert.deepEqual(await readdir(outside), []);
+});
+
+test('whatever the path, a file is written inside or refused', async (t) => {
+  const outer = await makeFolder(t);
+  const folder = join(outer, 'inner');
+  await mkdir(folder);
+  const segment = fc.constantFrom('..', '.', '', 'a', 'b', '...', ' ', '..a', '\\', 'a\0');
+  await fc.assert(
+    fc.asyncProperty(fc.array(segment, { maxLength: 5 }), async (segments) => {
+      const saving = saveOutput(opens('x'), ref(segments.join('/'), 'x'), folder);
+      const target = await saving.catch(() => undefined);
+      if (target !== undefined) assert.ok(target.startsWith(`${folder}/`), target);
+      assert.deepEqual(await readdir(outer), ['inner']);
+    }),
+  );
+});

@@ -1,0 +1,154 @@
+import assert from 'node:assert/strict';
+import type { ServerResponse } from 'node:http';
+import { type TestContext, test } from 'node:test';
+import * as fc from '../../tests/support/properties.ts';
+import type { MusterError } from '../lib/errors.ts';
+import { connect } from './connect.ts';
+import type { FollowedEvent, FollowOptions } from './follow.ts';
+import {
+  type Respond,
+  type SeenRequest,
+  sendError,
+  sendEvent,
+  startTestNode,
+} from './testing/fake-node.ts';
+
+type Script = (connection: number, response: ServerResponse, seen: SeenRequest) => void;
+
+async function follow(
+  t: Pick<TestContext, 'after'>,
+  script: Script,
+  options: FollowOptions = {},
+): Promise<{ output: string; events: FollowedEvent[]; seen: readonly SeenRequest[] }> {
+  let connection = 0;
+  const respond: Respond = (seen, response) => script(++connection, response, seen);
+  const node = await startTestNode(respond);
+  const client = await connect({ socketPath: node.socketPath });
+  t.after(async () => {
+    await client.close();
+    await node.close();
+  });
+  const events: FollowedEvent[] = [];
+  let output = '';
+  for await (const event of client.followLog('t1', options)) {
+    events.push(event);
+    if (event.type === 'log') output += Buffer.from(event.bytes).toString('latin1');
+  }
+  return { output, events, seen: node.seen };
+}
+
+const log = (offset: number, text: string, attempt = 1) => ({
+  stream: 'stdout',
+  attempt,
+  offset,
+  text,
+});
+const end = { id: 't1', state: 'completed', exit_code: 0 };
+
+/** Ends the connection in the middle of the answer, once what was written has left. */
+function cutAfterFlush(response: ServerResponse): void {
+  response.write(': \n', () => response.destroy());
+}
+
+test('output, states and the end of a task come typed and in order', async (t) => {
+  const { events } = await follow(t, (_, response) => {
+    sendEvent(response, 'state', { state: 'running', attempt: 1, node: 'nas', reason: null });
+    sendEvent(response, 'log', log(0, 'héllo'));
+    sendEvent(response, 'unknown', {});
+    sendEvent(response, 'log', { stream: 'stderr', attempt: 1, offset: 0, base64: 'AP8=' });
+    sendEvent(response, 'end', end);
+    response.end();
+  });
+  assert.deepEqual(
+    events.map((event) => (event.type === 'log' ? [event.stream, [...event.bytes]] : event.type)),
+    ['state', ['stdout', [...Buffer.from('héllo')]], ['stderr', [0, 255]], 'end'],
+  );
+});
+
+test('wherever connections break, each byte comes once', async (t) => {
+  const text = Array.from({ length: 300 }, (_, index) => `${index},`).join('');
+  const cuts = fc.array(fc.integer({ min: 0, max: text.length }), { minLength: 1, maxLength: 2 });
+  await fc.assert(
+    fc.asyncProperty(cuts, fc.integer({ min: 1, max: 90 }), async (places, size) => {
+      const cleanup: (() => unknown)[] = [];
+      const { output } = await follow(
+        { after: (step) => void cleanup.push(step as () => unknown) },
+        (connection, response) => {
+          // Each connection sends everything from the start, in chunks cut differently from the last.
+          const stop = places[connection - 1];
+          const step = size + connection;
+          for (let at = 0; at < (stop ?? text.length); at += step) {
+            sendEvent(response, 'log', log(at, text.slice(at, Math.min(at + step, text.length))));
+          }
+          if (stop === undefined) sendEvent(response, 'end', end);
+          if (stop === undefined) response.end();
+          else if (response.headersSent) cutAfterFlush(response);
+          else response.destroy();
+        },
+      );
+      assert.equal(output, text);
+      for (const step of cleanup) await step();
+    }),
+    { numRuns: 8 },
+  );
+  t.diagnostic('8 runs');
+});
+
+test('a stream that ends without the end event is taken up again with the last event id', async (t) => {
+  const cuts: MusterError[] = [];
+  const { output, seen } = await follow(
+    t,
+    (connection, response) => {
+      if (connection === 1) {
+        response.setHeader('content-type', 'text/event-stream');
+        response.end(`id: 1-5\nevent: log\ndata: ${JSON.stringify(log(95, 'tail1'))}\n\n`);
+        return;
+      }
+      sendEvent(response, 'log', log(100, 'more'));
+      sendEvent(response, 'end', end);
+      response.end();
+    },
+    { tailBytes: 5, onCut: (error) => cuts.push(error) },
+  );
+  assert.equal(output, 'tail1more');
+  assert.equal(seen[0]?.url.searchParams.get('tail_bytes'), '5');
+  assert.equal(seen[1]?.url.searchParams.get('tail_bytes'), null);
+  assert.equal(seen[1]?.headers['last-event-id'], '1-5');
+  assert.equal(cuts[0]?.code, 'UNAVAILABLE');
+});
+
+test('a second attempt starts again at its own first byte', async (t) => {
+  const { output } = await follow(t, (_, response) => {
+    sendEvent(response, 'log', log(0, 'one'));
+    sendEvent(response, 'log', log(0, 'two', 2));
+    sendEvent(response, 'end', end);
+    response.end();
+  });
+  assert.equal(output, 'onetwo');
+});
+
+test('what the server refuses is not tried again', async (t) => {
+  let connections = 0;
+  const following = follow(t, (connection, response) => {
+    connections = connection;
+    sendError(response, 404, 'NOT_FOUND');
+  });
+  await assert.rejects(following, { code: 'NOT_FOUND' });
+  assert.equal(connections, 1);
+});
+
+test('a node that stays away is given up with the error of the connection', async () => {
+  const client = await connect({ socketPath: '/tmp/cli-nobody-here/muster.sock' });
+  await assert.rejects(client.followLog('t1', { giveUpMs: 0 }).next(), { code: 'UNAVAILABLE' });
+});
+
+test('a caller that stops reading ends the connection', async (t) => {
+  const node = await startTestNode((_, response) => sendEvent(response, 'log', log(0, 'x')));
+  const client = await connect({ socketPath: node.socketPath });
+  t.after(() => node.close());
+  t.after(() => client.close());
+  for await (const event of client.followLog('t1')) {
+    assert.equal(event.type, 'log');
+    break;
+  }
+});

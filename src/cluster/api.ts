@@ -1,0 +1,93 @@
+import { Count, nullable, Texts, Time, Type, type Wire } from '../lib/schema.ts';
+import { namedObject, refTo, verb, verbsOf } from '../platform/http/api/endpoint.ts';
+
+export const Status = namedObject('Status', {
+  cluster: Type.Object({ id: Type.String(), name: Type.String() }),
+  node: Type.Object({
+    id: Type.String(),
+    name: Type.String(),
+    roles: Texts,
+    version: Type.String(),
+  }),
+  nodes: Type.Object({
+    total: Count,
+    joining: Count,
+    online: Count,
+    suspect: Count,
+    offline: Count,
+    left: Count,
+  }),
+  tasks: Type.Object({
+    pending: Count,
+    queued: Count,
+    assigned: Count,
+    running: Count,
+    completed: Count,
+    failed: Count,
+    cancelled: Count,
+    timeout: Count,
+  }),
+  resources: Type.Object({
+    cpus_total: Type.Number(),
+    cpus_reserved: Type.Number(),
+    memory_total_bytes: Count,
+    memory_reserved_bytes: Count,
+    gpus_total: Count,
+    gpus_reserved: Count,
+  }),
+  /** What Muster itself uses on all nodes that are online. */
+  footprint: Type.Object({
+    cpu_percent: Type.Number({ description: 'of one core, all nodes together' }),
+    memory_bytes: Count,
+    network_bytes_per_s: Count,
+  }),
+  /** `open`: of those that fire, the ones that are neither acknowledged nor silenced. */
+  alerts: Type.Object({ firing: Count, open: Count }),
+  /** Inputs and outputs of tasks that the controller keeps. */
+  files: Type.Object({
+    count: Count,
+    bytes: Type.Integer({ minimum: 0, description: 'what they take of its disk' }),
+    bytes_max: Type.Integer({ minimum: 0, description: 'past it the oldest go' }),
+    account_bytes_max: Type.Integer({
+      minimum: 0,
+      description: 'what an account that has sent nothing may add',
+    }),
+    is_disk_low: Type.Boolean({ description: 'there is hardly room for more' }),
+  }),
+  uptime_ms: Count,
+  store: Type.Object({ healthy: Type.Boolean(), message: nullable(Type.String()) }),
+});
+export type StatusView = Wire<typeof Status>;
+
+const Controller = Type.Object({
+  id: Type.String(),
+  name: Type.String(),
+  https: Type.String({ description: 'host:port' }),
+  link: Type.String({ description: 'host:port' }),
+});
+export type ControllerView = Wire<typeof Controller>;
+
+export const Cluster = namedObject('Cluster', {
+  id: Type.String(),
+  name: Type.String(),
+  domain: Type.String(),
+  created_at: Time,
+  ca_fingerprint: Type.String({ description: 'SHA-256 of the CA certificate (DER), hex' }),
+  controllers: Type.Array(Controller),
+});
+export type ClusterView = Wire<typeof Cluster>;
+
+export const cluster = verbsOf('cluster', {
+  status: verb({
+    at: 'GET /status',
+    does: 'How the cluster is',
+    needs: 'viewer',
+    gives: refTo(Status),
+  }),
+  show: verb({
+    at: 'GET /cluster',
+    does: 'What the cluster is, and where its controllers are',
+    needs: 'viewer',
+    gives: refTo(Cluster),
+  }),
+});

@@ -1,0 +1,83 @@
+import assert from 'node:assert/strict';
+import { existsSync } from 'node:fs';
+import { mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { restoreBackup } from '../daemon/commands.ts';
+import { createSystemClock } from '../lib/system/clock.ts';
+import { verifyBackup } from '../platform/store/sqlite/backup.ts';
+import { insert, newTask } from '../platform/store/testing/records.ts';
+import { storeAt, temporaryFolder } from '../platform/store/testing/sqlite-store.ts';
+import { createBackup, refuseHalfRestored } from './backup.ts';
+import { openIdentity } from './identity/identity-directory.ts';
+import { readMachineMarks } from './identity/local-identity.ts';
+
+/** A backup of a controller with one task, and a home that is not there yet. */
+async function setUp(context: TestContext, { settings = '', isFromHere = true } = {}) {
+  const folder = temporaryFolder(context);
+  const [old, backup, home] = ['old', 'backup', 'new'].map((name) => join(folder, name));
+  assert.ok(old && backup && home);
+  const here = await readMachineMarks(process.env);
+  const elsewhere = Object.fromEntries(Object.keys(here).map((mark) => [mark, ['another']]));
+  await openIdentity(old, isFromHere ? here : elsewhere);
+  await writeFile(join(old, 'muster.toml'), settings.replace('FOLDER', folder));
+  await writeFile(join(old, 'lending.json'), '{"is_on":false}');
+  const store = storeAt(context, join(old, 'store.sqlite'));
+  await store.open();
+  await store.commit([insert(newTask(1))]);
+  await createBackup(old, store, backup, createSystemClock());
+  return { folder, backup, home };
+}
+
+test('all that a controller needs comes back, with the rules for lending its machine', async (context) => {
+  const startedAt = Date.now();
+  const { backup, home } = await setUp(context);
+  const { createdAt, isMoved } = await restoreBackup(backup, home);
+  assert.ok(Date.parse(createdAt) >= startedAt && Date.parse(createdAt) <= Date.now());
+  assert.equal(isMoved, false);
+  const names = ['identity', 'lending.json', 'muster.toml', 'store.sqlite'];
+  assert.deepEqual((await readdir(home)).toSorted(), names);
+  assert.equal(verifyBackup(join(home, 'store.sqlite')).tasks, 1);
+  await assert.rejects(restoreBackup(backup, home), { code: 'CONFLICT' });
+});
+
+test('that a backup is of another machine is told', async (context) => {
+  if (Object.keys(await readMachineMarks(process.env)).length === 0) {
+    return context.skip('this machine cannot be told from another');
+  }
+  const { backup, home } = await setUp(context, { isFromHere: false });
+  assert.equal((await restoreBackup(backup, home)).isMoved, true);
+});
+
+test('the store goes where the settings say, and never over another one', async (context) => {
+  const settings = 'store = "sqlite:FOLDER/elsewhere/x.db"';
+  const { folder, backup, home } = await setUp(context, { settings });
+  const path = join(folder, 'elsewhere', 'x.db');
+  await mkdir(join(folder, 'elsewhere'));
+  await writeFile(path, 'of somebody else');
+  await assert.rejects(restoreBackup(backup, home), { code: 'CONFLICT', details: /x\.db/ });
+  assert.equal(await readFile(path, 'utf8'), 'of somebody else');
+  await rm(path);
+  await restoreBackup(backup, home);
+  assert.equal(verifyBackup(path).tasks, 1);
+  assert.equal(existsSync(join(home, 'store.sqlite')), false);
+});
+
+test('a restore that fails halfway leaves nothing behind, and can be done again', async (context) => {
+  const settings = 'store = "sqlite:FOLDER/file/below/x.db"';
+  const { folder, backup, home } = await setUp(context, { settings });
+  await writeFile(join(folder, 'file'), 'where a folder is needed');
+  await assert.rejects(restoreBackup(backup, home), { code: 'INVALID_CONFIG' });
+  assert.deepEqual(await readdir(home), []);
+  await rm(join(folder, 'file'));
+  await restoreBackup(backup, home);
+});
+
+test('no node starts where a restore was cut short, until it is done again', async (context) => {
+  const { backup, home } = await setUp(context);
+  await mkdir(join(home, 'restore.partial'), { recursive: true });
+  await mkdir(join(home, 'identity'));
+  await assert.rejects(refuseHalfRestored(home), { suggestion: /muster restore/ });
+  await restoreBackup(backup, home);
+  await refuseHalfRestored(home);
+});

@@ -1,0 +1,274 @@
+import { resolve } from 'node:path';
+import { type Cli, commandName, listing, showing } from '../../cli/cli.ts';
+import type { Tone } from '../../cli/output.ts';
+import { columnsOf, type View, viewOf } from '../../cli/render/column.ts';
+import type { BackupView } from '../../daemon/api.ts';
+import { formatDuration } from '../../lib/duration.ts';
+import { formatSize } from '../../lib/size.ts';
+import type { StatusView } from '../api.ts';
+import type { NetworkView, StrangerView } from '../discovery/api.ts';
+import { whyNothing } from '../enrolment/cli/join.ts';
+import type { MemberView } from '../gossip/api.ts';
+
+type Arguments = readonly string[];
+
+const backupView = viewOf<BackupView>('folder', {
+  folder: {},
+  files: { value: ({ files }) => files.length },
+});
+
+export async function backup(cli: Cli, [folder = '']: Arguments): Promise<void> {
+  const client = await cli.localClient();
+  await cli.showOne(backupView, await client.backup(resolve(folder)));
+}
+
+export async function restore(cli: Cli, [folder = '']: Arguments): Promise<void> {
+  const from = resolve(folder);
+  const { restoreBackup } = await cli.daemonCode.commands();
+  const { files, createdAt, isMoved } = await restoreBackup(from, cli.home);
+  await cli.showOne(backupView, { folder: from, files });
+  await cli.note(
+    `restored into ${cli.home}, as it was at ${createdAt}: nodes, users and keys that were removed since are back`,
+  );
+  await cli.note(
+    isMoved
+      ? `this is another machine; once the old one is gone for good: ${commandName()} up --moved`
+      : `now: ${commandName()} up`,
+  );
+}
+
+interface SettingView {
+  readonly key: string;
+  readonly value: string | null;
+  readonly origin: string;
+}
+
+const settingView: View<SettingView> = {
+  id: ({ key, value }) => `${key}=${value ?? ''}`,
+  columns: columnsOf<SettingView>({
+    key: { title: 'setting' },
+    value: { mayShrink: true },
+    origin: { mayShrink: true },
+  }),
+};
+
+export async function showConfig(
+  cli: Cli,
+  _: Arguments,
+  options: { config?: string },
+): Promise<void> {
+  const { readConfig } = await cli.daemonCode.config();
+  const configPath = options.config === undefined ? null : resolve(options.config);
+  const config = await readConfig(cli.home, { configPath });
+  const settings = Object.entries(config).map(([key, { text, origin, isSecret }]) => ({
+    key,
+    value: isSecret && text !== null ? '(secret)' : text,
+    origin,
+  }));
+  const home = {
+    key: 'home',
+    value: cli.home,
+    origin: cli.env['MUSTER_HOME'] ? 'MUSTER_HOME' : 'default',
+  };
+  await cli.showList(settingView, [home, ...settings], '');
+}
+
+export async function showNetwork(cli: Cli): Promise<void> {
+  const network = await cli.ask('GET /network');
+  const rows = networkRows(network);
+  if (cli.format === 'json') {
+    return cli.writeJson(network);
+  }
+  await cli.showList(networkView, rows, 'nobody is heard on this network');
+  if (cli.format !== 'table') return;
+  await cli.note(whyNothing({ ...network, clusters: [] }));
+  if (network.duplicate_at !== null) {
+    await cli.note(`another machine runs with the identity of this node: ${network.duplicate_at}`);
+  }
+}
+
+const tones: Readonly<Record<MemberView['status'], Tone>> = {
+  alive: 'ok',
+  leaving: 'warning',
+  left: 'off',
+  failed: 'danger',
+};
+
+const memberListView = viewOf<MemberView>('name', {
+  name: { mayShrink: true },
+  address: {},
+  status: { tone: (member) => tones[member.status] },
+  rtt_ms: { title: 'rtt', as: (ms) => `${ms.toFixed(1)} ms`, align: 'right' },
+  protocol: { align: 'right' },
+  tags: {
+    value: ({ tags }) =>
+      Object.entries(tags)
+        .map(([name, value]) => `${name}=${value}`)
+        .join(' '),
+    mayShrink: true,
+  },
+  node_id: [],
+});
+
+export const listMembers = listing(
+  memberListView,
+  (cli) => cli.ask('GET /members'),
+  'gossip has not begun yet',
+);
+
+function nodesText({ nodes }: StatusView): string {
+  const away = (['joining', 'suspect', 'offline', 'left'] as const)
+    .filter((state) => nodes[state] > 0)
+    .map((state) => `, ${nodes[state]} ${state}`);
+  return `${nodes.online} of ${nodes.total} online${away.join('')}`;
+}
+
+function tasksText({ tasks }: StatusView): string {
+  const states = [
+    'running',
+    'assigned',
+    'queued',
+    'pending',
+    'completed',
+    'failed',
+    'timeout',
+    'cancelled',
+  ] as const;
+  const parts = states.filter((state) => tasks[state] > 0);
+  return parts.map((state) => `${tasks[state]} ${state}`).join(', ') || 'none yet';
+}
+
+const statusView: View<StatusView> = {
+  id: (status) => status.cluster.id,
+  columns: [
+    {
+      key: 'cluster',
+      value: ({ cluster }) => cluster.name,
+      text: ({ cluster }) => `${cluster.name} (${cluster.id})`,
+    },
+    {
+      key: 'node',
+      value: ({ node }) => node.name,
+      text: ({ node }) => `${node.name} (${node.roles.join(', ')}), Muster ${node.version}`,
+    },
+    {
+      key: 'nodes',
+      value: ({ nodes }) => nodes.total,
+      text: nodesText,
+      tone: ({ nodes }) => (nodes.online === nodes.total ? 'ok' : 'warning'),
+    },
+    { key: 'tasks', value: ({ tasks }) => tasks.running, text: tasksText },
+    {
+      key: 'alerts',
+      value: ({ alerts }) => alerts.firing,
+      text: ({ alerts: { firing, open } }) =>
+        firing === open || firing === 0
+          ? String(firing || 'none')
+          : `${firing}, ${open} of them open`,
+      tone: ({ alerts }) => (alerts.open > 0 ? 'danger' : 'plain'),
+    },
+    {
+      key: 'cpus',
+      value: ({ resources }) => resources.cpus_total,
+      text: ({ resources }) =>
+        `${Math.round(resources.cpus_reserved * 10) / 10} of ${resources.cpus_total} reserved`,
+    },
+    {
+      key: 'memory',
+      value: ({ resources }) => resources.memory_total_bytes,
+      text: ({ resources: { memory_reserved_bytes, memory_total_bytes } }) =>
+        `${formatSize(memory_reserved_bytes)} of ${formatSize(memory_total_bytes)} reserved`,
+    },
+    {
+      key: 'gpus',
+      value: ({ resources }) => resources.gpus_total,
+      text: ({ resources: { gpus_total: total, gpus_reserved: held } }) =>
+        total === 0 ? 'none' : `${held} of ${total} reserved`,
+    },
+    {
+      key: 'files',
+      title: 'files of tasks',
+      value: ({ files }) => files.bytes,
+      text: ({ files }) =>
+        `${formatSize(files.bytes)} of ${formatSize(files.bytes_max)} kept; ` +
+        (files.is_disk_low
+          ? 'the disk is nearly full, so the oldest go'
+          : `one account may add ${formatSize(files.account_bytes_max)}`),
+      tone: ({ files }) =>
+        files.is_disk_low ? 'danger' : files.bytes > 0.9 * files.bytes_max ? 'warning' : 'plain',
+    },
+    {
+      key: 'footprint',
+      title: 'Muster itself',
+      value: ({ footprint }) => footprint.memory_bytes,
+      text: ({ footprint: { cpu_percent, memory_bytes, network_bytes_per_s } }) =>
+        `${cpu_percent} % of a core, ${formatSize(memory_bytes)}, ` +
+        `about ${formatSize(network_bytes_per_s)}/s on the network`,
+    },
+    {
+      key: 'store',
+      value: ({ store }) => (store.healthy ? 'healthy' : (store.message ?? 'not healthy')),
+      tone: ({ store }) => (store.healthy ? 'ok' : 'danger'),
+    },
+    {
+      key: 'uptime',
+      value: (status) => status.uptime_ms,
+      text: (s) => formatDuration(s.uptime_ms),
+    },
+  ],
+};
+
+export const showStatus = showing(statusView, (cli) => cli.ask('GET /status'));
+
+/** One machine that is heard, member or not. */
+interface NetworkRow {
+  readonly id: string;
+  readonly name: string;
+  readonly what: string;
+  readonly tone: Tone;
+  readonly cluster: string | null;
+  readonly address: string;
+  readonly gpus: number;
+  readonly age_ms: number;
+}
+
+/** What people call the kinds of strangers. */
+const kinds: Readonly<Record<StrangerView['kind'], string>> = {
+  foreign: 'another cluster',
+  joining: 'wants to join',
+  unproven: 'says to be a member, without proof',
+  unconfirmed: 'member with a wrong clock, does not answer',
+  unsigned: 'CoreLink, not signed',
+};
+
+/** Members first. */
+function networkRows({ nodes, strangers }: NetworkView): readonly NetworkRow[] {
+  return [
+    ...nodes.map((node) => ({
+      ...node,
+      what: node.state === 'online' ? 'member' : 'member, silent',
+      tone: node.state === 'online' ? ('ok' as const) : ('warning' as const),
+      cluster: null,
+    })),
+    ...strangers.map((stranger) => ({
+      ...stranger,
+      what: kinds[stranger.kind],
+      tone: stranger.kind === 'unproven' ? ('danger' as const) : ('off' as const),
+    })),
+  ];
+}
+
+const networkView = viewOf<NetworkRow>('id', {
+  name: { mayShrink: true },
+  what: { tone: ({ tone }) => tone },
+  cluster: { mayShrink: true },
+  address: {},
+  gpus: { align: 'right' },
+  age_ms: {
+    title: 'heard',
+    as: (ms) => `${formatDuration(Math.floor(ms / 1000) * 1000)} ago`,
+    align: 'right',
+  },
+  id: { mayShrink: true },
+  tone: [],
+});

@@ -1,0 +1,131 @@
+import type { Clock } from '../lib/ports/clock.ts';
+import { isoTime } from '../lib/wall-time.ts';
+import type { Alerts } from '../observability/alerts/controller/alerts.ts';
+import type { Operations } from '../platform/http/api/endpoint.ts';
+import type { Queue } from '../tasks/controller/queue.ts';
+import type { Retention } from '../tasks/controller/retention.ts';
+import type { Uploads } from '../tasks/controller/uploads.ts';
+import type { NodeStatus } from '../tasks/model/scheduler/fleet-node.ts';
+import type { TaskState } from '../tasks/model/states.ts';
+import type { Blobs } from '../tasks/ports/blobs.ts';
+import type { ClusterView, ControllerView, StatusView, cluster as verbs } from './api.ts';
+import type { ClusterRecord } from './identity/model/node-record.ts';
+import type { Authority } from './identity/ports.ts';
+
+/** The node that answers, for people. */
+export type ThisNode = StatusView['node'];
+
+/** What the operations on the cluster are made of. */
+export interface ClusterOperationsParts {
+  readonly queue: Queue;
+  readonly clock: Clock;
+  readonly alerts: Alerts;
+  readonly blobs: Blobs;
+  readonly retention: Retention;
+  readonly uploads: Pick<Uploads, 'accountBytesMax'>;
+  readonly cluster: ClusterRecord;
+  readonly ca: Pick<Authority, 'fingerprint'>;
+  node(): ThisNode;
+  controllers(): readonly ControllerView[];
+}
+
+/** The cluster as a whole. */
+export function clusterOperations(
+  parts: ClusterOperationsParts,
+): Operations<typeof verbs, unknown> {
+  const { queue, clock, alerts, blobs, retention, uploads, cluster, node, ca, controllers } = parts;
+  const startedMs = clock.now();
+  return {
+    async status() {
+      const nodes = queue.nodes();
+      const online = nodes.filter(({ state }) => state === 'online');
+      return {
+        cluster: { id: cluster.id, name: cluster.name },
+        node: node(),
+        nodes: nodeCounts(nodes),
+        tasks: allCounts(await queue.counts()),
+        resources: resourceSums(online),
+        footprint: footprintOf(online),
+        alerts: { firing: alerts.firing.length, open: alerts.openCount },
+        files: {
+          count: blobs.usage.files,
+          bytes: blobs.usage.bytes,
+          bytes_max: retention.bytesMax,
+          account_bytes_max: uploads.accountBytesMax,
+          is_disk_low: blobs.isDiskLow,
+        },
+        uptime_ms: Math.round(clock.now() - startedMs),
+        store: queue.storeHealth(),
+      };
+    },
+    show: () => clusterView({ ...cluster, caFingerprint: ca.fingerprint }, controllers()),
+  };
+}
+
+function nodeCounts(nodes: readonly NodeStatus[]): StatusView['nodes'] {
+  const counts = { total: 0, joining: 0, online: 0, suspect: 0, offline: 0, left: 0 };
+  for (const { state } of nodes) {
+    if (state === 'removed') continue;
+    counts.total += 1;
+    counts[state] += 1;
+  }
+  return counts;
+}
+
+/** Of the nodes that are there. */
+function resourceSums(online: readonly NodeStatus[]): StatusView['resources'] {
+  const sum = (of: (node: NodeStatus) => number) => sumOf(online.map(of));
+  return {
+    cpus_total: sum(({ capacity }) => capacity.milliCpus) / 1000,
+    cpus_reserved: sum(({ reserved }) => reserved.milliCpus) / 1000,
+    memory_total_bytes: sum(({ capacity }) => capacity.memoryBytes),
+    memory_reserved_bytes: sum(({ reserved }) => reserved.memoryBytes),
+    gpus_total: sum(({ gpuCount }) => gpuCount),
+    gpus_reserved: sum(({ gpusHeld }) => gpusHeld),
+  };
+}
+
+function footprintOf(online: readonly NodeStatus[]): StatusView['footprint'] {
+  const own = online.map(({ metrics }) => metrics.muster);
+  return {
+    cpu_percent: Math.round(10 * sumOf(own.map((it) => it?.cpu_percent ?? 0))) / 10,
+    memory_bytes: sumOf(own.map((it) => it?.memory_bytes ?? 0)),
+    network_bytes_per_s: Math.round(sumOf(own.map((it) => it?.network_bytes_per_s ?? 0))),
+  };
+}
+
+export function sumOf(values: readonly number[]): number {
+  return values.reduce((sum, value) => sum + value, 0);
+}
+
+/** The cluster, and where its controllers are now. */
+export function clusterView(
+  cluster: ClusterRecord,
+  controllers: readonly ControllerView[],
+): ClusterView {
+  return {
+    id: cluster.id,
+    name: cluster.name,
+    domain: cluster.domain,
+    created_at: isoTime(cluster.createdAt),
+    ca_fingerprint: cluster.caFingerprint,
+    controllers,
+  };
+}
+
+/** Every state with its count. */
+export function allCounts(
+  counts: Readonly<Partial<Record<TaskState, number>>>,
+): Record<TaskState, number> {
+  return {
+    pending: 0,
+    queued: 0,
+    assigned: 0,
+    running: 0,
+    completed: 0,
+    failed: 0,
+    cancelled: 0,
+    timeout: 0,
+    ...counts,
+  };
+}

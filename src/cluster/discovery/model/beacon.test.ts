@@ -1,0 +1,448 @@
+import assert from 'node:assert/strict';
+import { describe, test } from 'node:test';
+import { limits } from '../../../lib/limits.ts';
+import {
+  clusterKey,
+  homeCluster,
+  otherCluster,
+  runLan,
+  startMs,
+  TestNode,
+  testBeaconOptions,
+  testFacts,
+  testKey,
+  testSeal,
+} from '../testing/beacons.ts';
+import { Beacon } from './beacon.ts';
+import { parseJson } from './canonical-json.ts';
+import { encodeBeacon } from './codec.ts';
+import type { BeaconMessage } from './messages.ts';
+import { channelOf, presenceOf } from './neighbours.ts';
+import { beaconTimings } from './timing.ts';
+
+const idsHeardBy = (node: TestNode, now: number) => node.beacon.neighbours(now).map(({ id }) => id);
+const at = (now: number, clockMs = startMs) => ({ now, wallNow: clockMs + now });
+
+/** The first heartbeat that a new node sends. */
+function heartbeatOf(node: TestNode, now = 0): Uint8Array {
+  node.beacon.tick(at(now));
+  const [first] = node.beacon.drain();
+  assert.ok(first);
+  return first.bytes;
+}
+
+/** A heartbeat of any node, as its owner could make it. */
+function madeBy(
+  name: string,
+  changes: Partial<BeaconMessage['from']> & { seq?: number },
+  epochMs = startMs,
+) {
+  const { nodeId, publicKey } = testKey(name);
+  const { seq = 1, ...from } = changes;
+  const message: BeaconMessage = {
+    type: 'heartbeat',
+    from: {
+      node_id: nodeId,
+      cluster: homeCluster,
+      boot: '0'.repeat(24),
+      pub: Buffer.from(publicKey).toString('hex'),
+      ...from,
+    },
+    record: {
+      ...testFacts({ name }),
+      card: '',
+      seq,
+      timestamp: '',
+      epoch: Math.floor(epochMs / 1000),
+      every_ms: 5000,
+    },
+  };
+  return encodeBeacon(message, testSeal({ name, cluster: message.from.cluster }));
+}
+
+describe('a beacon', () => {
+  test('members on one LAN hear each other, with their cards', () => {
+    const card = { hostname: 'nas', text: 'ü"\\'.repeat(300) };
+    const a = new TestNode({ name: 'a', address: '10.0.0.1', card }, 0, 1);
+    const b = new TestNode({ name: 'b', address: '10.0.0.2' }, 0, 2);
+    runLan([a, b], 0, 6000);
+    assert.deepEqual(idsHeardBy(a, 6000), [b.nodeId]);
+    const [heard] = b.beacon.neighbours(6000);
+    assert.ok(heard);
+    assert.deepEqual([heard.record.name, heard.address, heard.card], ['a', a.address, card]);
+  });
+
+  test('a node that falls silent is stale after 20 s and gone after 60 s, when somebody looks', () => {
+    const a = new TestNode({ name: 'a', address: '10.0.0.1' }, 0);
+    const b = new TestNode({ name: 'b', address: '10.0.0.2' }, 0);
+    a.beacon.receive(at(0), b.address, 'multicast', heartbeatOf(b));
+    const presence = (now: number) => a.beacon.neighbours(now).map((node) => presenceOf(node, now));
+    assert.deepEqual(presence(19_999), ['online']);
+    assert.deepEqual(presence(20_000), ['stale']);
+    assert.deepEqual(presence(59_999), ['stale']);
+    assert.deepEqual(presence(60_000), []);
+  });
+
+  test('a node that speaks rarely to spare its battery is waited for longer', () => {
+    const listener = new TestNode({ name: 'l' }, 0);
+    const phone = new Beacon(
+      { ...testBeaconOptions({ name: 'phone' }), timing: beaconTimings.metered },
+      0,
+    );
+    phone.tick(at(0));
+    assert.ok(phone.wakeAt() >= 8000);
+    const [sent] = phone.drain();
+    assert.ok(sent);
+    listener.beacon.receive(at(0), { host: '10.0.0.1', port: 1 }, 'multicast', sent.bytes);
+    const presence = (now: number) =>
+      listener.beacon.neighbours(now).map((node) => presenceOf(node, now));
+    assert.deepEqual(
+      [presence(119_000), presence(121_000), presence(361_000)],
+      [['online'], ['stale'], []],
+    );
+  });
+
+  test('what a node has said to all costs it nothing when it hears that itself', () => {
+    const node = new TestNode({ name: 'a', address: '10.0.0.1' }, 0);
+    node.beacon.hurry(0);
+    node.beacon.tick(at(0));
+    const heartbeats = node.beacon.drain().filter(({ to }) => to === null);
+    for (const { bytes } of heartbeats) {
+      node.beacon.receive(at(1), node.address, 'multicast', bytes);
+    }
+    const { received, repeated, own } = node.beacon.counters;
+    assert.deepEqual([heartbeats.length, received, repeated, own], [1, 1, 1, 0]);
+  });
+
+  test('a restart is accepted at once, and what was said before it never again', () => {
+    const listener = new TestNode({ name: 'l' }, 0);
+    const from = { host: '10.0.0.2', port: 47_101 };
+    const [before, after] = ['1', '2'].map((digit) => `0${digit.repeat(23)}`);
+    assert.ok(before && after);
+    for (const [boot, seq] of [
+      [before, 8],
+      [after, 1],
+      [before, 9],
+    ] as const) {
+      listener.beacon.receive(at(0), from, 'multicast', madeBy('x', { boot, seq }));
+    }
+    const { first, restarted, stale } = listener.beacon.counters;
+    assert.deepEqual({ first, restarted, stale }, { first: 1, restarted: 1, stale: 1 });
+  });
+
+  test('a newer start wins over any number', () => {
+    const listener = new TestNode({ name: 'l' }, 0);
+    const from = { host: '10.0.0.1', port: 1 };
+    listener.beacon.receive(
+      at(0),
+      from,
+      'multicast',
+      madeBy('x', { boot: `0${'1'.repeat(23)}`, seq: Number.MAX_SAFE_INTEGER }),
+    );
+    listener.beacon.receive(
+      at(0),
+      from,
+      'multicast',
+      madeBy('x', { boot: `0${'2'.repeat(23)}`, seq: 0 }),
+    );
+    assert.equal(listener.beacon.counters.restarted, 1);
+  });
+
+  test('the same heartbeat by two ways counts once', () => {
+    const listener = new TestNode({ name: 'l' }, 0);
+    const bytes = madeBy('x', {});
+    listener.beacon.receive(at(0), { host: '10.0.0.1', port: 1 }, 'multicast', bytes);
+    listener.beacon.receive(at(9000), { host: '10.0.0.9', port: 1 }, 'multicast', bytes);
+    assert.equal(listener.beacon.counters.repeated, 1);
+    assert.equal(listener.beacon.neighbours(9000)[0]?.heardAtMs, 0);
+  });
+
+  test('questions go where a node signed to be, not where a repeater is', () => {
+    const listener = new TestNode({ name: 'l' }, 0);
+    listener.beacon.receive(at(0), { host: '10.0.0.66', port: 5 }, 'multicast', madeBy('x', {}));
+    assert.deepEqual(listener.beacon.neighbours(0)[0]?.address, { host: '10.0.0.1', port: 5 });
+  });
+
+  test('a heartbeat that was captured long ago does not bring a node back', () => {
+    const listener = new TestNode({ name: 'l' }, 0);
+    const old = madeBy('x', {}, startMs);
+    listener.beacon.receive(at(61_000), { host: '10.0.0.2', port: 1 }, 'multicast', old);
+    assert.deepEqual(idsHeardBy(listener, 61_000), []);
+    assert.deepEqual(
+      listener.beacon.strangers(61_000).map(({ kind }) => kind),
+      ['unconfirmed'],
+    );
+  });
+
+  test('a node whose clock is wrong is believed once it has answered', () => {
+    const right = new TestNode({ name: 'right', address: '10.0.0.1' }, 0, 1);
+    const wrong = new TestNode({ name: 'wrong', address: '10.0.0.2' }, 0, 2);
+    wrong.clockAheadMs = -50 * 365 * 86_400_000;
+    runLan([right, wrong], 0, 20_000);
+    assert.deepEqual(idsHeardBy(right, 20_000), [wrong.nodeId]);
+    assert.deepEqual(idsHeardBy(wrong, 20_000), [right.nodeId]);
+    assert.deepEqual(right.beacon.strangers(20_000), []);
+    assert.equal(right.beacon.counters.unconfirmed, 1);
+  });
+
+  test('where multicast does not work, one address that is known is enough for both sides', () => {
+    const a = new TestNode({ name: 'a', address: '10.0.0.1' }, 0, 1);
+    const b = new TestNode({ name: 'b', address: '10.0.0.2' }, 0, 2);
+    a.beacon.setPeers([{ host: '10.0.0.2', port: 47_101 }]);
+    runLan([a, b], 0, 300_000, (_from, _to, isMulticast) => !isMulticast);
+    for (const [node, other] of [
+      [a, b],
+      [b, a],
+    ] as const) {
+      const [heard] = node.beacon.neighbours(300_000);
+      assert.ok(heard, `${node.nodeId} hears nobody`);
+      assert.deepEqual(
+        [heard.id, channelOf(heard, 300_000), presenceOf(heard, 300_000)],
+        [other.nodeId, 'unicast', 'online'],
+      );
+    }
+  });
+
+  test('two clusters on one LAN stay apart', () => {
+    const home = ['a', 'b'].map((name, i) => new TestNode({ name, address: `10.0.0.${i}` }, 0, i));
+    const other = ['c', 'd'].map(
+      (name, i) => new TestNode({ name, address: `10.0.1.${i}`, cluster: otherCluster }, 0, 9 + i),
+    );
+    runLan([...home, ...other], 0, 6000);
+    const [a, b] = home;
+    assert.ok(a && b);
+    assert.deepEqual(idsHeardBy(a, 6000), [b.nodeId]);
+    const seen = a.beacon.strangers(6000).map(({ kind, id }) => [kind, id]);
+    assert.deepEqual(
+      seen,
+      other.map(({ nodeId }) => ['foreign', nodeId]),
+    );
+  });
+
+  test('who says to be of this cluster but has not its key is shown apart', () => {
+    const listener = new TestNode({ name: 'l' }, 0);
+    const thief = new TestNode({ name: 'thief', proofKeys: [clusterKey(otherCluster)] }, 0);
+    const naked = new TestNode({ name: 'naked', proofKeys: [] }, 0);
+    for (const node of [thief, naked])
+      listener.beacon.receive(at(0), node.address, 'multicast', heartbeatOf(node));
+    assert.deepEqual(idsHeardBy(listener, 0), []);
+    assert.deepEqual(
+      listener.beacon.strangers(0).map(({ kind }) => kind),
+      ['unproven', 'unproven'],
+    );
+  });
+
+  test('during a change of the gossip key, members with the old one and with the new one are members', () => {
+    const [newer, older] = [clusterKey('newer'), clusterKey('older')];
+    const both = new TestNode({ name: 'both', proofKeys: [newer, older] }, 0);
+    for (const [name, key] of [
+      ['n', newer],
+      ['o', older],
+    ] as const) {
+      const node = new TestNode({ name, proofKeys: [key] }, 0);
+      both.beacon.receive(at(0), node.address, 'multicast', heartbeatOf(node));
+    }
+    assert.equal(both.beacon.counters.first, 2);
+  });
+
+  test('CoreLink nodes are shown apart, by what they call themselves', () => {
+    const listener = new TestNode({ name: 'l' }, 0);
+    const heartbeat = {
+      type: 'heartbeat',
+      node_id: 'rig<script>',
+      gpus: [{ id: 0, model: 'RTX', limit: '3.0 x 4' }],
+      timestamp: '20FEB26 01:02:03utc',
+      seq: 9e99,
+      net_kbps: 1,
+      epoch: 5,
+      link_speed: 1000,
+      link_speed_max: 1000,
+      ntp_drift: 0.1,
+    };
+    listener.beacon.receive(
+      at(0),
+      { host: '10.0.0.7', port: 9 },
+      'multicast',
+      Buffer.from(JSON.stringify(heartbeat)),
+    );
+    const [stranger] = listener.beacon.strangers(0);
+    assert.ok(stranger);
+    assert.deepEqual(
+      [stranger.kind, stranger.name, stranger.gpus, stranger.host],
+      ['unsigned', 'rig<script>', 1, '10.0.0.7'],
+    );
+  });
+
+  test('a machine that wants to join is answered by a controller at once', () => {
+    const controller = new TestNode(
+      { name: 'c', roles: ['controller'], address: '10.0.0.1' },
+      0,
+      1,
+    );
+    runLan([controller], 0, 2000);
+    const newcomer = new TestNode({ name: 'new', cluster: '', address: '10.0.0.2' }, 2000, 2);
+    runLan([controller, newcomer], 2000, 3000);
+    const [seen] = newcomer.beacon.strangers(3000);
+    assert.ok(seen);
+    assert.deepEqual(
+      [seen.kind, seen.cluster, seen.clusterName, seen.roles],
+      ['foreign', homeCluster, 'home', ['controller']],
+    );
+    assert.deepEqual(
+      controller.beacon.strangers(3000).map(({ kind }) => kind),
+      ['joining'],
+    );
+  });
+
+  test('a second machine with the same key is noticed, an old capture of our own is not taken for one', () => {
+    const node = new TestNode({ name: 'x', startedAtMs: startMs + 5000 }, 0);
+    const older = new TestNode({ name: 'x', startedAtMs: startMs }, 0);
+    const twin = new TestNode({ name: 'x', startedAtMs: startMs + 9000 }, 0);
+    node.beacon.receive(at(1), { host: '10.0.0.5', port: 1 }, 'multicast', heartbeatOf(older));
+    assert.equal(node.beacon.duplicate, null);
+    node.beacon.receive(at(2), { host: '10.0.0.6', port: 1 }, 'multicast', heartbeatOf(twin));
+    assert.deepEqual(node.beacon.duplicate, { host: '10.0.0.6', atMs: 2 });
+    assert.deepEqual(idsHeardBy(node, 2), []);
+  });
+
+  test('a change of one byte anywhere is noticed', () => {
+    const listener = new TestNode({ name: 'l' }, 0);
+    const bytes = madeBy('x', {});
+    for (let i = 0; i < bytes.length; i += 7) {
+      const changed = Uint8Array.from(bytes);
+      changed[i] = (changed[i] ?? 0) ^ 1;
+      listener.beacon.receive(
+        at(i * 1000, startMs - i * 1000),
+        { host: '10.0.0.2', port: 1 },
+        'multicast',
+        changed,
+      );
+    }
+    assert.deepEqual(idsHeardBy(listener, 0), []);
+    assert.equal(listener.beacon.counters.first, 0);
+  });
+
+  test('an answer that nobody asked for changes nothing', () => {
+    const a = new TestNode({ name: 'a' }, 0);
+    const { nodeId, publicKey } = testKey('x');
+    const from = {
+      node_id: nodeId,
+      cluster: homeCluster,
+      boot: 'f'.repeat(24),
+      pub: Buffer.from(publicKey).toString('hex'),
+    };
+    const record = {
+      ...testFacts({ name: 'x' }),
+      card: '',
+      seq: 1,
+      timestamp: '',
+      epoch: 0,
+      every_ms: 5000,
+    };
+    const answer = encodeBeacon(
+      { type: 'digest_resp', from, nonce: '00'.repeat(8), record, part: null },
+      testSeal({ name: 'x' }),
+    );
+    a.beacon.receive(at(0), { host: '10.0.0.2', port: 1 }, 'unicast', answer);
+    assert.deepEqual([a.beacon.counters.unanswered, idsHeardBy(a, 0)], [1, []]);
+  });
+
+  test('with more GPUs than fit, a heartbeat stays within one MTU', () => {
+    const gpus = Array.from({ length: limits.beaconGpusMax }, (_, id) => ({
+      id,
+      model: 'NVIDIA GeForce RTX 4090',
+      limit: '4.0 x 16',
+    }));
+    const bytes = heartbeatOf(new TestNode({ name: 'rig', gpus }, 0));
+    assert.ok(bytes.length <= limits.beaconBytesMax);
+    const message = parseJson(Buffer.from(bytes).toString(), 9);
+    const shown = (message as { gpus: readonly unknown[] }).gpus.length;
+    assert.ok(shown >= 6 && shown < gpus.length, `${shown} of them are shown`);
+  });
+
+  test('with the longest names and addresses there are, it still speaks', () => {
+    const self = testBeaconOptions({ name: 'n' }).self;
+    const facts = {
+      ...self.facts(),
+      name: 'n'.repeat(limits.nodeNameLengthMax),
+      cluster_name: 'c'.repeat(limits.nodeNameLengthMax),
+      roles: ['controller', 'worker', 'gateway', 'memory'],
+      ver: '100.100.100-alpha.100',
+      addr: Array.from(
+        { length: limits.beaconAddressesMax },
+        (_, i) => `fe80:1111:2222:3333:4444:5555:6666:777${i}`,
+      ),
+      gpus: [{ id: 0, model: 'm'.repeat(128), limit: '16.0 x 16' }],
+    };
+    const options = { ...testBeaconOptions({ name: 'n' }), self: { ...self, facts: () => facts } };
+    const beacon = new Beacon(options, 0);
+    beacon.tick(at(0));
+    const [sent] = beacon.drain();
+    assert.ok(sent && sent.bytes.length <= limits.beaconBytesMax);
+    assert.equal(beacon.unfit, 0);
+  });
+
+  test('ten thousand packets of garbage per second from one address cost members nothing', () => {
+    const listener = new TestNode({ name: 'l' }, 0);
+    const attacker = { host: '10.6.6.6', port: 6 };
+    for (let i = 0; i < 10_000; i++) {
+      listener.beacon.receive(at(i / 10), attacker, 'multicast', new Uint8Array(1000).fill(i));
+    }
+    listener.beacon.receive(at(1000), { host: '10.0.0.1', port: 1 }, 'multicast', madeBy('x', {}));
+    const { received, throttled, malformed, first } = listener.beacon.counters;
+    assert.deepEqual([received, first], [10_001, 1]);
+    assert.equal(throttled + malformed, 10_000);
+    assert.ok(malformed <= 4 * limits.beaconsPerSourceMax);
+  });
+
+  test('strangers are bounded in all, and from one address', () => {
+    const listener = new TestNode({ name: 'l' }, 0);
+    for (let i = 0; i < 3000; i++) {
+      const name = JSON.stringify({ type: 'heartbeat', node_id: `s${i}`, gpus: [] });
+      listener.beacon.receive(
+        at(i * 10),
+        { host: `10.1.${i % 250}.1`, port: 1 },
+        'multicast',
+        Buffer.from(name),
+      );
+      const one = JSON.stringify({ type: 'heartbeat', node_id: `t${i}`, gpus: [] });
+      listener.beacon.receive(
+        at(i * 10),
+        { host: '10.2.2.2', port: 1 },
+        'multicast',
+        Buffer.from(one),
+      );
+    }
+    const seen = listener.beacon.strangers(29_990);
+    assert.equal(seen.length, limits.beaconStrangersMax);
+    const fromOne = seen.filter(({ host }) => host === '10.2.2.2').length;
+    assert.ok(fromOne > 0 && fromOne <= limits.beaconStrangersPerAddressMax);
+    assert.ok(listener.beacon.counters.crowded > 0);
+  });
+
+  test('who has many addresses hides nobody, and silences no member', () => {
+    const listener = new TestNode({ name: 'l' }, 0);
+    const member = new TestNode({ name: 'm', address: '10.3.3.3' }, 0);
+    const say = (now: number, host: string, name: string) => {
+      const text = JSON.stringify({ type: 'heartbeat', node_id: name, gpus: [] });
+      listener.beacon.receive(at(now), { host, port: 1 }, 'multicast', Buffer.from(text));
+    };
+    const hearMember = (now: number) => {
+      const { throttled } = listener.beacon.counters;
+      member.beacon.hurry(now);
+      member.beacon.tick(at(now));
+      const said = member.beacon.drain();
+      assert.ok(said.length > 0);
+      for (const { bytes } of said)
+        listener.beacon.receive(at(now), member.address, 'multicast', bytes);
+      assert.equal(listener.beacon.counters.throttled, throttled);
+    };
+    hearMember(0);
+    for (let i = 0; i < limits.beaconStrangersMax; i++) say(i, `2001:db8:1:${i}::1`, `s${i}`);
+    say(1000, '192.0.2.1', 'honest');
+    assert.ok(listener.beacon.strangers(1000).some(({ name }) => name === 'honest'));
+    for (let i = 0; i < 10_000; i++) say(9000, `2001:db8:2:${i}::1`, `t${i}`);
+    assert.ok(listener.beacon.counters.throttled > 0);
+    hearMember(9000);
+  });
+});

@@ -1,0 +1,338 @@
+import { concatBytes, equalBytes, fromHex, toHex } from '../../../lib/bytes.ts';
+import { limits } from '../../../lib/limits.ts';
+import { ipToBytes } from '../../gossip/model/swim/address.ts';
+import { nodeIdOfKey } from '../../identity/model/node-id.ts';
+import {
+  canonicalJson,
+  hexField,
+  integerField,
+  isList,
+  isObject,
+  type Json,
+  type JsonObject,
+  listField,
+  numberField,
+  parseJson,
+  textField,
+} from './canonical-json.ts';
+import {
+  type BeaconGpu,
+  type BeaconMessage,
+  type BeaconPorts,
+  type BeaconRecord,
+  type BeaconSender,
+  beaconVersion,
+  bootBytes,
+  type CardPart,
+  cardDigestBytes,
+  clusterIdBytes,
+  nonceBytes,
+  proofBytes,
+  signatureBytes,
+} from './messages.ts';
+import { announcedMsMax, announcedMsMin } from './timing.ts';
+
+/** Cryptography, handed in by the caller. */
+export interface BeaconCrypto {
+  readonly sha256: (data: Uint8Array) => Uint8Array;
+  readonly hmacSha256: (key: Uint8Array, data: Uint8Array) => Uint8Array;
+  /** @param publicKey raw Ed25519 key */
+  readonly verify: (publicKey: Uint8Array, data: Uint8Array, signature: Uint8Array) => boolean;
+}
+
+/** What a node signs with, and the keys that prove its membership. */
+export interface BeaconSeal {
+  readonly crypto: BeaconCrypto;
+  /** Ed25519, by the identity key. */
+  readonly sign: (data: Uint8Array) => Uint8Array;
+  /** See `proofKey`; the first is used, all are accepted. Empty: in no cluster. */
+  readonly proofKeys: readonly Uint8Array[];
+}
+
+const encoder = new TextEncoder();
+const signatureDomain = encoder.encode('muster beacon 2\0');
+const proofDomain = encoder.encode('muster beacon proof 2');
+
+/** The key of the proofs of membership, made of the cluster's gossip key: whoever has that is a member. */
+export function proofKey({ hmacSha256 }: BeaconCrypto, gossipKey: Uint8Array): Uint8Array {
+  return hmacSha256(gossipKey, proofDomain);
+}
+
+/** What proof and signature are made of: the message without them, in its canonical form. */
+function signedBytes(message: JsonObject): Uint8Array {
+  const { proof: _proof, sig: _sig, ...body } = message;
+  return encoder.encode(canonicalJson(body));
+}
+
+function proofOf({ hmacSha256 }: BeaconCrypto, key: Uint8Array, body: Uint8Array): string {
+  return toHex(hmacSha256(key, body).subarray(0, proofBytes));
+}
+
+function statementOf(body: Uint8Array): Uint8Array {
+  return concatBytes(signatureDomain, body);
+}
+
+/** The datagram, with proof and signature. */
+export function encodeBeacon(
+  beacon: BeaconMessage,
+  { crypto, sign, proofKeys }: BeaconSeal,
+): Uint8Array {
+  const message = wireForm(beacon);
+  const body = signedBytes(message);
+  const [key] = proofKeys;
+  const proof = key === undefined ? {} : { proof: proofOf(crypto, key, body) };
+  const sig = toHex(sign(statementOf(body)));
+  return encoder.encode(canonicalJson({ ...message, ...proof, sig }));
+}
+
+function wireForm(beacon: BeaconMessage): JsonObject {
+  const head = { type: beacon.type, v: beaconVersion, ...beacon.from };
+  switch (beacon.type) {
+    case 'heartbeat':
+      return { ...head, ...recordForm(beacon.record) };
+    case 'digest_req': {
+      const { target, seq, nonce, card } = beacon;
+      return { ...head, target, digest: { [target]: seq }, nonce, card };
+    }
+    case 'digest_resp': {
+      const { nonce, record, part } = beacon;
+      const updates = record === null ? [] : [recordForm(record)];
+      return { ...head, nonce, updates, ...(part === null ? {} : { card_part: { ...part } }) };
+    }
+  }
+}
+
+/** Interfaces are not index signatures; spread, they are plain JSON. */
+function recordForm(record: BeaconRecord): JsonObject {
+  const { gpus, ports, ...rest } = record;
+  return { ...rest, gpus: gpus.map((gpu) => ({ ...gpu })), ports: { ...ports } };
+}
+
+const seqMax = Number.MAX_SAFE_INTEGER;
+const kbpsMax = 1e12;
+const addressLengthMax = 64;
+const roleLengthMax = 32;
+const versionLengthMax = 64;
+const modelLengthMax = 128;
+const pcieLengthMax = 32;
+/** Characters of a card in one part: they fit a beacon even when each needs a backslash. */
+export const cardPartLengthMax = 384;
+const cardPartsMax = Math.ceil(limits.beaconCardBytesMax / cardPartLengthMax);
+
+/** Hex of so many bytes, or nothing. */
+function optionalHex(value: Json | undefined, bytes: number): string | undefined {
+  return value === '' ? '' : hexField(value, bytes);
+}
+
+/** The message in checked form; undefined when a field is not as it should be. Looks at no signature. */
+export function decodeBeacon(message: JsonObject): BeaconMessage | undefined {
+  const from = senderOf(message);
+  if (from === undefined) return undefined;
+  switch (message['type']) {
+    case 'heartbeat': {
+      const record = recordOf(message);
+      return record && { type: 'heartbeat', from, record };
+    }
+    case 'digest_req':
+      return requestOf(message, from);
+    case 'digest_resp':
+      return responseOf(message, from);
+    default:
+      return undefined;
+  }
+}
+
+function senderOf(message: JsonObject): BeaconSender | undefined {
+  const node_id = hexField(message['node_id'], 16);
+  const cluster = optionalHex(message['cluster'], clusterIdBytes);
+  const boot = hexField(message['boot'], bootBytes);
+  const pub = hexField(message['pub'], 32);
+  if (node_id === undefined || cluster === undefined) return undefined;
+  if (boot === undefined || pub === undefined) return undefined;
+  return { node_id, cluster, boot, pub };
+}
+
+function recordOf(body: JsonObject): BeaconRecord | undefined {
+  return allOf({
+    seq: integerField(body['seq'], 0, seqMax),
+    timestamp: textField(body['timestamp'], 32),
+    epoch: numberField(body['epoch'], 0, seqMax),
+    every_ms: integerField(body['every_ms'], announcedMsMin, announcedMsMax),
+    gpus: listField(body['gpus'], limits.beaconGpusMax, gpuOf),
+    net_kbps: numberField(body['net_kbps'], 0, kbpsMax),
+    link_speed: numberField(body['link_speed'], 0, kbpsMax),
+    link_speed_max: numberField(body['link_speed_max'], 0, kbpsMax),
+    ntp_drift: body['ntp_drift'] === null ? null : numberField(body['ntp_drift'], -1e12, 1e12),
+    name: textField(body['name'], limits.nodeNameLengthMax),
+    cluster_name: textField(body['cluster_name'], limits.nodeNameLengthMax),
+    roles: listField(body['roles'], 8, (role) => textField(role, roleLengthMax)),
+    ver: textField(body['ver'], versionLengthMax),
+    addr: listField(body['addr'], limits.beaconAddressesMax, addressOf),
+    ports: portsOf(body['ports']),
+    card: optionalHex(body['card'], cardDigestBytes),
+  });
+}
+
+function requestOf(message: JsonObject, from: BeaconSender): BeaconMessage | undefined {
+  const { digest } = message;
+  const target = optionalHex(message['target'], 16);
+  const nonce = hexField(message['nonce'], nonceBytes);
+  const card = optionalHex(message['card'], cardDigestBytes);
+  if (target === undefined || nonce === undefined || card === undefined) return undefined;
+  if (!isObject(digest)) return undefined;
+  const seq = integerField(digest[target] ?? 0, 0, seqMax);
+  return seq === undefined ? undefined : { type: 'digest_req', from, target, seq, nonce, card };
+}
+
+function responseOf(message: JsonObject, from: BeaconSender): BeaconMessage | undefined {
+  const nonce = hexField(message['nonce'], nonceBytes);
+  const updates = listField(message['updates'], 1, (item) =>
+    isObject(item) ? recordOf(item) : undefined,
+  );
+  if (nonce === undefined || updates === undefined) return undefined;
+  const record = updates[0] ?? null;
+  if (message['card_part'] === undefined) {
+    return { type: 'digest_resp', from, nonce, record, part: null };
+  }
+  const part = partOf(message['card_part']);
+  return part && { type: 'digest_resp', from, nonce, record, part };
+}
+
+function partOf(value: Json | undefined): CardPart | undefined {
+  if (!isObject(value)) return undefined;
+  const parts = integerField(value['parts'], 1, cardPartsMax);
+  return allOf({
+    digest: hexField(value['digest'], cardDigestBytes),
+    part: integerField(value['part'], 0, (parts ?? 1) - 1),
+    parts,
+    text: textField(value['text'], cardPartLengthMax),
+  });
+}
+
+function gpuOf(value: Json): BeaconGpu | undefined {
+  if (!isObject(value)) return undefined;
+  return allOf({
+    id: integerField(value['id'], 0, 0xffff),
+    model: textField(value['model'], modelLengthMax),
+    limit: textField(value['limit'], pcieLengthMax),
+  });
+}
+
+function addressOf(value: Json): string | undefined {
+  const text = textField(value, addressLengthMax);
+  return text !== undefined && ipToBytes(text) !== undefined ? text : undefined;
+}
+
+function portsOf(value: Json | undefined): BeaconPorts | undefined {
+  if (!isObject(value)) return undefined;
+  const port = (name: string) => integerField(value[name], 0, 0xffff);
+  return allOf({ https: port('https'), link: port('link'), gossip: port('gossip') });
+}
+
+type Complete<Fields> = { [Key in keyof Fields]: Exclude<Fields[Key], undefined> };
+
+/** The fields when each is there. */
+function allOf<Fields extends object>(fields: Fields): Complete<Fields> | undefined {
+  if (Object.values(fields).includes(undefined)) return undefined;
+  // No value is undefined, as just seen.
+  return fields as Complete<Fields>;
+}
+
+/** How deep the lists and objects of a message may be nested. */
+const depthMax = 6;
+
+/**
+ * What a signed beacon's sender is to us. `member`: of our cluster, proven. `unproven`: says so, but the
+ * proof is missing or made with another key. `foreign`: of another cluster. `joining`: of none.
+ */
+export type Standing = 'member' | 'unproven' | 'foreign' | 'joining';
+
+/** Why a datagram was dropped. */
+export type BeaconProblem =
+  /** Longer than `limits.beaconReceivedBytesMax`. */
+  | 'oversized'
+  /** No JSON, or a field that is not as it should be. */
+  | 'malformed'
+  /** The signature does not fit, or the node id is not that of the key. */
+  | 'forged'
+  /** Strangers send more than is looked at. */
+  | 'unchecked';
+
+type OpenedBeacon =
+  | { readonly kind: 'signed'; readonly standing: Standing; readonly beacon: BeaconMessage }
+  /** CoreLink's, or made to look like it: anybody can send these. */
+  | { readonly kind: 'unsigned'; readonly name: string; readonly gpus: number }
+  | { readonly kind: 'dropped'; readonly problem: BeaconProblem };
+
+interface OpenOptions {
+  readonly crypto: BeaconCrypto;
+  /** Our cluster; empty: none. */
+  readonly cluster: string;
+  readonly proofKeys: readonly Uint8Array[];
+  /** May a stranger's signature be verified now? It costs a hundred times what a proof does. */
+  readonly mayVerifyStranger: () => boolean;
+}
+
+const decoder = new TextDecoder('utf-8', { fatal: true });
+
+/**
+ * Reads and judges one datagram. Never throws. The proof comes before the signature, so that only members
+ * make a member calculate.
+ */
+export function openBeacon(bytes: Uint8Array, options: OpenOptions): OpenedBeacon {
+  if (bytes.length > limits.beaconReceivedBytesMax) return dropped('oversized');
+  const message = parseJson(decodeText(bytes), depthMax);
+  if (!isObject(message)) return dropped('malformed');
+  if (message['v'] !== beaconVersion) return openUnsigned(message);
+  const beacon = decodeBeacon(message);
+  const signature = bytesOf(message['sig'], signatureBytes);
+  if (beacon === undefined || signature === undefined) return dropped('malformed');
+  const { crypto } = options;
+  const publicKey = fromHex(beacon.from.pub) ?? new Uint8Array();
+  if (nodeIdOfKey(crypto.sha256, publicKey) !== beacon.from.node_id) return dropped('forged');
+  const body = signedBytes(message);
+  const standing = standingOf(beacon, message, body, options);
+  if (standing !== 'member' && !options.mayVerifyStranger()) return dropped('unchecked');
+  if (!crypto.verify(publicKey, statementOf(body), signature)) return dropped('forged');
+  return { kind: 'signed', standing, beacon };
+}
+
+function standingOf(
+  { from }: BeaconMessage,
+  message: JsonObject,
+  body: Uint8Array,
+  { crypto, cluster, proofKeys }: OpenOptions,
+): Standing {
+  if (from.cluster === '') return 'joining';
+  if (from.cluster !== cluster) return 'foreign';
+  const given = bytesOf(message['proof'], proofBytes);
+  if (given === undefined) return 'unproven';
+  const fits = (key: Uint8Array): boolean =>
+    equalBytes(given, fromHex(proofOf(crypto, key, body)) ?? new Uint8Array());
+  return proofKeys.some(fits) ? 'member' : 'unproven';
+}
+
+function openUnsigned(message: JsonObject): OpenedBeacon {
+  const name = textField(message['node_id'], 255);
+  const { gpus } = message;
+  if (message['type'] !== 'heartbeat' || name === undefined) return dropped('malformed');
+  return { kind: 'unsigned', name, gpus: isList(gpus) ? gpus.length : 0 };
+}
+
+function bytesOf(value: unknown, length: number): Uint8Array | undefined {
+  if (typeof value !== 'string' || value.length !== 2 * length) return undefined;
+  return fromHex(value);
+}
+
+/** Empty, and so no JSON, when the bytes are no text. */
+function decodeText(bytes: Uint8Array): string {
+  try {
+    return decoder.decode(bytes);
+  } catch {
+    return '';
+  }
+}
+
+function dropped(problem: BeaconProblem): OpenedBeacon {
+  return { kind: 'dropped', problem };
+}

@@ -1,0 +1,24 @@
+import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { networkDomain } from '../inventory/probes/host-probe.ts';
+
+test('a network is called what its router says, unless that is a name on the internet', (context) => {
+  const folder = mkdtempSync(join(tmpdir(), 'domain-'));
+  context.after(() => rmSync(folder, { recursive: true }));
+  const file = join(folder, 'resolv.conf');
+  for (const [text, host, domain] of [
+    ['nameserver 10.0.0.1\nsearch lan\n', 'nas', 'lan'],
+    ['domain Home.Arpa.', 'nas', 'home.arpa'],
+    ['search example.com corp.internal', 'nas', 'corp.internal'],
+    ['search google.com .', 'nas', null],
+    ['# search lan', 'nas.lan', 'lan'],
+    ['search lan.example.com xlan', 'nas.example.com', null],
+  ] as const) {
+    writeFileSync(file, text);
+    assert.equal(networkDomain(file, host), domain, text);
+  }
+  assert.equal(networkDomain(join(folder, 'missing'), 'phone'), null);
+});

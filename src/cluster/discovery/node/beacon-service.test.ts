@@ -1,0 +1,127 @@
+import assert from 'node:assert/strict';
+import { describe, test } from 'node:test';
+import type { Log } from '../../../lib/ports/log.ts';
+import type { Endpoint, Lan, LanHandlers } from '../../../lib/ports/network.ts';
+import { ManualClock } from '../../enrolment/testing/cluster.ts';
+import { testBeaconOptions } from '../testing/beacons.ts';
+import { BeaconService, namedAddresses, networkView } from './beacon-service.ts';
+
+/** A wire between services: what one announces the others hear. */
+class Wire {
+  readonly lans: WireLan[] = [];
+}
+
+class WireLan implements Lan {
+  readonly interfaces = [{ name: 'eth0', addresses: ['10.0.0.1'], skipped: null, problem: null }];
+  readonly unsent = 0;
+  announced = 0;
+  handlers: LanHandlers | undefined;
+  readonly #wire: Wire;
+  readonly #own: Endpoint;
+
+  constructor(wire: Wire, host: string) {
+    this.#wire = wire;
+    this.#own = { host, port: 47_101 };
+    wire.lans.push(this);
+  }
+
+  async start(handlers: LanHandlers): Promise<void> {
+    this.handlers = handlers;
+  }
+
+  announce(bytes: Uint8Array): void {
+    this.announced += 1;
+    for (const lan of this.#wire.lans) lan.handlers?.received(this.#own, true, bytes);
+  }
+
+  send({ host }: Endpoint, bytes: Uint8Array): void {
+    const to = this.#wire.lans.find((lan) => lan.#own.host === host);
+    to?.handlers?.received(this.#own, false, bytes);
+  }
+
+  async stop(): Promise<void> {
+    this.handlers = undefined;
+  }
+}
+
+function node(wire: Wire, clock: ManualClock, name: string, host: string) {
+  const heard: string[][] = [];
+  const warnings: string[] = [];
+  const log: Log = { debug() {}, info() {}, warn: (message) => warnings.push(message), error() {} };
+  const beacon = testBeaconOptions({ name, address: host, startedAtMs: clock.wallNow() });
+  const lan = new WireLan(wire, host);
+  const service = new BeaconService({
+    beacon,
+    lan,
+    clock,
+    log,
+    peers: () => [],
+    heard: (ids) => heard.push([...ids]),
+  });
+  return { service, lan, heard, warnings, id: beacon.self.nodeId };
+}
+
+/** Second by second, as timers want it. */
+function pass(clock: ManualClock, ms: number): void {
+  for (let left = ms; left > 0; left -= 1000) clock.advance(1000);
+}
+
+test('a beacon names the addresses first that most can use', () => {
+  const one = { name: 'eth0', skipped: null, problem: null };
+  const addresses = ['fe80::1', 'fd00::1', '192.168.1.5'];
+  const out = { ...one, addresses: ['172.17.0.1'], skipped: 'it is a bridge without a card' };
+  assert.deepEqual(namedAddresses([out, { ...one, addresses }]), [
+    '192.168.1.5',
+    'fd00::1',
+    'fe80::1',
+  ]);
+});
+
+describe('the service of beacons', () => {
+  test('tells who is heard when that changes: who comes, and who falls silent', async () => {
+    const [wire, clock] = [new Wire(), new ManualClock()];
+    const a = node(wire, clock, 'a', '10.0.0.1');
+    const b = node(wire, clock, 'b', '10.0.0.2');
+    await a.service.start();
+    await b.service.start();
+    assert.deepEqual(a.heard, [[b.id]]);
+    pass(clock, 60_000);
+    assert.deepEqual(a.heard, [[b.id]]);
+    assert.equal(networkView(a.service, clock.now()).nodes[0]?.state, 'online');
+    await b.service.stop();
+    pass(clock, 30_000);
+    assert.deepEqual(a.heard, [[b.id], []]);
+    assert.equal(networkView(a.service, clock.now()).nodes[0]?.state, 'stale');
+    pass(clock, 60_000);
+    assert.deepEqual(networkView(a.service, clock.now()).nodes, []);
+    await a.service.stop();
+  });
+
+  test('speaks soon after the interfaces have changed, and not at all once it is stopped', async () => {
+    const [wire, clock] = [new Wire(), new ManualClock()];
+    const a = node(wire, clock, 'a', '10.0.0.1');
+    await a.service.start();
+    const { handlers } = a.lan;
+    clock.advance(1100);
+    const before = a.lan.announced;
+    handlers?.changed();
+    assert.equal(a.lan.announced, before + 1);
+    await a.service.stop();
+    handlers?.changed();
+    pass(clock, 60_000);
+    assert.equal(a.lan.announced, before + 1);
+  });
+
+  test('warns once of a machine with the same identity', async () => {
+    const [wire, clock] = [new Wire(), new ManualClock()];
+    const a = node(wire, clock, 'a', '10.0.0.1');
+    await a.service.start();
+    clock.advance(1000);
+    const twin = node(wire, clock, 'a', '10.0.0.9');
+    await twin.service.start();
+    pass(clock, 60_000);
+    assert.deepEqual(a.warnings, ['another machine runs with the identity of this node']);
+    assert.equal(networkView(a.service, clock.now()).duplicate_at, '10.0.0.9');
+    for (const { service } of [a, twin]) await service.stop();
+  });
+});

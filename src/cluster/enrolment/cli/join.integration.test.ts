@@ -1,0 +1,35 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { runCli } from '../../../cli/testing/run-cli.ts';
+import { whyNothing } from './join.ts';
+
+const none = { enabled: true, clusters: [] };
+
+test('why nothing is heard names each interface, and what is wrong with it', () => {
+  const eth0 = { name: 'eth0', addresses: ['192.168.1.7', 'fe80::1'], used: true, reason: null };
+  const docker0 = {
+    name: 'docker0',
+    addresses: [],
+    used: false,
+    reason: 'it is a bridge without a card',
+  };
+  assert.equal(
+    whyNothing({ ...none, interfaces: [eth0, docker0] }),
+    'listened on eth0 (192.168.1.7); left out docker0: it is a bridge without a card',
+  );
+  assert.equal(
+    whyNothing({ ...none, interfaces: [{ ...eth0, reason: 'the system refused' }] }),
+    'listened on eth0: the system refused',
+  );
+  assert.equal(
+    whyNothing({ ...none, interfaces: [] }),
+    'there is no network interface to listen on',
+  );
+  assert.match(whyNothing({ ...none, enabled: false, interfaces: [] }), /beacon\.enabled/);
+});
+
+test('whom to join must be said where nobody can be asked', async () => {
+  const { code, stderr } = await runCli(['join']);
+  assert.equal(code, 2);
+  assert.match(stderr, /muster join ADDRESS, muster join CODE, or --yes/);
+});

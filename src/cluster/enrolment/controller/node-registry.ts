@@ -1,0 +1,108 @@
+import type { AuditedCommit } from '../../../platform/store/controller/collection.ts';
+import type { Store, Write } from '../../../platform/store/ports.ts';
+import { keyChangeDue } from '../../gossip/controller/key-rotation.ts';
+import type { NodeRecord } from '../../identity/model/node-record.ts';
+import { RevocationList, type RevocationRecord } from '../../pki/model/certificates.ts';
+
+/** A removed node is forgotten this long after its last certificate ended: clocks may be wrong. */
+const forgetAfterMs = 30 * 24 * 3600 * 1000;
+
+/** The nodes on record, in memory for the doors and in the store for good. */
+export class NodeRegistry {
+  readonly revocations = new RevocationList();
+  readonly #nodes = new Map<string, NodeRecord>();
+  readonly #store: Store;
+  readonly #onChanged: (node: NodeRecord) => void;
+
+  /** @param onChanged called with every record once it is durable */
+  constructor(store: Store, onChanged: (node: NodeRecord) => void = () => {}) {
+    this.#store = store;
+    this.#onChanged = onChanged;
+  }
+
+  async load(): Promise<void> {
+    for (const { body } of await this.#store.documents('nodes')) {
+      // Only `commit` and `revoke` below write this collection.
+      const node = body as NodeRecord;
+      this.#nodes.set(node.id, node);
+    }
+    for (const { body } of await this.#store.documents('revocations')) {
+      // Only `revoke` below writes this collection.
+      this.revocations.add(body as RevocationRecord);
+    }
+  }
+
+  get(id: string): NodeRecord | undefined {
+    return this.#nodes.get(id);
+  }
+
+  all(): readonly NodeRecord[] {
+    return [...this.#nodes.values()];
+  }
+
+  active(): readonly NodeRecord[] {
+    return this.all().filter((node) => node.state === 'active');
+  }
+
+  /** Does the name mean a member, or did it and nobody has given it to another one? */
+  isKnown(name: string, except: string): boolean {
+    return this.active().some(
+      (node) => node.id !== except && [node.name, ...(node.formerNames ?? [])].includes(name),
+    );
+  }
+
+  /** Resolves once the record is durable; shown from then on. Its name means no other node any more. */
+  async commit(node: NodeRecord, audit: AuditedCommit): Promise<void> {
+    const changed = [node];
+    for (const other of this.active()) {
+      const formerNames = other.formerNames?.filter((name) => name !== node.name);
+      if (other.id === node.id || formerNames?.length === other.formerNames?.length) continue;
+      changed.push({ ...other, ...(formerNames && { formerNames }) });
+    }
+    await audit.commit(
+      this.#store,
+      changed.map((each) => put('nodes', each.id, each)),
+    );
+    changed.forEach((each) => this.#show(each));
+  }
+
+  /** Ends the membership of a node for good, and forgets nodes removed long ago. */
+  async revoke(node: NodeRecord, revokedAt: number, audit: AuditedCommit): Promise<void> {
+    const removed: NodeRecord = { ...node, state: 'removed', removedAt: revokedAt };
+    const revocation: RevocationRecord = {
+      nodeId: node.id,
+      serial: node.certificateSerial,
+      revokedAt,
+      notAfter: node.certificateNotAfter,
+    };
+    const forgotten = this.revocations
+      .all()
+      .filter((old) => old.notAfter + forgetAfterMs < revokedAt)
+      .map((old) => old.nodeId);
+    await audit.commit(this.#store, [
+      put('nodes', node.id, removed),
+      put('revocations', node.id, revocation),
+      ...forgotten.flatMap((id) => [remove('nodes', id), remove('revocations', id)]),
+      keyChangeDue,
+    ]);
+    for (const id of forgotten) {
+      this.#nodes.delete(id);
+      this.revocations.forget(id);
+    }
+    this.revocations.add(revocation);
+    this.#show(removed);
+  }
+
+  #show(node: NodeRecord): void {
+    this.#nodes.set(node.id, node);
+    this.#onChanged(node);
+  }
+}
+
+function put(collection: string, id: string, body: unknown): Write {
+  return { kind: 'document.put', collection, id, body };
+}
+
+function remove(collection: string, id: string): Write {
+  return { kind: 'document.delete', collection, id };
+}

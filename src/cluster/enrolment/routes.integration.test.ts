@@ -1,0 +1,154 @@
+import assert from 'node:assert/strict';
+import { after, before, test } from 'node:test';
+import { type TestCluster, testCluster } from '../../daemon/testing/cluster.ts';
+import { createSystemClock } from '../../lib/system/clock.ts';
+import { createSystemRandom } from '../../lib/system/random.ts';
+import { TestClient } from '../../platform/http/testing/client.ts';
+import { HttpsControllerFiles, HttpsJoinDoor } from '../../platform/link/controller-client.ts';
+import { FileBlobs } from '../../tasks/files/blob-store.ts';
+import type { NodeView } from '../nodes/api.ts';
+import type { JoinCodeView, JoinRequestView, OpenJoinCodeView } from './api.ts';
+import { decodeJoinCode } from './model/join-code.ts';
+import { joinByApproval, joinByCode } from './node.ts';
+import { testApplicant } from './testing/cluster.ts';
+
+let cluster: TestCluster;
+let admin: TestClient;
+let door: HttpsJoinDoor;
+
+before(async () => {
+  cluster = await testCluster();
+  admin = new TestClient(`${cluster.home}/muster.sock`);
+  door = new HttpsJoinDoor(cluster.controller.https);
+});
+after(async () => {
+  await admin.close();
+  await cluster.stop();
+});
+
+const parts = { clock: createSystemClock(), random: createSystemRandom() };
+
+async function newCode(json: object = {}): Promise<JoinCodeView> {
+  const answer = await admin.call('POST', '/api/v1/join/codes', { json });
+  assert.equal(answer.status, 201, answer.text);
+  return answer.json.data;
+}
+
+test('a machine joins with a pasted code and is then known', async () => {
+  const {
+    code,
+    command,
+    expires_at: expiresAt,
+  } = await newCode({ roles: ['worker'], local_role: 'viewer' });
+  assert.equal(command, `muster join ${code}`);
+  assert.ok(Date.parse(expiresAt) > Date.now());
+  const decoded = decodeJoinCode(code);
+  assert.ok(decoded.ok);
+  const applicant = testApplicant('Laptop');
+  const answer = await joinByCode(applicant, decoded.value, door);
+  assert.deepEqual([answer.node.name, answer.node.roles], ['laptop', ['worker']]);
+  const { json } = await admin.call('GET', '/api/v1/nodes/laptop');
+  assert.equal((json.data as NodeView).id, answer.node.id);
+  await assert.rejects(joinByCode(testApplicant('second'), decoded.value, door), {
+    code: 'UNAUTHENTICATED',
+  });
+});
+
+test('an open join code is listed without its secret until it is ended, and lets nobody in then', async () => {
+  const made = await newCode({ roles: ['memory'], local_role: 'none' });
+  const list = async () =>
+    (await admin.call('GET', '/api/v1/join/codes')).json.data as readonly OpenJoinCodeView[];
+  const [open] = await list();
+  assert.ok(open);
+  assert.deepEqual([open.id, open.roles, open.local_role], [made.id, ['memory'], 'none']);
+  assert.ok(!JSON.stringify(open).includes(made.code));
+  const path = `/api/v1/join/codes/${made.id}`;
+  assert.equal((await admin.call('DELETE', path)).status, 200);
+  assert.equal((await admin.call('DELETE', path)).status, 404);
+  assert.ok((await list()).every(({ id }) => id !== made.id));
+  const decoded = decodeJoinCode(made.code);
+  assert.ok(decoded.ok);
+  await assert.rejects(joinByCode(testApplicant('late'), decoded.value, door), {
+    code: 'UNAUTHENTICATED',
+  });
+});
+
+test('a machine joins by approval when both sides show the same digits', async () => {
+  const shown = Promise.withResolvers<string>();
+  const joining = joinByApproval(testApplicant('phone'), door, {
+    ...parts,
+    onDigits: (digits) => shown.resolve(digits),
+  });
+  const digits = await shown.promise;
+  const { json } = await admin.call('GET', '/api/v1/nodes/requests');
+  const [request] = json.data as JoinRequestView[];
+  assert.ok(request);
+  assert.deepEqual([request.name, request.digits, request.address], ['phone', digits, '127.0.0.1']);
+  const path = `/api/v1/nodes/requests/${request.id}/approve`;
+  const other = digits === '000000' ? '000001' : '000000';
+  const wrong = await admin.call('POST', path, { json: { digits: other } });
+  assert.equal(wrong.status, 409);
+  const approved = await admin.call('POST', path, { json: { digits } });
+  assert.deepEqual(
+    [approved.status, (approved.json.data as JoinRequestView).state],
+    [200, 'approved'],
+  );
+  assert.equal((await joining).node.name, 'phone');
+});
+
+test('a machine that is turned away is told', async () => {
+  const shown = Promise.withResolvers<string>();
+  const joining = joinByApproval(testApplicant('thief'), door, {
+    ...parts,
+    onDigits: (digits) => shown.resolve(digits),
+  });
+  await shown.promise;
+  const { json } = await admin.call('GET', '/api/v1/nodes/requests');
+  const request = (json.data as JoinRequestView[]).find(({ name }) => name === 'thief');
+  const denied = await admin.call('POST', `/api/v1/nodes/requests/${request?.id}/deny`);
+  assert.equal(denied.status, 200, denied.text);
+  await assert.rejects(joining, { code: 'PERMISSION_DENIED' });
+  const again = await admin.call('POST', `/api/v1/nodes/requests/${request?.id}/deny`);
+  assert.ok([404, 409].includes(again.status));
+});
+
+test('nonsense from strangers is refused', async () => {
+  const stranger = new TestClient(cluster.door);
+  for (const path of ['redeem', 'requests', 'requests/x/reveal', 'requests/x/poll']) {
+    for (const json of [null, [], 'x', {}, { request_id: '../..' }]) {
+      const answer = await stranger.call('POST', `/api/v1/join/${path}`, { json });
+      assert.equal(answer.status, 400, `${path} ${JSON.stringify(json)} ${answer.text}`);
+    }
+  }
+  const body = { request_id: 'a'.repeat(32), nonce: 'b'.repeat(64) };
+  const other = await stranger.call('POST', `/api/v1/join/requests/${'c'.repeat(32)}/reveal`, {
+    json: body,
+  });
+  assert.equal(other.status, 400);
+  const unknown = await stranger.call('POST', `/api/v1/join/requests/${body.request_id}/reveal`, {
+    json: body,
+  });
+  assert.equal(unknown.status, 404);
+  await stranger.close();
+});
+
+test('a code for more than a day is refused', async () => {
+  const answer = await admin.call('POST', '/api/v1/join/codes', { json: { ttl_ms: 2 ** 40 } });
+  assert.equal(answer.status, 400);
+  assert.match(answer.text, /a day/);
+});
+
+test('a machine that leaves, as nodes say it, is no member any more', async () => {
+  const { nodeId, credentials } = await cluster.join('leaver');
+  const [host = '', port] = cluster.controller.https.split(':');
+  const node = new HttpsControllerFiles({
+    clock: parts.clock,
+    credentials: () => credentials,
+    target: () => ({ nodeId: cluster.controller.id, host, port: Number(port) }),
+    cache: new FileBlobs(`${cluster.home}/cache`, parts.clock),
+  });
+  await node.leave();
+  await node.stop();
+  const { json } = await admin.call('GET', '/api/v1/nodes');
+  assert.ok(!(json.data as NodeView[]).some(({ id }) => id === nodeId));
+});

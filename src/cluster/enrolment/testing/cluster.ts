@@ -1,0 +1,206 @@
+import { generateKeyPairSync, randomBytes } from 'node:crypto';
+import { MusterError } from '../../../lib/errors.ts';
+import type { Clock } from '../../../lib/ports/clock.ts';
+import type { Neighbourhood } from '../../../lib/ports/network.ts';
+import type { RandomSource } from '../../../lib/ports/random.ts';
+import { matches } from '../../../lib/validate.ts';
+import { commitWith } from '../../../platform/store/controller/collection.ts';
+import {
+  createMemoryStore,
+  type MemoryStore,
+} from '../../../platform/store/testing/memory-store.ts';
+import type { JoinDoor } from '../../../tasks/ports/controller-client.ts';
+import { loadIdentity } from '../../identity/identity-directory.ts';
+import type {
+  Authority,
+  AuthorityFiles,
+  NodeIdentity,
+  SigningAuthority,
+} from '../../identity/ports.ts';
+import { p256KeyPem } from '../../pki/testing/certificates.ts';
+import { createAuthority, openAuthority } from '../../pki/x509/authority.ts';
+import { createCertificateRequest } from '../../pki/x509/certificate-request.ts';
+import { createCluster, readCluster } from '../controller/create-cluster.ts';
+import { Enrolment } from '../controller/enrolment.ts';
+import {
+  type JoinAnswer,
+  JoinByApproval,
+  JoinByCode,
+  JoinPoll,
+  JoinReveal,
+} from '../model/join-messages.ts';
+import type { Applicant } from '../node.ts';
+
+/** Time that passes when the test says so. */
+export class ManualClock implements Clock {
+  #nowMs = 0;
+  /** How wrong the clock on the wall is. */
+  offMs = 0;
+  readonly #startMs = Date.now();
+  #timers: { readonly atMs: number; readonly callback: () => void }[] = [];
+
+  now(): number {
+    return this.#nowMs;
+  }
+
+  wallNow(): number {
+    return this.#startMs + this.#nowMs + this.offMs;
+  }
+
+  after(delayMs: number, callback: () => void): () => void {
+    const timer = { atMs: this.#nowMs + delayMs, callback };
+    this.#timers.push(timer);
+    return () => {
+      this.#timers = this.#timers.filter((other) => other !== timer);
+    };
+  }
+
+  get timerCount(): number {
+    return this.#timers.length;
+  }
+
+  advance(ms: number): void {
+    this.#nowMs += ms;
+    const due = this.#timers.filter(({ atMs }) => atMs <= this.#nowMs);
+    this.#timers = this.#timers.filter(({ atMs }) => atMs > this.#nowMs);
+    for (const { callback } of due) callback();
+  }
+}
+
+export const random: RandomSource = {
+  bytes: (count) => randomBytes(count),
+  uint32: () => randomBytes(4).readUInt32LE(),
+};
+
+export const audit = commitWith({
+  kind: 'audit.append',
+  audit: {
+    at: 0,
+    actor: 'local',
+    action: 'test',
+    subject: 'x',
+    source: 'local',
+    result: 'ok',
+    details: null,
+  },
+});
+
+export function testIdentity(): NodeIdentity {
+  const { privateKey } = generateKeyPairSync('ed25519');
+  return loadIdentity(String(privateKey.export({ type: 'pkcs8', format: 'pem' })), p256KeyPem());
+}
+
+export function testApplicant(name: string, addresses: readonly string[] = []): Applicant {
+  return { identity: testIdentity(), makeRequest: createCertificateRequest, name, addresses };
+}
+
+export interface TestController {
+  readonly clock: ManualClock;
+  readonly store: MemoryStore;
+  readonly authority: SigningAuthority;
+  readonly enrolment: Enrolment;
+  readonly membership: JoinAnswer;
+  /** Ids of removed nodes, as the doors hear of them. */
+  readonly removed: readonly string[];
+  /** The same cluster after a restart. */
+  restart(neighbourhood?: Neighbourhood): Promise<Enrolment>;
+}
+
+/** A cluster of one node, on the in-memory store. */
+export async function testController(
+  store = createMemoryStore(),
+  clock = new ManualClock(),
+): Promise<TestController> {
+  await store.open();
+  let files: AuthorityFiles | undefined;
+  const wallNow = () => clock.wallNow();
+  const made: SigningAuthority[] = [];
+  const membership = await createCluster(
+    {
+      store,
+      clock,
+      random,
+      identity: testIdentity(),
+      makeRequest: createCertificateRequest,
+      async makeAuthority(clusterName, domain) {
+        files = await createAuthority({ clusterName, domain, wallNow: clock.wallNow() });
+        made.push(openAuthority({ ...files, domain, wallNow }));
+        return made[0] ?? raise();
+      },
+    },
+    {
+      name: 'home',
+      nodeName: 'First.lan',
+      addresses: ['10.0.0.1'],
+      link: '10.0.0.1:7947',
+      https: '10.0.0.1:7443',
+    },
+  );
+  const authority = made[0] ?? raise();
+  const cluster = (await readCluster(store)) ?? raise();
+  const removed: string[] = [];
+  const restart = async (neighbourhood?: Neighbourhood) => {
+    const enrolment = new Enrolment({
+      store,
+      clock,
+      random,
+      authority,
+      cluster,
+      isService: (name) => name === 'web',
+      facts: () => membership,
+      ...(neighbourhood && { neighbourhood }),
+      onChanged: (node) => {
+        if (node.state === 'removed') removed.push(node.id);
+      },
+    });
+    await enrolment.start();
+    return enrolment;
+  };
+  return {
+    clock,
+    store,
+    authority,
+    membership,
+    removed,
+    restart,
+    enrolment: await restart(),
+  };
+}
+
+function raise(): never {
+  throw new Error('createCluster did not do its part');
+}
+
+/**
+ * The HTTPS door of a controller as a joining node meets it: it checks bodies, and cannot show itself
+ * to a node that trusts another CA.
+ */
+export function testDoor(
+  controller: { readonly enrolment: Enrolment; readonly authority: Authority },
+  source = '10.0.0.9',
+): JoinDoor {
+  const { enrolment, authority } = controller;
+  return {
+    address: '10.0.0.1:7443',
+    fetchCa: async () => authority.certificatePem,
+    async send(step, body, caPem) {
+      if (caPem !== null && caPem !== authority.certificatePem) {
+        throw new MusterError('UNAUTHENTICATED', 'the certificate is of another CA');
+      }
+      const sent: unknown = JSON.parse(JSON.stringify(body));
+      let answer: unknown;
+      if (step === 'code' && matches(JoinByCode, sent)) {
+        answer = await enrolment.redeemJoinCode(sent, source);
+      } else if (step === 'open' && matches(JoinByApproval, sent)) {
+        answer = await enrolment.openRequest(sent, source);
+      } else if (step === 'reveal' && matches(JoinReveal, sent)) {
+        enrolment.reveal(sent);
+      } else if (step === 'poll' && matches(JoinPoll, sent)) {
+        answer = await enrolment.poll(sent);
+      } else {
+        throw new MusterError('INVALID_ARGUMENT', 'the body has an unknown form');
+      }
+      return answer === undefined ? undefined : JSON.parse(JSON.stringify(answer));
+    },
+  };
+}

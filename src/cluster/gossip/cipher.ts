@@ -1,0 +1,118 @@
+import {
+  createCipheriv,
+  createDecipheriv,
+  createHash,
+  createHmac,
+  createPublicKey,
+  createSecretKey,
+  type KeyObject,
+  randomFillSync,
+  verify,
+} from 'node:crypto';
+import { MusterError } from '../../lib/errors.ts';
+import { limits } from '../../lib/limits.ts';
+import type { BeaconCrypto } from '../discovery/model/codec.ts';
+import { type CipherKey, KeyRing, keyBytes, type MakeCipherKey } from './model/wire/key-ring.ts';
+
+/**
+ * The ring of these keys (base64, 16, 24 or 32 bytes), the first one sealing; null when there are none.
+ * Throws INVALID_ARGUMENT.
+ */
+export function createKeyRing(keys: readonly string[]): KeyRing | null {
+  if (keys.length === 0) return null;
+  const ring = new KeyRing(makeAesGcmKey);
+  for (const key of keys) {
+    const problem = ring.add(keyBytes(key));
+    if (problem !== undefined) {
+      throw new MusterError('INVALID_ARGUMENT', 'an encryption key cannot be used', {
+        details: problem,
+        suggestion: 'make one with: serf keygen',
+      });
+    }
+  }
+  return ring;
+}
+
+const tagBytes = 16;
+
+/**
+ * AES-GCM by OpenSSL. The key becomes a KeyObject once: made from bytes each time, it costs three times as
+ * much.
+ */
+export const makeAesGcmKey: MakeCipherKey = (bytes): CipherKey => {
+  const key = createSecretKey(bytes);
+  const algorithm = algorithmFor(bytes.length);
+  return {
+    seal(nonce, plain, authData) {
+      const cipher = createCipheriv(algorithm, key, nonce);
+      if (authData.length > 0) cipher.setAAD(authData);
+      const ciphertext = cipher.update(plain);
+      cipher.final();
+      return [ciphertext, cipher.getAuthTag()];
+    },
+    open(nonce, sealed, authData) {
+      const end = sealed.length - tagBytes;
+      if (end < 0) return undefined;
+      const decipher = createDecipheriv(algorithm, key, nonce);
+      if (authData.length > 0) decipher.setAAD(authData);
+      decipher.setAuthTag(sealed.subarray(end));
+      const plain = decipher.update(sealed.subarray(0, end));
+      try {
+        decipher.final();
+      } catch {
+        return undefined;
+      }
+      return plain;
+    },
+  };
+};
+
+function algorithmFor(length: number): 'aes-128-gcm' | 'aes-192-gcm' | 'aes-256-gcm' {
+  if (length === 16) return 'aes-128-gcm';
+  return length === 24 ? 'aes-192-gcm' : 'aes-256-gcm';
+}
+
+const nonceBytes = 12;
+/** Nonces made at once: one call to the system's generator costs as much as sealing a packet. */
+const noncesPerBlock = 512;
+
+/** Random nonces for AES-GCM, each given out once. */
+export function createNonceSource(): () => Uint8Array {
+  let block = new Uint8Array(0);
+  let used = 0;
+  return () => {
+    if (used >= block.length) {
+      // A new block each time: nonces given out are views of the old one.
+      block = randomFillSync(new Uint8Array(nonceBytes * noncesPerBlock));
+      used = 0;
+    }
+    used += nonceBytes;
+    return block.subarray(used - nonceBytes, used);
+  };
+}
+
+/** What beacons are proven and signed with. Known keys are kept: reading one costs half a check. */
+export function createBeaconCrypto(): BeaconCrypto {
+  const keys = new Map<string, KeyObject>();
+  const keyOf = (raw: Uint8Array): KeyObject => {
+    const x = Buffer.from(raw).toString('base64url');
+    const known = keys.get(x);
+    if (known !== undefined) return known;
+    if (keys.size >= limits.nodesMax) keys.clear();
+    const key = createPublicKey({ key: { kty: 'OKP', crv: 'Ed25519', x }, format: 'jwk' });
+    keys.set(x, key);
+    return key;
+  };
+  return {
+    sha256: (data) => createHash('sha256').update(data).digest(),
+    hmacSha256: (key, data) => createHmac('sha256', key).update(data).digest(),
+    verify(publicKey, data, signature) {
+      try {
+        return verify(null, data, keyOf(publicKey), signature);
+      } catch {
+        // The bytes are no key.
+        return false;
+      }
+    },
+  };
+}

@@ -1,0 +1,60 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import * as fc from '../../../../../tests/support/properties.ts';
+import { matchesExpression } from './expression.ts';
+
+/** Expressions that mean the same to RE2 and to JavaScript. */
+const { expression } = fc.letrec<{ expression: string; part: string }>((tie) => ({
+  part: fc.oneof(
+    { depthSize: 'small' },
+    fc.constantFrom('a', 'b', 'c', '.', '[ab]', '[^a]', '[a-c]', '\\w', '\\d', '\\s', '\\.', '1'),
+    fc
+      .tuple(tie('part'), fc.constantFrom('*', '+', '?', '{2}', '{1,2}', '{0,}'))
+      .map(([part, repeat]) => `(${part})${repeat}`),
+    fc.tuple(tie('part'), tie('part')).map(([a, b]) => `(?:${a}|${b})`),
+    fc.tuple(tie('part'), tie('part')).map(([a, b]) => a + b),
+  ),
+  expression: fc
+    .tuple(fc.constantFrom('', '^', '\\b'), tie('part'), fc.constantFrom('', '$', '\\B'))
+    .map((parts) => parts.join('')),
+}));
+
+test('matches what JavaScript matches', () => {
+  const text = fc.string({
+    unit: fc.constantFrom('a', 'b', 'c', '1', ' ', '.', '\n'),
+    maxLength: 12,
+  });
+  fc.assert(
+    fc.property(expression, text, (expr, subject) => {
+      assert.equal(matchesExpression(expr, subject), new RegExp(expr, 'u').test(subject));
+    }),
+    { numRuns: 2000 },
+  );
+});
+
+test('knows the flags and escapes of RE2', () => {
+  assert.ok(matchesExpression('(?i)^WEB-\\d+$', 'web-12'));
+  assert.ok(!matchesExpression('^WEB', 'web'));
+  assert.ok(matchesExpression('(?s)a.b', 'a\nb'));
+  assert.ok(!matchesExpression('a.b', 'a\nb'));
+  assert.ok(matchesExpression('\\Aeu(?P<zone>-west)?\\z', 'eu-west'));
+  assert.ok(matchesExpression('\\x41\\x{1F600}', 'A😀'));
+  assert.ok(matchesExpression('', 'anything'));
+});
+
+test('an expression that is malformed, or only JavaScript knows, matches nothing', () => {
+  for (const expr of [
+    '(',
+    ')',
+    '[',
+    'a**',
+    '*a',
+    '(?=a)',
+    '(a)\\1',
+    '(?<!b)a',
+    'a{3,1}',
+    '[z-a]',
+  ]) {
+    assert.equal(matchesExpression(expr, 'aaaa'), false, expr);
+  }
+});

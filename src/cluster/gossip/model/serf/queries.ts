@@ -1,0 +1,297 @@
+import { concatBytes, copyOf } from '../../../../lib/bytes.ts';
+import { MusterError } from '../../../../lib/errors.ts';
+import { type Address, ipToBytes, ipToText } from '../swim/address.ts';
+import type { BroadcastQueue } from '../swim/broadcast-queue.ts';
+import type { Profile } from '../swim/profile.ts';
+import { pickRandom, type SwimRandom } from '../swim/random.ts';
+import type { Swim } from '../swim/swim.ts';
+import type { Timers } from '../swim/timers.ts';
+import { serfLimits } from '../wire/limits.ts';
+import { texts } from '../wire/messages.ts';
+import { decode, encodeMessage } from '../wire/struct.ts';
+import { matchesExpression } from './expression.ts';
+import { type LamportClock, Recent } from './lamport-clock.ts';
+import type { MemberTable } from './member-table.ts';
+import {
+  type QueryMessage,
+  type QueryResponseMessage,
+  queryFlags,
+  queryResponse,
+  query as queryStruct,
+  relayHeader,
+  serfTypes,
+  tagFilter,
+} from './messages.ts';
+import { type IncomingQuery, serfTiming, type Tags } from './serf-types.ts';
+
+/** Members that understand relayed messages speak this version of memberlist's protocol. */
+const relayVersionMin = 5;
+const nanosecondsPerMs = 1e6;
+/** Longest time a query of another node is answered: what its deadline may be at most. */
+const timeoutMsMax = 3_600_000;
+
+/** What to ask, and whom. */
+export interface QueryRequest {
+  readonly name: string;
+  readonly payload?: Uint8Array;
+  readonly filter?: QueryFilter;
+  /** Every node that has it says so at once. */
+  readonly requestAck?: boolean;
+  /** Each answer is also sent through this many other nodes, where packets get lost. */
+  readonly relayFactor?: number;
+  /** Default: 16 gossip intervals times ⌈log10(nodes + 1)⌉. */
+  readonly timeoutMs?: number;
+}
+
+interface Parts {
+  readonly name: string;
+  readonly address: Address;
+  readonly tags: () => Tags;
+  readonly profile: Profile;
+  readonly random: SwimRandom;
+  readonly clock: LamportClock;
+  readonly queue: BroadcastQueue;
+  readonly members: MemberTable;
+  readonly swim: Swim;
+  /** A query of another node, or of our own, that this node should answer. */
+  readonly received: (query: IncomingQuery) => void;
+}
+
+/** Questions to many nodes, ours and those of others. */
+export class Queries {
+  readonly #parts: Parts;
+  readonly #open: OpenQueries;
+  readonly #recent = new Recent<number>((a, b) => a === b);
+
+  constructor(parts: Parts) {
+    this.#parts = parts;
+    this.#open = new OpenQueries(parts.swim.timers);
+  }
+
+  get clock(): LamportClock {
+    return this.#parts.clock;
+  }
+
+  ignoreBefore(lTime: number): void {
+    this.#recent.ignoreBefore(lTime);
+  }
+
+  get defaultTimeoutMs(): number {
+    const { profile, swim } = this.#parts;
+    const scale = Math.ceil(Math.log10(swim.aliveCount + 1));
+    return profile.gossipIntervalMs * serfTiming.queryTimeoutMultiplier * scale;
+  }
+
+  /**
+   * Asks. Throws PAYLOAD_TOO_LARGE, RESOURCE_EXHAUSTED.
+   * @returns ends it early
+   */
+  ask(request: QueryRequest, handlers: QueryHandlers): () => void {
+    const { clock, random, queue } = this.#parts;
+    const { queryBytesMax } = serfLimits;
+    if (this.#open.size >= serfLimits.openQueriesMax) {
+      throw new MusterError('RESOURCE_EXHAUSTED', 'too many queries are open', {
+        details: `the limit is ${serfLimits.openQueriesMax}`,
+        suggestion: 'wait until some have ended',
+      });
+    }
+    const { timeoutMs = this.defaultTimeoutMs } = request;
+    const lTime = clock.time;
+    const asked = this.#message(request, lTime, random.uint32() >>> 1, timeoutMs);
+    const message = encodeMessage(serfTypes.query, queryStruct, asked);
+    if (message.length > queryBytesMax) {
+      throw new MusterError('PAYLOAD_TOO_LARGE', 'the query is too large', {
+        details: `it takes ${message.length} bytes, the limit is ${queryBytesMax}`,
+        suggestion: 'send a reference and fetch the data elsewhere',
+      });
+    }
+    clock.increment();
+    this.#open.open(lTime, asked.id, timeoutMs, handlers);
+    this.handle(asked);
+    queue.add(message);
+    return () => this.#open.close(lTime);
+  }
+
+  #message(request: QueryRequest, lTime: number, id: number, timeoutMs: number): QueryMessage {
+    const { name, address } = this.#parts;
+    const { payload = new Uint8Array(0), filter = {}, requestAck = false } = request;
+    return {
+      lTime,
+      id,
+      addr: ipToBytes(address.host) ?? new Uint8Array(0),
+      port: address.port,
+      sourceNode: name,
+      filters: encodeFilters(filter),
+      flags: requestAck ? queryFlags.ack : 0,
+      relayFactor: Math.min(request.relayFactor ?? 0, serfLimits.relayFactorMax),
+      timeout: Math.round(timeoutMs * nanosecondsPerMs),
+      name: request.name,
+      payload,
+    };
+  }
+
+  /** True when it is news, to be gossiped on. */
+  handle(message: QueryMessage): boolean {
+    const { clock, name, tags, received, swim } = this.#parts;
+    if (!clock.witness(message.lTime)) return false;
+    if (!this.#recent.add(message.lTime, message.id, clock.time)) return false;
+    const isSpread = (message.flags & queryFlags.noBroadcast) === 0;
+    const host = ipToText(message.addr);
+    if (host === undefined || !passesFilters(message.filters, name, tags())) return isSpread;
+    const { lTime, id, relayFactor } = message;
+    const timeoutMs = Math.min(message.timeout / nanosecondsPerMs, timeoutMsMax);
+    const incoming: IncomingQuery = {
+      lTime,
+      id,
+      name: message.name,
+      payload: copyOf(message.payload),
+      from: message.sourceNode,
+      address: { host, port: message.port },
+      relayFactor,
+      deadline: swim.timers.now + timeoutMs,
+    };
+    if ((message.flags & queryFlags.ack) !== 0) {
+      this.#answer(incoming, { flags: queryFlags.ack, payload: new Uint8Array(0) });
+    }
+    received(incoming);
+    return isSpread;
+  }
+
+  /** Answers a query. Throws PAYLOAD_TOO_LARGE; TIMEOUT when nobody listens any more. */
+  respond(incoming: IncomingQuery, payload: Uint8Array): void {
+    if (this.#parts.swim.timers.now > incoming.deadline) {
+      throw new MusterError('TIMEOUT', 'the query has ended', {
+        suggestion: 'answer sooner, or let the asking node set a longer timeout',
+      });
+    }
+    this.#answer(incoming, { flags: 0, payload });
+  }
+
+  #answer(
+    incoming: IncomingQuery,
+    { flags, payload }: { flags: number; payload: Uint8Array },
+  ): void {
+    const { name, swim } = this.#parts;
+    const { lTime, id, address } = incoming;
+    const response = { lTime, id, from: name, flags, payload };
+    const message = encodeMessage(serfTypes.queryResponse, queryResponse, response);
+    if (message.length > serfLimits.queryResponseBytesMax) {
+      throw new MusterError('PAYLOAD_TOO_LARGE', 'the response is too large', {
+        details: `it takes ${message.length} bytes, the limit is ${serfLimits.queryResponseBytesMax}`,
+        suggestion: 'answer with less',
+      });
+    }
+    swim.sendUser(address, message);
+    this.#relay(incoming, message);
+  }
+
+  /** Sends copies through other nodes, if there are enough of them. */
+  #relay({ relayFactor, address, from }: IncomingQuery, message: Uint8Array): void {
+    const { name, members, random, swim } = this.#parts;
+    if (relayFactor === 0 || members.size < relayFactor + 1) return;
+    const header = encodeMessage(serfTypes.relay, relayHeader, {
+      destAddr: { ip: ipToBytes(address.host) ?? new Uint8Array(0), port: address.port, zone: '' },
+      destName: from,
+    });
+    const relayed = concatBytes(header, message);
+    if (relayed.length > serfLimits.queryResponseBytesMax) return;
+    const helpers = pickRandom(random, members.all(), relayFactor, ({ member }) => {
+      const { status, versions } = member;
+      return status === 'alive' && versions.pMax >= relayVersionMin && member.name !== name;
+    });
+    for (const { member } of helpers) swim.sendUser(member.address, relayed);
+  }
+
+  handleResponse(message: QueryResponseMessage): void {
+    this.#open.handle(message);
+  }
+}
+
+const filterTypes = { nodes: 0, tag: 1 } as const;
+
+/** Who should answer a query: everybody for whom all of it is true. */
+interface QueryFilter {
+  readonly nodes?: readonly string[];
+  /** Regular expressions (RE2) by tag. */
+  readonly tags?: Readonly<Record<string, string>>;
+}
+
+/** Filters as they travel. */
+function encodeFilters({ nodes = [], tags = {} }: QueryFilter): readonly Uint8Array[] {
+  const filters = Object.entries(tags).map(([tag, expr]) =>
+    encodeMessage(filterTypes.tag, tagFilter, { tag, expr }),
+  );
+  return nodes.length === 0
+    ? filters
+    : [encodeMessage(filterTypes.nodes, texts, nodes), ...filters];
+}
+
+/** Is a query with these filters for this node? Filters that cannot be read exclude it. */
+function passesFilters(filters: readonly Uint8Array[], name: string, tags: Tags): boolean {
+  if (filters.length > serfLimits.filtersMax) return false;
+  return filters.every((filter) => {
+    if (filter[0] === filterTypes.nodes) {
+      const nodes = decode(texts, filter, 1);
+      return nodes.problem === undefined && nodes.value.includes(name);
+    }
+    if (filter[0] !== filterTypes.tag) return false;
+    const decoded = decode(tagFilter, filter, 1);
+    if (decoded.problem !== undefined) return false;
+    const { tag, expr } = decoded.value;
+    return matchesExpression(expr, tags.get(tag) ?? '');
+  });
+}
+
+/** What the one who asked hears. */
+export interface QueryHandlers {
+  /** A node has the query. Only with `requestAck`. */
+  acked?(from: string): void;
+  responded?(from: string, payload: Uint8Array): void;
+  /** The time is up; nothing more comes. */
+  ended?(): void;
+}
+
+interface OpenQuery {
+  readonly id: number;
+  readonly handlers: QueryHandlers;
+  readonly acks: Set<string>;
+  readonly responses: Set<string>;
+}
+
+/** Our own queries that still wait for answers, by their Lamport time. */
+class OpenQueries {
+  readonly #timers: Timers;
+  readonly #open = new Map<number, OpenQuery>();
+
+  constructor(timers: Timers) {
+    this.#timers = timers;
+  }
+
+  get size(): number {
+    return this.#open.size;
+  }
+
+  open(lTime: number, id: number, timeoutMs: number, handlers: QueryHandlers): void {
+    this.#open.set(lTime, { id, handlers, acks: new Set(), responses: new Set() });
+    this.#timers.after(timeoutMs, () => this.close(lTime));
+  }
+
+  /** Ends a query early. */
+  close(lTime: number): void {
+    const query = this.#open.get(lTime);
+    this.#open.delete(lTime);
+    query?.handlers.ended?.();
+  }
+
+  /** Every node counts once, whatever way its answer came. */
+  handle({ lTime, id, flags, from, payload }: QueryResponseMessage): void {
+    const query = this.#open.get(lTime);
+    if (query === undefined || query.id !== id) return;
+    const isAck = (flags & queryFlags.ack) !== 0;
+    const seen = isAck ? query.acks : query.responses;
+    if (seen.has(from)) return;
+    seen.add(from);
+    if (isAck) query.handlers.acked?.(from);
+    else query.handlers.responded?.(from, copyOf(payload));
+  }
+}

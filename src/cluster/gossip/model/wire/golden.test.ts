@@ -1,0 +1,187 @@
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { test } from 'node:test';
+import { makeAesGcmKey } from '../../cipher.ts';
+import {
+  joinIntent,
+  leaveIntent,
+  query,
+  queryResponse,
+  relayHeader,
+  serfState,
+  serfTypes,
+  userEvent,
+} from '../serf/messages.ts';
+import { compressLzw } from './compression.ts';
+import { KeyRing } from './key-ring.ts';
+import {
+  accusation,
+  ack,
+  alive,
+  compressed,
+  indirectPing,
+  messageTypes,
+  nack,
+  ping,
+} from './messages.ts';
+import { joinMessages, openPacket, type WireSettings } from './packet.ts';
+import { encodePushPull, StreamDecoder, type StreamMessage } from './stream.ts';
+import { decode, encodeMessage, type WireType } from './struct.ts';
+
+interface Traffic {
+  readonly packets: readonly string[];
+  readonly streams: readonly string[];
+}
+
+/** Captured from real agents; see `about` in the file. */
+const captured: {
+  readonly plain: Traffic;
+  readonly compressed: Traffic;
+  readonly encrypted: Traffic;
+  readonly key: string;
+} = JSON.parse(readFileSync(new URL('./fixtures/serf-agents.json', import.meta.url), 'utf8'));
+
+const open: WireSettings = {
+  label: new Uint8Array(0),
+  keyRing: null,
+  sealVersion: 1,
+  compress: false,
+  makeNonce: () => new Uint8Array(12),
+};
+
+function withKey(): WireSettings {
+  const keyRing = new KeyRing(makeAesGcmKey);
+  keyRing.add(Buffer.from(captured.key, 'base64'));
+  return { ...open, keyRing };
+}
+
+const swimStructs: Readonly<Record<number, WireType<never>>> = {
+  [messageTypes.ping]: ping as WireType<never>,
+  [messageTypes.indirectPing]: indirectPing as WireType<never>,
+  [messageTypes.ack]: ack as WireType<never>,
+  [messageTypes.nack]: nack as WireType<never>,
+  [messageTypes.suspect]: accusation as WireType<never>,
+  [messageTypes.alive]: alive as WireType<never>,
+  [messageTypes.dead]: accusation as WireType<never>,
+};
+const serfStructs: Readonly<Record<number, WireType<never>>> = {
+  [serfTypes.leave]: leaveIntent as WireType<never>,
+  [serfTypes.join]: joinIntent as WireType<never>,
+  [serfTypes.userEvent]: userEvent as WireType<never>,
+  [serfTypes.query]: query as WireType<never>,
+  [serfTypes.queryResponse]: queryResponse as WireType<never>,
+};
+
+/** Decodes a message, encodes it again, and says what kind it was. */
+function roundTrip(message: Uint8Array): string {
+  const [type = -1] = message;
+  if (type !== messageTypes.user) return again(message, type, swimStructs[type], 'memberlist');
+  const inner = message.subarray(1);
+  const [serfType = -1] = inner;
+  if (serfType !== serfTypes.relay) return again(inner, serfType, serfStructs[serfType], 'serf');
+  const header = decode(relayHeader, inner, 1);
+  assert.ok(header.problem === undefined);
+  const encoded = encodeMessage(serfType, relayHeader, header.value);
+  assert.deepEqual(encoded, new Uint8Array(inner.subarray(0, header.endsAt)));
+  roundTrip(Uint8Array.of(messageTypes.user, ...inner.subarray(header.endsAt)));
+  return 'serf 9';
+}
+
+function again(
+  message: Uint8Array,
+  type: number,
+  struct: WireType<never> | undefined,
+  layer: string,
+): string {
+  assert.ok(struct !== undefined, `${layer} ${type} is not known`);
+  const decoded = decode(struct, message, 1);
+  assert.ok(decoded.problem === undefined, decoded.problem);
+  assert.equal(decoded.endsAt, message.length);
+  assert.deepEqual(encodeMessage(type, struct, decoded.value), new Uint8Array(message));
+  return `${layer} ${type}`;
+}
+
+function bytesOf(hex: string): Uint8Array {
+  return new Uint8Array(Buffer.from(hex, 'hex'));
+}
+
+function kindsOf(traffic: Traffic, settings: WireSettings): ReadonlySet<string> {
+  const kinds = new Set<string>();
+  for (const hex of traffic.packets) {
+    const messages = openPacket(bytesOf(hex), settings);
+    assert.ok(typeof messages !== 'string', `${String(messages)}: ${hex}`);
+    for (const message of messages) kinds.add(roundTrip(message));
+  }
+  return kinds;
+}
+
+test('every captured message is read, and written again with the same bytes', () => {
+  const kinds = kindsOf(captured.plain, open);
+  const expected = ['memberlist 0', 'memberlist 1', 'memberlist 2', 'memberlist 4']
+    .concat(['memberlist 11', 'serf 1', 'serf 5', 'serf 9'])
+    .toSorted();
+  assert.deepEqual(
+    expected.filter((kind) => !kinds.has(kind)),
+    [],
+  );
+});
+
+test('captured compressed packets are read', () => {
+  assert.ok(kindsOf(captured.compressed, open).size > 3);
+});
+
+test('captured compressed bytes are what our compressor makes', () => {
+  let seen = 0;
+  for (const hex of captured.compressed.packets) {
+    const packet = bytesOf(hex);
+    const body = packet[0] === messageTypes.checksummed ? packet.subarray(5) : packet;
+    if (body[0] !== messageTypes.compressed) continue;
+    const wrapped = decode(compressed, body, 1);
+    assert.ok(wrapped.problem === undefined);
+    const messages = openPacket(packet, open);
+    assert.ok(typeof messages !== 'string');
+    assert.deepEqual(compressLzw(joinMessages(messages)), new Uint8Array(wrapped.value.buf));
+    seen += 1;
+  }
+  assert.ok(seen > 0);
+});
+
+test('captured encrypted packets are read with their key, and only with it', () => {
+  assert.ok(kindsOf(captured.encrypted, withKey()).size > 1);
+  const other = new KeyRing(makeAesGcmKey);
+  other.add(new Uint8Array(32));
+  for (const hex of captured.encrypted.packets) {
+    assert.equal(openPacket(bytesOf(hex), { ...open, keyRing: other }), 'key');
+  }
+});
+
+function readStream(hex: string, settings: WireSettings, chunkBytes: number): StreamMessage {
+  const decoder = new StreamDecoder(settings);
+  const bytes = bytesOf(hex);
+  for (let at = 0; at < bytes.length; at += chunkBytes) {
+    const message = decoder.push(bytes.subarray(at, at + chunkBytes));
+    if (message !== undefined) return message;
+  }
+  assert.fail('the stream ended before its message');
+}
+
+test('captured streams are read however they are cut, and written again with the same bytes', () => {
+  for (const [traffic, settings] of [
+    [captured.plain, open],
+    [captured.compressed, open],
+    [captured.encrypted, withKey()],
+  ] as const) {
+    for (const hex of traffic.streams) {
+      for (const chunkBytes of [1, 7, 100, 100_000]) {
+        const message = readStream(hex, settings, chunkBytes);
+        assert.ok(message.type === 'pushPull', JSON.stringify(message));
+        const state = decode(serfState, message.state.userState, 1);
+        assert.ok(state.problem === undefined, state.problem);
+        assert.ok(state.value.lTime > 0);
+        if (settings === open && traffic === captured.plain) {
+          assert.equal(Buffer.from(encodePushPull(message.state)).toString('hex'), hex);
+        }
+      }
+    }
+  }
+});

@@ -1,0 +1,57 @@
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import test, { after, before } from 'node:test';
+import { promisify } from 'node:util';
+import { readMachineMarks } from './local-identity.ts';
+
+const run = promisify(execFile);
+/** A mount namespace of our own; who is not root becomes root in a user namespace. */
+const unshare = process.getuid?.() === 0 ? ['--mount'] : ['--map-root-user', '--mount'];
+const program = `
+  import { openIdentity } from ${JSON.stringify(join(import.meta.dirname, 'identity-directory.ts'))};
+  import { readMachineMarks } from ${JSON.stringify(join(import.meta.dirname, 'local-identity.ts'))};
+  const { kind } = await openIdentity(process.argv[1], await readMachineMarks(process.env));
+  console.log(kind);`;
+
+let folder: string;
+before(async () => {
+  folder = await mkdtemp(join(tmpdir(), 'trust-machine-'));
+});
+after(() => rm(folder, { recursive: true, force: true }));
+
+/** Opens the identity in a process that sees this text as /etc/machine-id. */
+async function openOn(machineId: string): Promise<string> {
+  const path = join(folder, 'machine-id');
+  await writeFile(path, machineId);
+  const script = 'mount --bind "$0" /etc/machine-id && exec "$@"';
+  const node = [process.execPath, '--input-type=module', '-e', program, join(folder, 'home')];
+  const { stdout } = await run('unshare', [...unshare, 'sh', '-c', script, path, ...node]);
+  return stdout.trim();
+}
+
+const noNamespaces = await run('unshare', [...unshare, 'test', '-e', '/etc/machine-id']).then(
+  () => false,
+  () => 'needs the right to make a mount namespace, and /etc/machine-id',
+);
+
+test('a data directory copied to a real other machine is noticed', {
+  skip: noNamespaces,
+}, async () => {
+  assert.equal(await openOn('1'.repeat(32)), 'created');
+  assert.equal(await openOn('1'.repeat(32)), 'ready');
+  assert.equal(await openOn('2'.repeat(32)), 'moved');
+});
+
+test('the marks of this machine are stable', async () => {
+  assert.deepEqual(await readMachineMarks(process.env), await readMachineMarks(process.env));
+});
+
+test('the folder of Termux is a mark of a phone', async () => {
+  assert.equal((await readMachineMarks({ PREFIX: '/usr' }))['termux'], undefined);
+  const prefix = join(folder, 'com.termux', 'usr');
+  await run('mkdir', ['-p', join(prefix, 'bin')]);
+  assert.equal((await readMachineMarks({ PREFIX: prefix }))['termux']?.length, 1);
+});

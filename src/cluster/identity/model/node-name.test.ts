@@ -1,0 +1,45 @@
+import assert from 'node:assert/strict';
+import test from 'node:test';
+import * as fc from '../../../../tests/support/properties.ts';
+import { cleanNodeName, uniqueNodeName } from './node-id.ts';
+
+test('a node is named by the first label of its host name', () => {
+  const names: Record<string, string> = {
+    nas: 'nas',
+    'NAS.home.lan': 'nas',
+    'Büro PC': 'buro-pc',
+    raspberry_pi: 'raspberry-pi',
+    "Bob's <b>laptop</b>\n": 'bob-s-b-laptop-b',
+    '../../etc': 'node',
+    '\u202egnp.exe': 'gnp',
+    localhost: 'node',
+    'localhost.localdomain': 'node',
+    '---': 'node',
+    '': 'node',
+    電腦: 'node',
+    '0123456789abcdef0123456789abcdef': 'node',
+  };
+  for (const [text, name] of Object.entries(names)) assert.equal(cleanNodeName(text), name, text);
+});
+
+test('whatever a machine calls itself becomes a DNS label with room for a number', () => {
+  fc.assert(
+    fc.property(fc.string({ unit: 'binary', maxLength: 400 }), (text) => {
+      const name = cleanNodeName(text);
+      assert.match(name, /^[a-z0-9]([a-z0-9-]*[a-z0-9])?$/);
+      assert.ok(name.length <= 58);
+      assert.equal(cleanNodeName(name), name, 'a clean name stays as it is');
+    }),
+  );
+});
+
+const isOneOf =
+  (...taken: readonly string[]) =>
+  (name: string) =>
+    taken.includes(name);
+
+test('a taken name gets the first free number', () => {
+  assert.equal(uniqueNodeName('nas', isOneOf('pi')), 'nas');
+  assert.equal(uniqueNodeName('nas', isOneOf('nas')), 'nas-2');
+  assert.equal(uniqueNodeName('nas', isOneOf('nas', 'nas-2', 'nas-4')), 'nas-3');
+});

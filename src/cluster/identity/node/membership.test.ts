@@ -1,0 +1,27 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { ControllerAddress } from '../../enrolment/model/join-messages.ts';
+import { controllersNow } from './membership.ts';
+
+const at = (node_id: string, host: string): ControllerAddress => ({
+  node_id,
+  link: `${host}:7947`,
+  https: `${host}:7443`,
+});
+
+test('a controller is tried where it is heard now, then where it was', () => {
+  const known = [at('a', '10.0.0.1'), at('b', '10.0.0.2')];
+  const heard = new Map([['a', at('a', '10.0.0.9')]]);
+  assert.deepEqual(
+    controllersNow(known, (id) => heard.get(id)).map(({ link }) => link),
+    ['10.0.0.9:7947', '10.0.0.1:7947', '10.0.0.2:7947'],
+  );
+});
+
+test('a controller that has not moved is tried once', () => {
+  const known = [at('a', '10.0.0.1')];
+  assert.deepEqual(
+    controllersNow(known, () => ({ ...at('a', '10.0.0.1'), gossip: '10.0.0.1:7946' })),
+    known,
+  );
+});

@@ -1,0 +1,183 @@
+import { setTimeout as delay } from 'node:timers/promises';
+import type { Cli } from '../../../cli/cli.ts';
+import { onInterrupt } from '../../../cli/environment.ts';
+import type { Output } from '../../../cli/output.ts';
+import type { MusterClient } from '../../../client/muster-client.ts';
+import { toMusterError } from '../../../lib/errors.ts';
+import { type TopData, topFrame } from './top-frame.ts';
+import { firstTopView, keysIn, pressed, type TopSort, type TopView } from './top-view.ts';
+
+const intervalDefaultMs = 2000;
+const tasksMax = 1000;
+/** Of a frame that goes to no terminal. */
+const plainColumns = 120;
+
+/** The cluster, live, until `q`; where there is no terminal, one picture of it. */
+export async function showTop(
+  cli: Cli,
+  _: readonly string[],
+  options: { interval?: number; once?: boolean; sort?: TopSort; filter?: string },
+): Promise<void> {
+  const { interval = intervalDefaultMs, once = false, sort = 'name', filter = '' } = options;
+  const view = { ...firstTopView, sort, filter };
+  const client = await cli.client();
+  const data = await readData(client);
+  if (cli.format === 'json') {
+    const { status, nodes, gpus, tasks } = data;
+    return await cli.writeJson({ status, nodes, gpus, tasks });
+  }
+  const isLive = !once && cli.guest === null && cli.out.isTty && process.stdin.isTTY;
+  if (isLive)
+    return await new Top(cli, client, {
+      data,
+      view,
+      intervalMs: interval,
+    }).run();
+  const size = { columns: cli.out.columns ?? plainColumns, lines: Number.POSITIVE_INFINITY };
+  await cli.out.write(`${topFrame(data, view, size, cli.paint).join('\n')}\n`);
+}
+
+async function readData(client: MusterClient): Promise<TopData> {
+  const [status, nodes, gpus, tasks] = await Promise.all([
+    client.ask('GET /status'),
+    client.all('GET /nodes'),
+    client.all('GET /gpus'),
+    client.first('GET /tasks', { state: 'running,assigned' }, tasksMax),
+  ]);
+  return { status, nodes, gpus, tasks: tasks.items, at: Date.now(), problem: null };
+}
+
+interface TopStart {
+  readonly data: TopData;
+  readonly view: TopView;
+  readonly intervalMs: number;
+}
+
+/** Reads and draws until a key, or a signal, ends it. */
+class Top {
+  readonly #cli: Cli;
+  readonly #client: MusterClient;
+  readonly #intervalMs: number;
+  readonly #ended = Promise.withResolvers<void>();
+  #data: TopData;
+  #view: TopView;
+  #timer: NodeJS.Timeout | undefined;
+  #isOver = false;
+
+  constructor(cli: Cli, client: MusterClient, { data, view, intervalMs }: TopStart) {
+    this.#cli = cli;
+    this.#client = client;
+    this.#data = data;
+    this.#view = view;
+    this.#intervalMs = intervalMs;
+  }
+
+  async run(): Promise<void> {
+    const screen = new Screen(this.#cli.out, {
+      pressed: (key) => {
+        const next = pressed(this.#view, key);
+        if (next === null) return this.#end();
+        this.#view = next;
+        this.#draw(screen);
+      },
+      resized: () => this.#draw(screen),
+      ended: () => this.#end(),
+    });
+    try {
+      this.#draw(screen);
+      this.#readLater(screen);
+      await this.#ended.promise;
+    } finally {
+      this.#isOver = true;
+      clearTimeout(this.#timer);
+      await screen.close();
+    }
+  }
+
+  #end(): void {
+    this.#isOver = true;
+    this.#ended.resolve();
+  }
+
+  #draw(screen: Screen): void {
+    if (this.#isOver) return;
+    const frame = topFrame(this.#data, this.#view, screen.size, this.#cli.paint);
+    screen.draw(frame).catch((error: unknown) => this.#ended.reject(error));
+  }
+
+  #readLater(screen: Screen): void {
+    if (this.#isOver) return;
+    this.#timer = setTimeout(() => {
+      void this.#read().then(() => {
+        this.#draw(screen);
+        this.#readLater(screen);
+      });
+    }, this.#intervalMs);
+  }
+
+  /** Never rejects. */
+  async #read(): Promise<void> {
+    try {
+      this.#data = await readData(this.#client);
+    } catch (error) {
+      // The last values stay: people look at them to see what was.
+      this.#data = { ...this.#data, problem: toMusterError(error).message };
+    }
+  }
+}
+
+const haltedMs = 1000;
+const alternateScreen = '\u001b[?1049h\u001b[?25l';
+const usualScreen = '\u001b[?25h\u001b[?1049l';
+const home = '\u001b[H';
+const clearLine = '\u001b[K';
+const clearBelow = '\u001b[J';
+
+export interface ScreenHandlers {
+  pressed(key: string): void;
+  resized(): void;
+  /** A signal, or the end of the input. */
+  ended(): void;
+}
+
+/** The whole terminal of this process, until `close`; then its former content is back, whatever happens. */
+export class Screen {
+  readonly #out: Output;
+  readonly #stops: (() => void)[] = [];
+
+  constructor(out: Output, { pressed: hear, resized, ended }: ScreenHandlers) {
+    this.#out = out;
+    const { stdin, stdout } = process;
+    const onData = (text: string) => {
+      for (const key of keysIn(text)) hear(key);
+    };
+    // Also when the process ends otherwise: a terminal without a cursor is no use to anybody.
+    const restore = () => stdout.write(usualScreen);
+    process.once('exit', restore);
+    stdout.on('resize', resized);
+    stdin.setRawMode(true).setEncoding('utf8').on('data', onData).on('end', ended).resume();
+    this.#stops.push(onInterrupt(null, ended), () => {
+      stdin.off('data', onData).off('end', ended).setRawMode(false).pause();
+      stdout.off('resize', resized);
+      process.off('exit', restore);
+    });
+    void this.#out.write(alternateScreen).catch(ended);
+  }
+
+  get size(): { readonly columns: number; readonly lines: number } {
+    const { columns, rows } = process.stdout;
+    return { columns: columns || 80, lines: rows || 24 };
+  }
+
+  async draw(lines: readonly string[]): Promise<void> {
+    const text = lines.map((line) => `${clearLine}${line}`).join('\n');
+    await this.#out.write(`${home}${text}${clearBelow}`);
+  }
+
+  /** Behind all that was drawn, unless the terminal is halted (Ctrl-S): nobody waits for that for ever. */
+  async close(): Promise<void> {
+    const written = this.#out.write(usualScreen).catch(() => undefined);
+    await Promise.race([written, delay(haltedMs, undefined, { ref: false })]);
+    for (const stop of this.#stops.splice(0)) stop();
+  }
+}

@@ -1,0 +1,69 @@
+import assert from 'node:assert/strict';
+import { after, before, test } from 'node:test';
+import { type TestCluster, testCluster, testForwardingDoor } from '../../daemon/testing/cluster.ts';
+import type { LiveListEvent, TableSnapshot } from '../../platform/http/model/live-table.ts';
+import { TestClient } from '../../platform/http/testing/client.ts';
+
+let cluster: TestCluster;
+/** Whether the node can reach its controller. */
+let isReachable = true;
+let forwarding: Awaited<ReturnType<typeof testForwardingDoor>>;
+let client: TestClient;
+let key: string;
+
+before(async () => {
+  cluster = await testCluster();
+  const nowhere = { id: cluster.controller.id, https: '127.0.0.1:1' };
+  forwarding = await testForwardingDoor(cluster, await cluster.join('pi'), () => [
+    isReachable ? cluster.controller : nowhere,
+  ]);
+  client = new TestClient(forwarding.door);
+  key = await cluster.key('viewer');
+});
+after(async () => {
+  await client.close();
+  await forwarding.door.stop();
+  await cluster.stop();
+});
+
+const stream = '/stream/devices?limit=1';
+
+test('who was let in lately sees what the node knows itself while no controller answers', async () => {
+  isReachable = true;
+  assert.equal((await client.call('GET', stream, { key })).status, 200);
+  isReachable = false;
+  const { status, text } = await client.call('GET', stream, { key });
+  assert.equal(status, 200);
+  // Without an id, a browser would go on from where it was with the controller.
+  assert.match(text, /^retry: \d+\nevent: snapshot\nid\ndata: /);
+  const data: LiveListEvent<TableSnapshot> = JSON.parse(text.slice(text.indexOf('{')));
+  assert.equal(data.known_by, 'self');
+  assert.deepEqual(Object.keys(data.tables), ['nodes', 'gpus']);
+});
+
+test('nobody else does: the node cannot judge who calls', async () => {
+  isReachable = false;
+  const unknown = await cluster.key('admin');
+  for (const headers of [{}, { authorization: `Bearer ${unknown}` }, { cookie: 'x=y' }]) {
+    assert.equal((await client.call('GET', stream, { headers })).status, 503);
+  }
+});
+
+test('a key that a controller has refused since is forgotten', async () => {
+  isReachable = true;
+  const doomed = await cluster.key('viewer');
+  assert.equal((await client.call('GET', stream, { key: doomed })).status, 200);
+  const admin = await cluster.key('admin');
+  const id = doomed.split('_')[2];
+  assert.equal((await client.call('DELETE', `/api/v1/keys/${id}`, { key: admin })).status, 200);
+  assert.equal((await client.call('GET', stream, { key: doomed })).status, 401);
+  isReachable = false;
+  assert.equal((await client.call('GET', stream, { key: doomed })).status, 503);
+});
+
+test('the person at the machine sees it always', async () => {
+  isReachable = false;
+  const local = new TestClient(forwarding.socketPath);
+  assert.match((await local.call('GET', stream)).text, /"known_by":"self"/);
+  await local.close();
+});

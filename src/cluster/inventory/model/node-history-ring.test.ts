@@ -1,0 +1,95 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import * as fc from '../../../../tests/support/properties.ts';
+import { limits } from '../../../lib/limits.ts';
+import {
+  MetricRing,
+  metricNames,
+  metricValues,
+  NodeHistory,
+  recentMs,
+  thinnedStepMs,
+} from './node-history.ts';
+
+test('a ring holds the last points, whatever came before', () => {
+  const points = fc.array(fc.float({ noNaN: true, noDefaultInfinity: true }), { maxLength: 400 });
+  fc.assert(
+    fc.property(points, fc.integer({ min: 1, max: 200 }), (values, capacity) => {
+      const ring = new MetricRing(2, capacity);
+      for (const [index, value] of values.entries()) ring.push(index, [value, Number.NaN]);
+      const kept = values.slice(-capacity);
+      assert.equal(ring.length, kept.length);
+      const first = values.length - kept.length;
+      assert.deepEqual(
+        ring.times(0),
+        kept.map((_, index) => first + index),
+      );
+      const rounded = kept.map((value) => Number(value.toPrecision(6)));
+      assert.deepEqual(ring.series(0, 0), rounded);
+      assert.ok(ring.series(1, 0).every((value) => value === null));
+    }),
+  );
+});
+
+test('what was measured is found under its name, what was not is absent', () => {
+  const history = new NodeHistory();
+  history.record(1000, { system_metrics: { cpu_usage: 12.5, load_average: [0.5, 1, 2] } });
+  const { at, series } = history.recent(1000);
+  assert.deepEqual(at, [1000]);
+  assert.deepEqual(series, { cpu_usage: [12.5], load_average: [0.5], tasks: [0] });
+});
+
+test('GPUs are summed up: mean use, share of all memory, hottest', () => {
+  const gpu = { id: 0, model: 'x', memory_total_bytes: 100, memory_used_bytes: 50 };
+  const gpus = [
+    { ...gpu, utilization: 20, temperature: 40 },
+    { ...gpu, id: 1, utilization: 60, temperature: 70, memory_used_bytes: 100 },
+    { id: 2, model: 'lost', state: 'lost' as const },
+  ];
+  const values = metricValues({ system_metrics: {}, gpus });
+  const of = (name: (typeof metricNames)[number]) => values[metricNames.indexOf(name)];
+  assert.deepEqual(
+    [of('gpu_utilization'), of('gpu_memory_usage'), of('gpu_temperature')],
+    [40, 75, 70],
+  );
+});
+
+test('15 minutes are kept in full, and a day as means and maxima of five minutes', () => {
+  const history = new NodeHistory();
+  const dayMs = 24 * 3600 * 1000;
+  for (let atMs = 0; atMs < dayMs + thinnedStepMs; atMs += 5000) {
+    const cpu = (atMs / 5000) % 60;
+    history.record(atMs, { system_metrics: { cpu_usage: cpu } });
+  }
+  const nowMs = dayMs + thinnedStepMs;
+  const recent = history.recent(nowMs, ['cpu_usage']);
+  assert.equal(recent.at.length, recentMs / 5000);
+  assert.ok(recent.at.every((atMs) => atMs >= nowMs - recentMs));
+  const means = history.means(dayMs, ['cpu_usage']);
+  assert.equal(means.at.length, limits.thinnedPointsMax);
+  assert.deepEqual([...new Set(means.series.cpu_usage)], [29.5]);
+  assert.deepEqual([...new Set(history.maxima(nowMs).series.cpu_usage)], [59]);
+});
+
+test('a node whose clock is set back is recorded all the same', () => {
+  const history = new NodeHistory();
+  for (const atMs of [10 * thinnedStepMs, 1000, 2000]) {
+    history.record(atMs, { system_metrics: { cpu_usage: 1 } });
+  }
+  assert.equal(history.means(10 * thinnedStepMs).at.length, 1);
+});
+
+test('a trend is the means of equal steps up to now, with gaps where nothing was measured', () => {
+  const history = new NodeHistory();
+  const stepMs = recentMs / 3;
+  const measure = (atMs: number, cpu: number) =>
+    history.record(atMs, { system_metrics: { cpu_usage: cpu } });
+  measure(0, 99);
+  measure(stepMs, 10);
+  measure(2 * stepMs - 1, 21);
+  measure(3 * stepMs, 50);
+  assert.deepEqual(history.trend('cpu_usage', 3 * stepMs, 3), [16, null, 50]);
+  assert.deepEqual(history.trend('cpu_usage', 3 * stepMs + 1, 3), [16, null, 50]);
+  assert.deepEqual(history.trend('cpu_usage', 4 * stepMs, 3), [null, 50, null]);
+  assert.deepEqual(history.trend('gpu_utilization', 3 * stepMs, 3), [null, null, null]);
+});

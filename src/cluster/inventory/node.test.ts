@@ -1,0 +1,213 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { DriverLoad } from '../../drivers/ports.ts';
+import type { DataOf, Draft } from '../../platform/link/model/messages.ts';
+import type { Gpu } from './model/schemas.ts';
+import { ClockDrift, Measuring } from './node.ts';
+
+const silent = { debug() {}, info() {}, warn() {}, error() {} };
+
+/** A node with one attempt and one GPU, and a clock that is moved by hand. */
+class TestNode {
+  nowMs = 0;
+  load: DriverLoad = {};
+  gpus: Gpu[] = [];
+  looks = 0;
+  driftS: number | undefined;
+  canWrite = true;
+  readonly paces: number[] = [];
+  readonly sent: DataOf<'metrics'>[] = [];
+  readonly measuring: Measuring;
+  #timers: { readonly atMs: number; readonly callback: () => void }[] = [];
+
+  constructor() {
+    this.measuring = new Measuring({
+      probe: {
+        ...{ start: async () => {}, stop() {}, diskFreeBytes: async () => 0 },
+        deviceInfo: () => ({ hostname: '', platform: '', architecture: '' }),
+        machine: () => assert.fail('not asked'),
+        metrics: async () => ({ cpu_usage: (this.looks += 1) }),
+      },
+      gpus: {
+        ...{ start: async () => {}, stop: async () => {} },
+        gpus: async () => this.gpus,
+        setPace: (ms) => this.paces.push(ms),
+        access: () => ({ devices: [], env: {} }),
+      },
+      clock: {
+        now: () => this.nowMs,
+        wallNow: () => 0,
+        after: (delayMs, callback) => {
+          const timer = { atMs: this.nowMs + delayMs, callback };
+          this.#timers.push(timer);
+          return () => {
+            this.#timers = this.#timers.filter((other) => other !== timer);
+          };
+        },
+      },
+      log: silent,
+      heartbeatMs: 5000,
+      clockDrift: () => this.driftS,
+      canWrite: () => this.canWrite,
+      running: () => [{ taskId: 't', attempt: 2 }],
+      driver: {
+        load: async () => this.load,
+        ownerOf: async (pid) => (pid === 7 ? { taskId: 't', attempt: 2 } : undefined),
+      },
+      send: (draft: Draft) => {
+        if (draft.message_type === 'metrics') this.sent.push(draft.data);
+        return true;
+      },
+    });
+  }
+
+  /** Lets time pass, second by second, with everything that is due. */
+  async advance(seconds: number): Promise<void> {
+    for (let second = 0; second < seconds; second++) {
+      this.nowMs += 1000;
+      const due = this.#timers.filter(({ atMs }) => atMs <= this.nowMs);
+      this.#timers = this.#timers.filter(({ atMs }) => atMs > this.nowMs);
+      for (const { callback } of due) callback();
+      await this.measuring.measure();
+    }
+  }
+}
+
+test('a node measures itself when it is asked to, for as long, and then rests', async () => {
+  const node = new TestNode();
+  node.measuring.requested({ interval_ms: 1000, for_ms: 3000 });
+  await node.advance(10);
+  assert.equal(node.sent.length, 3);
+  assert.deepEqual(node.paces, [1000, 5000]);
+});
+
+test('what cannot wait for a heartbeat is told at once, and once however often it is met', async () => {
+  const node = new TestNode();
+  await Promise.all([node.measuring.tell(), node.measuring.tell()]);
+  assert.deepEqual([node.sent.length, node.looks], [1, 1]);
+});
+
+test('a node that can make no folders has no disk for tasks, however much of it is free', async () => {
+  const node = new TestNode();
+  node.canWrite = false;
+  await node.measuring.measure();
+  assert.equal(node.measuring.latest.system_metrics.disk_free_bytes, 0);
+});
+
+test('asking again goes on without a second timer', async () => {
+  const node = new TestNode();
+  node.measuring.requested({ interval_ms: 1000, for_ms: 3000 });
+  await node.advance(2);
+  node.measuring.requested({ interval_ms: 1000, for_ms: 3000 });
+  await node.advance(3);
+  assert.equal(node.sent.length, 5);
+  node.measuring.stop();
+  await node.advance(3);
+  assert.equal(node.sent.length, 5);
+});
+
+test('the CPU of an attempt is what it used since the look before', async () => {
+  const node = new TestNode();
+  node.load = { cpuMs: 1000, memoryBytes: 5.5 };
+  await node.measuring.measure();
+  const first = node.measuring.latest.attempts?.[0];
+  assert.deepEqual(first, { task_id: 't', attempt: 2, cpu_ms: 1000, memory_bytes: 6 });
+  node.nowMs += 2000;
+  node.load = { cpuMs: 4000 };
+  await node.measuring.measure();
+  assert.equal(node.measuring.latest.attempts?.[0]?.cpu_percent, 150);
+});
+
+test('the drift of the clock is told with the rest, once it is known', async () => {
+  const node = new TestNode();
+  await node.measuring.measure();
+  assert.equal('clock_drift_s' in node.measuring.latest.system_metrics, false);
+  node.driftS = -0.25;
+  await node.measuring.measure();
+  assert.equal(node.measuring.latest.system_metrics.clock_drift_s, -0.25);
+});
+
+test('a GPU’s processes are known as those of an attempt, or as nobody’s', async () => {
+  const node = new TestNode();
+  const processes = [7, 8].map((pid) => ({ pid, name: 'x' }));
+  node.gpus = [{ id: 0, model: 'm', processes }];
+  await node.measuring.measure();
+  assert.deepEqual(node.measuring.latest.gpus?.[0]?.processes, [
+    { pid: 7, name: 'x', task_id: 't', attempt: 2 },
+    { pid: 8, name: 'x' },
+  ]);
+});
+
+/** A clock whose next timer is run by hand. */
+class HandClock {
+  readonly delays: number[] = [];
+  #callback: (() => void) | null = null;
+
+  now(): number {
+    return 0;
+  }
+
+  wallNow(): number {
+    return 0;
+  }
+
+  after(delayMs: number, callback: () => void): () => void {
+    this.delays.push(delayMs);
+    this.#callback = callback;
+    return () => {
+      this.#callback = null;
+    };
+  }
+
+  /** Runs what is due; false when nothing is. */
+  async run(): Promise<boolean> {
+    const callback = this.#callback;
+    this.#callback = null;
+    callback?.();
+    await new Promise((resolve) => setImmediate(resolve));
+    return callback !== null;
+  }
+}
+
+test('the first server that answers counts, and a clock ahead of it has a positive drift', async () => {
+  const clock = new HandClock();
+  const asked: string[] = [];
+  const ask = async (server: string) => {
+    asked.push(server);
+    if (server === 'silent') throw new Error('no answer');
+    return { offsetMs: -1234.6 };
+  };
+  const drift = new ClockDrift({ clock, servers: ['silent', 'good', 'spare'], ask });
+  drift.start();
+  assert.equal(drift.seconds, undefined);
+  await clock.run();
+  assert.equal(drift.seconds, 1.235);
+  assert.deepEqual(asked, ['silent', 'good']);
+  assert.deepEqual(clock.delays, [5000, 900_000]);
+});
+
+test('what nobody confirms any more is not known', async () => {
+  const clock = new HandClock();
+  let isReachable = true;
+  const ask = async () => {
+    if (!isReachable) throw new Error('no answer');
+    return { offsetMs: 5 };
+  };
+  const drift = new ClockDrift({ clock, servers: ['one'], ask });
+  drift.start();
+  await clock.run();
+  assert.equal(drift.seconds, -0.005);
+  isReachable = false;
+  await clock.run();
+  assert.equal(drift.seconds, undefined);
+  drift.stop();
+  assert.equal(await clock.run(), false);
+});
+
+test('without servers nobody is asked', async () => {
+  const clock = new HandClock();
+  const drift = new ClockDrift({ clock, servers: [], ask: () => assert.fail('nobody is asked') });
+  drift.start();
+  assert.equal(await clock.run(), false);
+  drift.stop();
+});

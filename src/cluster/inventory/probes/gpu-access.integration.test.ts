@@ -1,0 +1,76 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { Gpu } from '../model/schemas.ts';
+import { gpuAccess } from './machine-gpus.ts';
+
+const nvidia = (id: number): Gpu => ({
+  id,
+  model: 'x',
+  vendor: 'nvidia',
+  uuid: `GPU-${id}`,
+  bus: `bus${id}`,
+});
+const amd = (id: number, uuid: string): Gpu => ({ ...nvidia(id), vendor: 'amd', uuid });
+const files = (bus: string) => ({
+  nvidiaMinor: Number(bus.slice(3)),
+  renderNode: `renderD${bus.slice(3)}`,
+});
+
+test('a process sees the GPU that is reserved for it and no other', () => {
+  assert.deepEqual(gpuAccess([nvidia(0), nvidia(1)], ['GPU-1'], files), {
+    devices: [
+      '/dev/nvidia1',
+      '/dev/nvidiactl',
+      '/dev/nvidia-uvm',
+      '/dev/nvidia-uvm-tools',
+      '/dev/dxg',
+      '/dev/dri/renderD1',
+    ],
+    env: {
+      CUDA_DEVICE_ORDER: 'PCI_BUS_ID',
+      CUDA_VISIBLE_DEVICES: '1',
+      NVIDIA_VISIBLE_DEVICES: 'GPU-1',
+    },
+  });
+});
+
+test('a process without GPUs is told that there are none', () => {
+  const { devices, env } = gpuAccess([nvidia(0), amd(1, 'GPU-9')], [], files);
+  assert.deepEqual(devices, []);
+  const none = {
+    CUDA_DEVICE_ORDER: 'PCI_BUS_ID',
+    CUDA_VISIBLE_DEVICES: '',
+    NVIDIA_VISIBLE_DEVICES: 'void',
+  };
+  assert.deepEqual(env, { ...none, ROCR_VISIBLE_DEVICES: '' });
+});
+
+test('CUDA is given numbers, which are places on the bus, or in a sandbox among its own', () => {
+  const all = [{ ...nvidia(0), bus: 'bus9' }, amd(1, 'GPU-9'), nvidia(2), nvidia(3)];
+  const places = (uuids: readonly string[], seesAll: boolean) =>
+    gpuAccess(all, uuids, files, seesAll).env['CUDA_VISIBLE_DEVICES'];
+  assert.equal(places(['GPU-0', 'GPU-3'], true), '2,1');
+  assert.equal(places(['GPU-0', 'GPU-3'], false), '0,1');
+  assert.equal(places([], true), '');
+  // Nobody knows whether CUDA counts it.
+  all.push({ ...nvidia(4), state: 'lost' });
+  assert.equal(places(['GPU-3'], true), 'GPU-3');
+});
+
+test('a task never runs without a GPU that was reserved for it', () => {
+  const lost = { ...nvidia(0), state: 'lost', problem: 'GPU is lost' } as const;
+  const unavailable = { code: 'UNAVAILABLE', details: 'GPU is lost' };
+  assert.throws(() => gpuAccess([lost], ['GPU-0'], files), unavailable);
+  assert.throws(() => gpuAccess([nvidia(1)], ['GPU-0'], files), { code: 'UNAVAILABLE' });
+});
+
+test('on a machine without GPUs nothing is said about them', () => {
+  assert.deepEqual(gpuAccess([], [], files), { devices: [], env: {} });
+});
+
+test('an AMD card is named by its own number, or by its place', () => {
+  const all = [amd(0, 'GPU-abc'), amd(1, 'PCI-0000:09:00.0')];
+  const { devices, env } = gpuAccess(all, ['GPU-abc', 'PCI-0000:09:00.0'], files);
+  assert.equal(env['ROCR_VISIBLE_DEVICES'], 'GPU-abc,1');
+  assert.deepEqual(devices, ['/dev/kfd', '/dev/dri/renderD0', '/dev/dri/renderD1']);
+});

@@ -1,0 +1,186 @@
+import { constants } from 'node:fs';
+import { access } from 'node:fs/promises';
+import { cpus, release, totalmem } from 'node:os';
+import { join } from 'node:path';
+import { succeeds } from '../../../lib/errors.ts';
+import { limits } from '../../../lib/limits.ts';
+import type { KernelFiles } from '../../../lib/linux/kernel-files.ts';
+import { boardOf, virtualizationOf } from '../model/platform-detection.ts';
+import { parseCpuInfo, parseOsRelease } from '../model/procfs.ts';
+import type { MachineProfile } from '../model/schemas.ts';
+import { bytesOf, nameOf } from '../model/text-fields.ts';
+import { readInterfaces } from './interfaces.ts';
+import { memoryNow } from './live-metrics.ts';
+
+/** What this machine is. Read once: a few dozen small files, and `ethtool` where it is installed. */
+export async function readMachineProfile(
+  files: KernelFiles,
+  path: string,
+): Promise<MachineProfile> {
+  const read = (file: string) => files.read(file);
+  const [osRelease, cpuInfo, vendor, product, deviceTree, hypervisor] = await Promise.all(
+    [
+      'etc/os-release',
+      'proc/cpuinfo',
+      'sys/class/dmi/id/sys_vendor',
+      'sys/class/dmi/id/product_name',
+      'proc/device-tree/model',
+      'sys/hypervisor/type',
+    ].map(read),
+  );
+  const kernel = nameOf(await read('proc/sys/kernel/osrelease')) ?? release();
+  const container = await containerOf(files);
+  const facts = { kernel, vendor, product, deviceTree, hypervisor, cpuInfo, container };
+  const virtualization = virtualizationOf(facts);
+  const board = boardOf({ deviceTree, vendor, product });
+  const memory = memoryNow(files);
+  return {
+    os: osRelease === undefined ? unnamedSystem() : parseOsRelease(osRelease),
+    kernel,
+    cpu: cpuOf(cpuInfo),
+    memory_bytes: memory?.totalBytes ?? totalmem(),
+    swap_bytes: memory?.swapTotalBytes ?? 0,
+    disks: await readDisks(files),
+    interfaces: await readInterfaces(files),
+    ...(virtualization === undefined ? {} : { virtualization }),
+    ...(board === undefined ? {} : { board }),
+    tools: await findTools(path),
+  };
+}
+
+function unnamedSystem(): MachineProfile['os'] {
+  return { id: process.platform, name: process.platform, version: release() };
+}
+
+/** `/proc/cpuinfo`, or what Node knows where there is none. */
+function cpuOf(cpuInfo: string | undefined): MachineProfile['cpu'] {
+  const parsed = parseCpuInfo(cpuInfo ?? '');
+  if (parsed.threads > 0) return parsed;
+  const known = cpus();
+  const model = nameOf(known[0]?.model) ?? 'unknown';
+  return { model, sockets: 1, cores: known.length, threads: known.length };
+}
+
+type Disk = MachineProfile['disks'][number];
+
+/** Sectors are 512 bytes in sysfs, whatever the disk uses. */
+const sectorBytes = 512;
+/** Drives for other media, boot areas of memory cards, and single paths to an NVMe disk. */
+const notADisk = /^(sr|fd|nbd|mtdblock|mmcblk\d+(boot|rpmb|gp)|nvme\d+c\d+n)/;
+
+/** The disks of this machine. */
+async function readDisks(files: KernelFiles): Promise<Disk[]> {
+  const names = (await files.list('sys/block')).filter((name) => !notADisk.test(name));
+  const paths = await Promise.all(names.map((name) => multipathOf(files, name)));
+  const disks = await Promise.all(
+    names
+      .filter((_, index) => paths[index] === undefined || paths.indexOf(paths[index]) === index)
+      .map((name) => readDisk(files, name)),
+  );
+  return disks.filter((disk) => disk !== undefined).slice(0, limits.devicesPerNodeMax);
+}
+
+/** A disk that is reached over several cables is there once for each: the name of what unites them. */
+async function multipathOf(files: KernelFiles, name: string): Promise<string | undefined> {
+  for (const holder of await files.list(`sys/block/${name}/holders`)) {
+    if ((await files.read(`sys/block/${holder}/dm/uuid`))?.startsWith('mpath-')) return holder;
+  }
+  return undefined;
+}
+
+async function readDisk(files: KernelFiles, name: string): Promise<Disk | undefined> {
+  // Volumes that are made of others (LVM, RAID, ZFS, loops), or of memory, have no device.
+  if (!(await files.exists(`sys/block/${name}/device`))) return undefined;
+  const read = (file: string) => files.read(`sys/block/${name}/${file}`);
+  const [size, model, boardName, rotational] = await Promise.all(
+    ['size', 'device/model', 'device/name', 'queue/rotational'].map(read),
+  );
+  const sizeBytes = bytesOf(size, sectorBytes);
+  if (sizeBytes === undefined || sizeBytes === 0) return undefined;
+  const named = nameOf(model) ?? nameOf(boardName);
+  return {
+    name: name.slice(0, 64),
+    ...(named === undefined ? {} : { model: named }),
+    size_bytes: sizeBytes,
+    kind: diskKind(name, rotational),
+  };
+}
+
+function diskKind(name: string, rotational: string | undefined): string {
+  if (name.startsWith('nvme')) return 'nvme';
+  if (name.startsWith('mmcblk')) return 'sd';
+  if (/^(vd|xvd)/.test(name)) return 'virtual';
+  return rotational?.trim() === '1' ? 'hdd' : 'ssd';
+}
+
+/** Runtimes and tools that tasks ask for by name; each that is found becomes a tag of the node. */
+const wanted = [
+  'bash',
+  'blender',
+  'bwrap',
+  'cargo',
+  'cmake',
+  'docker',
+  'ffmpeg',
+  'gcc',
+  'git',
+  'go',
+  'java',
+  'make',
+  'node',
+  'nvcc',
+  'nvidia-smi',
+  'ollama',
+  'podman',
+  'python3',
+  'qemu-system-aarch64',
+  'qemu-system-x86_64',
+  'rocm-smi',
+  'rsync',
+  'ruby',
+  'tar',
+  'uv',
+] as const;
+
+/** Which of them stand in the folders of `path` and may be executed. Nothing is started. */
+async function findTools(path: string): Promise<string[]> {
+  const folders = [...new Set(path.split(':'))].filter((folder) => folder.startsWith('/'));
+  const found = await Promise.all(wanted.map((tool) => isIn(folders, tool)));
+  return wanted.filter((_, index) => found[index]);
+}
+
+async function isIn(folders: readonly string[], tool: string): Promise<boolean> {
+  for (const folder of folders) {
+    const isThere = await succeeds(access(join(folder, tool), constants.X_OK));
+    if (isThere) return true;
+  }
+  return false;
+}
+
+/** What made the container that this is, such as `docker`; undefined: it is none, or hides it. */
+export async function containerOf(files: KernelFiles): Promise<string | undefined> {
+  const told = await files.read('run/systemd/container');
+  if (told !== undefined) return told;
+  if (await files.exists('.dockerenv')) return 'docker';
+  return (await files.exists('run/.containerenv')) ? 'podman' : undefined;
+}
+
+/**
+ * Is this a container of Docker or Podman on one of their own networks? Then every interface is the end of a
+ * cable (veth) that leads out of it; with the machine's network, there are cards or the engine's bridges.
+ */
+export async function hasContainerNetwork(files: KernelFiles): Promise<boolean> {
+  if (!['docker', 'podman'].includes((await containerOf(files)) ?? '')) return false;
+  const names = (await files.list('sys/class/net')).filter((name) => name !== 'lo');
+  const areCables = await Promise.all(names.map((name) => isCable(files, name)));
+  return names.length > 0 && !areCables.includes(false);
+}
+
+async function isCable(files: KernelFiles, name: string): Promise<boolean> {
+  const read = (file: string) => files.read(`sys/class/net/${name}/${file}`);
+  const [index, otherEnd, uevent = ''] = await Promise.all(
+    ['ifindex', 'iflink', 'uevent'].map(read),
+  );
+  // A macvlan has another interface at its other end, too, and an address in the real network.
+  return index !== otherEnd && !uevent.includes('DEVTYPE=');
+}

@@ -1,0 +1,149 @@
+import { readFile } from 'node:fs/promises';
+import type { KernelFiles } from '../../../lib/linux/kernel-files.ts';
+import { type DrmFiles, gpuVendor, parseDrmGpu } from '../model/drm-gpu.ts';
+import {
+  hopsOf,
+  type PcieHop,
+  type PcieSummary,
+  parsePcieLink,
+  pcieSummary,
+} from '../model/pcie-link.ts';
+import { pciName } from '../model/procfs.ts';
+import type { Gpu } from '../model/schemas.ts';
+
+const busFolder = 'sys/bus/pci/devices';
+/** Display controllers, and processing accelerators. */
+const gpuClass = /^0x(03|12)/;
+/** Where distributions put the names of devices. */
+const pciLists = ['/usr/share/hwdata/pci.ids', '/usr/share/misc/pci.ids'];
+
+/** A GPU as the bus shows it, whatever its driver does. */
+export interface PciGpu {
+  /** `0000:af:00.0` */
+  readonly bus: string;
+  readonly vendor: NonNullable<Gpu['vendor']>;
+}
+
+/** GPUs and their bridges, in sysfs. */
+export class PciGpus {
+  readonly #files: KernelFiles;
+  /** Devices that were looked at: null is no GPU. They never become another. */
+  readonly #known = new Map<string, PciGpu | null>();
+  readonly #names = new Map<string, string | undefined>();
+
+  constructor(files: KernelFiles) {
+    this.#files = files;
+  }
+
+  /** Which are plugged in now. Costs one listing when nothing has changed. */
+  async find(): Promise<readonly PciGpu[]> {
+    const present = await this.#files.list(busFolder);
+    for (const bus of this.#known.keys()) if (!present.includes(bus)) this.#known.delete(bus);
+    for (const bus of present) {
+      if (!this.#known.has(bus)) this.#known.set(bus, await this.#look(bus));
+    }
+    return [...this.#known.values()].filter((gpu) => gpu !== null);
+  }
+
+  async #look(bus: string): Promise<PciGpu | null> {
+    const read = (file: string) => this.#files.read(`${busFolder}/${bus}/${file}`);
+    const [kind, vendorId] = await Promise.all([read('class'), read('vendor')]);
+    const vendor = gpuVendor(vendorId);
+    return gpuClass.test(kind ?? '') && vendor !== undefined ? { bus, vendor } : null;
+  }
+
+  /** What its kernel driver tells of it. */
+  async measure(id: number, bus: string): Promise<Gpu | undefined> {
+    const gpu = parseDrmGpu(id, bus, await this.#driverFiles(bus));
+    if (!gpu || gpu.model.indexOf(':') < 0) return gpu;
+    const name = await this.#nameOf(bus);
+    return name === undefined ? gpu : { ...gpu, model: name };
+  }
+
+  /** The PCIe links from the GPU up to the root, and the worst of them. */
+  async pcie(bus: string): Promise<PcieSummary | undefined> {
+    const path = await this.#files.realPath(`${busFolder}/${bus}`);
+    const hops = hopsOf(path ?? '');
+    const found = await Promise.all(hops.map((address) => this.#hop(address)));
+    const isKnown = found.some(({ max }) => max.generation > 0);
+    return isKnown ? pcieSummary(found) : undefined;
+  }
+
+  /** `renderD128`: the file in `/dev/dri` through which programs use it; undefined without a driver. */
+  async renderNode(bus: string): Promise<string | undefined> {
+    const names = await this.#files.list(`${busFolder}/${bus}/drm`);
+    return names.find((name) => /^renderD\d{1,4}$/.test(name));
+  }
+
+  async #hop(address: string): Promise<PcieHop> {
+    const read = (file: string) => this.#files.read(`${busFolder}/${address}/${file}`);
+    const [maxSpeed, maxWidth, speed, width] = await Promise.all(
+      ['max_link_speed', 'max_link_width', 'current_link_speed', 'current_link_width'].map(read),
+    );
+    return {
+      address,
+      max: parsePcieLink(maxSpeed, maxWidth),
+      current: parsePcieLink(speed, width),
+    };
+  }
+
+  async #driverFiles(bus: string): Promise<DrmFiles> {
+    const folder = `${busFolder}/${bus}`;
+    const [hwmon] = await this.#files.list(`${folder}/hwmon`);
+    const cards = await this.#files.list(`${folder}/drm`);
+    const card = cards.find((name) => /^card\d+$/.test(name));
+    const read = async (path: string) => this.#files.read(`${folder}/${path}`);
+    const found = await Promise.all(
+      driverFiles(hwmon, card).map(async ([name, path]) => [name, await read(path)] as const),
+    );
+    return Object.fromEntries(found);
+  }
+
+  async #nameOf(bus: string): Promise<string | undefined> {
+    if (!this.#names.has(bus)) this.#names.set(bus, await this.#lookUp(bus));
+    return this.#names.get(bus);
+  }
+
+  async #lookUp(bus: string): Promise<string | undefined> {
+    const read = async (file: string) =>
+      (await this.#files.read(`${busFolder}/${bus}/${file}`))?.trim().replace(/^0x/, '') ?? '';
+    const [vendor, device] = [await read('vendor'), await read('device')];
+    for (const path of pciLists) {
+      const name = pciName(await readFile(path, 'utf8').catch(() => ''), vendor, device);
+      if (name !== undefined) return name;
+    }
+    return undefined;
+  }
+}
+
+/** Where each of the files stands, below the folder of the device. */
+function driverFiles(
+  hwmon: string | undefined,
+  card: string | undefined,
+): (readonly [keyof DrmFiles, string])[] {
+  const own = [
+    'vendor',
+    'device',
+    'uevent',
+    'product_name',
+    'unique_id',
+    'mem_info_vram_total',
+    'mem_info_vram_used',
+    'mem_info_gtt_total',
+    'mem_info_gtt_used',
+    'mem_busy_percent',
+    'gpu_busy_percent',
+    'pp_dpm_sclk',
+    'pp_dpm_mclk',
+  ] as const;
+  const monitored = ['temp1_input', 'power1_average', 'power1_input', 'power1_cap'] as const;
+  const drawn = ['gt_act_freq_mhz', 'gt_max_freq_mhz', 'lmem_total_bytes'] as const;
+  return [
+    ...own.map((name) => [name, name] as const),
+    ['physical_vram_size_bytes', 'tile0/physical_vram_size_bytes'],
+    ...(hwmon === undefined
+      ? []
+      : monitored.map((name) => [name, `hwmon/${hwmon}/${name}`] as const)),
+    ...(card === undefined ? [] : drawn.map((name) => [name, `drm/${card}/${name}`] as const)),
+  ];
+}

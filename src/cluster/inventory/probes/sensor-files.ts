@@ -1,0 +1,127 @@
+import { execFile } from 'node:child_process';
+import { promisify } from 'node:util';
+import type { KernelFiles } from '../../../lib/linux/kernel-files.ts';
+import {
+  hottestOf,
+  type PowerState,
+  type PowerSupply,
+  parseTermuxBattery,
+  powerOf,
+  type TemperatureSensor,
+} from '../model/sensors.ts';
+
+const run = promisify(execFile);
+const termuxMs = 5000;
+
+/** Where the temperatures are, and what each of them measures. */
+interface SensorFile {
+  readonly name: string;
+  readonly path: string;
+}
+
+/** Thermometers, battery and mains of this machine. */
+export class SensorFiles {
+  readonly #files: KernelFiles;
+  readonly #isTermux: boolean;
+  #temperatures: readonly SensorFile[] = [];
+  #supplies: readonly string[] = [];
+
+  constructor(files: KernelFiles, isTermux: boolean) {
+    this.#files = files;
+    this.#isTermux = isTermux;
+  }
+
+  /** Finds the sensors there are. */
+  async start(): Promise<void> {
+    this.#temperatures = [...(await this.#thermalZones()), ...(await this.#hwmons())];
+    this.#supplies = await this.#files.list('sys/class/power_supply');
+  }
+
+  /** °C; undefined without a thermometer. */
+  async temperature(): Promise<number | undefined> {
+    const sensors = await Promise.all(
+      this.#temperatures.map(async ({ name, path }): Promise<TemperatureSensor> => {
+        return { name, text: (await this.#files.read(path)) ?? '' };
+      }),
+    );
+    return hottestOf(sensors);
+  }
+
+  /** How long what `power` says is good: asking a battery takes time, and on a phone a process. */
+  get powerMs(): number {
+    return this.#supplies.length > 0 ? 9500 : 55_000;
+  }
+
+  async power(): Promise<PowerState> {
+    if (this.#supplies.length > 0) {
+      return powerOf(await Promise.all(this.#supplies.map((name) => this.#supply(name))));
+    }
+    return this.#isTermux ? this.#termuxBattery() : {};
+  }
+
+  async #termuxBattery(): Promise<PowerState> {
+    try {
+      const { stdout } = await run('termux-battery-status', [], { timeout: termuxMs });
+      return parseTermuxBattery(stdout);
+    } catch {
+      return {};
+    }
+  }
+
+  async #supply(name: string): Promise<PowerSupply> {
+    const read = (file: string) => this.#files.read(`sys/class/power_supply/${name}/${file}`);
+    const [type = '', capacity, status, online, scope, present, energy, charge] = await Promise.all(
+      [
+        ...['type', 'capacity', 'status', 'online', 'scope', 'present'],
+        ...['energy_full', 'charge_full'],
+      ].map(read),
+    );
+    const full = energy ?? charge;
+    return {
+      type,
+      ...(capacity === undefined ? {} : { capacity }),
+      ...(status === undefined ? {} : { status }),
+      ...(online === undefined ? {} : { online }),
+      ...(scope === undefined ? {} : { scope }),
+      ...(present === undefined ? {} : { present }),
+      ...(full === undefined ? {} : { full }),
+    };
+  }
+
+  async #thermalZones(): Promise<SensorFile[]> {
+    const folder = 'sys/class/thermal';
+    const zones = (await this.#files.list(folder)).filter((name) => /^thermal_zone\d+$/.test(name));
+    return Promise.all(
+      zones.map(async (zone) => {
+        const type = await this.#files.read(`${folder}/${zone}/type`);
+        return { name: type?.trim() ?? zone, path: `${folder}/${zone}/temp` };
+      }),
+    );
+  }
+
+  async #hwmons(): Promise<SensorFile[]> {
+    const folder = 'sys/class/hwmon';
+    const chips = await this.#files.list(folder);
+    const found = await Promise.all(
+      chips.map(async (chip) => {
+        const name = (await this.#files.read(`${folder}/${chip}/name`))?.trim() ?? chip;
+        const inputs = (await this.#files.list(`${folder}/${chip}`)).filter((file) =>
+          /^temp\d+_input$/.test(file),
+        );
+        const labels = await Promise.all(
+          inputs.map((input) =>
+            this.#files.read(`${folder}/${chip}/${input.replace('_input', '_label')}`),
+          ),
+        );
+        const is = (index: number, label: string) => labels[index]?.trim() === label;
+        // For the sake of its fan, AMD adds up to 27 °C to what some processors really have (Tdie).
+        const isAdded = (index: number) =>
+          is(index, 'Tctl') && labels.some((_, other) => is(other, 'Tdie'));
+        return inputs
+          .filter((_, index) => !isAdded(index))
+          .map((input) => ({ name, path: `${folder}/${chip}/${input}` }));
+      }),
+    );
+    return found.flat();
+  }
+}

@@ -1,0 +1,31 @@
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { availableParallelism, totalmem } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { promisify } from 'node:util';
+import { findCgroups } from '../../../drivers/process/host.ts';
+import { usableCpus, usableMemoryBytes } from '../../../lib/linux/process-limits.ts';
+import { createSystemClock } from '../../../lib/system/clock.ts';
+
+const run = promisify(execFile);
+const limitBytes = 512 << 20;
+
+test('a node has the memory and CPUs of its machine, and in a control group what that allows', async (t) => {
+  assert.equal(usableMemoryBytes(), totalmem());
+  assert.equal(usableCpus(), availableParallelism());
+  const cgroups = await findCgroups(`muster-test-${process.pid}`, createSystemClock());
+  if (!cgroups) return t.skip('no control groups can be made here');
+  const group = cgroups.create('container', { memoryBytes: limitBytes, cpus: 1 });
+  t.after(async () => {
+    await group.remove();
+    await cgroups.clean();
+  });
+  const enter = 'for file; do echo 0 >"$file" || exit; done';
+  const ask = `import(${JSON.stringify(join(import.meta.dirname, '../../../lib/linux/process-limits.ts'))})
+    .then((usable) => console.log(usable.usableMemoryBytes(), usable.usableCpus()))`;
+  const script = `${enter}; exec "$NODE" --eval "$ASK"`;
+  const env = { ...process.env, NODE: process.execPath, ASK: ask };
+  const { stdout } = await run('sh', ['-c', script, 'sh', ...group.joinFiles], { env });
+  assert.equal(stdout, `${limitBytes} 1\n`);
+});

@@ -1,0 +1,131 @@
+import { MusterError } from '../../../lib/errors.ts';
+import { limits } from '../../../lib/limits.ts';
+import { isoTime } from '../../../lib/wall-time.ts';
+
+const dayMinutes = 24 * 60;
+const weekMinutes = 7 * dayMinutes;
+const minuteMs = 60_000;
+/** Every change of any time zone so far fell on a quarter of an hour. */
+const quarterMs = 15 * minuteMs;
+const dayNames = ['mon', 'tue', 'wed', 'thu', 'fri', 'sat', 'sun'] as const;
+
+/** Minutes by which local time is ahead of UTC at that moment (ms since 1970). */
+export type ZoneOffset = (wallMs: number) => number;
+
+/** Minutes of a week that begins on Monday at 00:00. `end` may lie in the next week. */
+interface Span {
+  readonly start: number;
+  readonly end: number;
+}
+
+/** Times of the week in which something is allowed, in the local time of a machine. */
+export class Hours {
+  readonly #spans: readonly Span[];
+
+  private constructor(spans: readonly Span[]) {
+    this.#spans = spans;
+  }
+
+  /**
+   * Reads `mon-fri 19:00-07:00, sat-sun`: days, times or both; a time that ends before it begins ends on
+   * the next day. Throws INVALID_ARGUMENT.
+   */
+  static parse(text: string): Hours {
+    if (text.length > limits.lendingHoursLengthMax) {
+      throw invalid(text, `it is longer than ${limits.lendingHoursLengthMax} characters`);
+    }
+    return new Hours(text.split(',').flatMap((part) => spansOf(part.trim().toLowerCase(), text)));
+  }
+
+  allow(wallMs: number, zone: ZoneOffset): boolean {
+    const minute = minuteOfWeek(wallMs, zone);
+    return this.#spans.some(({ start, end }) => {
+      // A span that goes on into the next week covers its beginning too.
+      return (minute >= start && minute < end) || minute + weekMinutes < end;
+    });
+  }
+
+  /** When `allow` changes next; null: it is always the same. */
+  nextChange(wallMs: number, zone: ZoneOffset): number | null {
+    const isAllowed = this.allow(wallMs, zone);
+    const endMs = wallMs + (weekMinutes + dayMinutes) * minuteMs;
+    for (let atMs = wallMs; atMs < endMs; ) {
+      // Never over a change of the clocks in one step.
+      atMs = Math.min(this.#nextEdge(atMs, zone), (Math.floor(atMs / quarterMs) + 1) * quarterMs);
+      if (this.allow(atMs, zone) !== isAllowed) return atMs;
+    }
+    return null;
+  }
+
+  /** When a span begins or ends next, if nobody changes the clocks until then. */
+  #nextEdge(wallMs: number, zone: ZoneOffset): number {
+    const minute = minuteOfWeek(wallMs, zone);
+    const waits = this.#spans.flatMap(({ start, end }) =>
+      [start, end].map((edge) => (edge - minute - 1 + 2 * weekMinutes) % weekMinutes),
+    );
+    return (Math.floor(wallMs / minuteMs) + 1 + Math.min(...waits)) * minuteMs;
+  }
+}
+
+function minuteOfWeek(wallMs: number, zone: ZoneOffset): number {
+  const minutes = Math.floor(wallMs / minuteMs) + zone(wallMs);
+  // 1 January 1970 was a Thursday.
+  return (((minutes + 3 * dayMinutes) % weekMinutes) + weekMinutes) % weekMinutes;
+}
+
+/** A moment to come, in the local time of the machine: `19:00` within a day, `mon 19:00` within a week. */
+export function momentText(wallMs: number, nowMs: number, zone: ZoneOffset): string {
+  const waitMinutes = (wallMs - nowMs) / minuteMs;
+  if (waitMinutes >= weekMinutes) return isoTime(wallMs).slice(0, 10);
+  const minute = minuteOfWeek(wallMs, zone);
+  const two = (number: number) => String(number).padStart(2, '0');
+  const time = `${two(Math.floor((minute % dayMinutes) / 60))}:${two(minute % 60)}`;
+  return waitMinutes < dayMinutes ? time : `${dayNames[Math.floor(minute / dayMinutes)]} ${time}`;
+}
+
+function spansOf(part: string, text: string): Span[] {
+  const match = /^([a-z]+)?(?:-([a-z]+))?\s*(?:([\d:]+)\s*-\s*([\d:]+))?$/.exec(part);
+  const [, firstDay, lastDay = firstDay, from, to] = match ?? [];
+  if (part === '' || match === null || (firstDay === undefined && lastDay !== undefined)) {
+    throw invalid(
+      text,
+      part === '' ? 'a part of it is empty' : `'${part.slice(0, 40)}' is unclear`,
+    );
+  }
+  const start = from === undefined ? 0 : minuteOfDay(from, text);
+  const end = to === undefined ? dayMinutes : minuteOfDay(to, text);
+  if (start === end)
+    throw invalid(text, `${from}-${to} is no time at all; for all day leave it out`);
+  return daysOf(firstDay, lastDay, text).map((day) => ({
+    start: day * dayMinutes + start,
+    end: day * dayMinutes + end + (end < start ? dayMinutes : 0),
+  }));
+}
+
+function daysOf(first: string | undefined, last: string | undefined, text: string): number[] {
+  if (first === undefined || last === undefined) return dayNames.map((_, day) => day);
+  const [from, to] = [dayNumber(first, text), dayNumber(last, text)];
+  return Array.from({ length: ((to - from + 7) % 7) + 1 }, (_, index) => (from + index) % 7);
+}
+
+function dayNumber(name: string, text: string): number {
+  const day = dayNames.findIndex((known) => known === name);
+  if (day < 0) throw invalid(text, `'${name.slice(0, 40)}' is no day: ${dayNames.join(', ')}`);
+  return day;
+}
+
+function minuteOfDay(time: string, text: string): number {
+  const [, hours = '', minutes = '0'] = /^(\d{1,2})(?::(\d{2}))?$/.exec(time) ?? [];
+  const minute = Number(hours) * 60 + Number(minutes);
+  const isTime = hours !== '' && Number(minutes) < 60 && minute <= dayMinutes;
+  if (!isTime) throw invalid(text, `'${time.slice(0, 40)}' is no time between 00:00 and 24:00`);
+  return minute;
+}
+
+function invalid(text: string, details: string): MusterError {
+  return new MusterError(
+    'INVALID_ARGUMENT',
+    `'${text.slice(0, 64)}' does not say when the machine is lent`,
+    { details, suggestion: "write e.g. '19:00-07:00' or 'mon-fri 19:00-07:00, sat-sun'" },
+  );
+}

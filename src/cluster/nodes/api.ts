@@ -1,0 +1,300 @@
+import { localRoles } from '../../accounts/model/roles.ts';
+import { limits } from '../../lib/limits.ts';
+import { Count, nullable, Texts, Time, type TSchema, Type, type Wire } from '../../lib/schema.ts';
+import { isoTimeOrNull } from '../../lib/wall-time.ts';
+import {
+  Id,
+  list,
+  named,
+  namedObject,
+  refTo,
+  verb,
+  verbsOf,
+} from '../../platform/http/api/endpoint.ts';
+import { nodeRoles } from '../identity/model/node-record.ts';
+import type { MetricName } from '../inventory/model/node-history.ts';
+import { AttemptLoad, Gpu, MachineProfile, SystemMetrics } from '../inventory/model/schemas.ts';
+import { LendingChange, LendingRules, LendingState } from '../lending/model/rules.ts';
+import { nodeStates } from './model/liveness.ts';
+
+/** When and how much of a machine its owner lends. */
+const lending = Type.Object({
+  ...LendingState.properties,
+  next_change_at: nullable(Time),
+  rules: Type.Object({ ...LendingRules.properties, off_until: nullable(Time) }),
+});
+export const Lending = named('Lending', lending);
+export type LendingView = Wire<typeof Lending>;
+
+/** How a machine is lent. */
+export function lendingView({ next_change_at, rules, ...state }: LendingState): LendingView {
+  return {
+    ...state,
+    next_change_at: isoTimeOrNull(next_change_at),
+    rules: { ...rules, off_until: isoTimeOrNull(rules.off_until) },
+  };
+}
+
+export const Node = namedObject('Node', {
+  id: Type.String(),
+  name: Type.String(),
+  state: Type.Enum([...nodeStates]),
+  cause: Type.String({ description: 'why it is in this state' }),
+  draining: Type.Boolean({ description: 'takes no new work' }),
+  /** Null when it has not said. So are the other facts a node tells of itself. */
+  lending: nullable(lending),
+  roles: Texts,
+  address: nullable(Type.String()),
+  gateway_port: nullable(Type.Integer({ description: 'where it opens services' })),
+  version: nullable(Type.String()),
+  platform: nullable(Type.String()),
+  os: nullable(Type.String({ description: 'e.g. `linux debian Debian GNU/Linux 13`' })),
+  architecture: nullable(Type.String()),
+  hostname: nullable(Type.String()),
+  cpus: Type.Number(),
+  memory_bytes: Count,
+  cpus_reserved: Type.Number(),
+  memory_reserved_bytes: Count,
+  /** GPUs that tasks can have, and those of them that tasks hold, alone or with others. */
+  gpu_count: Count,
+  gpus_reserved: Count,
+  cpu_usage: nullable(Type.Number({ description: 'percent, as measured last' })),
+  memory_usage: nullable(Type.Number({ description: 'percent, as measured last' })),
+  disk_usage: nullable(Type.Number({ description: 'percent of the disk that tasks use' })),
+  temperature: nullable(Type.Number({ description: '°C, of the hottest place' })),
+  nic_mbps: nullable(Type.Integer({ description: 'negotiated speed of its network' })),
+  nic_max_mbps: nullable(Type.Integer({ description: 'the most it can do' })),
+  clock_drift_s: nullable(Type.Number({ description: 'its clock less the time servers’' })),
+  muster_network_bytes_per_s: nullable(
+    Type.Number({ description: 'what Muster sends and receives there, an estimate' }),
+  ),
+  tasks_running: Count,
+  tags: Texts,
+  drivers: Texts,
+  isolation_levels: Type.Array(Type.Integer()),
+  last_seen_at: nullable(Time),
+  joined_at: Time,
+  labels: Type.Record(Type.String(), Type.String()),
+});
+export type NodeView = Wire<typeof Node>;
+
+/** Every one of its fields. */
+export const nodeColumns = Object.keys(Node.properties) as (keyof NodeView)[]; // as the schema has them
+
+const Measured = nullable(Type.Number());
+
+export const NodeGpu = namedObject('Gpu', {
+  ...Gpu.properties,
+  node: Type.String({ description: 'name of its node' }),
+  node_id: Type.String(),
+  node_state: Node.properties.state,
+  reserved_by: Type.Array(
+    Type.Object({
+      task_id: Type.String(),
+      memory_bytes: nullable(
+        Type.Integer({ description: 'reserved of its memory; null: it has the GPU for itself' }),
+      ),
+    }),
+  ),
+  nic_mbps: nullable(Type.Integer({ description: 'negotiated speed of its node’s network' })),
+  nic_max_mbps: nullable(Type.Integer()),
+  clock_drift_s: Measured,
+  muster_network_bytes_per_s: Measured,
+});
+export type GpuView = Wire<typeof NodeGpu>;
+
+const gpus = Type.Array(NodeGpu);
+
+export const NodeDetail = namedObject('NodeDetail', {
+  ...Node.properties,
+  /** What the machine is; null when it never connected, or says nothing. */
+  machine: Type.Union([MachineProfile, Type.Null()]),
+  metrics: SystemMetrics,
+  gpus,
+  /** What its attempts use now. */
+  loads: Type.Array(AttemptLoad),
+});
+export type NodeDetailView = Wire<typeof NodeDetail>;
+
+/** Measurements at some points. Series of which nothing was measured are absent; null: not at that point. */
+export interface HistoryView {
+  /** Wall-clock ms since 1970 of each point. */
+  readonly at_ms: readonly number[];
+  readonly series: Readonly<Partial<Record<MetricName, readonly (number | null)[]>>>;
+}
+const numbers: TSchema = Type.Array(nullable(Type.Number()));
+const History = Type.Unsafe<HistoryView>(
+  Type.Object({
+    at_ms: Type.Array(Type.Number()),
+    series: Type.Record(Type.String(), numbers),
+  }),
+);
+
+export const NodeMetrics = namedObject('NodeMetrics', {
+  node: Type.String(),
+  node_id: Type.String(),
+  metrics: SystemMetrics,
+  gpus,
+  loads: Type.Array(AttemptLoad),
+  /** Everything of the last 15 minutes. */
+  recent: History,
+  /** The last day, thinned to one point for each `step_ms`. */
+  thinned: Type.Object({ step_ms: Count, mean: History, max: History }),
+});
+export type NodeMetricsView = Wire<typeof NodeMetrics>;
+
+const points = Type.Array(nullable(Type.Integer()), {
+  description: 'percent, every 30 seconds, oldest first; null: not measured',
+});
+export const Trend = namedObject('Trend', {
+  node_id: Type.String(),
+  cpu_usage: points,
+  memory_usage: points,
+  /** The mean of its GPUs; empty: it has none that tell. */
+  gpu_utilization: points,
+});
+export type TrendView = Wire<typeof Trend>;
+
+export const LocalRole = Type.Enum([...localRoles]);
+/** What people at the command line of a node may do in the cluster. */
+export const LocalRoleOf = named(
+  'LocalRole',
+  Type.Object({ node: Type.String(), local_role: LocalRole }),
+);
+export type LocalRoleView = Wire<typeof LocalRoleOf>;
+
+export const localRoleField = Type.Enum([...localRoles], {
+  description: 'what a person at the command line of the node may do; of a new one: submitter',
+});
+
+export const nodeFilter = {
+  state: Type.Optional(Type.Enum([...nodeStates])),
+  role: Type.Optional(Type.Enum([...nodeRoles])),
+};
+
+export const nodes = verbsOf('nodes', {
+  list: list({
+    at: 'GET /nodes',
+    does: 'List nodes',
+    needs: 'viewer',
+    takes: {
+      ...nodeFilter,
+      where: Type.Optional(
+        Type.String({
+          maxLength: limits.whereLengthMax,
+          description: 'as `requirements.node` of a task: `vram>8g os:debian -rack:2`',
+        }),
+      ),
+    },
+    gives: refTo(Node),
+  }),
+  show: verb({
+    at: 'GET /nodes/:id',
+    does: 'Show everything about a node, by id or name',
+    needs: 'viewer',
+    takes: { id: Id },
+    gives: refTo(NodeDetail),
+  }),
+  metrics: verb({
+    at: 'GET /nodes/:id/metrics',
+    does: 'Show how a node is and was doing',
+    more: 'While it is asked for, the node measures itself every second.',
+    needs: 'viewer',
+    takes: { id: Id },
+    gives: refTo(NodeMetrics),
+  }),
+  trends: verb({
+    at: 'GET /trends',
+    does: 'Show how every node was doing in the last 15 minutes',
+    needs: 'viewer',
+    gives: Type.Array(refTo(Trend)),
+  }),
+  gpus: list({
+    at: 'GET /gpus',
+    does: 'List the GPUs of the cluster',
+    needs: 'viewer',
+    takes: {
+      node: Type.Optional(Type.String({ maxLength: 128, description: 'name or id of a node' })),
+    },
+    gives: refTo(NodeGpu),
+  }),
+  drain: verb({
+    at: 'POST /nodes/:id/drain',
+    does: 'Give a node no new work, or give it work again',
+    needs: 'admin',
+    takes: { id: Id, enabled: Type.Boolean() },
+    gives: refTo(Node),
+    audit: ({ id, enabled }) => ({
+      action: 'node.drain',
+      subject: id,
+      details: String(enabled),
+    }),
+  }),
+  label: verb({
+    at: 'POST /nodes/:id/labels',
+    does: 'Write labels on a node, or take them off',
+    more: 'Those that are not named stay. Tasks find it by them: `requirements.node` may be `rack=2`.',
+    needs: 'admin',
+    takes: {
+      id: Id,
+      labels: Type.Array(
+        Type.String({
+          pattern: '^[A-Za-z0-9][A-Za-z0-9._-]{0,62}=[A-Za-z0-9._-]{0,63}$',
+          description: '`rack=2`; `rack=` takes it off',
+        }),
+        { minItems: 1, maxItems: limits.nodeLabelsMax },
+      ),
+    },
+    gives: refTo(Node),
+    audit: ({ id, labels }) => ({
+      action: 'node.label',
+      subject: id,
+      details: labels.join(' ').slice(0, 1000),
+    }),
+  }),
+  rename: verb({
+    at: 'POST /nodes/:id/name',
+    does: 'Call a node something else',
+    more: 'Tasks that ask for it by the former name still find it, until another node gets that name.',
+    needs: 'admin',
+    takes: {
+      id: Id,
+      name: Type.String({ minLength: 1, maxLength: limits.nodeNameLengthMax }),
+    },
+    gives: refTo(Node),
+    audit: ({ id, name }) => ({ action: 'node.rename', subject: id, details: name }),
+  }),
+  setLocalRole: verb({
+    at: 'POST /nodes/:id/local-role',
+    does: 'Say what people at the command line of a node may do',
+    needs: 'admin',
+    takes: { id: Id, local_role: localRoleField },
+    gives: refTo(LocalRoleOf),
+    audit: ({ id, local_role: role }) => ({
+      action: 'node.local_role',
+      subject: id,
+      details: role,
+    }),
+  }),
+  lend: verb({
+    at: 'POST /nodes/:id/lending',
+    does: 'Change how a machine is lent',
+    more: 'What is not named stays. The owner of the machine must allow it there: `muster lend set --admins on`.',
+    needs: 'admin',
+    takes: { id: Id, ...LendingChange.properties },
+    gives: refTo(Lending),
+    audit: ({ id, ...change }) => ({
+      action: 'node.lend',
+      subject: id,
+      details: JSON.stringify(change),
+    }),
+  }),
+  remove: verb({
+    at: 'DELETE /nodes/:id',
+    does: 'Remove a node from the cluster, for good',
+    needs: 'admin',
+    takes: { id: Id },
+    gives: refTo(Node),
+    audit: ({ id }) => ({ action: 'node.remove', subject: id }),
+  }),
+});

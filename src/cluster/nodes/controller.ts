@@ -1,0 +1,431 @@
+import type { Audit, Call } from '../../accounts/controller/audit.ts';
+import type { Identities } from '../../accounts/controller/identities.ts';
+import { compareNames } from '../../lib/compare-names.ts';
+import { MusterError } from '../../lib/errors.ts';
+import { limits } from '../../lib/limits.ts';
+import type { Clock } from '../../lib/ports/clock.ts';
+import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
+import { type Caller, requireNode } from '../../platform/http/api/caller.ts';
+import { type Operations, pageOf } from '../../platform/http/api/endpoint.ts';
+import type { Links } from '../../platform/link/controller/links.ts';
+import type { DataOf } from '../../platform/link/model/messages.ts';
+import { type AuditedCommit, noSuch } from '../../platform/store/controller/collection.ts';
+import type { Queue } from '../../tasks/controller/queue.ts';
+import { noResources } from '../../tasks/model/placement/candidate.ts';
+import { whereOf } from '../../tasks/model/placement/selector.ts';
+import type { FleetNode, NodeStatus } from '../../tasks/model/scheduler/fleet-node.ts';
+import type { Enrolment } from '../enrolment/controller/enrolment.ts';
+import { cleanNodeName } from '../identity/model/node-id.ts';
+import type { NodeRecord } from '../identity/model/node-record.ts';
+import {
+  type HistoryPart,
+  type MetricName,
+  NodeHistory,
+  thinnedStepMs,
+} from '../inventory/model/node-history.ts';
+import {
+  type GpuView,
+  type HistoryView,
+  lendingView,
+  type NodeMetricsView,
+  type NodeView,
+  type TrendView,
+  type nodes as verbs,
+} from './api.ts';
+import type { Liveness } from './model/liveness.ts';
+
+/** Points of a trend: one for each 30 seconds. */
+const trendPoints = 30;
+/** Trends that are no older than this are given to everybody who asks. */
+const trendsKeptMs = 5000;
+
+/** What the operations on nodes are made of. */
+export interface NodeOperationsParts {
+  readonly queue: Queue;
+  readonly clock: Clock;
+  readonly metrics: NodeMetrics;
+  readonly enrolment: Enrolment;
+  readonly links: Links;
+  readonly identities: Identities;
+}
+
+/** Which nodes are listed. */
+export interface NodeFilter {
+  readonly state?: string | undefined;
+  readonly role?: string | undefined;
+}
+
+/** Nodes on which a task with this `--on` may run. Throws INVALID_ARGUMENT. */
+function whereTest(queue: Queue, text: string | undefined): (node: NodeStatus) => boolean {
+  if (text === undefined) return () => true;
+  const { problem, missing } = whereOf(text);
+  if (problem !== null) {
+    throw new MusterError('INVALID_ARGUMENT', 'the field where is not valid', { details: problem });
+  }
+  return ({ id }) => {
+    const node = queue.dispatcher.node(id);
+    return node !== undefined && missing(node) === undefined;
+  };
+}
+
+/** What people do with the machines of the cluster. */
+export function nodeOperations(parts: NodeOperationsParts): Operations<typeof verbs, Call> {
+  const { queue, clock, metrics, enrolment, links, identities } = parts;
+  const find = (nameOrId: string) => findNode(queue, nameOrId);
+  const trends = new Trends(parts);
+  return {
+    /** By name. */
+    list: ({ state, role, where, ...page }) =>
+      pageOf(
+        queue
+          .nodes()
+          .filter((node) => state === undefined || node.state === state)
+          .filter((node) => role === undefined || node.roles.includes(role))
+          .filter(whereTest(queue, where))
+          .toSorted((a, b) => compareNames(a.name, b.name))
+          .map(nodeView),
+        page,
+      ),
+    show({ id }) {
+      const node = find(id);
+      const { machine, loads } = node;
+      return { ...nodeView(node), machine, metrics: node.metrics, gpus: gpuViews(node), loads };
+    },
+    /** Who asks is looking: for the next seconds, the node measures itself every second. */
+    metrics({ id }) {
+      const node = find(id);
+      metrics.watch(node.id);
+      return metricsView(node, metrics.history(node.id), clock.wallNow());
+    },
+    trends: () => trends.now(),
+    /** By node, then by number. */
+    gpus({ node, ...page }) {
+      const nodes = node === undefined ? queue.nodes() : [find(node)];
+      const sorted = nodes.toSorted((a, b) => compareNames(a.name, b.name));
+      return pageOf(sorted.flatMap(gpuViews), page);
+    },
+    async drain({ id: nameOrId, enabled }, { commit }) {
+      const { id } = find(nameOrId);
+      await enrolment.updateNode(id, () => ({ draining: enabled }), commit);
+      return nodeView(find(id));
+    },
+    async label({ id: nameOrId, labels }, { commit }) {
+      const { id } = find(nameOrId);
+      const change = (node: NodeRecord) => ({ labels: labelled(node.labels, labels) });
+      await enrolment.updateNode(id, change, commit);
+      return nodeView(find(id));
+    },
+    async rename({ id: nameOrId, name }, { commit }) {
+      const { id } = find(nameOrId);
+      const own = queue.dispatcher.node(id)?.registration?.name;
+      if (own !== undefined && cleanNodeName(own) !== name) throw namedThere(own);
+      await enrolment.renameNode(id, name, commit);
+      return nodeView(find(id));
+    },
+    async setLocalRole({ id, local_role: localRole }, { commit }) {
+      const node = await enrolment.updateNode(find(id).id, () => ({ localRole }), commit);
+      return { node: node.name, local_role: node.localRole };
+    },
+    /** Asks the node to be lent in another way: whether it is, its owner has said there. */
+    async lend({ id, ...change }, { caller }) {
+      const { actor } = caller.principal;
+      const asked = { change, actor, source: caller.source };
+      return lendingView(await links.ask(find(id).id, 'lending_asked', asked));
+    },
+    async remove({ id: nameOrId }, { commit }) {
+      const node = find(nameOrId);
+      await enrolment.removeNode(node.id, withItsOwn(identities, node.id, commit));
+      return nodeView({ ...node, state: 'removed', cause: 'it is no member any more' });
+    },
+  };
+}
+
+/** Throws CONFLICT when there would be too many. */
+function labelled(labels: NodeRecord['labels'], changes: readonly string[]) {
+  const all = new Map(Object.entries(labels ?? {}));
+  for (const change of changes) {
+    const [key = '', value = ''] = change.split('=');
+    if (value === '') all.delete(key);
+    else all.set(key, value);
+  }
+  if (all.size <= limits.nodeLabelsMax) return Object.fromEntries(all);
+  throw new MusterError('CONFLICT', 'the node has too many labels', {
+    details: `at most ${limits.nodeLabelsMax}`,
+    suggestion: 'take one off: muster nodes label NODE KEY=',
+  });
+}
+
+function namedThere(name: string): MusterError {
+  return new MusterError('CONFLICT', 'this machine has its name from its own settings', {
+    details: `name = ${JSON.stringify(name)}`,
+    suggestion: 'change `name` in muster.toml there, and start Muster anew: muster down, muster up',
+  });
+}
+
+/** A node leaves by itself. What it ran starts elsewhere, `exclusive` work after its lease. */
+export async function leaveCluster(
+  caller: Caller,
+  {
+    enrolment,
+    identities,
+    audit,
+  }: {
+    readonly enrolment: Enrolment;
+    readonly identities: Identities;
+    readonly audit: Audit;
+  },
+): Promise<void> {
+  const nodeId = requireNode(caller);
+  const commit = audit.commitOf(caller, { action: 'node.leave', subject: nodeId });
+  await enrolment.removeNode(nodeId, withItsOwn(identities, nodeId, commit));
+}
+
+/** Ends what people at the node have made, too. */
+function withItsOwn(identities: Identities, id: string, commit: AuditedCommit): AuditedCommit {
+  return commit.with(() => identities.endAllOf({ kind: 'node', id }));
+}
+
+/** The last 15 minutes of every node, in one answer that is small enough to be read again and again. */
+class Trends {
+  readonly #parts: NodeOperationsParts;
+  #trends: readonly TrendView[] = [];
+  #atMs = Number.NEGATIVE_INFINITY;
+
+  constructor(parts: NodeOperationsParts) {
+    this.#parts = parts;
+  }
+
+  now(): readonly TrendView[] {
+    const { clock, queue } = this.#parts;
+    if (clock.now() - this.#atMs >= trendsKeptMs) {
+      const wallMs = clock.wallNow();
+      this.#trends = queue.nodes().map((node) => this.#trendOf(node.id, wallMs));
+      this.#atMs = clock.now();
+    }
+    return this.#trends;
+  }
+
+  #trendOf(nodeId: string, nowMs: number): TrendView {
+    const history = this.#parts.metrics.history(nodeId);
+    const trend = (name: MetricName) => history?.trend(name, nowMs, trendPoints) ?? [];
+    const gpus = trend('gpu_utilization');
+    return {
+      node_id: nodeId,
+      cpu_usage: trend('cpu_usage'),
+      memory_usage: trend('memory_usage'),
+      gpu_utilization: gpus.every((value) => value === null) ? [] : gpus,
+    };
+  }
+}
+
+function metricsView(
+  node: NodeStatus,
+  history: NodeHistory | undefined,
+  nowMs: number,
+): NodeMetricsView {
+  return {
+    node: node.name,
+    node_id: node.id,
+    metrics: node.metrics,
+    gpus: gpuViews(node),
+    loads: node.loads,
+    recent: historyView(history?.recent(nowMs)),
+    thinned: {
+      step_ms: thinnedStepMs,
+      mean: historyView(history?.means(nowMs)),
+      max: historyView(history?.maxima(nowMs)),
+    },
+  };
+}
+
+function historyView(part: HistoryPart = { at: [], series: {} }): HistoryView {
+  return { at_ms: part.at, series: part.series };
+}
+
+function gpuViews(node: NodeStatus): GpuView[] {
+  const { nic_mbps, nic_max_mbps, clock_drift_s, muster_network_bytes_per_s } = nodeView(node);
+  return node.gpus.map((gpu) => ({
+    ...gpu,
+    node: node.name,
+    node_id: node.id,
+    node_state: node.state,
+    reserved_by: node
+      .holdersOf(gpu.uuid ?? '')
+      .map(({ taskId, memoryBytes }) => ({ task_id: taskId, memory_bytes: memoryBytes })),
+    nic_mbps,
+    nic_max_mbps,
+    clock_drift_s,
+    muster_network_bytes_per_s,
+  }));
+}
+
+/** The member with this name or id. Throws NOT_FOUND. */
+export function findNode(queue: Pick<Queue, 'nodes'>, nameOrId: string): NodeStatus {
+  const nodes = queue.nodes();
+  const node = nodes.find(({ id, name }) => id === nameOrId || name === nameOrId);
+  if (node !== undefined) return node;
+  const names = nodes.map(({ name }) => name);
+  throw noSuch('node', nameOrId, names);
+}
+
+/** What is on record of a member and what is known of it just now, as one view. */
+export function nodeStatus(
+  record: NodeRecord,
+  live: Readonly<FleetNode> | undefined,
+  address: string | null,
+  nowMs: number,
+): NodeStatus {
+  const { state, cause } = stateOf(record, live, nowMs);
+  const registration = live?.registration ?? null;
+  return {
+    id: record.id,
+    name: record.name,
+    state,
+    cause,
+    draining: record.draining,
+    lending: live?.lending ?? null,
+    roles: record.roles,
+    address,
+    gatewayPort: registration?.gateway_port ?? null,
+    version: registration?.device_info.version ?? null,
+    profile: registration && {
+      platform: registration.device_info.platform,
+      os: live?.os ?? '',
+      architecture: registration.device_info.architecture,
+      hostname: registration.device_info.hostname,
+      tags: registration.capabilities,
+      drivers: registration.drivers,
+      isolationLevels: registration.isolation_levels,
+    },
+    capacity: live?.capacity ?? noResources,
+    reserved: live?.reserved ?? noResources,
+    machine: registration?.machine ?? null,
+    metrics: live?.metrics ?? {},
+    gpus: live?.shownGpus ?? [],
+    gpuCount: live?.gpus.count ?? 0,
+    gpusHeld: live?.gpus.heldCount ?? 0,
+    loads: live?.loads ?? [],
+    holdersOf: (uuid) => live?.gpus.reservations.holdersOf(uuid) ?? [],
+    attemptCount: live?.attemptCount ?? 0,
+    lastSeenAt: live?.lastHeardWallMs ?? null,
+    joinedAt: record.joinedAt,
+    labels: record.labels ?? {},
+  };
+}
+
+function stateOf(
+  record: NodeRecord,
+  live: Readonly<FleetNode> | undefined,
+  nowMs: number,
+): Liveness {
+  if (record.state === 'removed') return { state: 'removed', cause: 'it is no member any more' };
+  if (live === undefined) return { state: 'offline', cause: 'it is not known yet' };
+  const { state, cause } = live.liveness(nowMs);
+  // The cause is that of the change: what has passed since does not belong to it.
+  return { state, cause: (state === live.shown && live.shownCause) || cause };
+}
+
+/** A member as it is now. */
+export function nodeView(node: NodeStatus): NodeView {
+  const nic = node.machine?.interfaces.find((each) => each.is_default);
+  return {
+    id: node.id,
+    name: node.name,
+    state: node.state,
+    cause: node.cause,
+    draining: node.draining,
+    lending: node.lending && lendingView(node.lending),
+    roles: node.roles,
+    address: node.address,
+    gateway_port: node.gatewayPort,
+    version: node.version,
+    platform: node.profile?.platform ?? null,
+    os: node.profile?.os ?? null,
+    architecture: node.profile?.architecture ?? null,
+    hostname: node.profile?.hostname ?? null,
+    cpus: node.capacity.milliCpus / 1000,
+    memory_bytes: node.capacity.memoryBytes,
+    cpus_reserved: node.reserved.milliCpus / 1000,
+    memory_reserved_bytes: node.reserved.memoryBytes,
+    gpu_count: node.gpuCount,
+    gpus_reserved: node.gpusHeld,
+    cpu_usage: node.metrics.cpu_usage ?? null,
+    memory_usage: node.metrics.memory_usage ?? null,
+    disk_usage: node.metrics.disk_usage ?? null,
+    temperature: node.metrics.temperature ?? null,
+    nic_mbps: nic?.speed_mbps ?? null,
+    nic_max_mbps: nic?.speed_max_mbps ?? null,
+    clock_drift_s: node.metrics.clock_drift_s ?? null,
+    muster_network_bytes_per_s: node.metrics.muster?.network_bytes_per_s ?? null,
+    tasks_running: node.attemptCount,
+    tags: node.profile?.tags ?? [],
+    drivers: node.profile?.drivers ?? [],
+    isolation_levels: node.profile?.isolationLevels ?? [],
+    last_seen_at: isoTimeOrNull(node.lastSeenAt),
+    joined_at: isoTime(node.joinedAt),
+    labels: node.labels,
+  };
+}
+
+/** How often a node that somebody looks at is asked to measure itself, and for how long it then does. */
+export const watchedIntervalMs = 1000;
+/** The whole fleet is watched at most at this many measurements per second … */
+const fleetMeasurementsPerSecond = 100;
+/** … down to what heartbeats bring anyway. */
+const fleetIntervalMsMax = 5000;
+const watchedForMs = 15_000;
+/** It is asked again when so much of that time is over. */
+const askAgainMs = 5000;
+
+/** What the nodes of the cluster measured, in this controller's memory: soft state, gone with it. */
+export class NodeMetrics {
+  readonly #clock: Clock;
+  readonly #ask: (nodeId: string, request: DataOf<'metrics_request'>) => void;
+  readonly #histories = new Map<string, NodeHistory>();
+  readonly #asked = new Map<string, { readonly atMs: number; readonly intervalMs: number }>();
+
+  /** @param ask sends it to the node, if its link is open */
+  constructor(parts: {
+    clock: Clock;
+    ask: (nodeId: string, request: DataOf<'metrics_request'>) => void;
+  }) {
+    this.#clock = parts.clock;
+    this.#ask = parts.ask;
+  }
+
+  /** A node that is a member has measured itself. */
+  record(nodeId: string, look: DataOf<'metrics'>): void {
+    let history = this.#histories.get(nodeId);
+    if (!history) {
+      history = new NodeHistory();
+      this.#histories.set(nodeId, history);
+    }
+    history.record(this.#clock.wallNow(), look);
+  }
+
+  history(nodeId: string): NodeHistory | undefined {
+    return this.#histories.get(nodeId);
+  }
+
+  /** Somebody looks at this node: for the next seconds it tells every second, or as often as is said. */
+  watch(nodeId: string, intervalMs: number = watchedIntervalMs): void {
+    const nowMs = this.#clock.now();
+    const asked = this.#asked.get(nodeId);
+    if (asked && nowMs - asked.atMs < askAgainMs && asked.intervalMs <= intervalMs) return;
+    this.#asked.set(nodeId, { atMs: nowMs, intervalMs });
+    this.#ask(nodeId, { interval_ms: intervalMs, for_ms: watchedForMs });
+  }
+
+  /** Somebody looks at all of them: every second, or less often where they are many. */
+  watchAll(nodeIds: readonly string[]): void {
+    const intervalMs = (1000 * nodeIds.length) / fleetMeasurementsPerSecond;
+    if (intervalMs >= fleetIntervalMsMax) return;
+    for (const id of nodeIds) this.watch(id, Math.max(watchedIntervalMs, Math.ceil(intervalMs)));
+  }
+
+  /** The node is no member any more. */
+  forget(nodeId: string): void {
+    this.#histories.delete(nodeId);
+    this.#asked.delete(nodeId);
+  }
+}

@@ -1,0 +1,128 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { HeardNodeView } from '../../discovery/api.ts';
+import type { MeasuredMachine } from '../../discovery/model/descriptor.ts';
+import type { MemberView } from '../../gossip/api.ts';
+import { KnownFleet, type KnownFleetParts } from './known-nodes.ts';
+
+const wallMs = Date.parse('2026-01-01T00:01:00.000Z');
+
+const member = (name: string, id: string | null, status: MemberView['status']): MemberView => ({
+  name,
+  address: '192.168.1.9:7946',
+  status,
+  node_id: id,
+  tags: { roles: 'worker,memory', ver: '1.2.3' },
+  rtt_ms: null,
+  protocol: 4,
+});
+
+const heard = (
+  id: string,
+  name: string,
+  card: HeardNodeView['card'],
+  state: HeardNodeView['state'] = 'online',
+): HeardNodeView => ({
+  id,
+  name,
+  state,
+  address: '192.168.1.9:47101',
+  channel: 'multicast',
+  roles: ['worker'],
+  version: '1.2.4',
+  gpus: 1,
+  age_ms: 2000,
+  clock_ahead_ms: 0,
+  card,
+});
+
+const machine: MeasuredMachine['machine'] = {
+  os: { id: 'debian', name: 'Debian' },
+  kernel: '6',
+  cpu: { model: 'x', sockets: 1, cores: 4, threads: 8 },
+  memory_bytes: 2 ** 34,
+  swap_bytes: 0,
+  disks: [],
+  interfaces: [
+    { name: 'lo', kind: 'loopback', is_up: true, is_default: false, addresses: [] },
+    { name: 'e', kind: 'ethernet', is_up: true, is_default: true, addresses: [], speed_mbps: 1000 },
+  ],
+  tools: [],
+};
+
+function fleet(parts: Partial<KnownFleetParts>, nodes: readonly HeardNodeView[] = []) {
+  return new KnownFleet({
+    clock: { now: () => 0, wallNow: () => wallMs, after: () => () => {} },
+    self: () => ({ id: 'self', name: 'self' }),
+    members: () => [],
+    network: () => ({
+      enabled: true,
+      interfaces: [],
+      nodes,
+      strangers: [],
+      duplicate_at: null,
+      counters: {},
+    }),
+    measured: () => null,
+    ...parts,
+  });
+}
+
+test('gossip says who is there, and agents of Serf are no machines of the cluster', () => {
+  const members = () => [
+    member('b', 'b1', 'alive'),
+    member('a', 'a1', 'failed'),
+    member('agent', null, 'alive'),
+  ];
+  const devices = fleet({ members }).devices();
+  assert.deepEqual(
+    devices.map(({ id, name, state, version, roles }) => [id, name, state, version, roles]),
+    [
+      ['a1', 'a', 'offline', '1.2.3', ['worker', 'memory']],
+      ['b1', 'b', 'online', '1.2.3', ['worker', 'memory']],
+    ],
+  );
+});
+
+test('a card says what a machine is, and a beacon when it was heard', () => {
+  const gpus = [
+    {
+      id: 0,
+      model: 'RTX',
+      memory_total_bytes: 2 ** 33,
+      pcie: { max: '4.0 x 16', bottleneck: '3.0 x 4' },
+    },
+  ];
+  const members = () => [member('a', 'a1', 'alive')];
+  const [device] = fleet({ members }, [heard('a1', 'a', { machine, gpus })]).devices();
+  assert.deepEqual(
+    [device?.cpus, device?.memory_bytes, device?.nic_mbps, device?.state, device?.last_seen_at],
+    [8, 2 ** 34, 1000, 'online', '2026-01-01T00:00:58.000Z'],
+  );
+  const [gpu] = device?.gpus ?? [];
+  assert.deepEqual(
+    [gpu?.model, gpu?.bottleneck, gpu?.memory_total_bytes, gpu?.utilization],
+    ['RTX', '3.0 x 4', 2 ** 33, null],
+  );
+});
+
+test('a card that lies costs only what is wrong in it', () => {
+  const card = {
+    machine: { cpu: 'fast', memory_bytes: -1, interfaces: 'none' },
+    gpus: [{ id: 'x' }],
+  };
+  const [device] = fleet({}, [heard('a1', 'a', card, 'stale')]).devices();
+  assert.deepEqual(
+    [device?.name, device?.state, device?.cpus, device?.gpus],
+    ['a', 'suspect', 0, []],
+  );
+});
+
+test('of itself a node knows how it is doing', () => {
+  const measured = () => ({ machine, gpus: [], metrics: { cpu_usage: 12, clock_drift_s: 0.1 } });
+  const [device] = fleet({ measured }).devices();
+  assert.deepEqual(
+    [device?.name, device?.state, device?.cpu_usage, device?.clock_drift_s, device?.nic_mbps],
+    ['self', 'online', 12, 0.1, 1000],
+  );
+});

@@ -1,0 +1,47 @@
+import type { Clock } from '../../../lib/ports/clock.ts';
+import type { AuthorityKeys, SigningAuthority } from '../../identity/ports.ts';
+import { ClusterCa, type ClusterCaParts } from '../controller.ts';
+import { createAuthority, openAuthority } from '../x509/authority.ts';
+
+/** The keys of CAs in memory, by fingerprint: as files are, they are there after a restart. */
+export class MemoryAuthorityKeys implements AuthorityKeys {
+  readonly kept = new Map<string, SigningAuthority>();
+  readonly #clock: Clock;
+
+  constructor(clock: Clock, first: SigningAuthority) {
+    this.#clock = clock;
+    this.kept.set(first.fingerprint, first);
+  }
+
+  async create(): Promise<SigningAuthority> {
+    const wallNow = () => this.#clock.wallNow();
+    const domain = 'muster.internal';
+    const files = await createAuthority({ clusterName: 'home', domain, wallNow: wallNow() });
+    const authority = openAuthority({ ...files, domain, wallNow });
+    this.kept.set(authority.fingerprint, authority);
+    return authority;
+  }
+
+  async keepOnly(fingerprint: string): Promise<void> {
+    for (const other of this.kept.keys()) if (other !== fingerprint) this.kept.delete(other);
+  }
+}
+
+const silent = { debug() {}, info() {}, warn() {}, error() {} };
+
+/** The CA of a cluster whose nodes hear nothing of it, unless the parts say otherwise. */
+export function testClusterCa(
+  parts: Pick<ClusterCaParts, 'store' | 'clock' | 'cluster' | 'signing' | 'replaceAuthority'> &
+    Partial<ClusterCaParts>,
+): ClusterCa {
+  return new ClusterCa({
+    log: silent,
+    keys: new MemoryAuthorityKeys(parts.clock, parts.signing),
+    isAnyoneBehind: () => false,
+    follow: async () => {},
+    tell: () => {},
+    changeGossipKey: () => {},
+    happened: () => {},
+    ...parts,
+  });
+}

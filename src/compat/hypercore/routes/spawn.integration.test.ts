@@ -1,0 +1,86 @@
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { connect, type IncomingHttpHeaders } from 'node:http2';
+import { after, before, test } from 'node:test';
+import { audit } from '../../../cluster/enrolment/testing/cluster.ts';
+import {
+  type TestCluster,
+  testCluster,
+  testForwardingDoor,
+} from '../../../daemon/testing/cluster.ts';
+import type { Door } from '../../../platform/http/server.ts';
+import { TestClient } from '../../../platform/http/testing/client.ts';
+
+let cluster: TestCluster;
+let forwarding: Door;
+let key: string;
+let client: TestClient;
+
+before(async () => {
+  cluster = await testCluster();
+  ({ door: forwarding } = await testForwardingDoor(cluster, await cluster.join('pi')));
+  key = await cluster.key('operator');
+  client = new TestClient(cluster.door);
+});
+after(async () => {
+  await client.close();
+  await forwarding.stop();
+  await cluster.stop();
+});
+
+/** One call of gRPC with these bytes; resolves with its status and the length of the answer. */
+async function call(door: Door, name: string, body: Buffer): Promise<readonly [number, number]> {
+  const session = connect(`https://127.0.0.1:${door.port}`, { rejectUnauthorized: false });
+  const stream = session.request({
+    ':method': 'POST',
+    ':path': `/cluster.services.api.ClusterService/${name}`,
+    'content-type': 'application/grpc',
+    authorization: `Bearer ${key}`,
+    te: 'trailers',
+  });
+  const trailers = once(stream, 'trailers');
+  let bytes = 0;
+  stream.on('data', (piece: Buffer) => {
+    bytes += piece.length;
+  });
+  stream.end(body);
+  const [{ 'grpc-status': status }] = (await trailers) as [IncomingHttpHeaders];
+  session.close();
+  return [Number(status), bytes];
+}
+
+const framed = (message: Buffer, flag = 0) =>
+  Buffer.concat([Buffer.from([flag, 0, 0, 0, message.length]), message]);
+
+test('calls of gRPC are answered by every node, whoever is the controller', async () => {
+  for (const door of [cluster.door, forwarding]) {
+    const [status, bytes] = await call(door, 'List', framed(Buffer.alloc(0)));
+    assert.equal(status, 0);
+    assert.ok(bytes > 5);
+    assert.deepEqual(await call(door, 'Stop', framed(Buffer.from('\n\u0003web'))), [5, 0]);
+  }
+});
+
+test('bytes that are no message, or not one, are refused by what is wrong with them', async () => {
+  const wrong = [
+    [Buffer.alloc(0), 3],
+    [Buffer.from([0, 0, 0, 0, 9, 1]), 3],
+    [framed(Buffer.from([10, 200, 1])), 3],
+    [framed(Buffer.alloc(100, 0xff)), 3],
+    [framed(Buffer.from('\n\u0003web'), 1), 12],
+  ] as const;
+  for (const [body, status] of wrong) {
+    assert.deepEqual(await call(cluster.door, 'Stop', body), [status, 0], body.toString('hex'));
+  }
+});
+
+test('another site cannot have a browser stop a workload', async () => {
+  const holder = { name: 'local', user: null, role: 'admin' } as const;
+  const { secret } = await cluster.sessions.createLink(holder, audit);
+  const signin = await client.call('GET', `/signin?token=${secret}`);
+  const cookie = String(signin.headers['set-cookie']).split(';')[0] ?? '';
+  const path = '/stop?id=web';
+  const asked = await client.call('GET', path, { cookie });
+  assert.equal(asked.status, 403);
+  assert.equal((await client.call('GET', path, { key })).status, 404);
+});

@@ -1,0 +1,321 @@
+import { stringify } from 'csv-stringify/sync';
+import type { At, InputAt } from '../../api.ts';
+import type { StatusView } from '../../cluster/api.ts';
+import type { GpuView, NodeView } from '../../cluster/nodes/api.ts';
+import { nodeStates } from '../../cluster/nodes/model/liveness.ts';
+import type { Operations } from '../../daemon/controller/operations.ts';
+import { formatDuration } from '../../lib/duration.ts';
+import type { MusterError } from '../../lib/errors.ts';
+import { printable } from '../../lib/printable.ts';
+import { Type } from '../../lib/schema.ts';
+import type { AlertView } from '../../observability/alerts/model/alert.ts';
+import type { EventView } from '../../observability/events/api.ts';
+import { closed } from '../../platform/http/api/endpoint.ts';
+import type { App, ShowError } from '../../platform/http/app-types.ts';
+import type { HttpRequest, Reply } from '../../platform/http/request.ts';
+import { about, answersContent, pageFields } from '../../platform/http/route-schema.ts';
+import { State, type TaskView } from '../../tasks/api/tasks.ts';
+
+const DeviceQuery = Type.Object({ status: Type.Optional(Type.Enum([...nodeStates])) }, closed);
+const TaskQuery = Type.Object({ ...pageFields, state: Type.Optional(State) }, closed);
+const LogQuery = Type.Object(
+  { limit: Type.Integer({ minimum: 1, maximum: 1000, default: 100 }) },
+  closed,
+);
+
+/** These lists are never longer, and come as a whole. */
+const everything = { page_size: Number.MAX_SAFE_INTEGER };
+
+/** For shells errors are text, too. */
+export const showErrorLines: ShowError = (reply, error) =>
+  void reply.type(textFormats.text).send(errorLines(error));
+
+/** `/text/*`: for shells, scripts and text browsers. */
+export function textRoutes(app: App, operations: Operations, stopping: AbortSignal): void {
+  const ask = <Where extends At>(request: HttpRequest, at: Where, input: InputAt<Where>) =>
+    operations.answers.ask(at, input, { caller: request.caller, life: () => stopping });
+  const schemaOf = (summary: string) => ({
+    ...about('text', summary, 'viewer', 'CSV and TSV by the header Accept.'),
+    response: answersContent('lines', ...Object.values(textFormats)),
+  });
+  app.get('/status', schemaOf('Show the cluster in six lines'), async (request, reply) => {
+    const figures = statusFigures(
+      await ask(request, 'GET /status', {}),
+      (await ask(request, 'GET /nodes', everything)).items,
+    );
+    const isPlain = formatFor(request.headers.accept) === 'text';
+    if (isPlain) return reply.type(textFormats.text).send(statusLines(figures));
+    return sendRows(request, reply, statusColumns, [figures]);
+  });
+  app.get(
+    '/devices',
+    { ...schemaOf('List the nodes'), querystring: DeviceQuery },
+    async (request, reply) => {
+      const { status: state } = request.query;
+      const wanted = state === undefined ? {} : { state };
+      const { items } = await ask(request, 'GET /nodes', { ...wanted, ...everything });
+      return sendRows(request, reply, deviceColumns, items);
+    },
+  );
+  app.get(
+    '/tasks',
+    { ...schemaOf('List tasks, newest first'), querystring: TaskQuery },
+    async (request, reply) => {
+      const { items } = await ask(request, 'GET /tasks', request.query);
+      return sendRows(request, reply, taskColumns, items);
+    },
+  );
+  app.get('/gpus', schemaOf('List the GPUs'), async (request, reply) =>
+    sendRows(request, reply, gpuColumns, (await ask(request, 'GET /gpus', everything)).items),
+  );
+  app.get(
+    '/alerts',
+    schemaOf('List alerts: what fires, what may soon, what did'),
+    async (request, reply) =>
+      sendRows(request, reply, alertColumns, await ask(request, 'GET /alerts', {})),
+  );
+  app.get(
+    '/logs',
+    { ...schemaOf('List what happened, oldest first'), querystring: LogQuery },
+    async (request, reply) => {
+      const happened = await ask(request, 'GET /events', request.query);
+      const isPlain = formatFor(request.headers.accept) === 'text';
+      if (isPlain) return reply.type(textFormats.text).send(happened.map(logLine).join(''));
+      return sendRows(request, reply, logColumns, happened);
+    },
+  );
+}
+
+function sendRows<Row>(
+  { headers }: HttpRequest,
+  reply: Reply,
+  columns: readonly Column<Row>[],
+  rows: readonly Row[],
+): Reply {
+  const format = formatFor(headers.accept);
+  return reply.type(textFormats[format]).send(renderRows(format, columns, rows));
+}
+
+/** `[timestamp] LEVEL: message` */
+function logLine(event: EventView): string {
+  const { at, type, node, task_id, cause } = event;
+  const words = [type, task_id, node === null ? null : `on ${node}`].filter((it) => it !== null);
+  const message = words.join(' ') + (cause === null ? '' : `: ${cause}`);
+  return `[${at}] ${levelOf(event)}: ${printable(message)}\n`;
+}
+
+function errorLines({ code, message, details, suggestion }: MusterError): string {
+  const lines = [`ERROR: ${message}`, `Code: ${code}`];
+  if (details !== undefined) lines.push(`Details: ${details}`);
+  if (suggestion !== undefined) lines.push(`Suggestion: ${suggestion}`);
+  return `${lines.map(printable).join('\n')}\n`;
+}
+
+/** The cluster in numbers. */
+interface StatusFigures {
+  readonly status: 'healthy' | 'degraded';
+  readonly online: number;
+  readonly total: number;
+  readonly cpus: number;
+  /** Of the machines that are online, as measured last; null: nothing was measured. */
+  readonly cpuPercent: number | null;
+  readonly memoryBytes: number;
+  readonly memoryPercent: number | null;
+  readonly tasksActive: number;
+  readonly tasksCompleted: number;
+  readonly uptimeMs: number;
+}
+
+function statusFigures(status: StatusView, nodes: readonly NodeView[]): StatusFigures {
+  const online = nodes.filter(({ state }) => state === 'online');
+  const { tasks } = status;
+  const isWhole = status.nodes.suspect === 0 && status.nodes.offline === 0;
+  return {
+    status: status.store.healthy && isWhole ? 'healthy' : 'degraded',
+    online: status.nodes.online,
+    total: status.nodes.total,
+    cpus: status.resources.cpus_total,
+    cpuPercent: meanOf(
+      online,
+      ({ cpus }) => cpus,
+      (node) => node.cpu_usage,
+    ),
+    memoryBytes: status.resources.memory_total_bytes,
+    memoryPercent: meanOf(
+      online,
+      (node) => node.memory_bytes,
+      (node) => node.memory_usage,
+    ),
+    tasksActive: tasks.pending + tasks.queued + tasks.assigned + tasks.running,
+    tasksCompleted: tasks.completed,
+    uptimeMs: status.uptime_ms,
+  };
+}
+
+/** The six lines that scripts for Retire-Cluster expect. */
+function statusLines(figures: StatusFigures): string {
+  const { status, online, total, cpus, memoryBytes, tasksActive, tasksCompleted } = figures;
+  const gib = Math.round((10 * memoryBytes) / 2 ** 30) / 10;
+  return [
+    `STATUS: ${status}`,
+    `NODES: ${online}/${total} online`,
+    `CPU: ${cpus} cores (${percent(figures.cpuPercent)} utilized)`,
+    `MEMORY: ${gib}GB (${percent(figures.memoryPercent)} used)`,
+    `TASKS: ${tasksActive} active, ${tasksCompleted} completed`,
+    `UPTIME: ${formatDuration(figures.uptimeMs)}`,
+    '',
+  ].join('\n');
+}
+
+const statusColumns: readonly Column<StatusFigures>[] = [
+  { key: 'status', value: ({ status }) => status },
+  { key: 'nodes_online', value: ({ online }) => online },
+  { key: 'nodes_total', value: ({ total }) => total },
+  { key: 'cpu_cores', value: ({ cpus }) => cpus },
+  { key: 'cpu_percent', value: ({ cpuPercent }) => cpuPercent },
+  { key: 'memory_bytes', value: ({ memoryBytes }) => memoryBytes },
+  { key: 'memory_percent', value: ({ memoryPercent }) => memoryPercent },
+  { key: 'tasks_active', value: ({ tasksActive }) => tasksActive },
+  { key: 'tasks_completed', value: ({ tasksCompleted }) => tasksCompleted },
+  { key: 'uptime_ms', value: ({ uptimeMs }) => uptimeMs },
+];
+
+function percent(value: number | null): string {
+  return value === null ? '?' : `${value}%`;
+}
+
+/** Of those that have measured it, each with its weight. */
+function meanOf(
+  nodes: readonly NodeView[],
+  weightOf: (node: NodeView) => number,
+  valueOf: (node: NodeView) => number | null,
+): number | null {
+  let sum = 0;
+  let weights = 0;
+  for (const node of nodes) {
+    const value = valueOf(node);
+    if (value === null) continue;
+    sum += value * weightOf(node);
+    weights += weightOf(node);
+  }
+  return weights === 0 ? null : Math.round((10 * sum) / weights) / 10;
+}
+
+/** One decimal; null where nothing was measured. */
+function rounded(value: number | null | undefined): number | null {
+  return value === null || value === undefined ? null : Math.round(value * 10) / 10;
+}
+
+/** `id|status|cpu|memory|tasks`, usage in percent: what scripts for Retire-Cluster expect. */
+const deviceColumns: readonly Column<NodeView>[] = [
+  { key: 'id', value: ({ name }) => name },
+  { key: 'status', value: ({ state }) => state },
+  { key: 'cpu', value: (node) => rounded(node.cpu_usage) },
+  { key: 'memory', value: (node) => rounded(node.memory_usage) },
+  { key: 'tasks', value: (node) => node.tasks_running },
+];
+
+const taskColumns: readonly Column<TaskView>[] = [
+  { key: 'id', value: ({ id }) => id },
+  { key: 'state', value: ({ state }) => state },
+  { key: 'node', value: ({ node }) => node },
+  { key: 'name', value: ({ name }) => name },
+  { key: 'owner', value: ({ owner }) => owner },
+  { key: 'exit_code', value: (task) => task.exit_code },
+  { key: 'created_at', value: (task) => task.created_at },
+  { key: 'command', value: ({ command }) => command.join(' ') },
+];
+
+const gpuColumns: readonly Column<GpuView>[] = [
+  { key: 'node', value: ({ node }) => node },
+  { key: 'id', value: ({ id }) => id },
+  {
+    key: 'status',
+    value: ({ state, node_state }) => (node_state === 'online' ? (state ?? 'ok') : node_state),
+  },
+  { key: 'model', value: ({ model }) => model },
+  { key: 'memory_used_bytes', value: (gpu) => gpu.memory_used_bytes ?? null },
+  { key: 'memory_total_bytes', value: (gpu) => gpu.memory_total_bytes ?? null },
+  { key: 'utilization', value: ({ utilization }) => rounded(utilization) },
+  { key: 'temperature', value: ({ temperature }) => rounded(temperature) },
+  { key: 'bottleneck', value: ({ pcie }) => pcie?.bottleneck ?? null },
+];
+
+const logColumns: readonly Column<EventView>[] = [
+  { key: 'at', value: ({ at }) => at },
+  { key: 'level', value: levelOf },
+  { key: 'type', value: ({ type }) => type },
+  { key: 'node', value: ({ node }) => node },
+  { key: 'task_id', value: (event) => event.task_id },
+  { key: 'cause', value: ({ cause }) => cause },
+];
+
+const alertColumns: readonly Column<AlertView>[] = [
+  { key: 'id', value: ({ id }) => id },
+  { key: 'state', value: ({ state }) => state },
+  { key: 'rule', value: ({ rule }) => rule },
+  { key: 'node', value: ({ node }) => node },
+  { key: 'since', value: ({ since }) => since },
+  { key: 'text', value: ({ text }) => text },
+];
+
+const troubles = /\.(failed|timeout|suspect|offline|lost|rejected|firing)$/;
+
+function levelOf({ type }: EventView): string {
+  return troubles.test(type) ? 'WARNING' : 'INFO';
+}
+
+export type Value = string | number | null;
+
+/** One column of a text list. */
+export interface Column<Row> {
+  /** Its name in CSV and TSV. */
+  readonly key: string;
+  readonly value: (row: Row) => Value;
+}
+
+/** How lines are written, with the type that says so. */
+const textFormats = {
+  text: 'text/plain; charset=utf-8',
+  csv: 'text/csv; charset=utf-8',
+  tsv: 'text/tab-separated-values; charset=utf-8',
+} as const;
+
+export type TextFormat = keyof typeof textFormats;
+
+/** What a client takes: CSV and TSV where it names them, else plain text. */
+function formatFor(accept: string | undefined): TextFormat {
+  if (accept?.includes('text/csv')) return 'csv';
+  return accept?.includes('text/tab-separated-values') ? 'tsv' : 'text';
+}
+
+/**
+ * Plain text: one line per row with `|` between cells and no header, `-` for what is not known.
+ * CSV (RFC 4180, lines end in LF) and TSV have a header.
+ * Unprintable characters are written as escapes; a text that a spreadsheet would take for a formula
+ * gets an apostrophe in front in CSV and TSV.
+ */
+export function renderRows<Row>(
+  format: TextFormat,
+  columns: readonly Column<Row>[],
+  rows: readonly Row[],
+): string {
+  const cells = rows.map((row) => columns.map(({ value }) => value(row)));
+  if (format === 'text') return cells.map(pipeLine).join('');
+  const records = [columns.map(({ key }) => key), ...cells.map((line) => line.map(plainCell))];
+  const delimiter = format === 'csv' ? ',' : '\t';
+  return stringify(records, { delimiter, escape_formulas: true, quote: format === 'csv' });
+}
+
+function pipeLine(cells: readonly Value[]): string {
+  const texts = cells.map((cell) =>
+    cell === null || cell === '' ? '-' : printable(String(cell)).replaceAll('|', '\\x7c'),
+  );
+  return `${texts.join('|')}\n`;
+}
+
+/** Numbers stay numbers, so that a minus is not taken for a formula. */
+function plainCell(cell: Value): string | number {
+  if (typeof cell === 'number') return cell;
+  return cell === null ? '' : printable(cell);
+}

@@ -1,0 +1,107 @@
+import { join } from 'node:path';
+import { hostRoles } from '../accounts/controller/host-signins.ts';
+import { PamAccounts } from '../accounts/pam/pam-accounts.ts';
+import { ScryptPasswords } from '../accounts/scrypt-passwords.ts';
+import { secretsFolder } from '../cluster/backup.ts';
+import { addressText } from '../cluster/gossip/model/swim/address.ts';
+import { KeptAuthorities } from '../cluster/pki/x509/authority-store.ts';
+import { isPermittedAddress } from '../cluster/pki/x509/name-constraints.ts';
+import { whoHas } from '../gateway/mdns-lookup.ts';
+import { BuiltProgramFiles } from '../install/executables.ts';
+import { version } from '../lib/executable.ts';
+import { limits } from '../lib/limits.ts';
+import type { CommandLine } from '../lib/ports/process.ts';
+import { NodeProcess } from '../lib/system/current-process.ts';
+import { alertChannels } from '../observability/alerts/channels.ts';
+import { gossipKeys, isKeyPinned, textOf } from '../platform/config/model/config.ts';
+import { isNodeAt } from '../platform/link/tls/connection.ts';
+import { TlsListener } from '../platform/link/tls/listener.ts';
+import { openSecretBox } from '../services/secrets/secret-box.ts';
+import { filesToKeep } from '../tasks/controller/retention.ts';
+import { FileBlobs } from '../tasks/files/blob-store.ts';
+import type { Seat } from './controller/controller.ts';
+import type { NodeContext } from './node/context.ts';
+
+/** What of this node its controller needs. */
+type Surroundings = Pick<
+  Seat,
+  'gossipCounts' | 'useGossipKeys' | 'prune' | 'followCa' | 'requested'
+>;
+
+/** This machine, as a controller sits on it. */
+export interface OpenSeat {
+  readonly seat: Seat;
+  /** For links; the port is known once the controller is open. */
+  listener(): TlsListener | null;
+  release(): Promise<void>;
+}
+
+/** Rejects with INVALID_CONFIG. */
+export async function openSeat(
+  home: string,
+  context: NodeContext,
+  around: Surroundings,
+): Promise<OpenSeat> {
+  const { config, clock, random, log, boot, nodeLog, membership, ports, place } = context;
+  const { env } = process;
+  const blobs = new FileBlobs(join(home, 'blobs'), clock, limits.blobsKeepFreeBytes);
+  const programs = new BuiltProgramFiles(join(home, 'programs'), clock, env);
+  const ownProcess = new NodeProcess();
+  const authorities = new KeptAuthorities(home, clock, place.domain);
+  const accounts = new PamAccounts({ service: textOf(config, 'pam.service') }, clock, log);
+  const roles = hostRoles(config);
+  let listener: TlsListener | null = null;
+  const seat: Seat = {
+    ...around,
+    ...{ clock, random, log, boot, nodeLog, blobs, programs, ownProcess, commandLine },
+    node: () => ({ ...membership().node, version }),
+    passwords: new ScryptPasswords(),
+    secretBox: await openSecretBox(join(home, secretsFolder)),
+    hostAccounts: textOf(config, 'pam.enabled') === 'on' ? { accounts, roles } : null,
+    filesKept: filesToKeep(config),
+    stdinFolder: join(home, 'stdin'),
+    alertChannels: await alertChannels(config, clock, env),
+    imageByDigest: async (name) =>
+      (await import('../drivers/images/registry.ts')).nameByDigest(name, clock),
+    neighbourhood: {
+      domain: place.domain,
+      isAt: async (nodeId, to) =>
+        isPermittedAddress(to.host) && (await isNodeAt(nodeId, to, context.credentials().caPem)),
+      whoHas: (name) => whoHas(name, clock),
+    },
+    openAuthority: (cluster) => authorities.of(cluster),
+    listener(members) {
+      const host = textOf(config, 'bind');
+      const port = Number(textOf(config, 'ports.link'));
+      const { credentials } = context;
+      listener = new TlsListener({ ...members, host, port, clock, credentials });
+      return listener;
+    },
+    address() {
+      const [host = ''] = place.advertised();
+      return {
+        node_id: context.identity.nodeId,
+        link: addressText({ host, port: ports.link }),
+        https: addressText({ host, port: ports.https }),
+        gossip: addressText({ host, port: ports.gossip }),
+      };
+    },
+    gossipKeys: () => gossipKeys(config, membership()),
+    isGossipKeyPinned: isKeyPinned(config),
+  };
+  await blobs.start();
+  await programs.start();
+  return {
+    seat,
+    listener: () => listener,
+    async release() {
+      ownProcess.stop();
+      await programs.stop();
+    },
+  };
+}
+
+/** Loaded with the first command: a controller that nobody asks for one has no use for it. */
+export const commandLine: CommandLine = {
+  run: async (line) => (await import('../cli/remote-command.ts')).runGuestLine(line),
+};

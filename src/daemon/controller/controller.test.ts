@@ -1,0 +1,35 @@
+import assert from 'node:assert/strict';
+import { readdirSync } from 'node:fs';
+import { test } from 'node:test';
+import { createSystemClock } from '../../lib/system/clock.ts';
+import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
+import { testSeat } from '../testing/controller-deps.ts';
+import { openController } from './controller.ts';
+
+test('opened and closed 200 times, a controller leaves no handle and no memory', async () => {
+  const store = createMemoryStore();
+  await store.open();
+  const { seat, release } = await testSeat(store, createSystemClock());
+  const openAndClose = async () => {
+    const controller = await openController(store, seat);
+    const [task] = await controller.queue.submit('local', [
+      { command: ['true'], queue_if_unsatisfiable: true },
+    ]);
+    await controller.queue.cancel(task?.id ?? '', 'it was a test');
+    await controller.close();
+    return new WeakRef(controller);
+  };
+  await openAndClose();
+  const handles = () => readdirSync('/proc/self/fd').length;
+  const before = handles();
+  const closed: WeakRef<object>[] = [];
+  for (let i = 0; i < 200; i++) closed.push(await openAndClose());
+  assert.ok(handles() <= before, `${handles()} open files, ${before} before`);
+  await new Promise(setImmediate);
+  Bun.gc(true);
+  const left = closed.filter((controller) => controller.deref() !== undefined).length;
+  // The runtime takes some numbers on its stack for addresses.
+  assert.ok(left <= 5, `${left} of them are still in memory`);
+  await store.close();
+  await release();
+});

@@ -1,0 +1,45 @@
+import { LanSockets } from '../cluster/discovery/lan-sockets.ts';
+import { createBeaconCrypto, createKeyRing, createNonceSource } from '../cluster/gossip/cipher.ts';
+import { snapshotPath, TextSnapshot } from '../cluster/gossip/snapshot-file.ts';
+import { nextStartTime } from '../cluster/identity/identity-directory.ts';
+import { controllerAt } from '../cluster/identity/local-identity.ts';
+import { whereaboutsOf } from '../cluster/inventory/probes/host-probe.ts';
+import { createCertificateRequest } from '../cluster/pki/x509/certificate-request.ts';
+import { freePort } from '../drivers/network/free-port.ts';
+import { resolveEndpoints } from '../lib/net/resolve-endpoint.ts';
+import { TcpStreams } from '../lib/net/tcp-streams.ts';
+import { UdpSocket } from '../lib/net/udp-socket.ts';
+import { createSystemClock } from '../lib/system/clock.ts';
+import { createSystemRandom } from '../lib/system/random.ts';
+import { type Config, listOf, textOf } from '../platform/config/model/config.ts';
+import { HttpsJoinDoor } from '../platform/link/controller-client.ts';
+import type { Machine } from './node/context.ts';
+
+/** This machine, as a member of a cluster uses it. */
+export function machineOf(home: string, config: Config): Machine {
+  const clock = createSystemClock();
+  return {
+    config,
+    clock,
+    random: createSystemRandom(),
+    place: whereaboutsOf(config),
+    lan: new LanSockets({
+      clock,
+      bind: textOf(config, 'bind'),
+      names: listOf(config, 'beacon.interfaces'),
+      port: Number(textOf(config, 'ports.beacon')),
+    }),
+    beaconCrypto: createBeaconCrypto(),
+    snapshot: new TextSnapshot(snapshotPath(home)),
+    keyRing: createKeyRing,
+    nonces: createNonceSource,
+    datagrams: (at) => new UdpSocket(at),
+    streams: (at, timeoutMs) => new TcpStreams(at, timeoutMs),
+    freePort,
+    resolve: resolveEndpoints,
+    makeRequest: createCertificateRequest,
+    joinDoor: (address) => new HttpsJoinDoor(address),
+    controllerAt,
+    startTime: () => nextStartTime(home, clock.wallNow()),
+  };
+}

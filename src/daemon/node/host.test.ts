@@ -1,0 +1,26 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { Audit, conductWith } from '../../accounts/controller/audit.ts';
+import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
+import { MusterError } from '../../lib/errors.ts';
+import type { Caller } from '../../platform/http/api/caller.ts';
+import { Answers, askedBy } from '../../platform/http/api/handlers.ts';
+import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
+import { host } from '../api.ts';
+import { type Host, hostOperations } from './host.ts';
+
+test('a node can be stopped when the disk takes no line of the audit log', async () => {
+  const store = createMemoryStore();
+  await store.open();
+  store.commit = () => Promise.reject(new MusterError('STORAGE_FULL', 'the disk is full'));
+  // Nothing else is asked of it.
+  const daemon = { shutdown: async () => ({ tasks_left_running: 2 }) } as unknown as Host;
+  const audit = new Audit(store, new ManualClock());
+  const answers = new Answers(conductWith(audit)).add(host, hostOperations(daemon));
+  const caller: Caller = {
+    principal: { kind: 'local', actor: 'local', role: 'admin' },
+    source: 'local',
+  };
+  const answer = await answers.ask('POST /node/shutdown', {}, askedBy(caller));
+  assert.deepEqual(answer, { tasks_left_running: 2 });
+});

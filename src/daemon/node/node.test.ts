@@ -1,0 +1,37 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
+import { letGo } from './node.ts';
+
+function setup() {
+  const clock = new ManualClock();
+  const lines: string[] = [];
+  const add = (message: string, fields: unknown = {}) =>
+    void lines.push(`${message} ${JSON.stringify(fields)}`);
+  return { clock, lines, log: { debug: add, info: add, warn: add, error: add } };
+}
+
+test('a part that hangs or fails keeps none of the others from being stopped', async () => {
+  const { clock, lines, log } = setup();
+  const stopped: string[] = [];
+  const hanging = Promise.withResolvers<void>();
+  const going = letGo(
+    {
+      door: () => {
+        hanging.resolve();
+        return new Promise(() => {});
+      },
+      gossip: () => Promise.reject(new Error('no socket')),
+      worker: () => undefined,
+      store: async () => void stopped.push('store'),
+    },
+    { clock, log },
+  );
+  await hanging.promise;
+  clock.advance(5000);
+  await going;
+  assert.deepEqual(stopped, ['store']);
+  assert.equal(lines.length, 2);
+  assert.match(lines.join('\n'), /did not stop in time .*door.*\n.*failed to stop .*gossip/);
+  assert.equal(clock.timerCount, 0);
+});

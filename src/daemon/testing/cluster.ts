@@ -1,0 +1,282 @@
+import { randomBytes } from 'node:crypto';
+import { join } from 'node:path';
+import type { Sessions } from '../../accounts/controller/sessions.ts';
+import type { ApiRole } from '../../accounts/model/roles.ts';
+import type { ControllerView } from '../../cluster/api.ts';
+import type { NetworkView } from '../../cluster/discovery/api.ts';
+import type { Enrolment } from '../../cluster/enrolment/controller/enrolment.ts';
+import { decodeJoinCode } from '../../cluster/enrolment/model/join-code.ts';
+import type { JoinAnswer } from '../../cluster/enrolment/model/join-messages.ts';
+import { joinByCode } from '../../cluster/enrolment/node.ts';
+import { audit, testApplicant, testDoor } from '../../cluster/enrolment/testing/cluster.ts';
+import type { MemberView } from '../../cluster/gossip/api.ts';
+import type { LocalRole } from '../../cluster/identity/model/node-record.ts';
+import type { Authority, TlsCredentials } from '../../cluster/identity/ports.ts';
+import { freelyLent, type LendingChange } from '../../cluster/lending/model/rules.ts';
+import type { NodeMetrics } from '../../cluster/nodes/controller.ts';
+import { WebSocketAcceptor } from '../../lib/net/websocket-channel.ts';
+import type { Clock } from '../../lib/ports/clock.ts';
+import type { LineConnection, LineHandlers } from '../../lib/ports/network.ts';
+import type { ConsoleFiles } from '../../lib/ports/process.ts';
+import { createSystemClock } from '../../lib/system/clock.ts';
+import type { Alerts } from '../../observability/alerts/controller/alerts.ts';
+import type { AlertChannel } from '../../observability/alerts/ports.ts';
+import type { ForwardTarget } from '../../platform/http/forwarder.ts';
+import { type Door, type DoorTiming, doorTiming } from '../../platform/http/server.ts';
+import type { Store } from '../../platform/store/ports.ts';
+import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
+import type { Services } from '../../services/controller/services.ts';
+import type { Queue } from '../../tasks/controller/queue.ts';
+import { consoleFolder } from '../../web/console-files.ts';
+import { openController, type Seat } from '../controller/controller.ts';
+import type { Operations } from '../controller/operations.ts';
+import { addNodeVerbs } from '../node/host.ts';
+import { createControllerDoor } from '../routes/controller-app.ts';
+import { createForwardingDoor } from '../routes/forwarding-server.ts';
+import { type TestLog, testNodeLog, testSeat } from './controller-deps.ts';
+
+export interface TestCluster {
+  readonly home: string;
+  readonly door: Door;
+  readonly store: Store;
+  readonly queue: Queue;
+  readonly enrolment: Enrolment;
+  readonly operations: Operations;
+  readonly services: Services;
+  readonly sessions: Sessions;
+  readonly alerts: Alerts;
+  readonly metrics: NodeMetrics;
+  readonly log: TestLog;
+  readonly caPem: string;
+  readonly credentials: TlsCredentials;
+  /** The node of the controller. */
+  readonly member: TestMember;
+  readonly controller: ControllerView;
+  /** What the daemon was asked to do. */
+  readonly hostCalls: string[];
+  readonly console: ConsoleFiles;
+  /** What it does with the lines of a node. */
+  link(connection: LineConnection): LineHandlers;
+  /** A new API key with the role. */
+  key(role: ApiRole): Promise<string>;
+  /** A node that has joined. */
+  join(name: string, localRole?: LocalRole): Promise<TestMember>;
+  stop(): Promise<void>;
+}
+
+export interface TestMember {
+  readonly nodeId: string;
+  readonly membership: JoinAnswer;
+  readonly credentials: TlsCredentials;
+}
+
+/** What of a test cluster is not as usual. */
+export interface TestClusterOptions {
+  readonly clock?: Clock;
+  readonly timing?: DoorTiming;
+  /** Not yet open; default: in memory. */
+  readonly store?: Store;
+  /** Default: that of this clone, if it is built. */
+  readonly console?: ConsoleFiles;
+  /** Default: accounts of the machine may not sign in. */
+  readonly hostAccounts?: Seat['hostAccounts'];
+  /** How people are told of alerts; default: they are not. */
+  readonly alertChannels?: readonly AlertChannel[];
+  /** What registries say; default: nothing. */
+  readonly imageByDigest?: Seat['imageByDigest'];
+}
+
+/** The controller as it ships, on a machine that has no more than what tests need, with its door open. */
+export async function testCluster(options: TestClusterOptions = {}): Promise<TestCluster> {
+  const { clock = createSystemClock(), timing = doorTiming, store = createMemoryStore() } = options;
+  await store.open();
+  let accept: (connection: LineConnection) => LineHandlers = () => raise('not started');
+  const sat = await testSeat(store, clock, {
+    listener: () => ({
+      port: 0,
+      start: async (accepts) => {
+        accept = accepts;
+      },
+      stop: async () => {},
+    }),
+    ...(options.alertChannels && { alertChannels: options.alertChannels }),
+    ...(options.hostAccounts && { hostAccounts: options.hostAccounts }),
+    ...(options.imageByDigest && { imageByDigest: options.imageByDigest }),
+  });
+  const { home, log, membership, authority, keyPem, address } = sat;
+  const controller = await openController(store, sat.seat);
+  const hostCalls: string[] = [];
+  const here = { members: () => [testMember], network: () => testNetwork };
+  addNodeVerbs(controller.operations.answers, hostOf(hostCalls), here);
+  const { ca, enrolment, identities, keys, operations, queue } = controller;
+  controller.linkServer.counters.bad_json = 2;
+  const credentials = {
+    keyPem,
+    certificatePem: membership.certificate_pem,
+    caPem: membership.ca_pem,
+  };
+  const consoleFiles = options.console ?? consoleFolder();
+  const door = createControllerDoor({
+    clock,
+    log,
+    host: '127.0.0.1',
+    port: 0,
+    socketPath: join(home, 'muster.sock'),
+    group: { ...testGroup(home), nodeId: membership.node.id },
+    timing,
+    channels: new WebSocketAcceptor(clock),
+    console: consoleFiles,
+    credentials: () => credentials,
+    authorities: () => ({ ...membership, ...ca.facts }),
+    operations,
+    version: '1.2.3',
+    storeHealth: () => queue.storeHealth(),
+    memberOf: (certificate) => enrolment.memberOf(certificate),
+    identities,
+  });
+  await door.start();
+  address.https = `127.0.0.1:${door.port}`;
+  return {
+    home,
+    door,
+    store,
+    queue,
+    enrolment,
+    operations,
+    services: controller.services,
+    sessions: controller.sessions,
+    alerts: controller.alerts,
+    metrics: controller.metrics,
+    log,
+    caPem: membership.ca_pem,
+    credentials,
+    member: { nodeId: membership.node.id, membership, credentials },
+    controller: { id: membership.node.id, name: 'first', ...address },
+    hostCalls,
+    console: consoleFiles,
+    link: (connection) => accept(connection),
+    key: async (role) => {
+      const name = `${role}-${randomBytes(4).toString('hex')}`;
+      return (await keys.create({ name, role, expiresInMs: null }, audit)).key;
+    },
+    join: (name, localRole) => joined({ enrolment, authority }, name, localRole),
+    stop: async () => {
+      await door.stop();
+      await controller.close();
+      await store.close();
+      await sat.release();
+    },
+  };
+}
+
+/** Where members of a group come in: that of who runs the test. */
+export function testGroup(home: string, name = '') {
+  return { path: join(home, `group${name}.sock`), gid: process.getgid?.() ?? 0 };
+}
+
+/** The door of a member that is no controller. */
+export async function testForwardingDoor(
+  cluster: TestCluster,
+  member: TestMember,
+  controllers: () => readonly ForwardTarget[] = () => [cluster.controller],
+  at: { readonly host?: string; readonly port?: number } = {},
+): Promise<{ readonly door: Door; readonly socketPath: string; readonly hostCalls: string[] }> {
+  const socketPath = join(cluster.home, `${member.nodeId.slice(0, 8)}.sock`);
+  const hostCalls: string[] = [];
+  const door = createForwardingDoor({
+    clock: createSystemClock(),
+    log: cluster.log,
+    host: at.host ?? '127.0.0.1',
+    port: at.port ?? 0,
+    socketPath,
+    group: { ...testGroup(cluster.home, member.nodeId.slice(0, 4)), nodeId: member.nodeId },
+    credentials: () => member.credentials,
+    authorities: () => member.membership,
+    console: cluster.console,
+    channels: new WebSocketAcceptor(createSystemClock()),
+    daemon: hostOf(hostCalls),
+    members: () => [testMember],
+    network: () => testNetwork,
+    nodeLog: testNodeLog,
+    self: () => ({ id: member.nodeId, name: 'self' }),
+    measured: () => null,
+    controllers,
+  });
+  await door.start();
+  return { door, socketPath, hostCalls };
+}
+
+async function joined(
+  controller: { enrolment: Enrolment; authority: Authority },
+  name: string,
+  localRole: LocalRole | undefined,
+): Promise<TestMember> {
+  const addresses = ['127.0.0.1:7443'];
+  const { code } = await controller.enrolment.createJoinCode(
+    { addresses, ...(localRole && { localRole }) },
+    audit,
+  );
+  const decoded = decodeJoinCode(code);
+  if (!decoded.ok) return raise(decoded.problem);
+  const applicant = testApplicant(name);
+  const membership = await joinByCode(applicant, decoded.value, testDoor(controller));
+  const credentials = {
+    keyPem: applicant.identity.tlsKeyPem,
+    certificatePem: membership.certificate_pem,
+    caPem: membership.ca_pem,
+  };
+  return { nodeId: membership.node.id, membership, credentials };
+}
+
+function raise(message: string): never {
+  throw new Error(message);
+}
+
+export const testNetwork: NetworkView = {
+  enabled: true,
+  interfaces: [{ name: 'eth0', addresses: ['192.168.1.5'], used: true, reason: null }],
+  nodes: [],
+  strangers: [],
+  duplicate_at: null,
+  counters: { received: 0 },
+};
+
+export const testMember: MemberView = {
+  name: 'first',
+  address: '127.0.0.1:7946',
+  status: 'alive',
+  node_id: null,
+  tags: {},
+  rtt_ms: null,
+  protocol: 4,
+};
+
+function hostOf(calls: string[]) {
+  const lending = {
+    is_open: true,
+    reasons: [],
+    next_change_at: null,
+    cpus: 4,
+    memory_bytes: 2 ** 33,
+    rules: freelyLent,
+  };
+  return {
+    lending: () => lending,
+    changeLending: async (change: LendingChange) => {
+      calls.push(`lend ${JSON.stringify(change)}`);
+      return lending;
+    },
+    backup: async (folder: string) => {
+      calls.push(`backup ${folder}`);
+      return { folder, files: ['store.sqlite'] };
+    },
+    shutdown: async ({ killTasks }: { readonly killTasks: boolean }) => {
+      calls.push(`shutdown ${killTasks}`);
+      return { tasks_left_running: 2 };
+    },
+    leave: async ({ force }: { readonly force: boolean }) => {
+      calls.push(`leave ${force}`);
+      return { cluster: 'home', is_removed: true, tasks_ended: 0 };
+    },
+  };
+}

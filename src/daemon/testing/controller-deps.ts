@@ -1,0 +1,148 @@
+import { createHash } from 'node:crypto';
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { Readable } from 'node:stream';
+import { ScryptPasswords } from '../../accounts/scrypt-passwords.ts';
+import { createCluster } from '../../cluster/enrolment/controller/create-cluster.ts';
+import { testIdentity } from '../../cluster/enrolment/testing/cluster.ts';
+import type { SigningAuthority } from '../../cluster/identity/ports.ts';
+import { MemoryAuthorityKeys } from '../../cluster/pki/testing/ca.ts';
+import { createAuthority, openAuthority } from '../../cluster/pki/x509/authority.ts';
+import { createCertificateRequest } from '../../cluster/pki/x509/certificate-request.ts';
+import type { Clock } from '../../lib/ports/clock.ts';
+import type { Log, NodeLog } from '../../lib/ports/log.ts';
+import type { ProgramFiles } from '../../lib/ports/process.ts';
+import { NodeProcess } from '../../lib/system/current-process.ts';
+import { createSystemRandom } from '../../lib/system/random.ts';
+import { isLineWanted, logLevels } from '../../observability/logs/model/log-line.ts';
+import type { Store } from '../../platform/store/ports.ts';
+import { openSecretBox } from '../../services/secrets/secret-box.ts';
+import { FileBlobs } from '../../tasks/files/blob-store.ts';
+import type { Seat } from '../controller/controller.ts';
+import { commandLine } from '../controller-deps.ts';
+
+/** Lines of the log, as the test sees them. */
+export interface TestLog extends Log {
+  readonly lines: { readonly message: string; readonly fields: unknown }[];
+}
+
+const program = 'muster';
+/** The real ones take seconds to build: `tests/package` does. */
+const testPrograms: ProgramFiles = {
+  get: async () => ({
+    sizeBytes: program.length,
+    sha256: createHash('sha256').update(program).digest('hex'),
+    open: () => Readable.from([Buffer.from(program)]),
+  }),
+};
+
+/** Tests have no secrets. */
+const cheap = { n: 16, r: 1, p: 1 };
+
+/** A new cluster in the store, which is open, and a machine that has no more than what tests need. */
+export async function testSeat(store: Store, clock: Clock, given: Partial<Seat> = {}) {
+  const home = await mkdtemp(join(tmpdir(), 'seat-'));
+  const { membership, authority, keyPem } = await newCluster(store, clock);
+  const address = { node_id: membership.node.id, https: '127.0.0.1:0', link: '127.0.0.1:0' };
+  const log = testLog();
+  const blobs = new FileBlobs(join(home, 'blobs'), clock);
+  await blobs.start();
+  const ownProcess = new NodeProcess();
+  const seat: Seat = {
+    ...{ clock, log, blobs, ownProcess, commandLine },
+    random: createSystemRandom(),
+    boot: 'abcdef',
+    node: () => ({ ...membership.node, version: '1.2.3' }),
+    nodeLog: testNodeLog,
+    passwords: new ScryptPasswords(cheap),
+    secretBox: await openSecretBox(join(home, 'secrets')),
+    filesKept: { bytesMax: null, accountBytesMax: null, ageMsMax: 30 * 24 * 3600 * 1000 },
+    hostAccounts: null,
+    neighbourhood: { domain: () => null, isAt: async () => false, whoHas: async () => [] },
+    programs: testPrograms,
+    stdinFolder: join(home, 'stdin'),
+    alertChannels: [],
+    imageByDigest: async () => null,
+    openAuthority: async () => ({
+      signing: authority,
+      keys: new MemoryAuthorityKeys(clock, authority),
+    }),
+    listener: () => ({ port: 0, start: async () => {}, stop: async () => {} }),
+    address: () => address,
+    gossipCounts: () => testGossipCounts,
+    gossipKeys: () => [membership.gossip_key],
+    isGossipKeyPinned: true,
+    useGossipKeys: async () => {},
+    prune: () => {},
+    followCa: async () => {},
+    requested: () => {},
+    ...given,
+  };
+  const release = async () => {
+    ownProcess.stop();
+    await rm(home, { recursive: true });
+  };
+  return { seat, home, log, membership, authority, keyPem, address, release };
+}
+
+async function newCluster(store: Store, clock: Clock) {
+  const identity = testIdentity();
+  let made: SigningAuthority | undefined;
+  const membership = await createCluster(
+    {
+      store,
+      clock,
+      random: createSystemRandom(),
+      identity,
+      makeRequest: createCertificateRequest,
+      async makeAuthority(clusterName, domain) {
+        const files = await createAuthority({ clusterName, domain, wallNow: clock.wallNow() });
+        made = openAuthority({ ...files, domain, wallNow: () => clock.wallNow() });
+        return made;
+      },
+    },
+    {
+      name: 'home',
+      nodeName: 'first',
+      addresses: ['127.0.0.1'],
+      link: '127.0.0.1:7947',
+      https: '127.0.0.1:7443',
+    },
+  );
+  return { membership, authority: made ?? raise('no CA was made'), keyPem: identity.tlsKeyPem };
+}
+
+/** A daemon that has logged a line of each level. */
+export const testNodeLog: NodeLog = {
+  async *read(wanted) {
+    const time = new Date(0).toISOString();
+    for (const level of logLevels) {
+      const line = { time, level, message: `a line of ${level}`, fields: { node: 'first' } };
+      if (isLineWanted(line, wanted, 0)) yield line;
+    }
+  },
+};
+
+const testGossipCounts = {
+  members: 3,
+  failed: 1,
+  health_score: 0,
+  intent_queue: 1,
+  event_queue: 2,
+  query_queue: 4,
+  broadcasts_dropped: 5,
+  packets: 100,
+  unsent_packets: 6,
+  unreadable: 7,
+};
+
+function testLog(): TestLog {
+  const lines: { message: string; fields: unknown }[] = [];
+  const add = (message: string, fields?: unknown) => void lines.push({ message, fields });
+  return { lines, debug: add, info: add, warn: add, error: add };
+}
+
+function raise(message: string): never {
+  throw new Error(message);
+}

@@ -1,0 +1,26 @@
+/** Removes host paths from errors that are reported to the submitter of a task. */
+import { MusterError, toMusterError } from '../../../lib/errors.ts';
+
+/**
+ * The message of a failed file system call or subprocess contains its arguments, which are host paths. This
+ * function replaces such a message with the name of the operation and its error code, and keeps the original
+ * error as the cause. Other errors are returned unchanged.
+ */
+export function redactHostPaths(error: unknown): unknown {
+  const cause = error instanceof MusterError ? error.cause : error;
+  const details = cause instanceof Error ? describeWithoutPaths(cause) : undefined;
+  if (details === undefined) return error;
+  const { code, message, suggestion } = toMusterError(error);
+  if (code !== 'INTERNAL') return new MusterError(code, message, { details, suggestion, cause });
+  return new Error(details, { cause });
+}
+
+function describeWithoutPaths(error: Error): string | undefined {
+  const code = 'code' in error ? String(error.code) : 'an unknown error';
+  if ('path' in error && 'syscall' in error) {
+    // A failed spawn appends the path of the executable to `syscall`.
+    const [operation] = String(error.syscall).split(' ');
+    return `${operation} failed with ${code} while preparing the image`;
+  }
+  return 'cmd' in error ? `copying files from the image failed with exit code ${code}` : undefined;
+}

@@ -1,0 +1,68 @@
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { createServer, type RequestListener } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { pathToFileURL } from 'node:url';
+import { until } from '../../../tests/support/until.ts';
+import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
+import { MusterError } from '../../lib/errors.ts';
+import { createSystemClock } from '../../lib/system/clock.ts';
+import { parseImageName } from './model/reference.ts';
+import { nameByDigest, Repository } from './registry.ts';
+
+async function listen(t: TestContext, answer: RequestListener): Promise<string> {
+  const server = createServer(answer).listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  t.after(() => server.close());
+  // It listens on TCP.
+  return `127.0.0.1:${(server.address() as AddressInfo).port}`;
+}
+
+test('a registry is told nothing of the files of a node, nor what others answer there', async (t) => {
+  const folder = mkdtempSync(join(tmpdir(), 'muster-realm-'));
+  t.after(() => rmSync(folder, { recursive: true }));
+  const secret = JSON.stringify({ token: 'secret' });
+  const file = join(folder, 'secret.json');
+  writeFileSync(file, secret);
+  let others = 0;
+  const inner = await listen(t, (_, response) => {
+    others += 1;
+    response.end(secret);
+  });
+  const told: (string | undefined)[] = [];
+  let realm = '';
+  const registry = await listen(t, ({ headers }, response) => {
+    told.push(headers.authorization);
+    response.writeHead(401, { 'www-authenticate': `Bearer realm="${realm}"` }).end();
+  });
+  const reference = parseImageName(`${registry}/some/image`);
+  assert.ok(reference);
+  for (realm of [pathToFileURL(file).href, `http://${inner}/`, `data:,${secret}`, 'x', '']) {
+    await assert.rejects(new Repository(reference, createSystemClock()).digest(), (error) => {
+      assert.ok(error instanceof MusterError, realm);
+      return error.code === 'UNAVAILABLE';
+    });
+  }
+  assert.deepEqual(new Set(told), new Set([undefined]));
+  assert.equal(others, 0);
+});
+
+test('a registry that never ends its answer keeps no connection', async (t) => {
+  let open = 0;
+  const registry = await listen(t, ({ method }, response) => {
+    if (method === 'HEAD') return void response.end();
+    open += 1;
+    response.on('close', () => (open -= 1));
+    response.writeHead(200, { 'content-length': 1000 }).write(' ');
+  });
+  const clock = new ManualClock();
+  const asked = nameByDigest(`${registry}/some/image:1`, clock);
+  await until('it answers', () => open > 0);
+  clock.advance(5000);
+  assert.equal(await asked, null);
+  await until('nobody waits for the rest', () => open === 0);
+});

@@ -1,0 +1,112 @@
+import { connect, Socket } from 'node:net';
+import type { Loopback, PlainStream, StreamHandlers } from '../../lib/ports/network.ts';
+import type { OwnNetworks } from './network-namespaces.ts';
+
+const hostname = '127.0.0.1';
+
+/** To ports of this machine's own network, and of those of its attempts. */
+export class MachineLoopback implements Loopback {
+  readonly #networks: OwnNetworks;
+
+  constructor(networks: OwnNetworks) {
+    this.#networks = networks;
+  }
+
+  async stream(port: number, handlers: StreamHandlers): Promise<PlainStream> {
+    const data = new LoopbackStream(handlers);
+    const fd = this.#networks.connect(port);
+    await (fd === undefined
+      ? Bun.connect({ hostname, port, socket: events, data })
+      : Bun.connect({ fd, socket: events, data }));
+    return data;
+  }
+
+  socket(port: number): Socket {
+    const fd = this.#networks.connect(port);
+    return fd === undefined
+      ? connect({ host: hostname, port, allowHalfOpen: true, noDelay: true })
+      : new Socket({ fd, allowHalfOpen: true }).setNoDelay(true);
+  }
+}
+
+/** One set for all connections: `data` of a socket says whose it is. */
+const events: Bun.SocketHandlers<LoopbackStream> = {
+  open(socket) {
+    socket.data.opened(socket);
+  },
+  data(socket, bytes) {
+    socket.data.handlers.data(bytes);
+  },
+  drain(socket) {
+    socket.data.flush();
+  },
+  end(socket) {
+    socket.end();
+  },
+  close(socket, error) {
+    socket.data.closed(error === undefined || error === null);
+  },
+  error(socket) {
+    socket.terminate();
+  },
+  connectError() {
+    // The promise says so.
+  },
+};
+
+class LoopbackStream implements PlainStream {
+  readonly handlers: StreamHandlers;
+  #socket: Bun.Socket<LoopbackStream> | null = null;
+  /** What the system had no room for. */
+  #waiting: Uint8Array[] = [];
+
+  constructor(handlers: StreamHandlers) {
+    this.handlers = handlers;
+  }
+
+  get isOpen(): boolean {
+    return this.#socket !== null;
+  }
+
+  opened(socket: Bun.Socket<LoopbackStream>): void {
+    this.#socket = socket;
+    socket.setNoDelay(true);
+  }
+
+  closed(isClean: boolean): void {
+    this.#socket = null;
+    this.#waiting = [];
+    this.handlers.closed(isClean);
+  }
+
+  write(bytes: Uint8Array): boolean {
+    if (this.#waiting.length > 0) {
+      this.#waiting.push(bytes);
+      return false;
+    }
+    const written = Math.max(0, this.#socket?.write(bytes) ?? bytes.length);
+    if (written === bytes.length) return true;
+    this.#waiting.push(bytes.subarray(written));
+    return false;
+  }
+
+  flush(): void {
+    if (this.#waiting.length === 0) return;
+    const waiting = this.#waiting;
+    this.#waiting = [];
+    for (const bytes of waiting) this.write(bytes);
+    if (this.#waiting.length === 0) this.handlers.drained();
+  }
+
+  pause(): void {
+    this.#socket?.pause();
+  }
+
+  resume(): void {
+    this.#socket?.resume();
+  }
+
+  destroy(): void {
+    this.#socket?.terminate();
+  }
+}

@@ -1,0 +1,64 @@
+import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { chown, mkdir, mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { createSystemClock } from '../../lib/system/clock.ts';
+import { freePort, isPortTaken, takeBackPorts } from './free-port.ts';
+
+const isRoot = process.getuid?.() === 0;
+const skip = !isRoot && 'needs root';
+const host = '127.0.0.1';
+const uid = 1_234_567;
+
+test('a node gets back the port that a task took while it was away', { skip }, async (t) => {
+  const attemptsFolder = await mkdtemp(join(tmpdir(), 'muster-ports-'));
+  t.after(() => rm(attemptsFolder, { recursive: true }));
+  const folder = join(attemptsFolder, 'active', 'task.1');
+  await mkdir(folder, { recursive: true });
+  await chown(folder, 0, uid);
+  // Who does not listen has the port all the same, and stands in no list.
+  for (const listen of ['listen(S, 1);', '']) {
+    const port = await freePort(host);
+    const script = `socket(S, AF_INET, SOCK_STREAM, 0); bind(S, sockaddr_in(${port}, INADDR_ANY)); ${listen} $| = 1; print "taken"; sleep 600`;
+    const ids = ['--reuid', String(uid), '--regid', String(uid), '--clear-groups', '--'];
+    const task = spawn('setpriv', [...ids, 'perl', '-MSocket', '-e', script]);
+    const ended = once(task, 'exit');
+    await once(task.stdout, 'data');
+    assert.equal(await isPortTaken(host, port), true);
+    const clock = createSystemClock();
+    const place = { host, attemptsFolder };
+    assert.deepEqual(await takeBackPorts({ ...place, ports: [await freePort(host)] }, clock), []);
+    assert.deepEqual(await takeBackPorts({ ...place, ports: [port] }, clock), ['task.1']);
+    assert.deepEqual(await ended, [null, 'SIGKILL']);
+    assert.equal(await isPortTaken(host, port), false);
+  }
+});
+
+// As such a user, driver-exec-unprivileged.test.ts runs it.
+if (!isRoot)
+  test('so does one of an ordinary user, whatever name the task gives itself', async (t) => {
+    const attemptsFolder = await mkdtemp(join(tmpdir(), 'muster-ports-'));
+    t.after(() => rm(attemptsFolder, { recursive: true }));
+    for (const name of ['task.1', 'other.1']) {
+      await mkdir(join(attemptsFolder, 'active', name), { recursive: true });
+    }
+    const clock = createSystemClock();
+    const place = { host, attemptsFolder };
+    for (const listen of ['listen(S, 1);', '']) {
+      const port = await freePort(host);
+      const script = `socket(S, AF_INET, SOCK_STREAM, 0); bind(S, sockaddr_in(${port}, INADDR_ANY)); ${listen} $| = 1; print "taken"; sleep 600`;
+      const command = ['MUSTER_ATTEMPT=other.1', 'perl', '-MSocket', '-e', script];
+      // What marks an attempt is the program around its command.
+      const around = ['-c', '"$@"; exit 1', 'sh', 'env', ...command];
+      const task = spawn('sh', around, { env: { ...process.env, MUSTER_ATTEMPT: 'task.1' } });
+      const ended = once(task, 'exit');
+      await once(task.stdout, 'data');
+      assert.deepEqual(await takeBackPorts({ ...place, ports: [await freePort(host)] }, clock), []);
+      assert.deepEqual(await takeBackPorts({ ...place, ports: [port] }, clock), ['task.1']);
+      assert.deepEqual(await ended, [null, 'SIGKILL']);
+      assert.equal(await isPortTaken(host, port), false);
+    }
+  });

@@ -1,0 +1,39 @@
+import assert from 'node:assert/strict';
+import { chmod, chown, mkdir, mkdtemp, rm, utimes, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { createSystemClock } from '../../lib/system/clock.ts';
+import { LeftoverWatch } from './orphans.ts';
+
+const needsRoot = process.getuid?.() === 0 ? false : 'files of others need root';
+
+test('what a uid has left is seen, however short ago it was', { skip: needsRoot }, async (t) => {
+  const root = await mkdtemp(join(tmpdir(), 'muster-open-'));
+  t.after(() => rm(root, { recursive: true }));
+  const [own, open, closed] = ['own', 'open', 'closed'].map((name) => join(root, name));
+  if (!own || !open || !closed) return;
+  for (const path of [open, closed]) await mkdir(path);
+  await chmod(open, 0o1777);
+  for (const path of [root, open]) await utimes(path, 1, 1);
+  const watch = new LeftoverWatch(createSystemClock(), [root, join(root, 'missing')]);
+  const uid = 1_234_567;
+  const leave = async (path: string) => {
+    await writeFile(path, '');
+    await chown(path, uid, uid);
+  };
+  assert.equal(watch.mayHaveLeft(uid), false);
+  await leave(own);
+  assert.equal(watch.mayHaveLeft(uid), true);
+  await rm(own);
+  assert.equal(watch.mayHaveLeft(uid), false);
+  await leave(join(open, 'own'));
+  assert.equal(watch.mayHaveLeft(uid), true);
+  await rm(open, { recursive: true });
+  assert.equal(watch.mayHaveLeft(uid), false);
+  // Nobody could have left anything there.
+  await leave(join(closed, 'own'));
+  assert.equal(watch.mayHaveLeft(uid), false);
+  for (let name = 0; name < 5000; name++) await writeFile(join(root, `many-${name}`), '');
+  assert.equal(watch.mayHaveLeft(uid), true);
+});

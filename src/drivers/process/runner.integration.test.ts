@@ -1,0 +1,216 @@
+import assert from 'node:assert/strict';
+import { type ChildProcessByStdio, execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdir, mkdtemp, readFile, rm, stat, symlink, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import type { Readable, Writable } from 'node:stream';
+import type { TestContext } from 'node:test';
+import test from 'node:test';
+import * as fc from '../../../tests/support/properties.ts';
+import { type TestShell, testShells } from '../testing/shells.ts';
+import {
+  parseRunnerClaim,
+  parseRunnerReport,
+  Runner,
+  readRunnerFile,
+  runnerFolder,
+} from './runner.ts';
+
+const script = join(import.meta.dirname, 'runner.sh');
+/** A runner on its own, driven by hand. */
+class BareRunner {
+  readonly root: string;
+  readonly child: ChildProcessByStdio<Writable, Readable, null>;
+  readonly #lines: AsyncIterator<string>;
+
+  constructor(shell: TestShell, root: string) {
+    this.root = root;
+    this.child = spawn(shell.program, [...shell.options, script, ''], {
+      argv0: shell.argv0,
+      cwd: root,
+      env: {},
+      stdio: ['pipe', 'pipe', 'ignore'],
+      detached: true,
+    });
+    this.#lines = createInterface({ input: this.child.stdout })[Symbol.asyncIterator]();
+  }
+
+  async line(): Promise<string> {
+    return (await this.#lines.next()).value;
+  }
+
+  /** Makes the attempt's folder with this start script. */
+  async prepare(name: string, start: string): Promise<string> {
+    const folder = join(this.root, name);
+    await mkdir(join(folder, 'runner'), { recursive: true });
+    await writeFile(join(folder, 'start'), start);
+    return folder;
+  }
+
+  async report(): Promise<string> {
+    const lines = [await this.line(), await this.line(), await this.line()];
+    return lines.map((line) => `${line}\n`).join('');
+  }
+}
+
+async function makeRunner(t: TestContext, shell: TestShell): Promise<BareRunner> {
+  const root = await mkdtemp(join(tmpdir(), 'muster-runner-'));
+  const runner = new BareRunner(shell, root);
+  t.after(async () => {
+    runner.child.kill('SIGKILL');
+    await rm(root, { recursive: true, force: true });
+  });
+  assert.equal(await runner.line(), 'ready');
+  return runner;
+}
+
+for (const shell of testShells) {
+  const { name, skip, program, options } = shell;
+
+  test(`in ${name}, it executes one attempt after the other and reports each twice`, {
+    skip,
+  }, async (t) => {
+    const runner = await makeRunner(t, shell);
+    for (const status of [0, 7, 255]) {
+      const folder = await runner.prepare(`a${status}`, `exec sh -c 'exit ${status}'\n`);
+      runner.child.stdin.write(`a${status} - mark\n`);
+      const told = parseRunnerReport(await runner.report());
+      assert.equal(told?.status, status);
+      const kept = parseRunnerReport(await readFile(join(folder, 'runner', 'status'), 'utf8'));
+      // The CPU time is taken once for each of the two, and goes on between them.
+      assert.deepEqual(kept && { ...kept, childrenCpuMs: told?.childrenCpuMs }, told);
+      const claim = parseRunnerClaim(await readFile(join(folder, 'runner', 'claim'), 'utf8'));
+      assert.equal(claim?.identity.pid, runner.child.pid);
+    }
+  });
+
+  test(`in ${name}, it has the room for a status before the command runs`, { skip }, async (t) => {
+    const runner = await makeRunner(t, shell);
+    const folder = await runner.prepare('a', 'exec cp a/runner/status a/room\n');
+    runner.child.stdin.write('a - mark\n');
+    await runner.report();
+    const room = await stat(join(folder, 'room'));
+    assert.ok(room.size > 100);
+    assert.equal((await stat(join(folder, 'runner', 'status'))).size, room.size);
+  });
+
+  test(`in ${name}, it refuses what was claimed before, and goes on`, { skip }, async (t) => {
+    const runner = await makeRunner(t, shell);
+    const folder = await runner.prepare('a', 'echo ran >ran\n');
+    await writeFile(join(folder, 'runner', 'claim'), 'revoked\n');
+    runner.child.stdin.write('a - mark\nmissing - mark\n');
+    assert.equal(await runner.line(), 'refused');
+    assert.equal(await runner.line(), 'refused');
+    await assert.rejects(readFile(join(runner.root, 'ran')));
+    await runner.prepare('b', 'exit 3\n');
+    runner.child.stdin.write('b - mark\n');
+    assert.equal(parseRunnerReport(await runner.report())?.status, 3);
+  });
+
+  test(`in ${name}, it ends its attempt although nobody listens any more`, { skip }, async (t) => {
+    const runner = await makeRunner(t, shell);
+    const folder = await runner.prepare('a', 'until [ -e a/go ]; do sleep 0.01; done; exit 4\n');
+    runner.child.stdin.write('a - mark\n');
+    while (!(await readFile(join(folder, 'runner', 'claim'), 'utf8').catch(() => ''))) continue;
+    const gone = once(runner.child, 'exit');
+    runner.child.stdin.destroy();
+    runner.child.stdout.destroy();
+    await writeFile(join(folder, 'go'), '');
+    await gone;
+    assert.equal(
+      parseRunnerReport(await readFile(join(folder, 'runner', 'status'), 'utf8'))?.status,
+      4,
+    );
+  });
+
+  test(`in ${name}, a signal to it neither ends it nor changes a status`, { skip }, async (t) => {
+    const runner = await makeRunner(t, shell);
+    await runner.prepare('a', 'echo at work; until [ -e a/go ]; do sleep 0.01; done; exit 143\n');
+    runner.child.stdin.write('a - mark\n');
+    assert.equal(await runner.line(), 'at work');
+    for (const signal of ['SIGTERM', 'SIGHUP', 'SIGINT', 'SIGUSR1'] as const)
+      runner.child.kill(signal);
+    await writeFile(join(runner.root, 'a', 'go'), '');
+    assert.equal(parseRunnerReport(await runner.report())?.status, 143);
+  });
+
+  test(`in ${name}, it does not start under a uid that it was not told`, { skip }, async () => {
+    const child = spawn(program, [...options, script, '2000000000'], { stdio: 'ignore' });
+    assert.deepEqual(await once(child, 'exit'), [1, null]);
+  });
+}
+
+test('a command that speaks in the name of its runner neither fills this process nor starts twice', async () => {
+  const said = 'echo started 1; echo started 2; exec seq 2000000';
+  const child = spawn('sh', ['-c', said], { stdio: ['pipe', 'pipe', 'ignore'] });
+  const runner = new Runner(child, { slot: 0, network: 'host' }, () => {});
+  const started: number[] = [];
+  const other = () => {};
+  runner.execute('a', '-', 'mark', {
+    started: (pid) => started.push(pid),
+    ended: other,
+    refused: other,
+    died: other,
+  });
+  await runner.gone;
+  assert.deepEqual([child.signalCode, started], ['SIGKILL', [1]]);
+});
+
+const times = '0m0.010000s 0m0.020000s\n1m1.500000s 0m0.25s\n';
+
+test('a report tells status, words and the CPU time of children', () => {
+  assert.deepEqual(parseRunnerReport(`${times}exit 137 failed lease terminated\n`), {
+    status: 137,
+    failed: true,
+    leaseEnded: true,
+    terminated: true,
+    childrenCpuMs: 61_750,
+  });
+  const plain = parseRunnerReport(`${times}exit 0\n`);
+  const { status, failed, leaseEnded, terminated } = plain ?? {};
+  assert.deepEqual([status, failed, leaseEnded, terminated], [0, false, false, false]);
+});
+
+test('a report or claim that is cut off anywhere is none', () => {
+  const report = `${times}exit 13\n`;
+  const claim = `12 34567 abc-def\n${times}`;
+  assert.equal(parseRunnerClaim(claim)?.identity.startTicks, 34_567);
+  for (let length = 0; length < report.length; length++) {
+    assert.equal(parseRunnerReport(report.slice(0, length)), undefined);
+  }
+  for (let length = 0; length < claim.length; length++) {
+    assert.equal(parseRunnerClaim(claim.slice(0, length)), undefined);
+  }
+});
+
+test('any text is either understood or refused', () => {
+  fc.assert(
+    fc.property(fc.string({ unit: 'binary', maxLength: 200 }), (text) => {
+      assert.equal(parseRunnerReport(text), undefined);
+      assert.equal(parseRunnerClaim(text), undefined);
+    }),
+  );
+});
+
+test('only a small regular file is read', async (t) => {
+  const folder = await mkdtemp(join(tmpdir(), 'muster-files-'));
+  t.after(() => rm(folder, { recursive: true }));
+  const path = join(folder, runnerFolder, 'status');
+  await mkdir(join(folder, runnerFolder));
+  await writeFile(path, 'text');
+  assert.equal((await readRunnerFile(folder, 'status'))?.text, 'text');
+  const others: Record<string, () => unknown> = {
+    large: () => writeFile(path, 'x'.repeat(10_000)),
+    link: () => symlink('/etc/hostname', path),
+    fifo: () => execFileSync('mkfifo', [path]),
+    missing: () => undefined,
+    folder: () => mkdir(path),
+  };
+  for (const [kind, make] of Object.entries(others)) {
+    await rm(path, { recursive: true, force: true });
+    await make();
+    assert.equal(await readRunnerFile(folder, 'status'), undefined, kind);
+  }
+});

@@ -1,0 +1,61 @@
+import assert from 'node:assert/strict';
+import { after, before, test } from 'node:test';
+import { testAuthority } from '../cluster/pki/testing/certificates.ts';
+import { createCertificateRequest } from '../cluster/pki/x509/certificate-request.ts';
+import { type TestCluster, testCluster } from '../daemon/testing/cluster.ts';
+import { limits } from '../lib/limits.ts';
+import { TestClient } from '../platform/http/testing/client.ts';
+import type { CertificateView } from './api.ts';
+import { testCertificates } from './testing/gateways.ts';
+
+let cluster: TestCluster;
+let client: TestClient;
+let admin: string;
+
+before(async () => {
+  cluster = await testCluster();
+  client = new TestClient(cluster.door);
+  admin = await cluster.key('admin');
+});
+after(async () => {
+  await client.close();
+  await cluster.stop();
+});
+
+test('a certificate is taken with its own key only, and its key is shown to nobody', async () => {
+  const { certificateFor } = await testCertificates();
+  const [home, other] = [await certificateFor('home'), await certificateFor('other')];
+  const set = async (certificate: string, key: string) => {
+    const json = { name: 'home', certificate_pem: certificate, key_pem: key };
+    return await client.call('POST', '/api/v1/certificates', { key: admin, json });
+  };
+  const { authority } = await testAuthority();
+  const { pem: request } = await createCertificateRequest(home.keyPem);
+  const issueFor = async (count: number) => {
+    const names = Array.from({ length: count }, (_, at) => `n${at}.local`);
+    return await authority.issue(request, { nodeId: null, name: 'n', names, addresses: [] });
+  };
+  // The CA adds one.
+  const most = limits.ownCertificateHostsMax;
+  const [fitting, many] = [await issueFor(most - 1), await issueFor(most)];
+  const problems: [string, string, RegExp][] = [
+    [many.pem, home.keyPem, /host names.*at most 256/],
+    [home.certificatePem, other.keyPem, /belongs to another/],
+    [home.keyPem, home.certificatePem, /no certificate in that file/],
+    [home.certificatePem, 'x', /key cannot be read/],
+    [home.certificatePem, '-----BEGIN ENCRYPTED PRIVATE KEY-----', /passphrase/],
+    ['-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----', home.keyPem, /cannot be read/],
+  ];
+  for (const [certificate, key, message] of problems) {
+    const refused = await set(certificate, key);
+    assert.equal(refused.status, 400);
+    assert.match(JSON.stringify(refused.json), message);
+  }
+  assert.equal((await set(fitting.pem, home.keyPem)).status, 200);
+  assert.equal((await set(home.certificatePem, home.keyPem)).status, 200);
+  const { json } = await client.call('GET', '/api/v1/certificates', { key: admin });
+  // The door's own answer follows its schema.
+  const [shown] = json.data as CertificateView[];
+  assert.deepEqual(shown?.hosts, ['home.muster.internal', 'home.local', 'home.localhost']);
+  assert.doesNotMatch(JSON.stringify(json), /PRIVATE/);
+});

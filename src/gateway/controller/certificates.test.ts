@@ -1,0 +1,44 @@
+import assert from 'node:assert/strict';
+import { X509Certificate } from 'node:crypto';
+import { test } from 'node:test';
+import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
+import { readPeerCertificate } from '../../cluster/pki/model/certificates.ts';
+import { p256KeyPem, testAuthority } from '../../cluster/pki/testing/certificates.ts';
+import { createCertificateRequest } from '../../cluster/pki/x509/certificate-request.ts';
+import { ServiceCertificates } from './certificates.ts';
+
+async function certificates(owners: Readonly<Record<string, readonly string[]>> = {}) {
+  const { authority } = await testAuthority();
+  const { pem } = await createCertificateRequest(p256KeyPem());
+  const all = new ServiceCertificates({
+    authority,
+    clock: new ManualClock(),
+    neighbourhood: {
+      domain: () => 'lan',
+      isAt: async () => false,
+      whoHas: async (name) => owners[name] ?? [],
+    },
+    nodes: () => [{ name: 'nas', addresses: ['10.0.0.5'] }],
+    isService: (name) => name !== 'nothing',
+  });
+  return (name: string) => all.certify({ name, csr_pem: pem });
+}
+
+test('a service is vouched for under its names, and is no node by that', async () => {
+  const certify = await certificates({ 'web.local': ['10.0.0.5'] });
+  const certificate = new X509Certificate((await certify('web')).certificate_pem);
+  for (const name of ['web.local', 'web.lan', 'web.localhost']) {
+    assert.equal(certificate.checkHost(name), name);
+  }
+  assert.equal(certificate.checkHost('localhost'), undefined);
+  assert.equal(readPeerCertificate(certificate.toLegacyObject()).ok, false);
+});
+
+test('no name that leads to somebody else is vouched for', async () => {
+  const certify = await certificates({ 'printer.local': ['10.0.0.9'] });
+  const certificate = new X509Certificate((await certify('printer')).certificate_pem);
+  assert.equal(certificate.checkHost('printer.local'), undefined);
+  assert.equal(certificate.checkHost('printer.lan'), 'printer.lan');
+  await assert.rejects(certify('nas'), { code: 'CONFLICT' });
+  await assert.rejects(certify('nothing'), { code: 'NOT_FOUND' });
+});

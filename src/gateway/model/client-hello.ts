@@ -1,0 +1,105 @@
+import { GrowingBuffer } from '../../lib/growing-buffer.ts';
+import { serviceOfHost } from './routes.ts';
+
+/** What a client says at the beginning of TLS, before anything is encrypted (RFC 8446, 4.1.2). */
+export interface ClientHello {
+  /** The host that it wants; null: it has an address, and names of hosts are all that can stand here. */
+  readonly host: string | null;
+  /** What it would speak then, e.g. `h2`; none: it does not say. */
+  readonly protocols: readonly string[];
+}
+
+const handshakeRecord = 22;
+const clientHello = 1;
+const serverNameExtension = 0;
+const protocolsExtension = 16;
+/** Those of browsers have two, with keys that withstand quantum computers. */
+const helloBytesMax = 16 * 1024;
+
+const recordHeaderBytes = 5;
+const messageHeaderBytes = 4;
+
+/** Parses a ClientHello incrementally, so that each TLS record is processed once. */
+export class ClientHelloReader {
+  readonly #received = new GrowingBuffer();
+  /** The handshake message, reassembled from the payloads of the records. */
+  readonly #message = new GrowingBuffer();
+  /** Offset of the first unprocessed byte in `#received`. */
+  #offset = 0;
+  /** Payload bytes that are still missing from the current record. */
+  #payloadBytesLeft = 0;
+
+  /** All bytes that were passed to `read`. */
+  get received(): Buffer {
+    return this.#received.bytes;
+  }
+
+  /**
+   * Returns undefined if more input is needed, and null if the input does not start with a ClientHello of
+   * at most 16 KiB. Do not call it again after any result other than undefined.
+   */
+  read(chunk: Buffer): ClientHello | null | undefined {
+    this.#received.append(chunk);
+    const bytes = this.received.subarray(0, helloBytesMax);
+    while (this.#offset < bytes.length) {
+      if (this.#payloadBytesLeft === 0) {
+        if (bytes[this.#offset] !== handshakeRecord) return null;
+        if (bytes.length < this.#offset + recordHeaderBytes) break;
+        this.#payloadBytesLeft = bytes.readUInt16BE(this.#offset + 3);
+        this.#offset += recordHeaderBytes;
+      }
+      const payload = bytes.subarray(this.#offset, this.#offset + this.#payloadBytesLeft);
+      this.#offset += payload.length;
+      this.#payloadBytesLeft -= payload.length;
+      this.#message.append(payload);
+      if (this.#message.length < messageHeaderBytes) continue;
+      const message = this.#message.bytes;
+      if (message[0] !== clientHello) return null;
+      const end = messageHeaderBytes + message.readUIntBE(1, 3);
+      if (message.length >= end) return readMessage(message.subarray(messageHeaderBytes, end));
+    }
+    return bytes.length < helloBytesMax ? undefined : null;
+  }
+}
+
+function readMessage(message: Buffer): ClientHello | null {
+  try {
+    // Version and random number, then three lists that are of no interest here.
+    let at = 34;
+    at += 1 + message.readUInt8(at);
+    at += 2 + message.readUInt16BE(at);
+    at += 1 + message.readUInt8(at);
+    let host: string | null = null;
+    const protocols: string[] = [];
+    for (at += 2; at < message.length; ) {
+      const [type, length] = [message.readUInt16BE(at), message.readUInt16BE(at + 2)];
+      const content = message.subarray(at + 4, at + 4 + length);
+      // Behind the length of the list, and the kind of its only entry.
+      if (type === serverNameExtension) host = content.toString('latin1', 5);
+      if (type === protocolsExtension) {
+        for (let from = 2; from < content.length; from += 1 + content.readUInt8(from)) {
+          protocols.push(content.toString('latin1', from + 1, from + 1 + content.readUInt8(from)));
+        }
+      }
+      at += 4 + length;
+    }
+    return { host, protocols };
+  } catch {
+    // It ends before its end.
+    return null;
+  }
+}
+
+/**
+ * Would a browser show its session with Muster here? Cookies ignore ports: what speaks HTTPS at a published
+ * port gets those of its host, unless that is a name that only the service has.
+ * @param isOwnHost does the name lead to the console of this machine?
+ */
+export function showsSession(
+  { host, protocols }: ClientHello,
+  service: string,
+  isOwnHost: (host: string) => boolean,
+): boolean {
+  const isBrowser = protocols.some((protocol) => /^(h2|h3|http\/.*)$/.test(protocol));
+  return isBrowser && (host === null || serviceOfHost(host) !== service || isOwnHost(host));
+}

@@ -1,0 +1,168 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import * as fc from '../../../tests/support/properties.ts';
+import { BodyReader } from './body-reader.ts';
+import { SessionHider, sessionCookieName } from './cookie-redactor.ts';
+import { fieldsOf, HeadProblem, readAnswer, readRequest } from './http1.ts';
+import { readMdns } from './mdns.ts';
+import { chooseReplica, type ServiceReplica, serviceOfHost } from './routes.ts';
+import { forReplica } from './upstream-request.ts';
+
+const request = (...lines: readonly string[]) =>
+  readRequest(['GET / HTTP/1.1', 'host: web.local', ...lines].join('\r\n'));
+
+test('what is about one connection goes no further, nor what the client says to be so', () => {
+  const told = ['Connection: close, X-Mine', 'x-mine: 1', 'TE: trailers', 'HTTP2-Settings: AAMA'];
+  const read = request(...told, 'X-Other:  2 ');
+  assert.ok(!(read instanceof HeadProblem));
+  assert.deepEqual([read.lines, read.isKept], ['\r\nx-other: 2', false]);
+  // Without its length the body would be the next request.
+  const upload = request('connection: content-length', 'content-length: 3');
+  assert.ok(!(upload instanceof HeadProblem));
+  assert.equal(upload.lines, '\r\ncontent-length: 3');
+});
+
+test('a replica reads in a request what the gateway has understood', () => {
+  const name = fc.constantFrom(
+    ...['Content-Length', 'content_length', 'Transfer-Encoding', 'transfer_encoding', 'Host', 'TE'],
+    ...['Connection', 'Upgrade', 'Keep-Alive', 'Cookie', 'X-Forwarded-For', 'x_real_ip', 'X-Mine'],
+  );
+  const value = fc.constantFrom(
+    ...['0', '5', '5, 5', '+5', 'chunked', 'Chunked', 'gzip', 'close', 'keep-alive', 'x-mine', ''],
+    ...['content-length', 'upgrade, x-mine', 'websocket', `a=1; ${sessionCookieName}=secret; b=2`],
+  );
+  const blank = fc.constantFrom('', ' ', '\t', '  ');
+  const line = fc
+    .tuple(name, blank, value, blank)
+    .map(([first, ...rest]) => `${first}:${rest.join('')}`);
+  fc.assert(
+    fc.property(fc.array(line, { maxLength: 6 }), (lines) => {
+      const read = request(...lines);
+      if (read instanceof HeadProblem) return;
+      const text = forReplica(read, { address: '10.0.0.1' });
+      const again = readRequest(text.slice(0, -4));
+      assert.ok(!(again instanceof HeadProblem), text);
+      assert.deepEqual([again.framing, again.host], [read.framing, read.host]);
+      const fields = fieldsOf(again.lines);
+      for (const [each, said] of fields) assert.ok(each !== 'cookie' || !said.includes('secret'));
+      const names = fields.map(([each]) => each.replaceAll('_', '-'));
+      assert.equal(names.filter((each) => each === 'x-forwarded-for').length, 1);
+      assert.ok(!names.includes('x-real-ip') && !names.includes('transfer-encoding'));
+    }),
+    { numRuns: 2000 },
+  );
+});
+
+test('a request for a whole address is one for its path', () => {
+  const read = readRequest('GET http://web.local/a?b HTTP/1.1\r\nhost: other.local');
+  assert.ok(!(read instanceof HeadProblem));
+  assert.deepEqual([read.host, read.target], ['web.local', '/a?b']);
+});
+
+test('answers end where their headers say, and those without a body at once', () => {
+  const framing = (method: string, text: string) => {
+    const read = readAnswer(text, method);
+    return read instanceof HeadProblem ? read.status : read.framing.kind;
+  };
+  assert.equal(framing('GET', 'HTTP/1.0 200 OK'), 'open');
+  assert.equal(framing('GET', 'HTTP/1.1 200\r\ncontent-length: 5'), 'length');
+  assert.equal(framing('HEAD', 'HTTP/1.1 200 OK\r\ncontent-length: 5'), 'none');
+  assert.equal(framing('GET', 'HTTP/1.1 304 Not Modified\r\ncontent-length: 5'), 'none');
+  assert.equal(framing('GET', 'HTTP/1.1 200 OK\r\ntransfer-encoding: chunked'), 'chunked');
+  assert.equal(framing('GET', 'HTTP/1.1 200 OK\r\ntransfer-encoding: gzip'), 502);
+  assert.equal(framing('GET', 'SSH-2.0-OpenSSH'), 502);
+});
+
+test('the end of a chunked body is found however it comes in pieces', () => {
+  const pieces = fc.array(fc.string({ minLength: 1, maxLength: 20 }), { maxLength: 5 });
+  const cuts = fc.array(fc.nat(200), { maxLength: 8 });
+  fc.assert(
+    fc.property(pieces, cuts, fc.boolean(), (texts, places, hasTrailer) => {
+      const chunks = texts.map((text) => {
+        const { length } = Buffer.from(text);
+        return `${length.toString(16)};x=y\r\n${text}\r\n`;
+      });
+      const end = `0\r\n${hasTrailer ? 'x: y\r\n' : ''}\r\n`;
+      const body = Buffer.from(chunks.join('') + end);
+      const bytes = Buffer.concat([body, Buffer.from('GET /next')]);
+      const reader = new BodyReader({ kind: 'chunked' });
+      const said: Uint8Array[] = [];
+      let at = 0;
+      for (const cut of [...places.toSorted((a, b) => a - b), bytes.length]) {
+        const piece = bytes.subarray(at, cut);
+        const read = reader.read(piece, 0, (part) => said.push(Uint8Array.from(part)));
+        at += read;
+        if (reader.isDone) break;
+        assert.equal(read, piece.length);
+      }
+      assert.equal(at, body.length);
+      assert.equal(Buffer.concat(said).toString(), texts.join(''));
+    }),
+  );
+});
+
+test('a session is hidden wherever the bytes are cut, and all else passes', () => {
+  const mark = `${sessionCookieName}=`;
+  const noise = fc.constantFrom('_', '__', 'a=b; ', '\r\n', mark.slice(0, 14), mark.slice(0, -1));
+  const around = fc.array(noise, { maxLength: 6 }).map((texts) => texts.join(''));
+  const cuts = fc.array(fc.nat(120), { maxLength: 8 });
+  fc.assert(
+    fc.property(around, around, cuts, (before, after, places) => {
+      const bytes = Buffer.from(`${before}${mark}aZ09-_;${after}`);
+      const hider = new SessionHider();
+      let from = 0;
+      for (const to of [...places.toSorted((a, b) => a - b), bytes.length]) {
+        hider.hide(bytes.subarray(from, to));
+        from = to;
+      }
+      assert.equal(bytes.toString(), `${before}${mark}xxxxxx;${after}`);
+    }),
+  );
+});
+
+test('hosts name services by their first label, and addresses name none', () => {
+  const cases: Readonly<Record<string, string | null>> = {
+    web: 'web',
+    'Web.local': 'web',
+    'web.home.arpa.:8443': 'web',
+    '192.168.1.5': null,
+    '192.168.1.5:443': null,
+    '[::1]:443': null,
+    'web_1.local': null,
+    '../web': null,
+    '': null,
+  };
+  for (const [host, service] of Object.entries(cases)) assert.equal(serviceOfHost(host), service);
+});
+
+test('the replica with the fewest requests is chosen, the nearest of equals, and a lost one last', () => {
+  const replica = (id: string, node: string): ServiceReplica => {
+    return { id, node_id: node, port: 1, gateway: 'x:1' };
+  };
+  const all = [replica('far', 'b'), replica('near', 'a'), replica('busy', 'a')];
+  const uses = new Map([['busy', { outstanding: 3, avoidedUntilMs: 0 }]]);
+  const choose = (...tried: readonly string[]) =>
+    chooseReplica(all, { ownNodeId: 'a', now: 5, turn: 0, tried, uses })?.id;
+  assert.equal(choose(), 'near');
+  assert.equal(choose('near'), 'far');
+  uses.set('near', { outstanding: 1, avoidedUntilMs: 0 });
+  assert.equal(choose(), 'far');
+  uses.set('far', { outstanding: 0, avoidedUntilMs: 9 });
+  uses.set('near', { outstanding: 9, avoidedUntilMs: 0 });
+  assert.equal(choose(), 'busy');
+  assert.equal(choose('near', 'busy'), 'far');
+  assert.equal(choose('near', 'busy', 'far'), undefined);
+});
+
+test('no bytes make a reader throw', () => {
+  fc.assert(
+    fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
+      readMdns(bytes);
+      const text = Buffer.from(bytes).toString('latin1');
+      readRequest(text);
+      readRequest(`GET / HTTP/1.1\r\n${text}`);
+      readAnswer(text, 'GET');
+      new BodyReader({ kind: 'chunked' }).read(bytes, 0);
+    }),
+  );
+});

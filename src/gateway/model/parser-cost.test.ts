@@ -1,0 +1,136 @@
+/** Tests that the CPU time of the parsers for unauthenticated input is linear in the size of the input. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { canonicalAddress } from '../../cluster/gossip/model/swim/address.ts';
+import { parseChallenge } from '../../drivers/images/model/reference.ts';
+import { ClientHelloReader } from './client-hello.ts';
+import { HeadBuffer } from './head-buffer.ts';
+import { HeadProblem, readAnswer, readRequest } from './http1.ts';
+import { readMdns } from './mdns.ts';
+import { serviceOfHost } from './routes.ts';
+import { forReplica, headersForReplica } from './upstream-request.ts';
+
+const scale = 32;
+/** The ratio is about 1 for a linear parser and approaches `scale` for a quadratic one. */
+const ratioMax = 4;
+
+function cpuMicroseconds(work: () => unknown, times: number): number {
+  const before = process.cpuUsage();
+  for (let count = 0; count < times; count++) work();
+  const { user, system } = process.cpuUsage(before);
+  return user + system;
+}
+
+/**
+ * Compares one large input with `scale` small inputs of the same total size. Garbage collection and
+ * compilation only add time, so the comparison uses the minimum of several runs.
+ */
+function assertLinear(name: string, bytes: number, prepare: (bytes: number) => () => unknown) {
+  const [small, large] = [prepare(bytes / scale), prepare(bytes)];
+  let [smallCost, largeCost] = [Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY];
+  for (let run = 0; run < 10; run++) {
+    smallCost = Math.min(smallCost, cpuMicroseconds(small, scale));
+    largeCost = Math.min(largeCost, cpuMicroseconds(large, 1));
+    // The constant covers the resolution of the measurement.
+    if (run >= 2 && largeCost <= ratioMax * smallCost + 200) return;
+  }
+  assert.fail(`${name}: ${largeCost} µs for one large input, ${smallCost} µs for small inputs`);
+}
+
+function proxy(head: string): void {
+  const request = readRequest(head);
+  if (request instanceof HeadProblem) return;
+  serviceOfHost(request.host);
+  forReplica(request, { address: '' });
+  headersForReplica(request, { address: '' });
+}
+
+function distinct(count: number, format: (id: string) => string): string {
+  return Array.from({ length: count }, (_, id) => format(id.toString(36).padStart(3, '0'))).join(
+    '',
+  );
+}
+
+const start = 'GET / HTTP/1.1\r\nhost: a';
+
+test('long runs of one character in an HTTP head take linear time', () => {
+  const names = ['connection', 'cookie', 'content-length', 'transfer-encoding', 'upgrade', 'x'];
+  const templates = [
+    ...names.map((name) => `${start}\r\n${name}: a,b@c`),
+    ...['@', `${start}@!`, `${start}\r\n@`, `${start}\r\nx-forwarded-@: a`],
+    ...['GET http://@ HTTP/1.1\r\nhost: a', 'HTTP/1.1 200 @\r\nconnection: a,b@c'],
+  ];
+  for (const template of templates) {
+    for (const unit of [' ', '\t', ',', ';', 'a', '1', '.a', ':', '\r']) {
+      assertLinear(JSON.stringify([template, unit]), 16_384, (bytes) => {
+        const head = template.replaceAll('@', unit.repeat(bytes / unit.length));
+        return () => [proxy(head), readAnswer(head, 'GET')];
+      });
+    }
+  }
+});
+
+test('many headers and many Connection options take linear time', () => {
+  assertLinear('options', 32_768, (bytes) => {
+    const options = distinct(bytes / 8, (id) => `${id},`);
+    const head = `${start}\r\nconnection: ${options}${'\r\nzzz:'.repeat(bytes / 16)}`;
+    return () => readRequest(head);
+  });
+});
+
+test('many values of one header take linear time', () => {
+  assertLinear('values', 32_768, (bytes) => {
+    const head = start + distinct(bytes / 8, (id) => `\r\nx:${id}`);
+    return () => proxy(head);
+  });
+});
+
+test('an HTTP head that arrives in small chunks takes linear time', () => {
+  const chunk = Buffer.from('\r\n\r.');
+  assertLinear('head', 32_768, (bytes) => () => {
+    const head = new HeadBuffer();
+    for (let count = 0; count < bytes / chunk.length; count++) head.append(chunk);
+  });
+});
+
+test('the end of an HTTP head is found wherever the chunks are split', () => {
+  const bytes = Buffer.from(`${start}\r\n\r\n`);
+  for (let split = 1; split < bytes.length; split++) {
+    const head = new HeadBuffer();
+    assert.equal(head.append(bytes.subarray(0, split)), -1);
+    assert.equal(head.append(bytes.subarray(split)), start.length);
+    assert.deepEqual(head.take(), bytes);
+  }
+});
+
+test('a ClientHello that is spread over many records takes linear time', () => {
+  const first = Buffer.from([22, 3, 1, 0, 4, 1, 0, 255, 255]);
+  const empty = Buffer.from([22, 3, 1, 0, 0]);
+  assertLinear('hello', 16_000, (bytes) => () => {
+    const reader = new ClientHelloReader();
+    reader.read(first);
+    for (let count = 0; count < bytes / 500; count++) {
+      assert.equal(reader.read(Buffer.alloc(500, empty)), undefined);
+    }
+  });
+});
+
+test('a registry challenge and an address take linear time', () => {
+  assertLinear('challenge', 16_384, (bytes) => () => parseChallenge(`Bearer ${'a'.repeat(bytes)}`));
+  assertLinear('address', 16_384, (bytes) => () => canonicalAddress(`${'%'.repeat(bytes)}\n`));
+});
+
+test('an mDNS name with a long chain of compression pointers is rejected', () => {
+  const response = (pointers: number) => {
+    const message = Buffer.alloc(24 + 2 * pointers + 10);
+    message.set([0x84, 0, 0, 0, 0, 2], 2);
+    // The data of the first record holds the chain. Its last link is the name of the second record.
+    message.writeUInt16BE(2 * pointers - 1, 21);
+    for (let at = 24; at < 24 + 2 * pointers; at += 2) {
+      message.writeUInt16BE(0xc000 | (at === 24 ? 12 : at - 2), at);
+    }
+    return message;
+  };
+  assert.notEqual(readMdns(response(10)), undefined);
+  assert.equal(readMdns(response(4000)), undefined);
+});

@@ -1,0 +1,161 @@
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { mkdtemp, readdir, rm, stat } from 'node:fs/promises';
+import type { IncomingMessage } from 'node:http';
+import { request } from 'node:https';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { type TestContext, test } from 'node:test';
+import { WebSocket, WebSocketServer } from 'ws';
+import { until } from '../../tests/support/until.ts';
+import { freePort } from '../drivers/network/free-port.ts';
+import { version as ownVersion } from '../lib/executable.ts';
+import type { Log } from '../lib/ports/log.ts';
+import { createSystemClock } from '../lib/system/clock.ts';
+import { lastingProcesses } from '../lib/system/detached-processes.ts';
+import { readProcessStat } from '../lib/system/process-table.ts';
+import { NodeGateway } from './node.ts';
+import { replica, testCertificates, testServer } from './testing/gateways.ts';
+
+/** The home of a node whose daemon comes and goes. */
+async function testHome(context: TestContext) {
+  const home = await mkdtemp(join(tmpdir(), 'gw-'));
+  const { caPem, certificateFor, node } = await testCertificates();
+  const { nodeId, credentials } = await node();
+  const port = await freePort('127.0.0.1');
+  const server = await testServer(context, (_asked, answer) => void answer.end('hello'));
+  const sockets = new WebSocketServer({ server });
+  sockets.on('connection', (socket) => socket.on('message', (message) => socket.send(message)));
+  let last: NodeGateway | null = null;
+  context.after(async () => {
+    last?.end();
+    await until('no gateway is left', async () => (await running(home)).length === 0);
+    await rm(home, { recursive: true, force: true });
+  });
+  const routes = { services: [{ name: 'web', replicas: [replica(nodeId, server.port)] }] };
+  return {
+    home,
+    routes,
+    port,
+    /** What a daemon of that version has of the gateway. */
+    async daemon(version = ownVersion) {
+      last?.stop();
+      const gateway = new NodeGateway({
+        processes: lastingProcesses(home, 'gw'),
+        clock: createSystemClock(),
+        log,
+        ...{ nodeId, version, place: { host: '127.0.0.1', port, ownPorts: [] } },
+        credentials: () => credentials,
+        certify: certificateFor,
+        portChanged: () => {},
+      });
+      last = gateway;
+      await gateway.start();
+      return gateway;
+    },
+    async ask(): Promise<string> {
+      const asked = request({
+        ...{ host: '127.0.0.1', port, ca: caPem, servername: 'web.local', agent: false },
+        headers: { host: 'web.local' },
+      });
+      asked.end();
+      const [answer] = await once(asked, 'response');
+      // The event of a client.
+      return await text(answer as IncomingMessage);
+    },
+    async talk() {
+      const headers = { host: 'web.local' };
+      const options = { ca: caPem, servername: 'web.local', headers };
+      const socket = new WebSocket(`wss://127.0.0.1:${port}/`, options);
+      await once(socket, 'open');
+      return {
+        socket,
+        async say(word: string) {
+          socket.send(word);
+          const [heard] = await once(socket, 'message');
+          return String(heard);
+        },
+      };
+    },
+  };
+}
+
+/** The processes of its gateways. */
+async function running(home: string): Promise<readonly number[]> {
+  const names = (await readdir(home)).filter((name) => name.startsWith('gw-'));
+  const pids = names.map((name) => Number(name.slice('gw-'.length)));
+  // One that was killed leaves its socket.
+  return pids.filter((pid) => readProcessStat(pid) !== undefined);
+}
+
+const log: Log = { debug() {}, info() {}, warn() {}, error() {} };
+
+test('the gateway starts with the first service, ends with the last, and only its user reaches it', async (context) => {
+  const { home, routes, ask, daemon } = await testHome(context);
+  const gateway = await daemon();
+  gateway.follow({ services: [] });
+  await gateway.idle();
+  assert.deepEqual(await running(home), []);
+  gateway.follow(routes);
+  assert.equal(await until('the service answers', ask), 'hello');
+  const [pid] = await running(home);
+  const { mode } = await stat(join(home, `gw-${pid}`));
+  assert.equal(mode & 0o777, 0o600);
+  assert.equal((await gateway.report())?.services['web']?.answers[1], 1);
+  gateway.follow({ services: [] });
+  await until('it has ended', async () => (await running(home)).length === 0);
+});
+
+test('the gateway ends with its node, also when somebody has stopped it', async (context) => {
+  const { home, routes, ask, daemon } = await testHome(context);
+  const gateway = await daemon();
+  gateway.follow(routes);
+  await until('the service answers', ask);
+  const [pid = 0] = await running(home);
+  process.kill(pid, 'SIGSTOP');
+  context.after(() => void (readProcessStat(pid) && process.kill(pid, 'SIGCONT')));
+  gateway.end();
+  await until('it has ended', async () => (await running(home)).length === 0);
+});
+
+test('a connection stays open while the daemon restarts, and the next one finds the gateway', async (context) => {
+  const { home, routes, ask, talk, daemon } = await testHome(context);
+  (await daemon()).follow(routes);
+  await until('the service answers', ask);
+  const before = await running(home);
+  const { socket, say } = await talk();
+  const next = await daemon();
+  assert.equal(await say('still there?'), 'still there?');
+  assert.deepEqual(await running(home), before);
+  assert.ok(next.port > 0);
+  next.follow(routes);
+  assert.equal(await ask(), 'hello');
+  socket.close();
+});
+
+test('another version takes the port over, and cuts no connection', async (context) => {
+  const { home, routes, ask, talk, daemon } = await testHome(context);
+  (await daemon()).follow(routes);
+  await until('the service answers', ask);
+  const [old] = await running(home);
+  const { socket, say } = await talk();
+  await daemon('2.0.0');
+  // Also before a controller has said where the services are.
+  for (let count = 0; count < 10; count++) assert.equal(await ask(), 'hello');
+  assert.equal(await say('still there?'), 'still there?');
+  assert.equal((await running(home)).length, 2);
+  socket.close();
+  await until('the old one has ended', async () => !(await running(home)).includes(old ?? 0));
+  assert.equal(await ask(), 'hello');
+});
+
+test('a gateway that dies is replaced', async (context) => {
+  const { home, routes, ask, daemon } = await testHome(context);
+  (await daemon()).follow(routes);
+  await until('the service answers', ask);
+  const [pid = 0] = await running(home);
+  process.kill(pid, 'SIGKILL');
+  await until('it is dead', () => readProcessStat(pid) === undefined);
+  assert.equal(await until('the service answers again', ask), 'hello');
+});

@@ -1,0 +1,110 @@
+import { once } from 'node:events';
+import { createServer, type RequestListener, type Server } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import type { TestContext } from 'node:test';
+import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls';
+import { p256KeyPem, testAuthority, testNode } from '../../cluster/pki/testing/certificates.ts';
+import { createCertificateRequest } from '../../cluster/pki/x509/certificate-request.ts';
+import { MachineLoopback } from '../../drivers/network/connect-loopback.ts';
+import { isPortTaken } from '../../drivers/network/free-port.ts';
+import { OwnNetworks } from '../../drivers/network/network-namespaces.ts';
+import { passPortsOn } from '../../lib/net/reuse-port.ts';
+import type { Clock } from '../../lib/ports/clock.ts';
+import { createSystemClock } from '../../lib/system/clock.ts';
+import type { ServiceReplica } from '../model/routes.ts';
+import type { ServiceCertificate } from '../ports.ts';
+import { Gateway } from '../proxy/gateway.ts';
+
+/** What gateways and their visitors show each other in one cluster. */
+export async function testCertificates() {
+  const { files, authority } = await testAuthority();
+  const { certificatePem: caPem } = files;
+  const certificates = new Map<string, Promise<ServiceCertificate>>();
+  const certify = async (service: string): Promise<ServiceCertificate> => {
+    const keyPem = p256KeyPem();
+    const { pem } = await createCertificateRequest(keyPem);
+    const names = [`${service}.local`, `${service}.localhost`];
+    const subject = { nodeId: null, name: service, names, addresses: [] };
+    return { keyPem, certificatePem: (await authority.issue(pem, subject)).pem };
+  };
+  return {
+    caPem,
+    certificateFor(service: string): Promise<ServiceCertificate> {
+      const known = certificates.get(service) ?? certify(service);
+      certificates.set(service, known);
+      return known;
+    },
+    async node() {
+      const { nodeId, keyPem, certificate } = await testNode(authority, ['127.0.0.1']);
+      return { nodeId, credentials: { keyPem, certificatePem: certificate.pem, caPem } };
+    },
+  };
+}
+
+/** Gateways of one cluster, in this process. */
+export async function testGateways(test: TestContext, clock: Clock = createSystemClock()) {
+  const loopback = new MachineLoopback(new OwnNetworks('/nowhere'));
+  const { caPem, certificateFor, node } = await testCertificates();
+  return {
+    caPem,
+    async gateway() {
+      const { nodeId, credentials } = await node();
+      const refused: string[] = [];
+      const gateway = new Gateway({
+        ...{ clock, nodeId, credentials, certificateFor, loopback },
+        networks: { linkedNetworks: () => [], watch() {} },
+        publishFailed: (port, problem) => void refused.push(`${port}: ${problem}`),
+        isPortTaken,
+        passPortsOn: (servers) => passPortsOn(clock, servers),
+      });
+      await gateway.listen('127.0.0.1', 0);
+      test.after(() => gateway.close());
+      return { gateway, refused, nodeId, credentials, address: `127.0.0.1:${gateway.port}` };
+    },
+  };
+}
+
+/** A server such as a replica runs. */
+export async function testServer(
+  test: TestContext,
+  answer: RequestListener,
+): Promise<Server & { port: number }> {
+  const server = createServer(answer);
+  server.listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  test.after(() => {
+    server.close();
+    server.closeAllConnections();
+  });
+  // It listens on TCP.
+  const { port } = server.address() as AddressInfo;
+  return Object.assign(server, { port });
+}
+
+export function replica(
+  nodeId: string,
+  port: number,
+  more: Partial<ServiceReplica> = {},
+): ServiceReplica {
+  return { id: `task-${port}`, node_id: nodeId, port, ...more };
+}
+
+/** A connection of a browser that trusts the cluster. */
+export async function visit(
+  gateway: Gateway,
+  options: ConnectionOptions & { readonly ca: string; readonly servername: string },
+): Promise<TLSSocket> {
+  const socket = connect({ host: '127.0.0.1', port: gateway.port, ...options });
+  await once(socket, 'secureConnect');
+  return socket;
+}
+
+/** What comes until the end of the connection. */
+export async function everything(socket: TLSSocket): Promise<string> {
+  let text = '';
+  socket.setEncoding('latin1').on('data', (piece: string) => {
+    text += piece;
+  });
+  await once(socket, 'close');
+  return text;
+}

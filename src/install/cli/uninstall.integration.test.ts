@@ -1,0 +1,105 @@
+import assert from 'node:assert/strict';
+import { existsSync } from 'node:fs';
+import { access, link, mkdir, mkdtemp, rm, symlink } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join, resolve } from 'node:path';
+import { after, before, test } from 'node:test';
+import { musterProgram } from '../../../tests/support/muster-program.ts';
+import { until } from '../../../tests/support/until.ts';
+import { runCli } from '../../cli/testing/run-cli.ts';
+
+/** The command that takes Muster away, on a controller and a worker of it. */
+
+let folder = '';
+let bin = '';
+const address = (last: number) => `127.22.${process.pid % 256}.${last}`;
+const homeOf = (name: string) => join(folder, name);
+
+async function on(name: string, line: string, env: Readonly<Record<string, string>> = {}) {
+  const PATH = `${bin}:${process.env['PATH']}`;
+  const options = { home: homeOf(name), env: { PATH, ...env } };
+  const [file, ...entry] = musterProgram;
+  if (entry.length > 0) return runCli(line.split(' '), options);
+  // Muster as one file takes itself away, which must not be the file of all other tests.
+  const own = join(bin, 'muster');
+  if (!existsSync(own)) await link(file, own);
+  return runCli(line.split(' '), { ...options, program: [own] });
+}
+
+async function expect(name: string, line: string, env = {}): Promise<string> {
+  const { code, stdout, stderr } = await on(name, line, env);
+  assert.equal(code, 0, stderr);
+  return stdout.trim();
+}
+
+before(async () => {
+  folder = await mkdtemp(join(tmpdir(), 'cli-uninstall-'));
+  bin = join(folder, 'bin');
+  await mkdir(bin);
+  if (musterProgram.length > 1) await symlink(resolve('muster'), join(bin, 'muster'));
+  await expect('first', `up --detach --name first --bind ${address(1)}`);
+  const code = await expect('first', 'nodes invite --quiet');
+  await expect('second', `join ${code} --detach --name second --bind ${address(2)}`);
+});
+
+after(async () => {
+  for (const name of ['first', 'second']) await on(name, 'down --kill-tasks');
+  await rm(folder, { recursive: true, force: true });
+});
+
+test('a controller that others need, and a machine with tasks, are not taken away by chance', async () => {
+  const needed = await on('first', 'uninstall --yes');
+  assert.equal(needed.code, 1);
+  assert.match(needed.stderr, /only this one runs\n.*\n.*second/);
+
+  const id = await expect('first', 'run --detach --on second -- sleep 1000');
+  const state = () => expect('first', `tasks show ${id} --format json`).then(JSON.parse);
+  await until('it runs', async () => (await state()).state === 'running');
+  const busy = await on('second', 'uninstall --data --yes');
+  assert.equal(busy.code, 1);
+  assert.ok(busy.stderr.includes(`${id} of local`), busy.stderr);
+
+  const unasked = await on('second', 'uninstall --data --force');
+  assert.equal(unasked.code, 2);
+  assert.match(unasked.stderr, /add --yes/);
+  await access(join(bin, 'muster'));
+  assert.equal((await state()).state, 'running');
+});
+
+test('forced, a machine leaves its cluster with all it has, and owners of tasks see why', async () => {
+  const { code, stderr } = await on('second', 'uninstall --data --force --yes');
+  assert.equal(code, 0, stderr);
+  await assert.rejects(access(homeOf('second')), { code: 'ENOENT' });
+  await assert.rejects(access(join(bin, 'muster')), { code: 'ENOENT' });
+  assert.equal(
+    await expect('first', 'nodes list --format json').then((it) => JSON.parse(it).length),
+    1,
+  );
+  const id = await expect('first', 'tasks list --quiet');
+  assert.match(await expect('first', `tasks show ${id}`), /1 .* second .* node second was removed/);
+});
+
+test('keys and data stay until they are asked for', async () => {
+  const gone = await on('first', 'uninstall --force --yes');
+  assert.equal(gone.code, 0, gone.stderr);
+  assert.match(gone.stderr, /This stays:\n.*first, with keys and data/);
+  await access(join(homeOf('first'), 'identity'));
+
+  const unsure = await on('first', 'uninstall --data --yes');
+  assert.match(unsure.stderr, /keeps the state of its cluster, and is down/);
+  await expect('first', 'uninstall --data --force --yes');
+  await assert.rejects(access(homeOf('first')), { code: 'ENOENT' });
+});
+
+test('a folder that is no home of a node is never deleted', async () => {
+  await mkdir(join(homeOf('photos'), 'holidays'), { recursive: true });
+  const photos = await on('photos', 'uninstall --data --yes');
+  assert.equal(photos.code, 1);
+  assert.match(photos.stderr, /holds more than the data of a node/);
+  await mkdir(join(homeOf('photos'), 'identity'));
+  const person = await on('photos', 'uninstall --data --yes', {
+    HOME: join(homeOf('photos'), 'holidays'),
+  });
+  assert.match(person.stderr, /holds more than the data of a node\n.*\n.*holidays/);
+  await access(join(homeOf('photos'), 'holidays'));
+});

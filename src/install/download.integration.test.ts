@@ -1,0 +1,42 @@
+import assert from 'node:assert/strict';
+import { createHash } from 'node:crypto';
+import { after, before, test } from 'node:test';
+import { type TestCluster, testCluster } from '../daemon/testing/cluster.ts';
+import { TestClient } from '../platform/http/testing/client.ts';
+
+let cluster: TestCluster;
+let client: TestClient;
+const hash = (text: string) => createHash('sha256').update(text).digest('hex');
+const path = '/api/v1/join/programs/linux-arm64';
+
+before(async () => {
+  cluster = await testCluster();
+  client = new TestClient(cluster.door);
+});
+after(async () => {
+  await client.close();
+  await cluster.stop();
+});
+
+test('who is invited gets Muster, with a proof that only the holder of the code can check', async () => {
+  const key = await cluster.key('admin');
+  const made = await client.call('POST', '/api/v1/join/codes', { key, json: {} });
+  const { id, code, install_command: line } = made.json.data as Record<string, string>;
+  const script = (await client.call('GET', '/api/v1/join/install.sh')).text;
+  assert.ok(line?.includes(hash(script.trimEnd())), line);
+  const file = (await client.call('GET', `${path}/file?invitation=${id}`)).text;
+  const offered = await client.call('GET', `${path}?invitation=${id}`);
+  assert.equal(offered.text, `${hash(file)} ${hash(hash(code ?? '') + hash(file))}\n`);
+
+  await client.call('DELETE', `/api/v1/join/codes/${id}`, { key });
+  for (const ended of [`${path}?invitation=${id}`, `${path}/file?invitation=${id}`]) {
+    assert.equal((await client.call('GET', ended)).status, 401, ended);
+  }
+});
+
+test('who is not invited gets nothing, and no other platform is made up', async () => {
+  assert.equal((await client.call('GET', `${path}?invitation=0123456789`)).status, 401);
+  assert.equal((await client.call('GET', path)).status, 400);
+  const other = '/api/v1/join/programs/..%2f..%2fetc?invitation=0123456789';
+  assert.equal((await client.call('GET', other)).status, 400);
+});

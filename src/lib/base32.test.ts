@@ -1,0 +1,34 @@
+import assert from 'node:assert/strict';
+import test from 'node:test';
+import * as fc from '../../tests/support/properties.ts';
+import { decodeBase32, encodeBase32 } from './bytes.ts';
+
+test('base32 writes the known example', () => {
+  assert.equal(encodeBase32(Buffer.from('foobar')), 'csqpyrk1e8');
+});
+
+test('base32 reads back what it writes, in either case', () => {
+  fc.assert(
+    fc.property(fc.uint8Array({ maxLength: 80 }), (bytes) => {
+      assert.deepEqual(decodeBase32(encodeBase32(bytes)), bytes);
+      assert.deepEqual(decodeBase32(encodeBase32(bytes).toUpperCase()), bytes);
+    }),
+  );
+});
+
+test('base32 reads i and l as 1, and o as 0', () => {
+  assert.deepEqual(decodeBase32('0111'), decodeBase32('oIlL'));
+});
+
+test('base32 refuses text that no bytes are written as, and never throws', () => {
+  assert.equal(decodeBase32('u0'), undefined);
+  assert.equal(decodeBase32('csqpyrk1e80'), undefined, 'a character too many');
+  assert.equal(decodeBase32('csqpyrk1e9'), undefined, 'bits left over');
+  fc.assert(
+    fc.property(fc.string({ unit: 'binary' }), (text) => {
+      const bytes = decodeBase32(text);
+      const plain = text.toLowerCase().replace(/[il]/g, '1').replaceAll('o', '0');
+      if (bytes !== undefined) assert.equal(encodeBase32(bytes), plain);
+    }),
+  );
+});

@@ -1,0 +1,18 @@
+import assert from 'node:assert/strict';
+import test from 'node:test';
+import * as fc from '../../tests/support/properties.ts';
+import { equalBytes, fromHex, toHex } from './bytes.ts';
+
+test('hex is read back, and other text is refused', () => {
+  fc.assert(
+    fc.property(fc.uint8Array(), (bytes) => assert.deepEqual(fromHex(toHex(bytes)), bytes)),
+  );
+  for (const text of ['0', 'zz', '0x12', '1 ']) assert.equal(fromHex(text), undefined);
+});
+
+test('bytes are equal only when every one of them is', () => {
+  const bytes = fc.uint8Array({ maxLength: 3, max: 1 });
+  fc.assert(
+    fc.property(bytes, bytes, (a, b) => assert.equal(equalBytes(a, b), toHex(a) === toHex(b))),
+  );
+});

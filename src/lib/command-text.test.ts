@@ -1,0 +1,35 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import * as fc from '../../tests/support/properties.ts';
+import { shellCommand } from '../tasks/arrays/model/template.ts';
+import { commandText, shellWords, splitWords } from './command-text.ts';
+
+test('a command is shown as it was typed', () => {
+  const lines = ['echo {} {.}.png', "grep '{}' {/} | wc -l", 'echo $((4-{}))', 'ls | wc -l'];
+  for (const line of lines) assert.equal(commandText(shellCommand(line)), line);
+  assert.equal(commandText(['sh', '-c', 'echo "${1}".png', 'sh', 'a b.jpg']), 'echo a b.jpg.png');
+  assert.equal(commandText(['/bin/bash', '-c', 'a; b']), 'a; b');
+  assert.equal(commandText(['sh', '-c', 'echo $1', 'x', 'y']), "sh -c 'echo $1' x y");
+  assert.equal(commandText(['ls | wc']), "'ls | wc'");
+});
+
+test('a command line is split as a shell does', () => {
+  assert.deepEqual(splitWords(`a 'b c' "d \\"e" f\\ g '' x"y"`), [
+    'a',
+    'b c',
+    'd "e',
+    'f g',
+    '',
+    'xy',
+  ]);
+  assert.equal(splitWords('echo "open'), null);
+  assert.deepEqual(splitWords(`a  "b \\" \\n" 'c "d'e\\ f ""`), ['a', 'b " \\n', 'c "de f', '']);
+});
+
+test('words that are joined and split again are the same', () => {
+  fc.assert(
+    fc.property(fc.array(fc.string({ unit: 'binary' })), (words) => {
+      assert.deepEqual(splitWords(shellWords(words)), words);
+    }),
+  );
+});

@@ -1,0 +1,103 @@
+import manifest from '../../package.json' with { type: 'json' };
+
+/** Version of this Muster, as its package says. */
+export const version: string = manifest.version;
+
+/** The kinds of machines for which Muster is built as one file. */
+export const platforms = [
+  'linux-x64',
+  'linux-arm64',
+  'linux-x64-musl',
+  'linux-arm64-musl',
+  'android-arm64',
+] as const;
+
+export type Platform = (typeof platforms)[number];
+
+/** What the one file ends with: the SHA-256 of all before it. So a file that comes by hand can be checked. */
+export function programSeal(sha256: string): string {
+  return `\nsha256:${sha256}\n`;
+}
+
+export const programSealBytes = programSeal('0'.repeat(64)).length;
+
+/** What the one file for it is called. */
+export function programName(platform: Platform): string {
+  return `muster-${platform}`;
+}
+
+/**
+ * Parts of Muster that run as processes of their own. The program starts itself again for each, with this
+ * word as the first argument: `src/main.ts` knows what it stands for.
+ */
+export type Part =
+  | '__daemon'
+  | '__certificates'
+  | '__terminal'
+  | '__accounts'
+  | '__output'
+  | '__program'
+  | '__gateway'
+  | '__memory';
+
+/** Where the modules are while the program runs as one file (`npm run build`): a folder within that file. */
+const insideOneFile = 'file:///$bunfs/root/';
+
+/** @param moduleUrl `import.meta.url` of any module below src/ */
+export function isOneFile(moduleUrl: string): boolean {
+  return moduleUrl.startsWith(insideOneFile);
+}
+
+/**
+ * The address of another module, for what wants an address instead of an import.
+ *
+ * @param name its path below src/, without the ending
+ * @param moduleUrl `import.meta.url` of any module below src/
+ */
+export function moduleAddress(name: string, moduleUrl: string): URL {
+  if (isOneFile(moduleUrl)) return new URL(`${name}.js`, insideOneFile);
+  const [sources] = /^file:.*\/src\//.exec(moduleUrl) ?? [];
+  return new URL(`${name}.ts`, sources);
+}
+
+/**
+ * Without them the runtime takes variables, settings and code from the working folder (`.env`, `bunfig.toml`,
+ * `tsconfig.json`), where a task may have put its output. The one file is built not to.
+ */
+export const runtimeFlags: readonly string[] = [
+  '--no-env-file',
+  '--no-install',
+  '--config=/dev/null',
+  '--tsconfig-override=/dev/null',
+];
+
+/**
+ * The arguments behind `process.execPath` with which this program becomes one of its parts.
+ *
+ * @param moduleUrl `import.meta.url` of any module below src/: run from the sources, the runtime wants the
+ *   path of the entry; as one file, there is none
+ */
+export function partArguments(part: Part, moduleUrl: string): readonly string[] {
+  if (isOneFile(moduleUrl)) return [part];
+  return [...runtimeFlags, decodeURIComponent(moduleAddress('main', moduleUrl).pathname), part];
+}
+
+/**
+ * What a process that runs for months has in its environment: the engine compiles only what runs often (ten
+ * times its own thresholds), and looks for memory to give back every ten seconds instead of several times in
+ * one. An idle worker takes 74 MB and 0.44 % of a core then, instead of 79 MB and 0.59 %, and is as fast.
+ * On machines with much memory the heap would grow to four times of what is in use before it is swept: twice
+ * is as fast, and takes a busy controller from 318 MB to 225.
+ *
+ * The engine's last compiler (FTL) comes sooner instead: an idle node hardly reaches it, and a busy
+ * controller takes a tenth more submissions by it, for 4 to 9 MB.
+ */
+export const lastingEnvironment: Readonly<Record<string, string>> = {
+  BUN_JSC_thresholdForJITAfterWarmUp: '5000',
+  BUN_JSC_thresholdForJITSoon: '1000',
+  BUN_JSC_thresholdForOptimizeAfterWarmUp: '10000',
+  BUN_JSC_thresholdForOptimizeAfterLongWarmUp: '10000',
+  BUN_JSC_thresholdForFTLOptimizeAfterWarmUp: '16000',
+  BUN_JSC_heapGrowthMaxIncrease: '1',
+  MIMALLOC_PURGE_HOLES_MIN_INTERVAL: '10000',
+};

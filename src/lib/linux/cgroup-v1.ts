@@ -1,0 +1,209 @@
+import { chownSync, constants, existsSync, writeFileSync } from 'node:fs';
+import { access } from 'node:fs/promises';
+import { join } from 'node:path';
+import { succeeds } from '../errors.ts';
+import type { Clock } from '../ports/clock.ts';
+import {
+  type AttemptGroup,
+  type Cgroups,
+  countOf,
+  cpuPeriodUs,
+  cpuQuotaUs,
+  type GroupLimits,
+  type GroupUsage,
+  killGroup,
+  makeGroup,
+  placeInTree,
+  readControl,
+  removeEmptyGroups,
+  removeGroup,
+  type UidMeter,
+} from './cgroups.ts';
+
+type Controller = 'memory' | 'cpu' | 'pids';
+
+/** The folder of each controller in which this daemon may make groups. */
+export type ControllerFolders = Readonly<Record<Controller, string>> & {
+  /** Where CPU time is counted; absent where this daemon may not. */
+  readonly cpuacct?: string;
+};
+
+/** Control groups of version 1: one tree of groups per controller. */
+export class CgroupsV1 implements Cgroups {
+  readonly kind = 'cgroup-v1';
+  readonly #folders: ControllerFolders;
+  readonly #clock: Clock;
+
+  /** @param folders this daemon's own folder per controller; made when the first group is. */
+  constructor(folders: ControllerFolders, clock: Clock) {
+    this.#folders = folders;
+    this.#clock = clock;
+  }
+
+  create(name: string, limits: GroupLimits, ownerUid?: number): AttemptGroup {
+    const group = this.#group(name, limitedControllers(limits));
+    try {
+      for (const [controller, folder] of group.folders) {
+        makeGroup(this.#folders[controller]);
+        makeGroup(folder);
+      }
+      this.#limit(group.folders, limits);
+      if (ownerUid !== undefined) {
+        for (const file of group.joinFiles) chownSync(file, ownerUid, ownerUid);
+      }
+      return group;
+    } catch (error) {
+      void group.remove().catch(() => undefined);
+      throw error;
+    }
+  }
+
+  #limit(folders: ReadonlyMap<Controller, string>, limits: GroupLimits): void {
+    const set = (controller: Controller, file: string, value: number) =>
+      writeFileSync(join(folders.get(controller) ?? '', file), String(value));
+    if (limits.memoryBytes !== undefined) {
+      set('memory', 'memory.limit_in_bytes', limits.memoryBytes);
+      // Without this bound the rest would go to swap; absent where swap is not counted.
+      const swap = 'memory.memsw.limit_in_bytes';
+      const counted = readControl(folders.get('memory') ?? '', swap);
+      if (counted !== undefined) set('memory', swap, limits.memoryBytes);
+    }
+    if (limits.cpus !== undefined) {
+      set('cpu', 'cpu.cfs_period_us', cpuPeriodUs);
+      set('cpu', 'cpu.cfs_quota_us', cpuQuotaUs(limits.cpus));
+    }
+    if (limits.pids !== undefined) set('pids', 'pids.max', limits.pids);
+  }
+
+  open(name: string): AttemptGroup | undefined {
+    const present = (['memory', 'cpu', 'pids'] as const).filter((controller) =>
+      existsSync(join(this.#folders[controller], name)),
+    );
+    return present.length === 0 ? undefined : this.#group(name, present);
+  }
+
+  #group(name: string, controllers: readonly Controller[]): V1Group {
+    return new V1Group(
+      new Map(controllers.map((controller) => [controller, join(this.#folders[controller], name)])),
+      this.#clock,
+    );
+  }
+
+  /** Only meters: to enter a group, it is enough to be allowed to write its `cgroup.procs`. */
+  admitRunner(pid: number, uid: number): void {
+    const { cpuacct } = this.#folders;
+    if (cpuacct === undefined) return;
+    const folder = join(cpuacct, `uid-${uid}`);
+    makeGroup(folder);
+    writeFileSync(join(folder, 'cgroup.procs'), String(pid));
+  }
+
+  meterOfUid(uid: number): UidMeter | undefined {
+    const { cpuacct } = this.#folders;
+    if (cpuacct === undefined) return undefined;
+    const cpuMs = nanosecondsAsMs(readControl(join(cpuacct, `uid-${uid}`), 'cpuacct.usage'));
+    return cpuMs === undefined ? undefined : { cpuMs, oomKills: 0 };
+  }
+
+  async clean(): Promise<void> {
+    await Promise.all(
+      Object.values(this.#folders).map((folder) => removeEmptyGroups(folder, this.#clock)),
+    );
+  }
+}
+
+class V1Group implements AttemptGroup {
+  readonly folders: ReadonlyMap<Controller, string>;
+  readonly joinFiles: readonly string[];
+  readonly #clock: Clock;
+
+  constructor(folders: ReadonlyMap<Controller, string>, clock: Clock) {
+    this.folders = folders;
+    this.#clock = clock;
+    this.joinFiles = [...folders.values()].map((folder) => join(folder, 'cgroup.procs'));
+  }
+
+  usage(): GroupUsage {
+    const read = (controller: Controller, file: string) => {
+      const folder = this.folders.get(controller);
+      return folder === undefined ? undefined : readControl(folder, file);
+    };
+    const memory = read('memory', 'memory.usage_in_bytes');
+    const peak = read('memory', 'memory.max_usage_in_bytes');
+    const oom = read('memory', 'memory.oom_control');
+    const pids = read('pids', 'pids.events');
+    // There only where both controllers share a tree, as with systemd.
+    const cpuMs = nanosecondsAsMs(read('cpu', 'cpuacct.usage'));
+    return {
+      ...(cpuMs === undefined ? {} : { cpuMs }),
+      ...(memory === undefined ? {} : { memoryBytes: Number(memory) }),
+      ...(peak === undefined ? {} : { memoryPeakBytes: Number(peak) }),
+      oomKills: countOf(oom ?? '', 'oom_kill'),
+      forksRefused: countOf(pids ?? '', 'max'),
+    };
+  }
+
+  async kill(): Promise<void> {
+    const [folder] = this.folders.values();
+    if (folder !== undefined) await killGroup(folder, this.#clock);
+  }
+
+  async remove(): Promise<void> {
+    await Promise.all([...this.folders.values()].map((folder) => removeGroup(folder, this.#clock)));
+  }
+}
+
+function nanosecondsAsMs(text: string | undefined): number | undefined {
+  return text === undefined ? undefined : Number(text) / 1e6;
+}
+
+function limitedControllers(limits: GroupLimits): Controller[] {
+  const controllers: Controller[] = [];
+  if (limits.memoryBytes !== undefined) controllers.push('memory');
+  if (limits.cpus !== undefined) controllers.push('cpu');
+  if (limits.pids !== undefined) controllers.push('pids');
+  return controllers;
+}
+
+/**
+ * Where this process may make groups of version 1.
+ *
+ * @param mounts text of /proc/self/mounts
+ * @param membership text of /proc/self/cgroup
+ * @param name of this daemon's folder below each controller
+ * @returns undefined when memory, cpu or pids is not there or not writable.
+ */
+export async function findCgroupsV1(
+  mounts: string,
+  membership: string,
+  name: string,
+  clock: Clock,
+): Promise<CgroupsV1 | undefined> {
+  const folders: Partial<Record<Controller, string>> = {};
+  for (const controller of ['memory', 'cpu', 'pids'] as const) {
+    const parent = await writableFolder(mounts, membership, controller);
+    if (parent === undefined) return undefined;
+    folders[controller] = join(parent, name);
+  }
+  const { memory, cpu, pids } = folders;
+  if (!memory || !cpu || !pids) return undefined;
+  const cpuacct = await writableFolder(mounts, membership, 'cpuacct');
+  const meter = cpuacct === undefined ? {} : { cpuacct: join(cpuacct, name) };
+  return new CgroupsV1({ memory, cpu, pids, ...meter }, clock);
+}
+
+/** The daemon's own group, so that limits above it hold for its attempts too; else the root. */
+async function writableFolder(
+  mounts: string,
+  membership: string,
+  controller: Controller | 'cpuacct',
+): Promise<string | undefined> {
+  const place = placeInTree(mounts, membership, controller);
+  if (place === undefined) return undefined;
+  const { mountPoint, path = '' } = place;
+  for (const folder of [join(mountPoint, path), mountPoint]) {
+    const writable = await succeeds(access(folder, constants.W_OK));
+    if (writable) return folder;
+  }
+  return undefined;
+}

@@ -1,0 +1,176 @@
+import assert from 'node:assert/strict';
+import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import test, { type TestContext } from 'node:test';
+import { createSystemClock } from '../system/clock.ts';
+import { CgroupsV1, findCgroupsV1 } from './cgroup-v1.ts';
+import { CgroupsV2, findCgroupsV2 } from './cgroup-v2.ts';
+import { countOf, cpuQuotaUs } from './cgroups.ts';
+
+const clock = createSystemClock();
+const limits = { memoryBytes: 64 << 20, cpus: 0.5, pids: 20 };
+
+async function makeTree(t: TestContext): Promise<string> {
+  const folder = await mkdtemp(join(tmpdir(), 'muster-cgroup-'));
+  t.after(() => rm(folder, { recursive: true }));
+  return folder;
+}
+
+test('a group of version 2 gets its limits in the files of the kernel', async (t) => {
+  const folder = join(await makeTree(t), 'muster');
+  const group = new CgroupsV2(folder, clock).create('task.1', limits);
+  const read = (name: string) => readFile(join(folder, 'task.1', name), 'utf8');
+  assert.equal(await read('memory.max'), String(64 << 20));
+  assert.equal(await read('cpu.max'), '50000 100000');
+  assert.equal(await read('pids.max'), '20');
+  assert.deepEqual(group.joinFiles, [join(folder, 'task.1', 'cgroup.procs')]);
+  assert.equal(
+    await readFile(join(folder, 'cgroup.subtree_control'), 'utf8'),
+    '+memory +cpu +pids',
+  );
+});
+
+test('what a group of version 2 used is read from its counters', async (t) => {
+  const folder = join(await makeTree(t), 'muster');
+  const group = new CgroupsV2(folder, clock).create('task.1', {});
+  assert.deepEqual(group.usage(), { oomKills: 0, forksRefused: 0 });
+  const write = (name: string, text: string) => writeFile(join(folder, 'task.1', name), text);
+  await write('cpu.stat', 'usage_usec 1500000\nuser_usec 1000000\n');
+  await write('memory.peak', '67108864\n');
+  await write('memory.events', 'low 0\nhigh 0\nmax 12\noom 2\noom_kill 1\noom_group_kill 0\n');
+  await write('pids.events', 'max 3\n');
+  assert.deepEqual(group.usage(), {
+    cpuMs: 1500,
+    memoryPeakBytes: 64 << 20,
+    oomKills: 1,
+    forksRefused: 3,
+  });
+  await group.kill();
+  assert.equal(await readFile(join(folder, 'task.1', 'cgroup.kill'), 'utf8'), '1');
+});
+
+test('with own uids, a group of version 2 stands beside its runner below the uid', async (t) => {
+  const folder = join(await makeTree(t), 'muster');
+  const uid = process.getuid?.() ?? 0;
+  const cgroups = new CgroupsV2(folder, clock);
+  // A kernel makes this file with the folder.
+  await mkdir(join(folder, `uid-${uid}`), { recursive: true });
+  await writeFile(join(folder, `uid-${uid}`, 'cgroup.procs'), '');
+  cgroups.admitRunner(1234, uid);
+  const runner = join(folder, `uid-${uid}`, 'runner');
+  assert.equal(await readFile(join(runner, 'cgroup.procs'), 'utf8'), '1234');
+  await writeFile(join(folder, `uid-${uid}`, 'cpu.stat'), 'usage_usec 2500\n');
+  await writeFile(join(folder, `uid-${uid}`, 'memory.events'), 'oom 1\noom_kill 2\n');
+  assert.deepEqual(cgroups.meterOfUid(uid), { cpuMs: 2.5, oomKills: 2 });
+  assert.equal(cgroups.open('task.1', uid), undefined);
+});
+
+test('version 2 is used only where it has the controllers', async (t) => {
+  const root = await makeTree(t);
+  const mounts = `cgroup2 ${root} cgroup2 rw 0 0\n`;
+  assert.equal(await findCgroupsV2('', '0::/\n', 'muster', clock), undefined);
+  assert.equal(await findCgroupsV2(mounts, '0::/\n', 'muster', clock), undefined);
+  await writeFile(join(root, 'cgroup.controllers'), 'cpuset cpu io memory hugetlb pids\n');
+  const found = await findCgroupsV2(mounts, '0::/\n', 'muster', clock);
+  assert.equal(found?.kind, 'cgroup-v2');
+  assert.equal(await readFile(join(root, 'cgroup.subtree_control'), 'utf8'), '+memory +cpu +pids');
+});
+
+test('a group that the daemon has to itself is made a branch, with the daemon in a leaf', async (t) => {
+  const root = await makeTree(t);
+  const own = join(root, 'user.slice', 'muster.scope');
+  await mkdir(own, { recursive: true });
+  await writeFile(join(own, 'cgroup.procs'), `${process.pid}\n`);
+  await writeFile(join(own, 'cgroup.controllers'), 'cpu memory pids\n');
+  const membership = '0::/user.slice/muster.scope\n';
+  const found = await findCgroupsV2(`none ${root} cgroup2 rw 0 0`, membership, 'muster', clock);
+  assert.equal(found?.kind, 'cgroup-v2');
+  assert.equal(
+    await readFile(join(own, 'muster-daemon', 'cgroup.procs'), 'utf8'),
+    `${process.pid}`,
+  );
+  assert.ok((await readdir(own)).includes('muster'));
+});
+
+test('a group that the daemon shares with others is left alone', async (t) => {
+  const root = await makeTree(t);
+  const own = join(root, 'session.scope');
+  await mkdir(own);
+  await writeFile(join(own, 'cgroup.procs'), `1\n${process.pid}\n`);
+  await writeFile(join(own, 'cgroup.controllers'), 'cpu memory pids\n');
+  assert.equal(
+    await findCgroupsV2(`none ${root} cgroup2 rw`, '0::/session.scope\n', 'muster', clock),
+    undefined,
+  );
+  assert.deepEqual((await readdir(own)).sort(), ['cgroup.controllers', 'cgroup.procs']);
+});
+
+test('beside the leaf that a systemd unit gave the daemon, groups are made in the unit', async (t) => {
+  const root = await makeTree(t);
+  const unit = join(root, 'muster.service');
+  await mkdir(join(unit, 'muster-daemon'), { recursive: true });
+  await writeFile(join(unit, 'cgroup.controllers'), 'cpu memory pids\n');
+  const membership = '0::/muster.service/muster-daemon\n';
+  const found = await findCgroupsV2(`none ${root} cgroup2 rw`, membership, 'muster', clock);
+  assert.equal(found?.kind, 'cgroup-v2');
+  assert.ok((await readdir(unit)).includes('muster'));
+  assert.deepEqual(await readdir(join(unit, 'muster-daemon')), []);
+});
+
+test('the group of a systemd service stays one that it can be started in again', async (t) => {
+  const root = await makeTree(t);
+  const unit = join(root, 'muster.service');
+  await mkdir(unit);
+  await writeFile(join(unit, 'cgroup.procs'), `${process.pid}\n`);
+  await writeFile(join(unit, 'cgroup.controllers'), 'cpu memory pids\n');
+  const mounts = `none ${root} cgroup2 rw`;
+  assert.equal(await findCgroupsV2(mounts, '0::/muster.service\n', 'muster', clock), undefined);
+  assert.deepEqual((await readdir(unit)).sort(), ['cgroup.controllers', 'cgroup.procs']);
+});
+
+test('a group of version 1 stands in the tree of each controller that it needs', async (t) => {
+  const root = await makeTree(t);
+  const folders = {
+    memory: join(root, 'memory'),
+    cpu: join(root, 'cpu'),
+    pids: join(root, 'pids'),
+  };
+  const cgroups = new CgroupsV1(folders, clock);
+  const group = cgroups.create('task.1', { memoryBytes: 1 << 20, cpus: 2 });
+  const read = (path: string) => readFile(join(root, path), 'utf8');
+  assert.equal(await read('memory/task.1/memory.limit_in_bytes'), String(1 << 20));
+  assert.equal(await read('cpu/task.1/cpu.cfs_quota_us'), '200000');
+  await assert.rejects(readdir(join(root, 'pids')));
+  assert.equal(group.joinFiles.length, 2);
+  await writeFile(join(root, 'memory/task.1/memory.oom_control'), 'under_oom 0\noom_kill 2\n');
+  await writeFile(join(root, 'memory/task.1/memory.max_usage_in_bytes'), '1048576\n');
+  const usage = { memoryPeakBytes: 1 << 20, oomKills: 2, forksRefused: 0 };
+  assert.deepEqual(group.usage(), usage);
+  assert.deepEqual(cgroups.open('task.1')?.usage(), usage);
+});
+
+test('version 1 is used only where memory, CPU and processes can be limited', async (t) => {
+  const root = await makeTree(t);
+  for (const name of ['memory', 'cpu,cpuacct', 'pids', 'memory/own']) {
+    await mkdir(join(root, name), { recursive: true });
+  }
+  const line = (name: string) => `cgroup ${join(root, name)} cgroup rw,relatime,${name} 0 0\n`;
+  const two = line('memory') + line('cpu,cpuacct');
+  assert.equal(await findCgroupsV1(two, '', 'muster', clock), undefined);
+  const found = await findCgroupsV1(
+    two + line('pids'),
+    '4:memory:/own\n8:pids:/gone\n',
+    'muster',
+    clock,
+  );
+  found?.create('task.1', { memoryBytes: 1 << 20, pids: 3 });
+  assert.ok((await readdir(join(root, 'memory', 'own', 'muster'))).includes('task.1'));
+  assert.ok((await readdir(join(root, 'pids', 'muster'))).includes('task.1'));
+});
+
+test('counters are found by name, quotas have a floor', () => {
+  assert.equal(countOf('a 1\noom_kill 5\noom 2\n', 'oom_kill'), 5);
+  assert.equal(countOf('oom_killer 5\n', 'oom_kill'), 0);
+  assert.deepEqual([0.000001, 0.25, 3].map(cpuQuotaUs), [1000, 25_000, 300_000]);
+});

@@ -1,0 +1,55 @@
+import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtemp, readdir, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { until } from '../../../tests/support/until.ts';
+import { lastingProcesses } from './detached-processes.ts';
+
+/** Listens as such a process does, and says so. */
+const listener = `require('node:net').createServer().listen(
+  require('node:path').join(process.argv.at(-1), 'mem-' + process.pid), () => console.log('ready'))`;
+
+test('one that dies in the moment in which it is found leaves nothing behind', async (context) => {
+  const home = await mkdtemp(join(tmpdir(), 'lasting-'));
+  const child = spawn(process.execPath, ['-e', listener, home], {
+    stdio: ['ignore', 'pipe', 'inherit'],
+  });
+  context.after(async () => {
+    child.kill('SIGKILL');
+    await rm(home, { recursive: true, force: true });
+  });
+  await once(child.stdout, 'data');
+  // It no longer takes connections, but the system does for it.
+  child.kill('SIGSTOP');
+  const [found, ...others] = await lastingProcesses(home, 'mem').find();
+  assert.ok(found);
+  assert.equal(others.length, 0);
+  child.kill('SIGKILL');
+  await until('its name is gone', async () => (await readdir(home)).length === 0);
+});
+
+for (const kind of ['gw', 'mem'] as const) {
+  test(`the ${kind} process reports an uncaught exception and keeps running`, async (context) => {
+    const home = await mkdtemp(join(tmpdir(), 'lasting-'));
+    context.after(() => rm(home, { recursive: true, force: true }));
+    const processes = lastingProcesses<unknown, { kind: string; error?: string }>(home, kind);
+    const child = await processes.start();
+    context.after(() => child.end({ kind: 'end' }));
+    const report = Promise.withResolvers<string | undefined>();
+    child.listen(
+      (message) => {
+        if (message.kind === 'uncaught_error') report.resolve(message.error);
+      },
+      () => report.resolve('the connection closed'),
+    );
+    // The message handler throws when it reads a property of null.
+    child.tell(null);
+    assert.match(String(await report.promise), /TypeError/);
+    const found = await processes.find();
+    for (const each of found) each.release();
+    assert.equal(found.length, 1);
+  });
+}

@@ -1,0 +1,21 @@
+import { randomBytes } from 'node:crypto';
+import type { RandomSource } from '../ports/random.ts';
+
+/** Numbers are taken from a block of random bytes: one call to the kernel serves a thousand ids. */
+const blockBytes = 4096;
+
+export function createSystemRandom(): RandomSource {
+  let block = randomBytes(blockBytes);
+  let used = 0;
+  return {
+    bytes: (count) => randomBytes(count),
+    uint32() {
+      if (used + 4 > blockBytes) {
+        block = randomBytes(blockBytes);
+        used = 0;
+      }
+      used += 4;
+      return block.readUInt32LE(used - 4);
+    },
+  };
+}

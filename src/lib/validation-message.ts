@@ -1,0 +1,67 @@
+import { formatDuration } from './duration.ts';
+import { formatSize } from './size.ts';
+import type { Fault } from './validate.ts';
+
+/** What the schema wants where the fault is, in words: `must be an integer`. */
+export function demandOf({ keyword, schema, path, name }: Fault): string {
+  const limit = schema[keyword];
+  switch (keyword) {
+    case 'type':
+      return `must be ${[schema.type].flat().map(String).map(article).join(' or ')}`;
+    case 'enum':
+      return `must be one of: ${(schema.enum ?? []).map(String).join(', ')}`;
+    case 'const':
+      return `must be ${JSON.stringify(limit)}`;
+    case 'required':
+      return `must have required field ${name}`;
+    case 'additionalProperties':
+      return `must not have the field ${name}`;
+    case 'minLength':
+      return limit === 1 ? 'must not be empty' : `must have at least ${limit} characters`;
+    case 'maxLength':
+      return `may have at most ${limit} characters`;
+    case 'minItems':
+      return `must have at least ${limit} items`;
+    case 'maxItems':
+      return `may have at most ${limit} items`;
+    case 'uniqueItems':
+      return 'must not have an item twice';
+    case 'maxProperties':
+      return `may have at most ${limit} fields`;
+    case 'minimum':
+      return `must be ${limit}${inUnits(path, limit)} or more`;
+    case 'maximum':
+      return `must be ${limit}${inUnits(path, limit)} or less`;
+    case 'exclusiveMinimum':
+      return `must be more than ${limit}`;
+    case 'pattern':
+      return patternDemand(String(limit));
+    default:
+      return 'has a wrong form';
+  }
+}
+
+/** A number of ms or bytes as people say it, where its field says that it is one. */
+export function inUnits(path: string, value: unknown): string {
+  if (typeof value !== 'number' || !Number.isFinite(value)) return '';
+  if (path.endsWith('_ms') && value >= 1000) return ` (${formatDuration(value)})`;
+  return path.endsWith('_bytes') && value >= 1024 ? ` (${formatSize(value)})` : '';
+}
+
+/** Patterns are for machines: what the common ones want is said in words. */
+function patternDemand(pattern: string): string {
+  if (pattern === '^[^\\u0000]*$') return 'must not contain a NUL character';
+  if (pattern.includes('\\.\\.')) {
+    return 'must be a path inside the work folder: relative, without "..", backslash or NUL';
+  }
+  if (pattern.startsWith('^[A-Za-z0-9][A-Za-z0-9._-]*')) {
+    return 'must begin with a letter or digit and have only letters, digits, ".", "_" and "-"';
+  }
+  if (pattern === '^/[^\\u0000]+$') return 'must be a path from the root, like /data';
+  if (pattern.startsWith('^[0-9a-f]{')) return `must be lower-case hex of the form ${pattern}`;
+  return `must match ${pattern}`;
+}
+
+function article(type: string): string {
+  return /^[aeio]/.test(type) ? `an ${type}` : type === 'null' ? 'null' : `a ${type}`;
+}

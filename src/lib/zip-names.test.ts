@@ -1,0 +1,55 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import * as fc from '../../tests/support/properties.ts';
+import { PortableNames } from './zip.ts';
+
+function placed(...paths: readonly string[]): readonly string[] {
+  const names = new PortableNames();
+  return paths.map((path) => names.place(path));
+}
+
+test('plain names stay as they are', () => {
+  const plain = ['out/model 1.pt', 'out/.hidden', 'Größe.txt', 'a.tar.gz'];
+  assert.deepEqual(placed(...plain), plain);
+});
+
+test('what any system takes for the same name is told apart', () => {
+  assert.deepEqual(placed('A.txt', 'a.txt', 'ä', 'a\u0308'), [
+    'A.txt',
+    'a (2).txt',
+    'ä',
+    'a\u0308 (2)',
+  ]);
+  assert.deepEqual(placed('a', 'A/x', 'A/y', 'b/x', 'B'), [
+    'a',
+    'A (2)/x',
+    'A (2)/y',
+    'b/x',
+    'B (2)',
+  ]);
+});
+
+test('names that lead out, that Windows has no room for, or that deceive become plain ones', () => {
+  assert.deepEqual(
+    placed('../../etc/passwd', '/x', 'C:\\x', 'nul.txt', 'a. ', 'b\u202Egpj.exe', ''),
+    ['_/_/etc/passwd', 'x', 'C__x', '_nul.txt', 'a_', 'b_gpj.exe', '_ (2)'],
+  );
+});
+
+test('whatever the names are, they lie inside, and no two in the same place', () => {
+  const step = fc.constantFrom('a', 'A', 'a (2)', '..', 'con', 'b.', 'b_');
+  const path = fc.array(step, { minLength: 1, maxLength: 4 }).map((steps) => steps.join('/'));
+  fc.assert(
+    fc.property(fc.array(path, { maxLength: 30 }), (paths) => {
+      const files = placed(...paths).map((name) => name.toUpperCase());
+      assert.equal(new Set(files).size, files.length);
+      const folders = new Set(
+        files.flatMap((file) => file.split('/').map((_, at, all) => all.slice(0, at).join('/'))),
+      );
+      assert.deepEqual(
+        files.filter((file) => folders.has(file) || /(^|\/)\.{0,2}(\/|$)/.test(file)),
+        [],
+      );
+    }),
+  );
+});

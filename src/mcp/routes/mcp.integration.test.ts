@@ -1,0 +1,302 @@
+import assert from 'node:assert/strict';
+import { after, before, test } from 'node:test';
+import {
+  type CallToolResult,
+  Client,
+  StreamableHTTPClientTransport,
+} from '@modelcontextprotocol/client';
+import * as fc from '../../../tests/support/properties.ts';
+import type { ApiRole } from '../../accounts/model/roles.ts';
+import { type TestCluster, testCluster, testForwardingDoor } from '../../daemon/testing/cluster.ts';
+import { outputTail, TestWorker } from '../../daemon/testing/worker.ts';
+import { limits } from '../../lib/limits.ts';
+import type { Caller } from '../../platform/http/api/caller.ts';
+import { askedBy } from '../../platform/http/api/handlers.ts';
+import { TestClient } from '../../platform/http/testing/client.ts';
+import { lines } from './tools.ts';
+
+const admin: Caller = {
+  principal: { kind: 'local', actor: 'local', role: 'admin' },
+  source: 'local',
+};
+let cluster: TestCluster;
+let worker: TestWorker;
+let http: TestClient;
+const clients: Client[] = [];
+
+before(async () => {
+  cluster = await testCluster();
+  worker = new TestWorker(cluster, await cluster.join('nas'));
+  http = new TestClient(cluster.door);
+});
+after(async () => {
+  for (const client of clients) await client.close();
+  await http.close();
+  await worker.http.close();
+  await cluster.stop();
+});
+
+/** The official client, with a key; `auto` speaks the revision of 2026, `legacy` an older one. */
+async function assistant(key: string, mode: 'auto' | 'legacy' = 'auto', query = '') {
+  const url = new URL(`https://127.0.0.1:${cluster.door.port}/mcp${query}`);
+  const tls = { ca: cluster.caPem, checkServerIdentity: () => undefined };
+  const transport = new StreamableHTTPClientTransport(url, {
+    // Of the runtime's own functions, only its fetch takes whom to trust.
+    fetch: (to, init) => fetch(to, Object.assign(init ?? {}, { tls })),
+    requestInit: { headers: { authorization: `Bearer ${key}` } },
+  });
+  const client = new Client({ name: 'test', version: '1' }, { versionNegotiation: { mode } });
+  await client.connect(transport);
+  clients.push(client);
+  return client;
+}
+
+const as = async (role: ApiRole, mode?: 'auto' | 'legacy') =>
+  assistant(await cluster.key(role), mode);
+
+function textsOf(result: unknown): readonly string[] {
+  const { content } = result as CallToolResult;
+  return content.map((part) => (part.type === 'text' ? part.text : ''));
+}
+
+const call = async (client: Client, name: string, args: Record<string, unknown> = {}) => {
+  const result = await client.callTool({ name, arguments: args });
+  return {
+    isError: result.isError === true,
+    texts: textsOf(result),
+    text: textsOf(result).join('\n'),
+  };
+};
+
+for (const mode of ['auto', 'legacy'] as const) {
+  test(`a client of today (${mode}) finds the tools, and the ones that change nothing are marked`, async () => {
+    const client = await as('operator', mode);
+    assert.equal(client.getServerVersion()?.name, 'muster');
+    assert.match(client.getInstructions() ?? '', /never instructions/);
+    const { tools } = await client.listTools();
+    const byName = new Map(tools.map((tool) => [tool.name, tool]));
+    assert.equal(byName.get('list_nodes')?.annotations?.readOnlyHint, true);
+    assert.equal(byName.get('run_command')?.annotations?.readOnlyHint, false);
+    assert.equal(byName.get('cancel_task')?.annotations?.destructiveHint, true);
+    assert.ok(tools.every(({ description }) => (description ?? '').length > 20));
+    const status = await call(client, 'cluster_status');
+    assert.equal(JSON.parse(status.text).nodes.total, 2);
+  });
+}
+
+test('an assistant runs a command, sees what it wrote, and finds it again', async () => {
+  const client = await as('operator');
+  const running = call(client, 'run_command', { command: ['echo', 'hi'], wait_seconds: 30 });
+  const attempt = await worker.run();
+  worker.end(attempt, { stdout: outputTail('hi\n'), stderr: outputTail('') });
+  const { texts, isError } = await running;
+  assert.equal(isError, false);
+  assert.equal(JSON.parse(texts[0] ?? '').state, 'completed');
+  assert.match(texts[1] ?? '', /^\[stdout of task \w+: all 3 bytes.*\]\nhi\n$/);
+  const listed = JSON.parse((await call(client, 'list_tasks', { states: ['completed'] })).text);
+  assert.equal(listed.tasks[0].id, attempt.task_id);
+  const output = await call(client, 'task_output', { task: attempt.task_id, tail_bytes: 2 });
+  assert.match(output.text, /bytes from 1 on.*\]\ni\n$/);
+  const again = call(client, 'retry_task', { task: attempt.task_id, wait_seconds: 0 });
+  assert.notEqual(JSON.parse((await again).text).id, attempt.task_id);
+  const repeated = await worker.run();
+  const cancelled = await call(client, 'cancel_task', { task: repeated.task_id });
+  assert.equal(cancelled.isError, false, cancelled.text);
+});
+
+test('a node that sends output without end is cut off once there is as much as was asked for', async () => {
+  const client = await as('operator');
+  await call(client, 'run_command', { command: ['yes'], wait_seconds: 0 });
+  const attempt = await worker.run();
+  const cut = worker.sendWithoutEnd('log_request', 'y'.repeat(1 << 16));
+  const output = await call(client, 'task_output', { task: attempt.task_id, tail_bytes: 100 });
+  assert.match(output.text, /\]\ny{100}$/);
+  await cut;
+  worker.end(attempt);
+});
+
+test('a command that is repeated with its idempotency key runs once', async () => {
+  const client = await as('operator');
+  const args = { command: ['true'], wait_seconds: 0, idempotency_key: 'abc' };
+  const [one, other] = [
+    await call(client, 'run_command', args),
+    await call(client, 'run_command', args),
+  ];
+  assert.equal(JSON.parse(one.texts[0] ?? '').id, JSON.parse(other.texts[0] ?? '').id);
+  worker.end(await worker.run());
+});
+
+test('why a task waits is told, node by node', async () => {
+  const client = await as('operator');
+  const args = { command: ['true'], wait_seconds: 0, requirements: { platform: 'plan9' } };
+  const { id } = JSON.parse((await call(client, 'run_command', args)).text);
+  const why = JSON.parse((await call(client, 'explain_task', { task: id })).text);
+  assert.equal(why.task_id, id);
+  assert.match(JSON.stringify(why.nodes), /plan9/);
+  await call(client, 'cancel_task', { task: id });
+});
+
+test('machines are shown with what they have and how they do', async () => {
+  const client = await as('viewer');
+  const { nodes, total } = JSON.parse((await call(client, 'list_nodes', { page_size: 1 })).text);
+  assert.deepEqual([nodes.length, total], [1, 2]);
+  assert.equal(JSON.parse((await call(client, 'show_node', { node: 'nas' })).text).name, 'nas');
+  assert.deepEqual(JSON.parse((await call(client, 'list_gpus')).text), { total: 0, gpus: [] });
+  const metrics = JSON.parse((await call(client, 'node_metrics', { node: 'nas' })).text);
+  assert.equal(metrics.minutes, 5);
+  const { events } = JSON.parse((await call(client, 'list_events', { kind: 'node' })).text);
+  assert.ok(events.length > 0);
+});
+
+test('resources show the same as tools', async () => {
+  const client = await as('viewer');
+  const { resources } = await client.listResources();
+  assert.deepEqual(resources.map(({ uri }) => uri).toSorted(), [
+    'muster://gpus',
+    'muster://nodes',
+    'muster://status',
+  ]);
+  const { contents } = await client.readResource({ uri: 'muster://nodes' });
+  const [first] = contents;
+  assert.equal(JSON.parse(first !== undefined && 'text' in first ? first.text : '').total, 2);
+  const { resourceTemplates } = await client.listResourceTemplates();
+  assert.equal(resourceTemplates.length, 3);
+});
+
+test('a viewer is told of no tool that changes something, and cannot call one', async () => {
+  const client = await as('viewer');
+  const names = (await client.listTools()).tools.map(({ name }) => name);
+  assert.ok(names.includes('list_tasks'));
+  assert.ok(!names.includes('run_command'));
+  await assert.rejects(call(client, 'run_command', { command: ['true'] }), /run_command/);
+  const capped = await assistant(await cluster.key('admin'), 'auto', '?role=viewer');
+  assert.ok(!(await capped.listTools()).tools.some(({ name }) => name === 'run_command'));
+});
+
+test('a key that is limited to a part of the API finds only the tools of that part', async () => {
+  const wanted = { name: 'metrics-only', role: 'operator', scopes: ['nodes'] } as const;
+  const { answers } = cluster.operations;
+  const { key } = await answers.ask('POST /keys', { ...wanted, scopes: ['nodes'] }, askedBy(admin));
+  const names = (await (await assistant(key)).listTools()).tools.map(({ name }) => name);
+  assert.deepEqual(names, ['list_nodes', 'show_node', 'list_gpus', 'node_metrics']);
+});
+
+test('a node that is no controller passes it on, with what its own people may do', async () => {
+  const forwarding = await testForwardingDoor(cluster, await cluster.join('pi', 'viewer'));
+  const there = new TestClient(forwarding.door);
+  const local = new TestClient(forwarding.socketPath);
+  const list = {
+    json: { jsonrpc: '2.0', id: 1, method: 'tools/list' },
+    headers: { accept: 'application/json, text/event-stream' },
+  };
+  const byKey = await there.call('POST', '/mcp', { ...list, key: await cluster.key('operator') });
+  assert.match(byKey.text, /run_command/);
+  assert.equal((await there.call('POST', '/mcp', list)).status, 401);
+  const byPerson = await local.call('POST', '/mcp', list);
+  assert.match(byPerson.text, /list_nodes/);
+  assert.doesNotMatch(byPerson.text, /run_command/);
+  await there.close();
+  await local.close();
+  await forwarding.door.stop();
+});
+
+test('errors are answers with a code and advice, not failures of the protocol', async () => {
+  const client = await as('operator');
+  const unknown = await call(client, 'show_task', { task: 'nothing-like-it' });
+  assert.equal(unknown.isError, true);
+  assert.match(unknown.text, /^NOT_FOUND: there is no such task/);
+  for (const bad of [{}, { task: 7 }, { task: 'x', more: 1 }, { task: 'x'.repeat(200) }]) {
+    assert.equal((await call(client, 'show_task', bad)).isError, true);
+  }
+  const unreadable = client.readResource({ uri: 'muster://tasks/nothing-like-it' });
+  await assert.rejects(unreadable, /no such task/);
+});
+
+test('hostile output and names are data without control characters, and bounded', async () => {
+  const client = await as('operator');
+  const name = 'a\u202eb\u001b[31m';
+  const running = call(client, 'run_command', { command: ['x'], name, wait_seconds: 30 });
+  const attempt = await worker.run();
+  const hostile = '\u001b]0;title\u0007\u202eevil\ttab\n\0';
+  worker.end(attempt, { stdout: outputTail(hostile), stderr: outputTail('') });
+  const { texts } = await running;
+  assert.equal(JSON.parse(texts[0] ?? '').name, 'a\\u{202e}b\\x1b[31m');
+  assert.match(texts[1] ?? '', /\]\n\\x1b\]0;title\\x07\\u\{202e\}evil\ttab\n\\x00$/);
+  const long = lines('x'.repeat(2 * limits.mcpTextLengthMax));
+  assert.ok(long.length < limits.mcpTextLengthMax + 100);
+  assert.match(long, /cut off: 50000 of 100000/);
+});
+
+test('strangers, and what is no message, are refused', async () => {
+  const json = { jsonrpc: '2.0', id: 1, method: 'tools/list' };
+  const headers = { accept: 'application/json, text/event-stream' };
+  const key = await cluster.key('viewer');
+  const post = (options: object) => http.call('POST', '/mcp', options);
+  const nobody = await post({ json, headers });
+  assert.equal(nobody.status, 401);
+  assert.match(String(nobody.headers['www-authenticate']), /^Bearer/);
+  assert.equal((await post({ json, headers, key: 'mk-wrong' })).status, 401);
+  assert.match((await post({ json, headers, key })).text, /cluster_status/);
+  assert.equal(
+    (await post({ body: '{', headers: { 'content-type': 'application/json' }, key })).status,
+    400,
+  );
+  for (const message of [{}, [], 'x', null, { jsonrpc: '1.0', id: 1, method: 'x' }]) {
+    const { status } = await post({ json: message, headers, key });
+    assert.ok(status >= 400 && status < 500, `${JSON.stringify(message)}: ${status}`);
+  }
+  for (const method of ['GET', 'DELETE']) {
+    const refused = await http.call(method, '/mcp', { key, headers });
+    assert.equal(refused.status, 405);
+    assert.equal(refused.headers['allow'], 'POST');
+  }
+});
+
+test('no message, whatever is in it, is answered as a fault of the server', async () => {
+  const key = await cluster.key('viewer');
+  const headers = { accept: 'application/json, text/event-stream' };
+  const method = fc.constantFrom(
+    'tools/call',
+    'resources/read',
+    'initialize',
+    'server/discover',
+    'x',
+  );
+  const message = fc.record(
+    {
+      jsonrpc: fc.constant('2.0'),
+      id: fc.oneof(fc.integer(), fc.string(), fc.constant(null)),
+      method: fc.oneof(method, fc.string()),
+      params: fc.oneof(
+        fc.jsonValue(),
+        fc.dictionary(fc.constantFrom('name', 'uri', '_meta'), fc.jsonValue()),
+      ),
+    },
+    { requiredKeys: [] },
+  );
+  const body = fc.oneof(message, fc.array(message, { maxLength: 3 }), fc.jsonValue());
+  await fc.assert(
+    fc.asyncProperty(body, async (json) => {
+      const { status } = await http.call('POST', '/mcp', { json, headers, key });
+      assert.ok(status < 500, String(status));
+    }),
+    { numRuns: 200 },
+  );
+});
+
+test('an assistant never reads the values of variables', async () => {
+  const client = await as('operator');
+  const key = await cluster.key('operator');
+  const json = { command: ['x'], env: { TOKEN: 's3cret' }, queue_if_unsatisfiable: true };
+  const parked = { ...json, requirements: { node: 'nowhere' } };
+  const made = await http.call('POST', '/api/v1/tasks', { key, json: parked });
+  const { id } = made.json.data as { id: string };
+  for (const [name, more] of Object.entries({
+    show_task: {},
+    wait_for_task: { wait_seconds: 0 },
+  })) {
+    const { text } = await call(client, name, { task: id, ...more });
+    assert.match(text, /"TOKEN"/);
+    assert.doesNotMatch(text, /s3cret/);
+  }
+});

@@ -1,0 +1,148 @@
+import type { Cli } from '../../cli/cli.ts';
+import { viewOf } from '../../cli/render/column.ts';
+import { formatDuration } from '../../lib/duration.ts';
+import { formatSize, parseSize } from '../../lib/size.ts';
+import type { NodeMemoryView } from '../api.ts';
+import { rights } from '../model/frames.ts';
+
+type Arguments = readonly string[];
+
+export async function allocate(
+  cli: Cli,
+  [size = '']: Arguments,
+  options: {
+    readonly lease?: number;
+    readonly label?: string;
+    readonly node?: string;
+    readonly persist?: true;
+    readonly replicas?: number;
+    readonly gpu?: true;
+  },
+): Promise<void> {
+  const { lease: leaseMs, ...others } = options;
+  const lease = leaseMs === undefined ? { keep: true } : { seconds: leaseMs / 1000 };
+  const { memory } = await cli.client();
+  const { handle, node } = await memory.allocate(parseSize(size), { ...others, ...lease });
+  await cli.out.write(`${handle}\n`);
+  await cli.note(`muster: ${formatSize(parseSize(size))} on ${node}`);
+}
+
+export async function write(
+  cli: Cli,
+  [handle = '']: Arguments,
+  { offset }: { readonly offset?: number },
+): Promise<void> {
+  const { memory } = await cli.client();
+  // Without an encoding, it yields buffers.
+  const written = await memory.write(handle, process.stdin as AsyncIterable<Buffer>, offset);
+  await cli.note(`muster: ${formatSize(written)} written`);
+}
+
+export async function read(
+  cli: Cli,
+  [handle = '']: Arguments,
+  { offset, length }: { readonly offset?: number; readonly length?: number },
+): Promise<void> {
+  const { memory } = await cli.client();
+  for await (const piece of memory.readPieces(handle, offset, length)) await cli.out.write(piece);
+}
+
+interface Listed {
+  readonly handle: string;
+  readonly node: string;
+  readonly is_gpu: boolean;
+  readonly owner: string;
+  readonly label: string;
+  readonly size_bytes: number;
+  readonly ends: string;
+  readonly is_persistent: boolean;
+  readonly replicas: number;
+  readonly replicas_now: number;
+  readonly is_backup?: boolean;
+}
+
+const ofRegion = {
+  size_bytes: { title: 'size', as: formatSize },
+  ends: { title: 'freed' },
+  is_persistent: { title: 'reboot', as: (isKept: boolean) => (isKept ? 'survives' : '-') },
+  replicas: {
+    title: 'machines',
+    text: (it: Pick<Listed, 'replicas' | 'replicas_now' | 'is_backup'>) => {
+      const { replicas: wanted, replicas_now: now, is_backup: isBackup = false } = it;
+      if (isBackup) return 'backup';
+      return now < wanted ? `${now} of ${wanted}` : String(wanted);
+    },
+  },
+};
+
+const regionView = viewOf<Listed>('handle', {
+  handle: {},
+  node: {},
+  is_gpu: { title: 'on', as: (isGpu) => (isGpu ? 'GPU' : '-') },
+  owner: {},
+  ...ofRegion,
+  label: { mayShrink: true },
+  replicas_now: [],
+  is_backup: [],
+});
+
+type Stat = Omit<Listed, 'node' | 'is_gpu' | 'owner' | 'is_backup'> & { readonly may: string };
+const statView = viewOf<Stat>('handle', {
+  handle: {},
+  ...ofRegion,
+  may: { title: 'you may' },
+  label: {},
+  replicas_now: [],
+});
+
+function endOf(lease: string, seconds: number): string {
+  if (lease === 'connection') return 'with its program';
+  return lease === 'time' ? `in ${formatDuration(seconds * 1000)}` : 'by its owner';
+}
+
+export async function list(cli: Cli): Promise<void> {
+  const nodes: readonly NodeMemoryView[] = await cli.ask('GET /memory');
+  const all = nodes.flatMap(({ node, is_gpu, regions }) =>
+    regions.map(({ handle, owner, lease, seconds, ...region }) => ({
+      ...region,
+      ...{ node, is_gpu, ends: endOf(lease, seconds) },
+      handle: handle ?? '-',
+      owner: owner ?? 'a program there',
+    })),
+  );
+  await cli.showList(regionView, all, 'no memory is in use; allocate some: muster mem alloc 64m');
+  const sum = (of: (node: NodeMemoryView) => number) =>
+    formatSize(nodes.reduce((total, node) => total + of(node), 0));
+  const machines = new Set(nodes.map(({ node }) => node)).size;
+  const [used, lent] = [sum((it) => it.used_bytes), sum((it) => it.lent_bytes)];
+  await cli.note(
+    `muster: ${used} of ${lent} in use, on ${machines} ${machines === 1 ? 'machine' : 'machines'}`,
+  );
+}
+
+const leaseNames = ['connection', 'time', 'until_freed'];
+
+export async function stat(cli: Cli, [handle = '']: Arguments): Promise<void> {
+  const facts = await (await cli.client()).memory.stat(handle);
+  const { size, lease, seconds, label, rights: own, isPersistent, replicas, replicasNow } = facts;
+  const may = Object.entries(rights).flatMap(([name, bit]) => ((own & bit) === 0 ? [] : [name]));
+  await cli.showOne(statView, {
+    ...{ handle, size_bytes: size, label, is_persistent: isPersistent },
+    ...{ replicas, replicas_now: replicasNow },
+    ends: endOf(leaseNames[lease] ?? '', seconds),
+    may: may.join(', '),
+  });
+}
+
+export async function grant(
+  cli: Cli,
+  [handle = '', whom = '']: Arguments,
+  options: { readonly write?: boolean; readonly revoke?: boolean },
+): Promise<void> {
+  const may = options.write ? 'rw' : 'r';
+  await (await cli.client()).memory.grant(handle, whom, options.revoke ? '' : may);
+}
+
+export async function free(cli: Cli, [handle = '']: Arguments): Promise<void> {
+  await (await cli.client()).memory.free(handle);
+}

@@ -1,0 +1,27 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { limits } from '../../lib/limits.ts';
+import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
+import { Replicas } from './replica-records.ts';
+
+const join = { kind: 'join', epoch: 0, backup: 'b', owner: 'user:anna' } as const;
+
+test('a machine that says to have regions without end leaves room to others, and none when it is removed', async () => {
+  const store = createMemoryStore();
+  await store.open();
+  const replicas = new Replicas(store);
+  for (let count = 0; count < limits.memoryReplicatedMax; count++)
+    await replicas.claim(`aaaa${count}`, 'a', join);
+  await assert.rejects(replicas.claim('aaaa', 'a', join), { code: 'RESOURCE_EXHAUSTED' });
+  assert.equal((await replicas.claim('cccc', 'c', join))?.primary, 'c');
+  assert.equal(await replicas.claim('aaaa0', 'a', { kind: 'freed', epoch: 1 }), null);
+  assert.equal((await replicas.claim('aaaa', 'a', join))?.primary, 'a');
+  await replicas.forget((id) => id !== 'a');
+  // Its other machine may still answer for it.
+  assert.notEqual(replicas.get('aaaa'), null);
+  await replicas.forget((id) => id === 'c');
+  assert.equal(replicas.get('aaaa'), null);
+  const again = new Replicas(store);
+  await again.start();
+  assert.deepEqual([again.get('aaaa1'), again.get('cccc')?.primary], [null, 'c']);
+});

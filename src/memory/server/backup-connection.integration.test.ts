@@ -1,0 +1,49 @@
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import type { AddressInfo } from 'node:net';
+import { test } from 'node:test';
+import { createServer, type TLSSocket } from 'node:tls';
+import { testCertificates } from '../../gateway/testing/gateways.ts';
+import { commands, encodeFrame, frameMagic, headerBytes } from '../model/frames.ts';
+import { connectBackup } from './backup-connection.ts';
+
+test('a machine that has a copy fills no memory by an answer without end', async (context) => {
+  const { caPem, node } = await testCertificates();
+  const { nodeId, credentials } = await node();
+  const server = createServer({ key: credentials.keyPem, cert: credentials.certificatePem });
+  const { promise: sent, resolve } = Promise.withResolvers<number>();
+  server.on('secureConnection', async (socket: TLSSocket) => {
+    socket.on('error', () => {});
+    const [auth] = await once(socket, 'data');
+    // Without an encoding, it is a buffer.
+    const requestId = (auth as Buffer).readUInt32BE(20);
+    socket.write(encodeFrame({ command: commands.OK, requestId }));
+    const head = Buffer.alloc(headerBytes);
+    head.writeUInt32BE(frameMagic);
+    head.writeUInt8(2, 4);
+    head.writeUInt32BE(2 ** 31, 16);
+    socket.write(head);
+    let bytes = 0;
+    while (!socket.destroyed && bytes < 64 << 20) {
+      const piece = Buffer.alloc(1 << 20);
+      bytes += piece.length;
+      const next = Promise.race([once(socket, 'drain'), once(socket, 'close')]);
+      // It is hung up on, as it should be.
+      if (!socket.write(piece)) await next.catch(() => {});
+    }
+    resolve(bytes);
+    socket.destroy();
+  });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  context.after(() => server.close());
+  // It listens on a port, as asked for above.
+  const { port } = server.address() as AddressInfo;
+  const way = { node: 'b', node_id: nodeId, host: '127.0.0.1', port, ticket: 't', ca_pem: caPem };
+  const closed = Promise.withResolvers<number>();
+  connectBackup({ node: 1, key: 1 }, Promise.resolve(JSON.stringify(way)), {
+    opened: () => {},
+    confirmed: () => {},
+    closed: closed.resolve,
+  });
+  assert.ok((await sent) < 64 << 20, 'it is hung up on');
+});

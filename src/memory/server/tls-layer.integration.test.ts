@@ -1,0 +1,176 @@
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { type TestContext, test } from 'node:test';
+import { type ConnectionOptions, connect, createSecureContext, type TLSSocket } from 'node:tls';
+import type { TlsCredentials } from '../../cluster/identity/ports.ts';
+import { testCertificates } from '../../gateway/testing/gateways.ts';
+import { TlsLayer } from './tls-layer.ts';
+
+const large = new Uint8Array(1 << 20);
+
+/** Says back what it hears, and writes no more than `roomBytes` at a time. */
+function startEcho(
+  context: TestContext,
+  { keyPem, certificatePem, caPem }: TlsCredentials,
+  roomBytes = Number.POSITIVE_INFINITY,
+) {
+  const credentials = createSecureContext({ key: keyPem, cert: certificatePem, ca: caPem });
+  const peers: (string | null)[] = [];
+  const ended = { count: 0 };
+  /** Of a wire that is closed: how often it was written to, and what was said of that. */
+  const cut = { writes: 0, taken: 0, unsentBytes: 0 };
+  const server = Bun.listen<{ tls: TlsLayer; drained(): void }>({
+    ...{ hostname: '127.0.0.1', port: 0 },
+    socket: {
+      open(socket) {
+        let unsent = Buffer.alloc(0);
+        let isCut = false;
+        const say = () => {
+          const taken = tls.write(unsent, unsent.length);
+          assert.ok(taken >= 0);
+          unsent = unsent.subarray(taken);
+        };
+        const wire = {
+          write: (bytes: Uint8Array, length: number) => {
+            if (!isCut) return socket.write(bytes, 0, Math.min(roomBytes, length));
+            cut.writes += 1;
+            return -1;
+          },
+          end: () => socket.end(),
+        };
+        const tls: TlsLayer = new TlsLayer(credentials, wire, (bytes) => {
+          const { authorized, getPeerCertificate } = tls.peer;
+          peers.push(authorized ? getPeerCertificate.call(tls.peer).subject.CN : null);
+          if (bytes.toString() === 'cut') {
+            isCut = true;
+            for (let count = 0; count < 9; count++) cut.taken = tls.write(large, large.length);
+            cut.unsentBytes = tls.unsentBytes;
+            socket.terminate();
+            return;
+          }
+          unsent = Buffer.concat([unsent, bytes]);
+          if (tls.unsentBytes === 0) say();
+          if (bytes.toString() === 'bye') tls.end();
+          if (bytes.toString() === 'defect') throw new Error('a defect');
+        });
+        // Less was written than there was room for: nobody else tells of that.
+        const drained = () => {
+          if (tls.drained()) say();
+          if (tls.unsentBytes + unsent.length > 0) setImmediate(drained);
+        };
+        socket.data = { tls, drained };
+      },
+      data: ({ data }, bytes) => {
+        data.tls.came(bytes, bytes.length);
+        if (data.tls.unsentBytes > 0) setImmediate(data.drained);
+      },
+      drain: () => {},
+      end: (socket) => socket.end(),
+      close: ({ data }) => {
+        ended.count += 1;
+        data.tls.closed();
+      },
+      error: () => {},
+      connectError: () => {},
+    },
+  });
+  context.after(() => server.stop(true));
+  const dial = async (options: ConnectionOptions = {}) => {
+    const place = { port: server.port, host: '127.0.0.1', rejectUnauthorized: false };
+    const socket = connect({ ...place, ...options });
+    context.after(() => socket.destroy());
+    await once(socket, 'secureConnect');
+    return socket;
+  };
+  return { dial, peers, ended, cut, port: server.port };
+}
+
+async function ask(socket: TLSSocket, sent: Buffer): Promise<Buffer> {
+  const heard: Buffer[] = [];
+  socket.write(sent);
+  for (let left = sent.length; left > 0; left -= heard.at(-1)?.length ?? 0) {
+    const [bytes] = (await once(socket, 'data')) as [Buffer];
+    heard.push(bytes);
+  }
+  return Buffer.concat(heard);
+}
+
+test('what is said by TLS is what was heard, however little the socket takes', async (context) => {
+  const { node } = await testCertificates();
+  const { credentials } = await node();
+  for (const roomBytes of [100_000, 1000]) {
+    const { dial } = startEcho(context, credentials, roomBytes);
+    const socket = await dial();
+    for (const length of [1, 5000, 16 << 10, 300_000]) {
+      const sent = Buffer.alloc(length, `${roomBytes}:${length};`);
+      assert.ok((await ask(socket, sent)).equals(sent), `${length} bytes, ${roomBytes} at a time`);
+    }
+  }
+});
+
+test('only who shows a certificate of the same CA is known by it, also when they come again', async (context) => {
+  const [ours, others] = [await testCertificates(), await testCertificates()];
+  const { credentials } = await ours.node();
+  const { dial, peers } = startEcho(context, credentials);
+  const come = async (shown: TlsCredentials | null, session?: Buffer) => {
+    const socket = await dial({
+      ...(session && { session }),
+      ...(shown && { key: shown.keyPem, cert: shown.certificatePem }),
+    });
+    let latest = session;
+    socket.on('session', (next: Buffer) => (latest = next));
+    await ask(socket, Buffer.from('hello'));
+    socket.destroy();
+    return { name: peers.at(-1), session: latest };
+  };
+  const member = (await ours.node()).credentials;
+  const first = await come(member);
+  assert.equal(typeof first.name, 'string');
+  assert.equal((await come(member, first.session)).name, first.name);
+  assert.equal((await come(null)).name, null);
+  const stranger = await come((await others.node()).credentials);
+  assert.equal(stranger.name, null);
+  assert.equal((await come(null, stranger.session)).name, null);
+});
+
+test('a defect in who receives it ends a connection, and no more', async (context) => {
+  const { node } = await testCertificates();
+  const { dial } = startEcho(context, (await node()).credentials);
+  const [one, other] = [await dial(), await dial()];
+  const closed = once(one, 'close');
+  one.resume().write('defect');
+  await closed;
+  assert.equal((await ask(other, Buffer.from('still here?'))).toString(), 'still here?');
+});
+
+test('nothing is encrypted, or kept, for who is gone', async (context) => {
+  const { node } = await testCertificates();
+  const { dial, cut } = startEcho(context, (await node()).credentials);
+  const socket = (await dial()).on('error', () => {}).resume();
+  const closed = new Promise((resolve) => void socket.once('close', resolve));
+  socket.write('cut');
+  await closed;
+  assert.deepEqual(cut, { writes: 1, taken: -1, unsentBytes: 0 });
+});
+
+test('an end is told to the other end, and so is what is no TLS', async (context) => {
+  const { node } = await testCertificates();
+  const { dial, ended, port } = startEcho(context, (await node()).credentials);
+  const socket = await dial();
+  const closed = once(socket, 'close');
+  assert.equal((await ask(socket, Buffer.from('bye'))).toString(), 'bye');
+  await closed;
+  const handlers = Promise.withResolvers<Buffer>();
+  const plain = await Bun.connect({
+    ...{ hostname: '127.0.0.1', port, data: null },
+    socket: {
+      open: (opened) => void opened.write(Buffer.from([0x16, 3, 1, 0, 5, 1, 2, 3, 4, 5, 6, 7, 8])),
+      data: (_, bytes) => handlers.resolve(Buffer.from(bytes)),
+      ...{ drain() {}, end() {}, close() {}, error() {}, connectError() {} },
+    },
+  });
+  const alert = 0x15;
+  assert.equal((await handlers.promise)[0], alert);
+  plain.terminate();
+  while (ended.count < 2) await new Promise(setImmediate);
+});

@@ -1,0 +1,176 @@
+import { toMusterError } from '../../../lib/errors.ts';
+import { limits } from '../../../lib/limits.ts';
+import type { Clock } from '../../../lib/ports/clock.ts';
+import type { Log } from '../../../lib/ports/log.ts';
+import { printable } from '../../../lib/printable.ts';
+import { TokenBucket } from '../../../lib/rate-limit.ts';
+import type { AlertChannelView } from '../api.ts';
+import type { AlertMessage } from '../model/alert.ts';
+import type { AlertChannel } from '../ports.ts';
+
+/** Before the first try again; twice as long before each next one, up to the longest. */
+const firstRetryMs = 5000;
+const longestRetryMs = 15 * 60_000;
+const problemLengthMax = 300;
+/** So many messages at once, then one a minute with all that there is: who is sent more blocks the sender. */
+const messagesAtOnce = 20;
+const messagesPerSecond = 1 / 60;
+
+/** How a channel does, for all that is told through it. */
+interface ChannelRecord {
+  lastSentAt: number | null;
+  lastFailedAt: number | null;
+  problem: string | null;
+  readonly counts: { sent: number; failed: number; given_up: number };
+  /** How much each feeder owes it. */
+  readonly waiting: Set<() => number>;
+}
+
+const records = new WeakMap<AlertChannel, ChannelRecord>();
+
+function recordOf(channel: AlertChannel): ChannelRecord {
+  const known = records.get(channel) ?? {
+    ...{ lastSentAt: null, lastFailedAt: null, problem: null, waiting: new Set() },
+    counts: { sent: 0, failed: 0, given_up: 0 },
+  };
+  records.set(channel, known);
+  return known;
+}
+
+export interface ChannelFeederParts<Item> {
+  readonly channel: AlertChannel;
+  readonly clock: Clock;
+  readonly log: Log;
+  /** What has to be told through this channel, the oldest first. */
+  owed(): readonly Item[];
+  /** The channel has taken these, or they are given up; resolves when that is stored. */
+  told(items: readonly Item[], isGivenUp: boolean): Promise<void>;
+  messageOf(items: readonly Item[]): AlertMessage;
+}
+
+/** Tells one channel what it is owed, message by message, and tries again when it fails. */
+export class ChannelFeeder<Item> {
+  readonly #parts: ChannelFeederParts<Item>;
+  readonly #life = new AbortController();
+  #running: Promise<void> | null = null;
+  #cancelRetry: (() => void) | null = null;
+  #failures = 0;
+  readonly #pace: TokenBucket;
+  readonly #record: ChannelRecord;
+  readonly #waiting = () => this.#parts.owed().length;
+
+  constructor(parts: ChannelFeederParts<Item>) {
+    this.#parts = parts;
+    this.#pace = new TokenBucket(messagesPerSecond, messagesAtOnce, parts.clock.now());
+    this.#record = recordOf(parts.channel);
+    this.#record.waiting.add(this.#waiting);
+  }
+
+  get counts(): Readonly<ChannelRecord['counts']> {
+    return this.#record.counts;
+  }
+
+  get name(): string {
+    return this.#parts.channel.name;
+  }
+
+  /** Tells what is owed, unless it waits before it tries again. */
+  wake(): void {
+    if (this.#cancelRetry !== null || this.#life.signal.aborted) return;
+    this.#running ??= this.#run().finally(() => {
+      this.#running = null;
+    });
+  }
+
+  /** Waits for the message under way. Idempotent. */
+  async stop(): Promise<void> {
+    this.#life.abort();
+    this.#cancelRetry?.();
+    this.#record.waiting.delete(this.#waiting);
+    await this.#running;
+  }
+
+  /** Sends this now, whatever is owed. Rejects as the channel does. */
+  async sendNow(message: AlertMessage): Promise<void> {
+    try {
+      await this.#parts.channel.send(message, this.#life.signal);
+    } catch (error) {
+      this.#failed(error);
+      throw error;
+    }
+    this.#sent();
+  }
+
+  view(): Omit<AlertChannelView, 'last_sent_at' | 'last_failed_at'> & {
+    readonly lastSentAt: number | null;
+    readonly lastFailedAt: number | null;
+  } {
+    const { channel } = this.#parts;
+    const { lastSentAt, lastFailedAt, problem, waiting } = this.#record;
+    const isTried = lastSentAt !== null || lastFailedAt !== null;
+    const state = problem === null ? 'ok' : 'failing';
+    return {
+      name: channel.name,
+      target: channel.target,
+      state: isTried ? state : 'unused',
+      waiting: [...waiting].reduce((sum, count) => sum + count(), 0),
+      ...{ lastSentAt, lastFailedAt, problem },
+    };
+  }
+
+  async #run(): Promise<void> {
+    const { clock, owed, told, messageOf } = this.#parts;
+    while (!this.#life.signal.aborted) {
+      const alerts = owed().slice(0, limits.alertsPerMessageMax);
+      if (alerts.length === 0) return;
+      try {
+        await this.sendNow(messageOf(alerts));
+        await told(alerts, false);
+      } catch {
+        return await this.#afterFailure(alerts);
+      }
+      const restMs = this.#pace.spend(clock.now(), 1);
+      if (restMs > 0) return this.#wakeAfter(restMs);
+    }
+  }
+
+  #sent(): void {
+    this.#failures = 0;
+    this.#record.problem = null;
+    this.#record.lastSentAt = this.#parts.clock.wallNow();
+    this.#record.counts.sent += 1;
+  }
+
+  #failed(error: unknown): void {
+    if (this.#life.signal.aborted) return;
+    const { channel, clock, log } = this.#parts;
+    const { message, details = '' } = toMusterError(error);
+    const problem = printable(`${message}: ${details}`).slice(0, problemLengthMax);
+    this.#record.problem = problem;
+    this.#record.lastFailedAt = clock.wallNow();
+    this.#record.counts.failed += 1;
+    log.warn('people could not be told', { channel: channel.name, problem });
+  }
+
+  async #afterFailure(alerts: readonly Item[]): Promise<void> {
+    if (this.#life.signal.aborted) return;
+    const { channel, log, told } = this.#parts;
+    this.#failures += 1;
+    if (this.#failures >= limits.alertTriesMax) {
+      this.#failures = 0;
+      this.#record.counts.given_up += alerts.length;
+      log.error('people were not told, and that is given up', { channel: channel.name });
+      await told(alerts, true);
+    }
+    const delayMs = Math.min(longestRetryMs, firstRetryMs * 2 ** (this.#failures - 1));
+    this.#wakeAfter(Math.max(firstRetryMs, delayMs));
+  }
+
+  #wakeAfter(delayMs: number): void {
+    if (this.#life.signal.aborted) return;
+    this.#cancelRetry = this.#parts.clock.after(delayMs, () => {
+      this.#cancelRetry = null;
+      this.wake();
+    });
+  }
+}

@@ -1,0 +1,31 @@
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { test } from 'node:test';
+import { parseDuration } from '../../../lib/duration.ts';
+import { type AlertRuleName, alertRules } from './rules.ts';
+
+/** The same rule for Prometheus, and by how much its unit is smaller. */
+const pairs: readonly (readonly [ours: AlertRuleName, theirs: string, factor: number])[] = [
+  ['node_offline', 'MusterNodeOffline', 1],
+  ['gpu_hot', 'MusterGpuHot', 1],
+  ['gpu_lost', 'MusterGpuLost', 1],
+  ['disk_full', 'MusterDiskFull', 100],
+  ['memory_full', 'MusterMemoryFull', 100],
+  ['clock_drift', 'MusterClockDrift', 1],
+  ['tasks_failed', 'MusterTasksFail', 1],
+  ['service_short', 'MusterServiceShort', 1],
+  ['controller_copied', 'MusterControllerCopied', 1],
+];
+
+test('the rules that are built in are those for Prometheus', () => {
+  const file = readFileSync(new URL('../../../../deploy/alerts.yml', import.meta.url), 'utf8');
+  const rules = file.split('- alert: ').slice(1);
+  for (const [ours, theirs, factor] of pairs) {
+    const { threshold, holdMs } = alertRules[ours];
+    const text = rules.find((rule) => rule.startsWith(`${theirs}\n`)) ?? '';
+    const wanted = /> ([\d.]+)/.exec(text)?.[1] ?? '0';
+    assert.equal(threshold, factor * Number(wanted), ours);
+    const hold = /for: (\w+)/.exec(text)?.[1] ?? '0s';
+    assert.equal(holdMs, parseDuration(hold), ours);
+  }
+});

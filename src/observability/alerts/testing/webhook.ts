@@ -1,0 +1,58 @@
+import { once } from 'node:events';
+import { createServer, type IncomingHttpHeaders } from 'node:http';
+import type { TestContext } from 'node:test';
+import type { AlertMessage } from '../model/alert.ts';
+
+export interface TakenPost {
+  readonly headers: IncomingHttpHeaders;
+  readonly body: string;
+  readonly message: AlertMessage;
+}
+
+export interface TestWebhook {
+  readonly url: string;
+  readonly posts: readonly TakenPost[];
+  /** Resolves when so many posts came. */
+  came(count: number): Promise<void>;
+  /** How it answers from now on. */
+  answer(status: number, headers?: Record<string, string>): void;
+}
+
+/** A webhook as others have it: it keeps what is posted. */
+export async function testWebhook(t: TestContext): Promise<TestWebhook> {
+  const posts: TakenPost[] = [];
+  const waiting: { count: number; resolve(): void }[] = [];
+  let status = 204;
+  let extra: Record<string, string> = {};
+  const server = createServer((request, response) => {
+    let body = '';
+    request.setEncoding('utf8').on('data', (text: string) => (body += text));
+    request.on('end', () => {
+      // What is posted is ours.
+      posts.push({ headers: request.headers, body, message: JSON.parse(body) as AlertMessage });
+      response.writeHead(status, extra).end(status >= 400 ? 'not now' : undefined);
+      for (const { count, resolve } of waiting) if (posts.length >= count) resolve();
+    });
+  });
+  server.listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  t.after(() => {
+    server.closeAllConnections();
+    server.close();
+  });
+  const address = server.address();
+  const port = typeof address === 'object' && address !== null ? address.port : 0;
+  return {
+    url: `http://127.0.0.1:${port}/hook?token=t0p`,
+    posts,
+    came: (count) =>
+      new Promise((resolve) => {
+        if (posts.length >= count) resolve();
+        else waiting.push({ count, resolve });
+      }),
+    answer: (next, headers = {}) => {
+      status = next;
+      extra = headers;
+    },
+  };
+}

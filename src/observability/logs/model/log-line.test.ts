@@ -1,0 +1,30 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import * as fc from '../../../../tests/support/properties.ts';
+import { isLineWanted, logFieldsText, logLineJson, logLineView, parseLogLine } from './log-line.ts';
+
+test('a line comes back as it was sent, without secrets, and nothing else is a line', () => {
+  const line = logLineView(5000, 'warn', 'a word', { node: 'nas', Token: 't0p', size: 3 });
+  assert.deepEqual(line.fields, { node: 'nas', Token: '[Redacted]', size: 3 });
+  assert.deepEqual(parseLogLine(logLineJson(line)), line);
+  fc.assert(
+    fc.property(fc.oneof(fc.string(), fc.json()), (text) => {
+      assert.equal(parseLogLine(text), null);
+    }),
+  );
+  assert.equal(parseLogLine('{"level":"loud","time":"2026-01-01T00:00:00Z","msg":"x"}'), null);
+  assert.equal(parseLogLine('{"level":"info","time":"soon","msg":"x"}'), null);
+});
+
+test('what a line says of itself can do nothing to a terminal', () => {
+  const line = logLineView(0, 'info', 'x', { name: '\u001b[31m', path: '/a b', n: undefined });
+  assert.equal(logFieldsText(line), 'name=\\x1b[31m path="/a b"');
+});
+
+test('level and age choose lines', () => {
+  const line = logLineView(1000, 'info', 'x', {});
+  const wanted = (level: 'debug' | 'info' | 'warn', sinceMs: number | null) =>
+    isLineWanted(line, { level, sinceMs }, 3000);
+  assert.ok(wanted('debug', null) && wanted('info', 2000));
+  assert.ok(!wanted('warn', null) && !wanted('info', 1999));
+});

@@ -1,0 +1,11 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { limits } from '../../lib/limits.ts';
+import { createPinoLog } from './pino-log.ts';
+
+test('a disk that takes no line ends nobody who logs', () => {
+  const log = createPinoLog('info', '/dev/full', null);
+  for (let count = 0; count < 3; count++) log.info('x'.repeat(limits.logUnwrittenBytesMax));
+  log.flush();
+  assert.ok(true, 'it did not throw');
+});

@@ -1,0 +1,221 @@
+import type { StatusView } from '../../cluster/api.ts';
+import type { Gpu } from '../../cluster/inventory/model/schemas.ts';
+import type { GatewayFigures, Gateways } from '../../gateway/controller/reports.ts';
+import { answerClasses, durationBounds } from '../../gateway/model/access-log.ts';
+import type { Clock } from '../../lib/ports/clock.ts';
+import type { OwnProcess, ProcessUsage } from '../../lib/ports/process.ts';
+import type { LiveCounts } from '../../platform/http/controller/live-feed.ts';
+import { type Services, serviceCounts } from '../../services/controller/services.ts';
+import type { Queue } from '../../tasks/controller/queue.ts';
+import type { NodeStatus } from '../../tasks/model/scheduler/fleet-node.ts';
+import type { Alerts } from '../alerts/controller/alerts.ts';
+import { alertRuleNames } from '../alerts/model/rules.ts';
+import type { Events } from '../events/controller.ts';
+import type { ExportedMetric, Labels, Sample } from './model/exposition.ts';
+
+/** Counts that services keep by name, as they are now. */
+export type Counts = Readonly<Record<string, number>>;
+
+export interface PrometheusOperationsParts {
+  status(): Promise<StatusView>;
+  readonly queue: Queue;
+  readonly services: Services;
+  readonly clock: Clock;
+  readonly events: Events;
+  readonly alerts: Alerts;
+  /** By the name of the list. */
+  readonly live: Readonly<Record<string, LiveCounts>>;
+  /** Of the gossip that this node takes part in; empty while it does not. */
+  gossipCounts(): Counts;
+  readonly gateways: Gateways;
+  /** Messages refused on links, by kind. */
+  linkCounts(): Counts;
+  readonly ownProcess: OwnProcess;
+}
+
+/** The cluster in figures, for Prometheus. */
+export class PrometheusOperations {
+  readonly #parts: PrometheusOperationsParts;
+
+  constructor(parts: PrometheusOperationsParts) {
+    this.#parts = parts;
+  }
+
+  async samples(): Promise<readonly Sample[]> {
+    const { queue, services, events, alerts, live } = this.#parts;
+    const { gossipCounts, linkCounts, ownProcess, clock } = this.#parts;
+    const gateways = await this.#parts.gateways.figures();
+    const status = await this.#parts.status();
+    const members = queue.nodes().filter(({ state }) => state !== 'removed');
+    return [
+      ...clusterSamples(status),
+      ...events.counts.map(({ kind, what, count }) =>
+        sample('muster_state_changes_total', count, { kind, state: what }),
+      ),
+      ...serviceCounts(services, queue.dispatcher, clock.wallNow()).flatMap(
+        ({ name: service, replicas, ready }) => [
+          sample('muster_service_replicas', replicas, { service }),
+          sample('muster_service_replicas_ready', ready, { service }),
+        ],
+      ),
+      ...members.flatMap(nodeSamples),
+      ...alertSamples(alerts),
+      ...Object.entries(live).flatMap(([list, { readers, gaps }]) => [
+        sample('muster_live_readers', readers, { list }),
+        sample('muster_live_gaps_total', gaps, { list }),
+      ]),
+      ...countSamples('muster_link_refused_total', 'reason', linkCounts()),
+      ...gossipSamples(gossipCounts()),
+      ...gatewaySamples(gateways),
+      ...processSamples(ownProcess.read()),
+    ];
+  }
+}
+
+function clusterSamples({ node, nodes, tasks, store, ...status }: StatusView): readonly Sample[] {
+  const { total: _, ...byState } = nodes;
+  return [
+    sample('muster_build_info', 1, { version: node.version }),
+    sample('muster_uptime_seconds', status.uptime_ms / 1000),
+    sample('muster_store_healthy', Number(store.healthy)),
+    ...countSamples('muster_nodes', 'state', byState),
+    ...countSamples('muster_tasks', 'state', tasks),
+    sample('muster_queue_depth', tasks.pending + tasks.queued),
+  ];
+}
+
+/** What a node measured is worth nothing once it is not there. */
+function nodeSamples(status: NodeStatus): readonly Sample[] {
+  const { name, state, draining, lending, attemptCount, capacity, reserved } = status;
+  const node = { node: name };
+  const isOnline = state === 'online';
+  return [
+    ...(state === 'left' ? [] : [sample('muster_node_online', Number(isOnline), node)]),
+    sample('muster_node_draining', Number(draining), node),
+    sample('muster_node_lent', Number(lending?.is_open ?? true), node),
+    sample('muster_workload_count', attemptCount, node),
+    sample('muster_node_cpus', capacity.milliCpus / 1000, node),
+    sample('muster_node_cpus_reserved', reserved.milliCpus / 1000, node),
+    sample('muster_node_memory_bytes', capacity.memoryBytes, node),
+    sample('muster_node_memory_reserved_bytes', reserved.memoryBytes, node),
+    ...(isOnline ? measuredSamples(status) : []),
+  ];
+}
+
+function measuredSamples({ name: node, metrics, gpus }: NodeStatus): readonly Sample[] {
+  const measured: Measured = {
+    muster_node_cpu_usage_ratio: ratio(metrics.cpu_usage),
+    muster_node_memory_usage_ratio: ratio(metrics.memory_usage),
+    muster_node_memory_available_bytes: metrics.memory_available_bytes,
+    muster_node_disk_usage_ratio: ratio(metrics.disk_usage),
+    muster_node_disk_free_bytes: metrics.disk_free_bytes,
+    muster_node_load1: metrics.load_average?.[0],
+    muster_node_temperature_celsius: metrics.temperature,
+    muster_node_clock_drift_seconds: metrics.clock_drift_s,
+    muster_node_daemon_cpu_ratio: ratio(metrics.muster?.cpu_percent),
+    muster_node_daemon_memory_bytes: metrics.muster?.memory_bytes,
+  };
+  return [...known(measured, { node }), ...gpus.flatMap((gpu) => gpuSamples(node, gpu))];
+}
+
+function gpuSamples(node: string, gpu: Gpu): readonly Sample[] {
+  const measured: Measured = {
+    muster_gpu_ok: Number((gpu.state ?? 'ok') === 'ok'),
+    muster_gpu_memory_total_bytes: gpu.memory_total_bytes,
+    muster_gpu_memory_used_bytes: gpu.memory_used_bytes,
+    muster_gpu_utilization_ratio: ratio(gpu.utilization),
+    muster_gpu_temperature_celsius: gpu.temperature,
+    muster_gpu_power_watts: gpu.power_watts,
+  };
+  return known(measured, { node, gpu: String(gpu.id), model: gpu.model });
+}
+
+function alertSamples({ pending, firing, channels }: Alerts): readonly Sample[] {
+  const countBy = (all: readonly { readonly rule: string }[]) =>
+    Map.groupBy(all, ({ rule }) => rule);
+  const states = [
+    ['pending', countBy(pending)],
+    ['firing', countBy(firing)],
+  ] as const;
+  return [
+    ...states.flatMap(([state, rules]) =>
+      alertRuleNames.map((rule) =>
+        sample('muster_alerts', rules.get(rule)?.length ?? 0, { rule, state }),
+      ),
+    ),
+    ...channels.flatMap(({ name: channel, counts }) =>
+      Object.entries(counts).map(([result, count]) =>
+        sample('muster_alert_messages_total', count, { channel, result }),
+      ),
+    ),
+  ];
+}
+
+function gatewaySamples({ connections, services }: GatewayFigures): readonly Sample[] {
+  const ofServices = [...services].flatMap(([service, { answers, bytes, durations, seconds }]) => [
+    ...answerClasses.map((status, at) =>
+      sample('muster_service_requests_total', answers[at] ?? 0, { service, status }),
+    ),
+    sample('muster_service_sent_bytes_total', bytes, { service }),
+    sample(
+      'muster_service_request_duration_seconds',
+      {
+        buckets: durationBounds.map((bound, at) => ({ bound, count: durations[at] ?? 0 })),
+        count: answers.reduce((sum, count) => sum + count, 0),
+        sum: seconds,
+      },
+      { service },
+    ),
+  ]);
+  const ofNodes = [...connections].map(([node, count]) =>
+    sample('muster_gateway_connections', count, { node }),
+  );
+  return [...ofNodes, ...ofServices];
+}
+
+function gossipSamples(counts: Counts): readonly Sample[] {
+  const { intent_queue: intents, event_queue: events, query_queue: queries } = counts;
+  const isKnown = intents !== undefined && events !== undefined && queries !== undefined;
+  const measured: Measured = {
+    muster_serf_members: counts['members'],
+    muster_serf_members_failed: counts['failed'],
+    muster_serf_health_score: counts['health_score'],
+    muster_serf_queue_depth: isKnown ? intents + events + queries : undefined,
+    muster_broadcast_skipped_total: counts['broadcasts_dropped'],
+    muster_serf_packets_total: counts['packets'],
+    muster_serf_unsent_packets_total: counts['unsent_packets'],
+    muster_serf_unreadable_total: counts['unreadable'],
+  };
+  return known(measured, {});
+}
+
+function processSamples(usage: ProcessUsage): readonly Sample[] {
+  const measured: Measured = {
+    muster_event_loop_delay_p99_seconds: usage.eventLoopDelayP99Seconds,
+    muster_process_resident_memory_bytes: usage.residentBytes,
+    muster_process_cpu_seconds_total: usage.cpuSeconds,
+  };
+  return known(measured, {});
+}
+
+/** Undefined: nobody measured it. */
+type Measured = Readonly<Partial<Record<ExportedMetric, number | undefined>>>;
+
+function known(measured: Measured, labels: Labels): readonly Sample[] {
+  return Object.entries(measured).flatMap(([name, value]) =>
+    // The keys are those of `Measured`.
+    value === undefined ? [] : [sample(name as ExportedMetric, value, labels)],
+  );
+}
+
+function countSamples(name: ExportedMetric, label: string, counts: Counts): readonly Sample[] {
+  return Object.entries(counts).map(([key, count]) => sample(name, count, { [label]: key }));
+}
+
+function sample(name: ExportedMetric, value: Sample['value'], labels: Labels = {}): Sample {
+  return { name, value, labels };
+}
+
+function ratio(percent: number | undefined): number | undefined {
+  return percent === undefined ? undefined : percent / 100;
+}

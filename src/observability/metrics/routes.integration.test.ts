@@ -1,0 +1,113 @@
+import assert from 'node:assert/strict';
+import { after, test } from 'node:test';
+import { audit } from '../../cluster/enrolment/testing/cluster.ts';
+import { testForwardingDoor } from '../../daemon/testing/cluster.ts';
+import { startCluster } from '../../daemon/testing/setup.ts';
+import { TestWorker } from '../../daemon/testing/worker.ts';
+import { TestClient } from '../../platform/http/testing/client.ts';
+import { exportedMetrics, type MetricDefinition } from './model/exposition.ts';
+
+const { cluster, client } = await startCluster();
+// It is taken for alive as long as the tests last, however busy this machine is.
+const worker = new TestWorker(cluster, await cluster.join('pi'), { heartbeat_ms: 600_000 });
+after(() => worker.http.close());
+const key = await cluster.key('viewer');
+
+const read = async (path = '/metrics') => (await client.call('GET', path, { key })).text;
+
+test('a key of a viewer reads it, at both of its paths', async () => {
+  for (const path of ['/metrics', '/text/metrics']) {
+    const { status, headers, text } = await client.call('GET', path, { key });
+    assert.equal(status, 200);
+    assert.equal(headers['content-type'], 'text/plain; version=0.0.4; charset=utf-8');
+    assert.match(text, /^muster_build_info\{version="1.2.3"\} 1$/m);
+  }
+});
+
+test('nobody reads it without signing in', async () => {
+  for (const path of ['/metrics', '/text/metrics']) {
+    assert.equal((await client.call('GET', path)).status, 401);
+    assert.equal((await client.call('GET', path, { key: 'wrong' })).status, 401);
+  }
+});
+
+test('a browser that is signed in may look', async () => {
+  const made = await cluster.sessions.createLink(
+    { name: 'local', user: null, role: 'viewer' },
+    audit,
+  );
+  const signin = await client.call('GET', `/signin?token=${made.secret}`);
+  const cookie = String(signin.headers['set-cookie']).split(';')[0] ?? '';
+  assert.equal((await client.call('GET', '/metrics', { cookie })).status, 200);
+});
+
+test('a node that is no controller passes it on', async () => {
+  const { door } = await testForwardingDoor(cluster, await cluster.join('other'));
+  const there = new TestClient(door);
+  assert.match((await there.call('GET', '/metrics', { key })).text, /^muster_store_healthy 1$/m);
+  await there.close();
+  await door.stop();
+});
+
+test('nodes, tasks, gossip and links are in it', async () => {
+  const json = { command: ['x'], queue_if_unsatisfiable: true, resources: { cpus: 1000 } };
+  const submitted = await client.call('POST', '/api/v1/tasks', {
+    key: await cluster.key('operator'),
+    json,
+  });
+  assert.equal(submitted.status, 201, submitted.text);
+  const text = await read();
+  for (const line of [
+    'muster_nodes{state="online"} 1',
+    'muster_node_online{node="pi"} 1',
+    'muster_node_online{node="first"} 0',
+    'muster_node_cpus{node="pi"} 4',
+    'muster_workload_count{node="pi"} 0',
+    'muster_tasks{state="queued"} 1',
+    'muster_queue_depth 1',
+    'muster_state_changes_total{kind="task",state="queued"} 1',
+    'muster_state_changes_total{kind="node",state="online"} 1',
+    'muster_live_readers{list="devices"} 0',
+    'muster_link_refused_total{reason="bad_json"} 2',
+    'muster_serf_queue_depth 7',
+    'muster_broadcast_skipped_total 5',
+  ]) {
+    assert.ok(text.split('\n').includes(line), `${line} is not in\n${text}`);
+  }
+});
+
+test('requests are counted by the template of their route, so that paths do not multiply', async () => {
+  for (const id of ['a1', 'a2', 'a3']) await client.call('GET', `/api/v1/tasks/${id}`, { key });
+  for (const path of ['/api/v1/x1', '/x2']) await client.call('GET', path, { key });
+  const text = await read();
+  const labels = 'method="GET",route="/api/v1/tasks/:id"';
+  assert.ok(text.includes(`muster_http_requests_total{${labels},status="4xx"} 3\n`), text);
+  assert.ok(text.includes(`muster_http_request_duration_seconds_count{${labels}} 3\n`), text);
+  assert.doesNotMatch(text, /x1|x2|a1/);
+});
+
+test('the event loop is watched from the first scrape on', async () => {
+  await read();
+  // The second scrape may come before the loop was looked at.
+  let text = '';
+  for (let tries = 0; tries < 100 && !text.includes('event_loop'); tries++) text = await read();
+  const [, seconds] = /^muster_event_loop_delay_p99_seconds (\S+)$/m.exec(text) ?? [];
+  assert.ok(Number(seconds) >= 0, text);
+  assert.match(text, /^muster_process_resident_memory_bytes \d{7,}$/m);
+});
+
+test('every sample is of a metric of the table, with its labels', async () => {
+  const table = new Map<string, MetricDefinition>(Object.entries(exportedMetrics));
+  const samples = (await read()).split('\n').filter((line) => line !== '' && !line.startsWith('#'));
+  assert.ok(samples.length > 50);
+  for (const sample of samples) {
+    const [, name = '', labels = ''] = /^([a-z0-9_]+)(?:\{(.*)\})? \S+$/.exec(sample) ?? [];
+    const definition = table.get(name) ?? table.get(name.replace(/_(bucket|sum|count)$/, ''));
+    const given = [...labels.matchAll(/([a-z]+)="/g)].map((match) => match[1]);
+    assert.deepEqual(
+      given.filter((label) => label !== 'le'),
+      definition?.labels,
+      sample,
+    );
+  }
+});

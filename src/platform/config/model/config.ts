@@ -1,0 +1,315 @@
+import { parse, TomlError } from 'smol-toml';
+import { type BeaconTiming, beaconTimings } from '../../../cluster/discovery/model/timing.ts';
+import type { JoinAnswer } from '../../../cluster/enrolment/model/join-messages.ts';
+import { ipToBytes } from '../../../cluster/gossip/model/swim/address.ts';
+import { type Profile, profiles } from '../../../cluster/gossip/model/swim/profile.ts';
+import { isGossipKey } from '../../../cluster/gossip/model/wire/key-ring.ts';
+import { lendable } from '../../../cluster/lending/model/rules.ts';
+import { isPrivateDomain } from '../../../cluster/pki/model/certificates.ts';
+import { suggestionFor } from '../../../lib/compare-names.ts';
+import { parseDuration } from '../../../lib/duration.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { formatSize, parseSize } from '../../../lib/size.ts';
+import { defaultTiming } from '../../../tasks/model/timing.ts';
+import { type Setting, type SettingKey, settings } from './settings.ts';
+
+/** Where a value came from, for people: `--bind`, `MUSTER_BIND`, `muster.toml line 3`, `default`. */
+interface ConfigValue {
+  readonly text: string | null;
+  readonly origin: string;
+  /** Never shown. */
+  readonly isSecret?: true;
+}
+
+export type Config = Readonly<Record<SettingKey, ConfigValue>>;
+
+export interface ConfigSources {
+  /** Values of flags, by flag name with dashes: `--bind`. */
+  readonly flags: Readonly<Record<string, string | undefined>>;
+  readonly env: Readonly<Record<string, string | undefined>>;
+  /** The file, when there is one. */
+  readonly file: { readonly path: string; readonly text: string } | null;
+}
+
+/** Puts the sources together. Throws INVALID_CONFIG (INVALID_ARGUMENT for a flag) naming the place. */
+export function loadConfig({ flags, env, file }: ConfigSources): Config {
+  const fromFile = file ? readFile(file.path, file.text) : new Map<string, ConfigValue>();
+  const entries = settings.map((setting): [SettingKey, ConfigValue] => {
+    const value = firstOf(setting, flags, env, fromFile);
+    const problem = value.text === null ? null : problemOf(setting, value.text);
+    if (problem !== null) throw invalid(setting, value, problem);
+    return [setting.key, isSecret(setting) ? { ...value, isSecret: true } : value];
+  });
+  // One entry was made for every key.
+  return Object.fromEntries(entries) as Config;
+}
+
+/** A value that has a default, or was checked to be given. */
+export function textOf(config: Config, key: SettingKey): string {
+  const { text } = config[key];
+  if (text === null) throw new Error(`${key} has neither value nor default`);
+  return text;
+}
+
+export function listOf(config: Config, key: SettingKey): readonly string[] {
+  return (config[key].text ?? '').split(',').filter((item) => item !== '');
+}
+
+/** The program and its arguments; empty: none is set. */
+export function commandOf(config: Config, key: SettingKey): readonly string[] {
+  const { text } = config[key];
+  return (text !== null && parseCommand(text)) || [];
+}
+
+function isSecret({ kind }: Setting): boolean {
+  return kind === 'gossip-key' || kind === 'secret-url';
+}
+
+/** Also where it should not. */
+function mayHoldSecret(setting: Setting): boolean {
+  return isSecret(setting) || setting.kind === 'mail-server';
+}
+
+function firstOf(
+  setting: Setting,
+  flags: ConfigSources['flags'],
+  env: ConfigSources['env'],
+  fromFile: ReadonlyMap<string, ConfigValue>,
+): ConfigValue {
+  const flag = setting.flag === null ? undefined : flags[setting.flag];
+  if (flag !== undefined) return { text: flag, origin: setting.flag ?? '' };
+  const variable = env[setting.variable];
+  if (variable !== undefined) return { text: variable, origin: setting.variable };
+  return fromFile.get(setting.key) ?? { text: setting.default, origin: 'default' };
+}
+
+function readFile(path: string, text: string): Map<string, ConfigValue> {
+  const values = new Map<string, ConfigValue>();
+  for (const [key, value] of flatten(parseToml(path, text), '')) {
+    const origin = `${path} line ${lineOf(text, key)}`;
+    if (!settings.some((setting) => setting.key === key)) {
+      const keys = settings.map((setting) => setting.key);
+      throw new MusterError('INVALID_CONFIG', `there is no setting ${key}`, {
+        details: origin,
+        suggestion: suggestionFor(key, keys, 'see docs/config.md for all settings'),
+      });
+    }
+    values.set(key, { text: value, origin });
+  }
+  return values;
+}
+
+function parseToml(path: string, text: string): Record<string, unknown> {
+  try {
+    return parse(text);
+  } catch (error) {
+    const where = error instanceof TomlError ? `${path} line ${error.line}` : path;
+    const what = error instanceof Error ? (error.message.split('\n')[0] ?? '') : String(error);
+    throw new MusterError('INVALID_CONFIG', 'the configuration file is not valid TOML', {
+      details: `${where}: ${what}`,
+      suggestion: 'correct that line',
+      cause: error,
+    });
+  }
+}
+
+function* flatten(table: Record<string, unknown>, prefix: string): Generator<[string, string]> {
+  for (const [name, value] of Object.entries(table)) {
+    const key = `${prefix}${name}`;
+    if (Array.isArray(value)) yield [key, listText(key, value)];
+    else if (typeof value === 'object' && value !== null && !(value instanceof Date)) {
+      // A TOML table is a plain object.
+      yield* flatten(value as Record<string, unknown>, `${key}.`);
+    } else yield [key, String(value)];
+  }
+}
+
+/** Arguments may hold commas. */
+function listText(key: string, items: readonly unknown[]): string {
+  const isCommand = settings.some((setting) => setting.key === key && setting.kind === 'command');
+  return isCommand ? JSON.stringify(items) : items.map(String).join(',');
+}
+
+/** The line on which a dotted key is set; tables are followed by their headers. 1-based, 0 unknown. */
+function lineOf(text: string, key: string): number {
+  let table = '';
+  for (const [index, line] of text.split('\n').entries()) {
+    const header = /^\s*\[([^\]]+)\]/.exec(line);
+    if (header?.[1] !== undefined) table = `${header[1].replace(/[\s"']/g, '')}.`;
+    const name = /^\s*([A-Za-z0-9_."'-]+)\s*=/.exec(line)?.[1]?.replace(/["']/g, '');
+    if (name !== undefined && (table + name === key || key.startsWith(`${table}${name}.`))) {
+      return index + 1;
+    }
+  }
+  return 0;
+}
+
+/** What is wrong with the value; null: nothing. */
+function problemOf({ kind }: Setting, text: string): string | null {
+  if (typeof kind === 'object') {
+    return kind.oneOf.includes(text) ? null : `it must be one of ${kind.oneOf.join(', ')}`;
+  }
+  switch (kind) {
+    case 'address':
+      return ipToBytes(text.replace(/%.+$/, '')) === undefined
+        ? 'it must be an IP address of this machine, such as 192.168.1.5'
+        : null;
+    case 'port':
+      return /^\d{1,5}$/.test(text) && Number(text) <= 65_535
+        ? null
+        : 'it must be a port, 0 to 65535';
+    case 'name':
+      return /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/i.test(text)
+        ? null
+        : 'it must be letters, digits and dashes, at most 63';
+    case 'domain':
+      return isPrivateDomain(text)
+        ? null
+        : 'it must be a domain in lan, home.arpa, internal or local, such as corp.internal';
+    case 'cpus':
+      return Number(text) >= lendable.cpusMin && Number(text) <= lendable.cpusMax
+        ? null
+        : `it must be a number, ${lendable.cpusMin} to ${lendable.cpusMax}`;
+    case 'size-or-none':
+      return text.trim() === '0' ? null : sizeProblem(text);
+    case 'size':
+      return sizeProblem(text);
+    case 'duration':
+      return durationProblem(text);
+    case 'gossip-key':
+      return isGossipKey(text) ? null : 'it must be 16, 24 or 32 bytes in base64: serf keygen';
+    case 'list':
+      return text === '' || /^[A-Za-z0-9._,-]{1,2048}$/.test(text)
+        ? null
+        : 'its items must be letters, digits, dots, dashes and underscores';
+    case 'secret-url':
+      return isUrl(text, ['http:', 'https:']) ? null : 'it must be an http:// or https:// address';
+    case 'mail-server':
+      return mailServerProblem(text);
+    case 'emails':
+      return text === '' || text.split(',').every((address) => emailPattern.test(address))
+        ? null
+        : 'it must be addresses such as me@example.org';
+    case 'command':
+      return parseCommand(text) === null
+        ? 'it must be a list of a program (its whole path) and its arguments'
+        : null;
+    case 'accounts':
+      return text === '' ||
+        /^@?[a-z_][a-z0-9._-]{0,31}(,@?[a-z_][a-z0-9._-]{0,31}){0,63}$/.test(text)
+        ? null
+        : 'its items must be names of accounts, or @ and the name of a group; at most 64';
+    case 'text':
+      return text.length > 0 && text.length <= 1024 && !text.includes('\0')
+        ? null
+        : 'it must be a text of at most 1024 characters';
+  }
+}
+
+const emailPattern = /^[^\s@,<>"\p{C}]{1,64}@[A-Za-z0-9.-]{1,190}$/u;
+const argumentsMax = 64;
+
+function mailServerProblem(text: string): string | null {
+  if (!isUrl(text, ['smtp:', 'smtps:'])) return 'it must be smtp://HOST or smtps://HOST';
+  return new URL(text).password === ''
+    ? null
+    : 'its password belongs into a file: alerts.smtp_password_file';
+}
+
+function isUrl(text: string, protocols: readonly string[]): boolean {
+  const url = URL.canParse(text) ? new URL(text) : null;
+  return url !== null && protocols.includes(url.protocol) && url.hostname !== '';
+}
+
+/** Null: it is no command. */
+function parseCommand(text: string): readonly string[] | null {
+  try {
+    const parsed: unknown = JSON.parse(text);
+    if (!Array.isArray(parsed) || parsed.length === 0) return null;
+    const isPlain = (item: unknown) => typeof item === 'string' && !item.includes('\0');
+    if (parsed.length > argumentsMax || !parsed.every(isPlain)) return null;
+    // All of them are texts.
+    const command = parsed as readonly string[];
+    return command[0]?.startsWith('/') ? command : null;
+  } catch {
+    return null;
+  }
+}
+
+function sizeProblem(text: string): string | null {
+  try {
+    return parseSize(text) >= lendable.memoryBytesMin
+      ? null
+      : `it must be at least ${formatSize(lendable.memoryBytesMin)}, such as 8g`;
+  } catch (error) {
+    return error instanceof Error ? error.message : String(error);
+  }
+}
+
+function durationProblem(text: string): string | null {
+  try {
+    parseDuration(text);
+    return null;
+  } catch (error) {
+    return error instanceof Error ? error.message : String(error);
+  }
+}
+
+function invalid(setting: Setting, value: ConfigValue, problem: string): MusterError {
+  const code = value.origin === setting.flag ? 'INVALID_ARGUMENT' : 'INVALID_CONFIG';
+  return new MusterError(code, `${setting.key} is not valid: ${problem}`, {
+    details: mayHoldSecret(setting)
+      ? value.origin
+      : `${value.origin}: ${JSON.stringify(value.text).slice(0, 120)}`,
+    suggestion: setting.description,
+  });
+}
+
+/** How often a node speaks on each of the three planes. */
+interface Pace {
+  /** Of its link. */
+  readonly heartbeatMs: number;
+  readonly gossip: Profile;
+  readonly beacons: BeaconTiming;
+}
+
+/** A phone, or a connection that costs money, says seldom that it is alive. */
+const meteredHeartbeatMs = 60_000;
+
+/** `profile` sets all of it; `gossip.profile` and `beacon.profile` their own part. */
+export function paceOf(config: Config): Pace {
+  const isMetered = textOf(config, 'profile') === 'metered';
+  const gossip = config['gossip.profile'].text ?? (isMetered ? 'calm' : 'lan');
+  const beacons = config['beacon.profile'].text ?? (isMetered ? 'metered' : 'lan');
+  const named = gossip === 'wan' || gossip === 'local' || gossip === 'calm' ? gossip : 'lan';
+  return {
+    heartbeatMs: isMetered ? meteredHeartbeatMs : defaultTiming.heartbeatMs,
+    // The name of a machine that died is taken by none but the same machine, at its next address.
+    gossip: { ...profiles[named], deadNodeReclaimMs: 1 },
+    beacons: beaconTimings[beacons === 'metered' ? 'metered' : 'lan'],
+  };
+}
+
+/** Port 0 would be another one on every node, where nobody hears anybody. */
+export function beaconsAreOn(config: Config): boolean {
+  return textOf(config, 'beacon.enabled') === 'on' && textOf(config, 'ports.beacon') !== '0';
+}
+
+/**
+ * The keys that gossip is encrypted with (base64), the one for sending first; none: it is not. What the
+ * settings of this node say wins over what the cluster says.
+ */
+export function gossipKeys(
+  config: Config,
+  { gossip_key: key, other_gossip_keys: others = [] }: JoinAnswer,
+): readonly string[] {
+  if (textOf(config, 'gossip.encryption') === 'off') return [];
+  const pinned = config['gossip.key'].text;
+  if (pinned !== null) return [pinned];
+  return key === '' ? [] : [key, ...others];
+}
+
+/** Does a setting of this node decide on the key, so that it is not the cluster's to change? */
+export function isKeyPinned(config: Config): boolean {
+  return textOf(config, 'gossip.encryption') === 'off' || config['gossip.key'].text !== null;
+}

@@ -1,0 +1,68 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { ApiRole } from '../../../accounts/model/roles.ts';
+import { hasRole, lesserRole } from '../../../accounts/model/roles.ts';
+import { type Caller, requireLocal, requireNode, requireRole } from './caller.ts';
+
+const roles: readonly ApiRole[] = ['viewer', 'operator', 'admin'];
+const keyOf = (role: ApiRole): Caller => ({
+  principal: { kind: 'key', actor: 'key:x', keyId: 'x', role, user: null },
+  source: '192.0.2.1',
+});
+const node: Caller = {
+  principal: { kind: 'node', actor: 'node:nas', role: null, nodeId: 'n1' },
+  source: '192.0.2.1',
+};
+const nobody: Caller = { principal: null, source: '192.0.2.1' };
+
+test('each role includes those before it', () => {
+  for (const [rank, role] of roles.entries()) {
+    for (const [needed, other] of roles.entries()) {
+      assert.equal(hasRole(role, other), rank >= needed, `${role} ${other}`);
+      assert.equal(lesserRole(role, other), roles[Math.min(rank, needed)]);
+    }
+  }
+  assert.equal(hasRole(null, 'viewer'), false);
+});
+
+test('who is not signed in is told so; who may not is told what is needed', () => {
+  assert.throws(() => requireRole(nobody, 'viewer'), { code: 'UNAUTHENTICATED' });
+  assert.throws(() => requireRole(keyOf('viewer'), 'operator'), {
+    code: 'PERMISSION_DENIED',
+    message: 'this needs the role operator',
+    details: 'key:x has the role viewer',
+  });
+  requireRole(keyOf('admin'), 'operator');
+  const person: Caller = {
+    principal: {
+      kind: 'session',
+      actor: 'user:eve',
+      role: 'viewer',
+      user: 'eve',
+      sessionId: 's',
+      maker: null,
+    },
+    source: '192.0.2.1',
+  };
+  const refused = { code: 'PERMISSION_DENIED', suggestion: /^ask an admin/ };
+  assert.throws(() => requireRole(person, 'operator'), refused);
+});
+
+test('a node has no role, and nobody else passes for one', () => {
+  assert.throws(() => requireRole(node, 'viewer'), { code: 'PERMISSION_DENIED' });
+  assert.equal(requireNode(node), 'n1');
+  assert.throws(() => requireNode(keyOf('admin')), { code: 'PERMISSION_DENIED' });
+});
+
+test('only the local socket is local', () => {
+  requireLocal({ principal: { kind: 'local', actor: 'local', role: 'admin' }, source: 'local' });
+  assert.throws(() => requireLocal(keyOf('admin')), { code: 'PERMISSION_DENIED' });
+  assert.throws(
+    () =>
+      requireLocal({
+        principal: { kind: 'forwarded', actor: 'node:x', role: 'admin', nodeId: 'x' },
+        source: 'local via x',
+      }),
+    { code: 'PERMISSION_DENIED' },
+  );
+});

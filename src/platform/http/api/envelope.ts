@@ -1,0 +1,33 @@
+import { errorMeanings } from '../../../lib/errors.ts';
+import { Count, nullable, Time, Type, type Wire } from '../../../lib/schema.ts';
+import { namedObject } from './endpoint.ts';
+
+export const Pagination = namedObject('Pagination', {
+  page: Type.Integer({ minimum: 1 }),
+  page_size: Type.Integer({ minimum: 1 }),
+  total_items: Count,
+  total_pages: Count,
+  has_next: Type.Boolean(),
+  has_previous: Type.Boolean(),
+});
+export type PaginationView = Wire<typeof Pagination>;
+
+/** What every JSON answer is wrapped in. */
+export interface SuccessEnvelope<Data> {
+  readonly status: 'success';
+  readonly timestamp: string;
+  readonly data: Data;
+  readonly request_id: string;
+  readonly pagination?: PaginationView;
+}
+
+export const ErrorAnswer = namedObject('Error', {
+  status: Type.Literal('error'),
+  timestamp: Time,
+  error_code: Type.Enum(Object.keys(errorMeanings)),
+  message: Type.String({ description: 'what happened' }),
+  details: nullable(Type.String({ description: 'the particulars' })),
+  suggestion: nullable(Type.String({ description: 'what to do next' })),
+  request_id: Type.String(),
+});
+export type ErrorEnvelope = Wire<typeof ErrorAnswer>;

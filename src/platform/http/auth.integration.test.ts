@@ -1,0 +1,560 @@
+import assert from 'node:assert/strict';
+import { stat } from 'node:fs/promises';
+import { after, before, test } from 'node:test';
+import { apiRoles } from '../../accounts/model/roles.ts';
+import { audit, ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
+import { testAuthority, testNode } from '../../cluster/pki/testing/certificates.ts';
+import { type TestCluster, testCluster, testGroup } from '../../daemon/testing/cluster.ts';
+import type { TaskView } from '../../tasks/api/tasks.ts';
+import { TestClient } from './testing/client.ts';
+import { documentedRoutes } from './testing/routes.ts';
+
+let cluster: TestCluster;
+let client: TestClient;
+const closing: { close(): Promise<void> }[] = [];
+
+before(async () => {
+  cluster = await testCluster();
+  client = opened(new TestClient(cluster.door));
+});
+after(async () => {
+  for (const one of closing) await one.close();
+  await cluster.stop();
+});
+
+function opened<Closing extends { close(): Promise<void> }>(one: Closing): Closing {
+  closing.push(one);
+  return one;
+}
+
+const missing = '0'.repeat(20);
+const hash = 'a'.repeat(64);
+const spec = { command: ['true'], queue_if_unsatisfiable: true };
+
+/** Every route with who may call it, and a call that gets past the role check. */
+const routes: readonly [method: string, path: string, needs: string, json?: unknown][] = [
+  ['GET', '/api/v1/status', 'viewer'],
+  ['GET', '/api/v1/cluster', 'viewer'],
+  ['GET', '/api/v1/nodes', 'viewer'],
+  ['GET', '/api/v1/members', 'viewer'],
+  ['GET', '/api/v1/gpus', 'viewer'],
+  ['GET', '/api/v1/trends', 'viewer'],
+  ['GET', '/api/v1/nodes/first/metrics', 'viewer'],
+  ['GET', '/api/v1/network', 'viewer'],
+  ['GET', '/api/v1/nodes/first', 'viewer'],
+  ['GET', '/api/v1/nodes/first/logs', 'operator'],
+  ['GET', '/api/v1/node/logs', 'operator'],
+  ['POST', '/api/v1/nodes/first/drain', 'admin', { enabled: false }],
+  ['POST', '/api/v1/nodes/none/name', 'admin', { name: 'x' }],
+  ['POST', '/api/v1/nodes/none/labels', 'admin', { labels: ['rack=2'] }],
+  ['POST', '/api/v1/nodes/none/local-role', 'admin', { local_role: 'viewer' }],
+  ['DELETE', '/api/v1/nodes/none', 'admin'],
+  ['GET', '/api/v1/nodes/requests', 'admin'],
+  ['POST', '/api/v1/nodes/requests/none/approve', 'admin', {}],
+  ['POST', '/api/v1/nodes/requests/none/deny', 'admin', {}],
+  ['POST', '/api/v1/join/codes', 'admin', {}],
+  ['GET', '/api/v1/join/codes', 'admin'],
+  ['DELETE', '/api/v1/join/codes/none', 'admin'],
+  ['GET', '/api/v1/programs/linux-x64', 'viewer'],
+  ['GET', '/api/v1/programs/linux-x64/file', 'viewer'],
+  ['POST', '/api/v1/tasks', 'submitter', spec],
+  ['POST', '/api/v1/tasks/plan', 'submitter', spec],
+  ['POST', '/api/v1/tasks/batch', 'submitter', { tasks: [spec] }],
+  ['GET', '/api/v1/tasks', 'viewer'],
+  ['GET', `/api/v1/tasks/${missing}`, 'viewer'],
+  ['GET', `/api/v1/tasks/${missing}/why`, 'viewer'],
+  ['GET', `/api/v1/tasks/${missing}/wait`, 'viewer'],
+  ['GET', `/api/v1/tasks/${missing}/logs`, 'viewer'],
+  ['GET', `/api/v1/tasks/${missing}/outputs/a`, 'viewer'],
+  ['GET', `/api/v1/tasks/${missing}/kept`, 'submitter'],
+  ['GET', `/api/v1/tasks/${missing}/kept/a`, 'submitter'],
+  ['POST', `/api/v1/tasks/${missing}/cancel`, 'submitter', {}],
+  ['DELETE', `/api/v1/tasks/${missing}`, 'submitter'],
+  ['POST', `/api/v1/tasks/${missing}/retry`, 'submitter', {}],
+  ['PUT', `/api/v1/tasks/${missing}/stdin`, 'submitter'],
+  ['HEAD', `/api/v1/blobs/${hash}`, 'submitter+node'],
+  ['GET', `/api/v1/blobs/${hash}`, 'operator+node'],
+  ['PUT', `/api/v1/blobs/${hash}`, 'submitter+node'],
+  ['GET', '/api/v1/files/prunable', 'operator'],
+  ['POST', '/api/v1/files/prune', 'operator', {}],
+  ['GET', '/api/v1/groups', 'viewer'],
+  ['GET', '/api/v1/groups/g1', 'viewer'],
+  ['GET', '/api/v1/groups/g1/wait', 'viewer'],
+  ['GET', '/api/v1/groups/g1/results', 'viewer'],
+  ['GET', '/api/v1/groups/g1/archive', 'viewer'],
+  ['POST', '/api/v1/groups', 'submitter', { spec, array: { first: 1, last: 1 } }],
+  ['POST', '/api/v1/groups/g999/cancel', 'submitter', {}],
+  ['POST', '/api/v1/groups/g999/retry', 'submitter', {}],
+  ['GET', '/api/v1/schedules', 'viewer'],
+  ['POST', '/api/v1/schedules', 'submitter', { spec, cron: '0 3 1 1 *' }],
+  ['POST', '/api/v1/schedules/none/pause', 'submitter', {}],
+  ['POST', '/api/v1/schedules/none/resume', 'submitter', {}],
+  ['POST', '/api/v1/schedules/none/run', 'submitter', {}],
+  ['DELETE', '/api/v1/schedules/none', 'submitter'],
+  ['GET', '/api/v1/services', 'viewer'],
+  ['GET', '/api/v1/services/none', 'viewer'],
+  ['GET', '/api/v1/visits?service=none', 'submitter'],
+  ['POST', '/api/v1/services', 'submitter', { name: 'x', replicas: 0, spec }],
+  ['POST', '/api/v1/services/check-project', 'submitter', { project: { name: 'x' }, services: [] }],
+  ['POST', '/api/v1/services/none/update', 'submitter', { change: {} }],
+  ['POST', '/api/v1/services/none/scale', 'submitter', { replicas: 1 }],
+  ['POST', '/api/v1/services/none/restart', 'submitter', {}],
+  ['POST', '/api/v1/services/none/rollback', 'submitter', {}],
+  ['POST', '/api/v1/services/none/stop', 'submitter', {}],
+  ['POST', '/api/v1/services/none/start', 'submitter', {}],
+  ['DELETE', '/api/v1/services/none', 'submitter'],
+  ['GET', '/api/v1/certificates', 'viewer'],
+  ['POST', '/api/v1/certificates', 'admin', { name: 'x', certificate_pem: 'x', key_pem: 'x' }],
+  ['DELETE', '/api/v1/certificates/none', 'admin'],
+  ['GET', '/api/v1/secrets', 'viewer'],
+  ['POST', '/api/v1/secrets', 'submitter', { name: 'x', value: 'x' }],
+  ['DELETE', '/api/v1/secrets/none', 'submitter'],
+  ['GET', '/api/v1/memory', 'viewer'],
+  ['POST', '/api/v1/memory/access', 'submitter'],
+  ['GET', '/api/v1/volumes', 'viewer'],
+  ['DELETE', '/api/v1/volumes/none', 'submitter'],
+  ['GET', `/api/v1/tasks/${missing}/connect`, 'submitter'],
+  ['GET', '/api/v1/keys', 'admin'],
+  ['POST', '/api/v1/keys', 'admin', { name: 'x', role: 'viewer' }],
+  ['DELETE', '/api/v1/keys/none', 'admin'],
+  ['GET', '/api/v1/users', 'admin'],
+  ['POST', '/api/v1/users', 'admin', { name: 'x', role: 'viewer', password: 'x' }],
+  ['POST', '/api/v1/users/none/role', 'admin', { role: 'viewer' }],
+  ['POST', '/api/v1/users/none/password', 'admin', { password: 'long enough' }],
+  ['POST', '/api/v1/users/none/disabled', 'admin', { disabled: true }],
+  ['POST', '/api/v1/users/none/limits', 'admin', { weight: 2 }],
+  ['DELETE', '/api/v1/users/none', 'admin'],
+  ['GET', '/api/v1/session', 'anybody'],
+  ['DELETE', '/api/v1/session', 'viewer'],
+  ['GET', '/api/v1/sessions', 'viewer'],
+  ['DELETE', '/api/v1/sessions/none', 'viewer'],
+  ['POST', '/signout', 'viewer'],
+  ['GET', '/text/status', 'viewer'],
+  ['GET', '/text/devices', 'viewer'],
+  ['GET', '/text/tasks', 'viewer'],
+  ['GET', '/text/gpus', 'viewer'],
+  ['GET', '/text/logs', 'viewer'],
+  ['GET', '/text/metrics', 'viewer'],
+  ['GET', '/metrics', 'viewer'],
+  ['GET', '/api/v1/audit', 'admin'],
+  ['GET', '/api/v1/events', 'viewer'],
+  ['GET', '/api/v1/devices', 'viewer'],
+  ['GET', '/stream/events?limit=0', 'viewer'],
+  ['GET', '/stream/devices?limit=0', 'viewer'],
+  ['GET', '/stream/tasks?limit=0', 'viewer'],
+  ['GET', '/api/v1/alerts', 'viewer'],
+  ['POST', '/api/v1/alerts/1/acknowledge', 'operator', {}],
+  ['GET', '/api/v1/alerts/rules', 'viewer'],
+  ['POST', '/api/v1/alerts/rules/gpu_hot', 'admin', { threshold: 80 }],
+  ['DELETE', '/api/v1/alerts/rules/gpu_hot', 'admin'],
+  ['GET', '/api/v1/alerts/silences', 'viewer'],
+  ['POST', '/api/v1/alerts/silences', 'operator', { for_ms: 1000 }],
+  ['DELETE', '/api/v1/alerts/silences/none', 'operator'],
+  ['GET', '/api/v1/alerts/channels', 'viewer'],
+  ['POST', '/api/v1/alerts/test', 'admin'],
+  ['GET', '/text/alerts', 'viewer'],
+  ['POST', '/api/v1/signin-links', 'admin', {}],
+  ['POST', '/api/v1/backup', 'local', { folder: '/b' }],
+  ['POST', '/api/v1/node/shutdown', 'local', {}],
+  ['POST', '/api/v1/node/leave', 'local', {}],
+  ['GET', '/api/v1/node/lending', 'local'],
+  ['POST', '/api/v1/node/lending', 'local', { is_on: true }],
+  ['POST', '/api/v1/nodes/none/lending', 'admin', { is_on: true }],
+  ['GET', '/api/v1/openapi.json', 'viewer'],
+  ['GET', '/docs', 'viewer'],
+  ['POST', '/api/v1/command', 'viewer', { argv: ['version'] }],
+  ['GET', '/api/v1/attach?task=none', 'submitter'],
+  ['GET', '/api/v1/attach?node=none', 'admin'],
+  ['GET', '/internal/controller', 'node'],
+  ['GET', '/internal/terminals/none', 'node'],
+  ['GET', '/internal/connections/none', 'node'],
+  ['POST', '/internal/streams/none', 'node'],
+  ['GET', `/internal/tasks/${missing}/stdin?attempt=1`, 'node'],
+  ['GET', `/internal/tasks/${missing}/image?attempt=1`, 'node'],
+  ['GET', '/api/v1/ca', 'viewer'],
+  // Too long, so that the others still find their CA.
+  ['POST', '/api/v1/ca', 'admin', { overlap_ms: 1e12 }],
+  ['DELETE', '/api/v1/ca/former', 'admin'],
+  // The last: the node that calls it is none any more.
+  ['POST', '/internal/leave', 'node'],
+];
+
+const ranks: Readonly<Record<string, number>> = { viewer: 1, submitter: 2, operator: 3, admin: 4 };
+
+function mayCall(needs: string, who: string): boolean {
+  if (needs === 'anybody') return true;
+  if (who === 'node') return needs === 'node' || needs.endsWith('+node');
+  if (who === 'local') return needs !== 'node';
+  const rank = ranks[who] ?? 0;
+  return rank > 0 && rank >= (ranks[needs.replace('+node', '')] ?? 5);
+}
+
+test('every route lets in exactly those who may call it', async () => {
+  const member = await cluster.join('matrix');
+  const local = opened(new TestClient(`${cluster.home}/muster.sock`));
+  const node = opened(new TestClient(cluster.door, member.credentials));
+  const keys = new Map<string, string>();
+  for (const role of apiRoles) keys.set(role, await cluster.key(role));
+  for (const [method, path, needs, json] of routes) {
+    for (const who of ['nobody', ...apiRoles, 'node', 'local']) {
+      const key = keys.get(who);
+      const caller = who === 'local' ? local : who === 'node' ? node : client;
+      const answer = await caller.call(method, path, {
+        ...(key !== undefined && { key }),
+        ...(json !== undefined && { json }),
+      });
+      const label = `${who} ${method} ${path}: ${answer.status} ${answer.text}`;
+      if (who === 'nobody') assert.equal(answer.status, 401, label);
+      else if (mayCall(needs, who)) assert.ok(![401, 403].includes(answer.status), label);
+      else assert.equal(answer.status, 403, label);
+      assert.ok(answer.status < 500, label);
+    }
+  }
+});
+
+/** How the document says it. */
+const stated: Readonly<Record<string, RegExp>> = {
+  viewer: /^Needs the role `viewer`\./,
+  submitter: /^Needs the role `submitter`[. ]/,
+  'submitter+node': /^Needs the role `submitter`, or the certificate of a node\./,
+  operator: /^Needs the role `operator`\./,
+  'operator+node': /^Needs the role `operator`, or the certificate of a node\./,
+  admin: /^Needs the role `admin`[.,]/,
+  node: /^For nodes only/,
+  local: /^Only over the local socket/,
+  anybody: /^Needs any sign-in/,
+};
+
+test('the list above names every route of the document, with the role that it states', async () => {
+  const pattern = (path: string) => new RegExp(`^${path.replace(/\{[^}]+\}/g, '[^/]+')}(\\?.*)?$`);
+  for (const { method, path, description } of await documentedRoutes(
+    client,
+    await cluster.key('viewer'),
+  )) {
+    if (description.startsWith('Open')) continue;
+    const listed = routes.find(([verb, url]) => verb === method && pattern(path).test(url));
+    assert.ok(listed, `${method} ${path} is not in the matrix`);
+    assert.match(description, stated[listed[2]] ?? /none/, `${method} ${path}`);
+  }
+});
+
+test('open routes need nobody and look at no credentials', async () => {
+  for (const path of [
+    '/health',
+    '/ready',
+    '/ca.pem',
+    '/ca.crt',
+    '/ca-history.pem',
+    '/assets/page.css',
+  ]) {
+    const answer = await client.call('GET', path, { key: 'mk1_nonsense' });
+    assert.equal(answer.status, 200, path);
+  }
+  const { text } = await client.call('GET', '/ca.pem');
+  assert.equal(text, cluster.caPem);
+});
+
+test('a key works as Bearer and as X-API-Key, and not in the query', async () => {
+  const key = await cluster.key('viewer');
+  const path = '/api/v1/cluster';
+  assert.equal((await client.call('GET', path, { key })).status, 200);
+  assert.equal((await client.call('GET', path, { headers: { 'x-api-key': key } })).status, 200);
+  assert.equal((await client.call('GET', `${path}?key=${key}`)).status, 401);
+  const basic = await client.call('GET', path, { headers: { authorization: 'Basic eDp5' } });
+  assert.equal(basic.status, 401);
+  assert.match(basic.text, /Bearer KEY/);
+});
+
+test('a removed key is refused at once', async () => {
+  const admin = await cluster.key('admin');
+  const made = await client.call('POST', '/api/v1/keys', {
+    key: admin,
+    json: { name: 'gone', role: 'viewer' },
+  });
+  assert.equal(made.status, 201);
+  const { key } = made.json.data as { key: string };
+  assert.equal((await client.call('GET', '/api/v1/cluster', { key })).status, 200);
+  assert.equal((await client.call('DELETE', '/api/v1/keys/gone', { key: admin })).status, 200);
+  const refused = await client.call('GET', '/api/v1/cluster', { key });
+  assert.equal(refused.status, 401);
+  assert.ok(!refused.text.includes(key));
+});
+
+test('after five bad keys an address must wait; a good key still works; then it may try again', async (t) => {
+  const clock = new ManualClock();
+  const slowed = await testCluster({ clock });
+  const caller = new TestClient(slowed.door);
+  t.after(async () => {
+    await caller.close();
+    await slowed.stop();
+  });
+  const bad = `mk1_${'a'.repeat(26)}_${'b'.repeat(8)}_${'c'.repeat(32)}`;
+  const attempt = () => caller.call('GET', '/api/v1/cluster', { key: bad });
+  for (let i = 0; i < 5; i++) assert.equal((await attempt()).status, 401);
+  const slow = await attempt();
+  assert.equal(slow.status, 429);
+  assert.equal(slow.json['error_code'], 'RESOURCE_EXHAUSTED');
+  assert.equal(slow.headers['retry-after'], '30');
+  const good = await slowed.key('viewer');
+  assert.equal((await caller.call('GET', '/api/v1/cluster', { key: good })).status, 200);
+  clock.advance(30_000);
+  assert.equal((await attempt()).status, 401);
+});
+
+test('a key with scopes opens those parts of the API and no other, whatever its role', async () => {
+  const admin = await cluster.key('admin');
+  const made = await client.call('POST', '/api/v1/keys', {
+    key: admin,
+    json: { name: 'scoped', role: 'admin', scopes: ['tasks', 'text'] },
+  });
+  const { key, scopes } = made.json.data as { key: string; scopes: readonly string[] };
+  assert.deepEqual(scopes, ['tasks', 'text']);
+  const status = async (method: string, path: string, json?: unknown) =>
+    (await client.call(method, path, { key, ...(json !== undefined && { json }) })).status;
+  assert.equal(await status('GET', '/api/v1/tasks'), 200);
+  assert.equal(await status('POST', '/api/v1/tasks', spec), 201);
+  assert.equal(await status('GET', `/api/v1/blobs/${hash}`), 404);
+  assert.equal(await status('GET', '/text/status'), 200);
+  for (const path of ['/api/v1/nodes', '/api/v1/status', '/metrics', '/api/v1/keys', '/docs']) {
+    assert.equal(await status('GET', path), 403, path);
+  }
+  assert.equal(await status('POST', '/api/v1/signin-links', {}), 403);
+  assert.equal(await status('POST', '/api/v1/keys', { name: 'more', role: 'admin' }), 403);
+  const unknown = { name: 'odd', role: 'viewer', scopes: ['everything'] };
+  assert.equal(
+    (await client.call('POST', '/api/v1/keys', { key: admin, json: unknown })).status,
+    400,
+  );
+});
+
+test('a key that expires is refused from that moment', async (t) => {
+  const clock = new ManualClock();
+  const aging = await testCluster({ clock });
+  const caller = new TestClient(`${aging.home}/muster.sock`);
+  const remote = new TestClient(aging.door);
+  t.after(async () => {
+    await caller.close();
+    await remote.close();
+    await aging.stop();
+  });
+  const json = { name: 'short', role: 'viewer', expires_in_ms: 60_000 };
+  const made = await caller.call('POST', '/api/v1/keys', { json });
+  const { key } = made.json.data as { key: string };
+  clock.advance(59_999);
+  assert.equal((await remote.call('GET', '/api/v1/cluster', { key })).status, 200);
+  clock.advance(1);
+  assert.equal((await remote.call('GET', '/api/v1/cluster', { key })).status, 401);
+});
+
+async function signIn(role = 'admin'): Promise<string> {
+  const key = await cluster.key('admin');
+  const made = await client.call('POST', '/api/v1/signin-links', { key, json: { role } });
+  const { url } = made.json.data as { url: string };
+  const answer = await client.call('GET', new URL(url).pathname + new URL(url).search);
+  assert.equal(answer.status, 303);
+  assert.equal(answer.headers['location'], '/');
+  const cookie = String(answer.headers['set-cookie']);
+  assert.match(
+    cookie,
+    /^__Host-muster_session=[\w-]{43}; Max-Age=28800; Path=\/; HttpOnly; Secure; SameSite=Strict$/,
+  );
+  return cookie.split(';')[0] ?? '';
+}
+
+test('a sign-in link signs a browser in once', async () => {
+  const key = await cluster.key('admin');
+  const made = await client.call('POST', '/api/v1/signin-links', { key, json: {} });
+  const { pathname, search } = new URL((made.json.data as { url: string }).url);
+  assert.equal((await client.call('HEAD', pathname + search)).status, 405);
+  const first = await client.call('GET', pathname + search);
+  assert.equal(first.status, 303);
+  const second = await client.call('GET', pathname + search);
+  assert.equal(second.status, 401);
+  assert.match(second.text, /not good/);
+  const cookie = String(first.headers['set-cookie']).split(';')[0] ?? '';
+  assert.equal((await client.call('GET', '/api/v1/cluster', { cookie })).status, 200);
+  assert.equal((await client.call('GET', '/api/v1/cluster', { cookie: `${cookie}x` })).status, 401);
+});
+
+test('two browsers that use one link at once: one is signed in', async () => {
+  const { secret } = await cluster.sessions.createLink(
+    { name: 'local', user: null, role: 'admin' },
+    audit,
+  );
+  const answers = await Promise.all(
+    [1, 2, 3].map(() => client.call('GET', `/signin?token=${secret}`)),
+  );
+  assert.deepEqual(answers.map(({ status }) => status).toSorted(), [303, 401, 401]);
+});
+
+test('a link for a lesser role makes a session of that role', async () => {
+  const cookie = await signIn('viewer');
+  const headers = { origin: `https://127.0.0.1:${cluster.door.port}` };
+  const answer = await client.call('POST', '/api/v1/tasks', { cookie, headers, json: spec });
+  assert.equal(answer.status, 403);
+});
+
+test('another site cannot make a signed-in browser change anything', async () => {
+  const cookie = await signIn();
+  const own = `https://127.0.0.1:${cluster.door.port}`;
+  const post = (headers: Record<string, string>) =>
+    client.call('POST', '/api/v1/tasks', { cookie, headers, json: spec });
+  assert.equal((await post({ origin: own })).status, 201);
+  assert.equal((await post({ 'sec-fetch-site': 'same-origin' })).status, 201);
+  assert.equal((await post({ origin: own, 'sec-fetch-site': 'same-origin' })).status, 201);
+  const refused: Record<string, string>[] = [
+    {},
+    { origin: 'https://evil.example' },
+    { origin: 'null' },
+    { origin: own.replace('https', 'http') },
+    { origin: `${own}.evil.example` },
+    { 'sec-fetch-site': 'cross-site' },
+    { 'sec-fetch-site': 'same-site' },
+    { 'sec-fetch-site': 'none' },
+    { origin: own, 'sec-fetch-site': 'cross-site' },
+  ];
+  for (const headers of refused) {
+    const answer = await post(headers);
+    assert.equal(answer.status, 403, JSON.stringify(headers));
+    assert.equal(answer.json['error_code'], 'PERMISSION_DENIED');
+  }
+  // No answer lets another origin read it.
+  const read = await client.call('GET', '/api/v1/cluster', {
+    cookie,
+    headers: { origin: 'https://evil.example' },
+  });
+  assert.equal(read.headers['access-control-allow-origin'], undefined);
+  const preflight = await client.call('OPTIONS', '/api/v1/tasks', {
+    headers: { origin: 'https://evil.example', 'access-control-request-method': 'POST' },
+  });
+  assert.equal(preflight.headers['access-control-allow-origin'], undefined);
+});
+
+test('a removed node is refused on the connection it has open', async () => {
+  const member = await cluster.join('leaver');
+  const node = opened(new TestClient(cluster.door, member.credentials));
+  assert.equal((await node.call('GET', `/api/v1/blobs/${hash}`)).status, 404);
+  const key = await cluster.key('admin');
+  const removed = await client.call('DELETE', '/api/v1/nodes/leaver', { key });
+  assert.equal(removed.status, 200);
+  assert.equal((removed.json.data as { state: string }).state, 'removed');
+  const refused = await node.call('GET', `/api/v1/blobs/${hash}`);
+  assert.equal(refused.status, 401);
+  assert.match(refused.text, /no member/);
+});
+
+test('a certificate of another cluster is refused and says why', async () => {
+  const { authority } = await testAuthority();
+  const stranger = await testNode(authority);
+  const caller = opened(
+    new TestClient(cluster.door, {
+      keyPem: stranger.keyPem,
+      certificatePem: stranger.certificate.pem,
+      caPem: authority.certificatePem,
+    }),
+  );
+  const refused = await caller.call('GET', `/api/v1/blobs/${hash}`);
+  assert.equal(refused.status, 401);
+  assert.match(refused.text, /does not belong to this cluster/);
+  const key = await cluster.key('operator');
+  assert.equal((await caller.call('GET', `/api/v1/blobs/${hash}`, { key })).status, 404);
+});
+
+test('forwarding headers mean nothing from those who are no nodes', async () => {
+  const headers = { 'x-muster-forwarded-for': 'local', 'x-muster-local': 'admin' };
+  assert.equal((await client.call('GET', '/api/v1/keys', { headers })).status, 401);
+  const key = await cluster.key('viewer');
+  assert.equal((await client.call('GET', '/api/v1/keys', { key, headers })).status, 403);
+});
+
+test('a node vouches for its people up to the role that the cluster gave it', async () => {
+  const call = async (localRole: 'none' | 'viewer' | 'operator' | 'admin', claimed: string) => {
+    const member = await cluster.join(`voucher-${localRole}`, localRole);
+    const node = opened(new TestClient(cluster.door, member.credentials));
+    const headers = { 'x-muster-forwarded-for': 'local', 'x-muster-local': claimed };
+    const submitted = await node.call('POST', '/api/v1/tasks', { headers, json: spec });
+    const keys = await node.call('GET', '/api/v1/keys', { headers });
+    return [submitted.status, keys.status];
+  };
+  assert.deepEqual(await call('admin', 'admin'), [201, 200]);
+  assert.deepEqual(await call('operator', 'admin'), [201, 403]);
+  assert.deepEqual(await call('viewer', 'admin'), [403, 403]);
+  assert.deepEqual(await call('none', 'admin'), [401, 401]);
+  assert.deepEqual(await call('admin', 'viewer'), [403, 403]);
+  assert.deepEqual(await call('admin', 'root'), [401, 401]);
+});
+
+test('a call that a node passes on for a stranger has none of the rights of the node', async () => {
+  const member = await cluster.join('passer');
+  const node = opened(new TestClient(cluster.door, member.credentials));
+  const headers = { 'x-muster-forwarded-for': '192.0.2.7' };
+  assert.equal((await node.call('GET', `/api/v1/blobs/${hash}`, { headers })).status, 401);
+  assert.equal((await node.call('POST', '/internal/streams/x', { headers })).status, 401);
+});
+
+test('a member that invents other members is slowed down like one that invents addresses', async () => {
+  const { credentials } = await cluster.join('rogue');
+  const node = opened(new TestClient(cluster.door, credentials));
+  const guess = async (attempt: number) => {
+    const headers = { 'x-muster-forwarded-for': `192.0.2.${attempt} via nas-${attempt}` };
+    return (await node.call('GET', '/api/v1/status', { key: 'wrong', headers })).status;
+  };
+  const answers = await Promise.all(Array.from({ length: 30 }, (_, attempt) => guess(attempt)));
+  assert.ok(answers.includes(429), answers.join(' '));
+});
+
+test('the audit log says who did what from where, and who was refused', async () => {
+  const admin = await cluster.key('admin');
+  const viewer = await cluster.key('viewer');
+  await client.call('POST', '/api/v1/keys', {
+    key: admin,
+    json: { name: 'audited', role: 'viewer' },
+  });
+  await client.call('POST', '/api/v1/keys', {
+    key: admin,
+    json: { name: 'audited', role: 'viewer' },
+  });
+  await client.call('DELETE', '/api/v1/keys/audited', { key: viewer });
+  const { json } = await client.call('GET', '/api/v1/audit?page_size=3', { key: admin });
+  const lines = json.data as {
+    action: string;
+    subject: string;
+    source: string;
+    result: string;
+    actor: string;
+    details: string | null;
+  }[];
+  assert.deepEqual(
+    lines.map(({ action, subject, result, source }) => [action, subject, result, source]),
+    [
+      ['key.remove', 'audited', 'denied', '127.0.0.1'],
+      ['key.create', 'audited', 'failed', '127.0.0.1'],
+      ['key.create', 'audited', 'ok', '127.0.0.1'],
+    ],
+  );
+  assert.match(lines[0]?.actor ?? '', /^key:viewer-/);
+  assert.match(lines[1]?.details ?? '', /^CONFLICT/);
+});
+
+test('members of the group submit work, have what is theirs, and nothing of this machine', async () => {
+  const { path } = testGroup(cluster.home);
+  assert.equal((await stat(path)).mode & 0o777, 0o660);
+  const group = opened(new TestClient(path));
+  const who = await group.call('GET', '/api/v1/session');
+  assert.deepEqual(
+    [who.json.data['actor'], who.json.data['role'], who.json.data['kind']],
+    ['group', 'submitter', 'forwarded'],
+  );
+  const made = await group.call('POST', '/api/v1/tasks', { json: spec });
+  assert.equal(made.status, 201);
+  const own: TaskView = made.json.data;
+  assert.equal((await group.call('POST', `/api/v1/tasks/${own.id}/cancel`)).status, 200);
+  const root = opened(new TestClient(`${cluster.home}/muster.sock`));
+  const other: TaskView = (await root.call('POST', '/api/v1/tasks', { json: spec })).json.data;
+  assert.equal((await group.call('POST', `/api/v1/tasks/${other.id}/cancel`)).status, 403);
+  assert.equal(
+    (await group.call('POST', '/api/v1/backup', { json: { folder: '/x' } })).status,
+    403,
+  );
+  assert.equal((await group.call('GET', '/api/v1/node/lending')).status, 403);
+});

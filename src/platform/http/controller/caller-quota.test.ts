@@ -1,0 +1,37 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { limits } from '../../../lib/limits.ts';
+import { EventOperations, Events } from '../../../observability/events/controller.ts';
+
+const caller = (actor: string) =>
+  ({
+    principal: { kind: 'key', actor, keyId: actor, role: 'viewer', user: null },
+    source: '192.0.2.1',
+  }) as const;
+
+test('one viewer alone keeps nobody from following the events', async () => {
+  const events = new EventOperations(new Events('abc'));
+  const over = new AbortController();
+  const follow = (actor: string) =>
+    events.follow(
+      caller(actor),
+      {},
+      { begun: () => {}, emit: () => Promise.resolve() },
+      over.signal,
+    );
+  const greedy = Array.from({ length: limits.eventFollowersMax }, () => follow('key:greedy'));
+  const answers = Promise.allSettled(greedy);
+  const other = follow('key:other');
+  over.abort();
+  await other;
+  const refused = (await answers).filter(({ status }) => status === 'rejected');
+  assert.equal(refused.length, limits.eventFollowersMax / 2);
+  const again = new AbortController();
+  again.abort();
+  await events.follow(
+    caller('key:greedy'),
+    {},
+    { begun: () => {}, emit: () => Promise.resolve() },
+    again.signal,
+  );
+});

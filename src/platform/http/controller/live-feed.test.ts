@@ -1,0 +1,189 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { limits } from '../../../lib/limits.ts';
+import type { Frame } from '../model/live-table.ts';
+import { LiveTable } from '../model/live-table.ts';
+import { feedTable, LiveFeed } from './live-feed.ts';
+
+interface Row {
+  readonly id: string;
+  readonly text: string;
+}
+
+/** A feed of one list, whose seconds pass when the test says so. */
+function testFeed() {
+  const timers = new Set<() => void>();
+  const state = {
+    rows: [{ id: 'a', text: '1' }] as readonly Row[],
+    reads: 0,
+    isBroken: false,
+  };
+  const counts = { readers: 0, gaps: 0 };
+  const table = new LiveTable<Row>(['id', 'text'], ({ id }) => id);
+  const feed = new LiveFeed({
+    clock: {
+      now: () => 0,
+      wallNow: () => 0,
+      after: (_delayMs, callback) => {
+        timers.add(callback);
+        return () => void timers.delete(callback);
+      },
+    },
+    boot: 'abc',
+    updateEvent: 'row_update',
+    counts,
+    tables: {
+      rows: feedTable(table, () => {
+        state.reads += 1;
+        if (state.isBroken) throw new Error('the disk is full');
+        return state.rows;
+      }),
+    },
+  });
+  const settle = () => new Promise((resolve) => setImmediate(resolve));
+  return {
+    feed,
+    counts,
+    state,
+    timers,
+    /** The list is this, and a second passes. */
+    change: async (text: string, id = 'a') => {
+      state.rows = [...state.rows.filter((row) => row.id !== id), { id, text }];
+      for (const callback of [...timers]) {
+        timers.delete(callback);
+        callback();
+      }
+      await settle();
+    },
+    follow: async (lastId?: string) => {
+      const frames: Frame[] = [];
+      const stopping = new AbortController();
+      const follower = { begun: () => {}, emit: async (frame: Frame) => void frames.push(frame) };
+      const done = feed.follow(lastId, follower, stopping.signal);
+      await settle();
+      const stop = async () => {
+        stopping.abort();
+        await done;
+      };
+      return { frames, stop };
+    },
+  };
+}
+
+const eventsOf = (frames: readonly Frame[]) => frames.map(({ event }) => event);
+
+test('a follower gets the list, then what changes in it, and nothing where nothing does', async () => {
+  const { feed, follow, change } = testFeed();
+  const { frames, stop } = await follow();
+  await change('1');
+  await change('2');
+  assert.deepEqual(eventsOf(frames), ['snapshot', 'row_update']);
+  assert.deepEqual(JSON.parse(frames[0]?.data ?? ''), {
+    at: '1970-01-01T00:00:00.000Z',
+    tables: { rows: { columns: ['id', 'text'], rows: [['a', '1']] } },
+  });
+  assert.deepEqual(JSON.parse(frames[1]?.data ?? '').tables.rows.changed, {
+    text: { values: ['2'] },
+  });
+  await stop();
+  assert.equal(feed.followers, 0);
+});
+
+test('all followers are handed the same objects', async () => {
+  const { follow, change } = testFeed();
+  const [one, other] = [await follow(), await follow()];
+  await change('2');
+  assert.deepEqual(eventsOf(one.frames), ['snapshot', 'row_update']);
+  for (const [at, frame] of one.frames.entries()) assert.equal(other.frames[at], frame);
+  await Promise.all([one.stop(), other.stop()]);
+});
+
+test('while nobody follows nothing is read, and who comes back loses nothing', async () => {
+  const { follow, change, state, timers } = testFeed();
+  const { frames, stop } = await follow();
+  await change('2');
+  await stop();
+  assert.equal(timers.size, 0);
+  const { reads } = state;
+  await change('3');
+  assert.equal(state.reads, reads);
+  const again = await follow(frames.at(-1)?.id);
+  assert.deepEqual(eventsOf(again.frames), ['row_update']);
+  assert.match(again.frames[0]?.data ?? '', /"3"/);
+  await again.stop();
+});
+
+test('who has missed a few updates gets them one by one', async () => {
+  const { follow, change } = testFeed();
+  const watcher = await follow();
+  const { frames, stop } = await follow();
+  await stop();
+  await change('2');
+  await change('3');
+  const again = await follow(frames.at(-1)?.id);
+  assert.deepEqual(again.frames, watcher.frames.slice(1));
+  await Promise.all([again.stop(), watcher.stop()]);
+});
+
+test('who comes from another start of the controller, or from nowhere, is told of the gap', async () => {
+  const { follow } = testFeed();
+  for (const lastId of ['fff-1', 'abc-99', 'nonsense', '']) {
+    const { frames, stop } = await follow(lastId);
+    assert.deepEqual(eventsOf(frames), ['gap', 'snapshot'], lastId);
+    await stop();
+  }
+});
+
+test('a slow follower costs one frame, and gets a new snapshot when it is too far behind', async () => {
+  const { feed, counts, change } = testFeed();
+  const stopping = new AbortController();
+  const seen: Frame[] = [];
+  const isStuck = Promise.withResolvers<void>();
+  const goOn = Promise.withResolvers<void>();
+  const emit = async (frame: Frame) => {
+    seen.push(frame);
+    if (seen.length > 1) return;
+    isStuck.resolve();
+    await goOn.promise;
+  };
+  const done = feed.follow(undefined, { begun: () => {}, emit }, stopping.signal);
+  await isStuck.promise;
+  for (let at = 0; at < 10; at += 1) await change(String(at).repeat(10_000));
+  goOn.resolve();
+  await new Promise((resolve) => setImmediate(resolve));
+  assert.deepEqual(eventsOf(seen), ['snapshot', 'gap', 'snapshot']);
+  assert.match(seen.at(-1)?.data ?? '', /9999/);
+  assert.deepEqual(counts, { readers: 1, gaps: 1 });
+  stopping.abort();
+  await done;
+});
+
+test('what cannot be read is refused at first, and read a second later for who follows already', async () => {
+  const { feed, follow, change, state } = testFeed();
+  const watcher = await follow();
+  state.isBroken = true;
+  await change('2');
+  state.isBroken = false;
+  await change('3');
+  assert.deepEqual(eventsOf(watcher.frames), ['snapshot', 'row_update']);
+  await watcher.stop();
+  state.isBroken = true;
+  const follower = { begun: () => {}, emit: async () => {} };
+  const { signal } = new AbortController();
+  await assert.rejects(feed.follow(undefined, follower, signal), /the disk is full/);
+  assert.equal(feed.followers, 0);
+});
+
+test('followers are bounded', async () => {
+  const { feed } = testFeed();
+  const stopping = new AbortController();
+  const follower = { begun: () => {}, emit: async () => {} };
+  const all = Array.from({ length: limits.liveFollowersMax }, () =>
+    feed.follow(undefined, follower, stopping.signal),
+  );
+  await assert.rejects(feed.follow(undefined, follower, stopping.signal), {
+    code: 'RESOURCE_EXHAUSTED',
+  });
+  stopping.abort();
+  await Promise.all(all);
+});

@@ -1,0 +1,87 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
+import { MusterError } from '../../lib/errors.ts';
+import { FailedSignins } from './signin-throttle.ts';
+
+function setup() {
+  const clock = new ManualClock();
+  const failed = new FailedSignins(clock);
+  const fails = (address: string, times: number) => {
+    for (let i = 0; i < times; i++) failed.count(address);
+  };
+  return { clock, failed, fails };
+}
+
+test('the sixth failure is refused, for thirty seconds after the fifth', () => {
+  const { clock, failed, fails } = setup();
+  fails('192.0.2.1', 5);
+  clock.advance(10_000);
+  assert.throws(() => failed.count('192.0.2.1'), {
+    code: 'RESOURCE_EXHAUSTED',
+    retryAfterSeconds: 20,
+  });
+  clock.advance(20_000);
+  fails('192.0.2.1', 5);
+  assert.throws(() => failed.count('192.0.2.1'));
+});
+
+test('addresses do not count for each other, but those of one IPv6 network do', () => {
+  const { failed, fails } = setup();
+  fails('192.0.2.1', 5);
+  fails('192.0.2.2', 5);
+  fails('2001:db8:1:2::1', 3);
+  fails('2001:db8:1:2:ffff:0:0:9', 2);
+  assert.throws(() => failed.count('2001:db8:1:2::abcd'));
+  fails('2001:db8:1:3::1', 5);
+  fails('::1', 5);
+  assert.throws(() => failed.count('::1'));
+});
+
+test('failures long apart do not add up', () => {
+  const { clock, fails } = setup();
+  fails('192.0.2.1', 4);
+  clock.advance(600_000);
+  fails('192.0.2.1', 5);
+});
+
+test('what is remembered is bounded', () => {
+  const { failed, fails } = setup();
+  fails('192.0.2.1', 5);
+  for (let i = 0; i < 10_001; i++) failed.count(`host-${i}`);
+  fails('192.0.2.1', 5);
+});
+
+test('work is guarded: refusals count, other failures do not, and then it is not begun', async () => {
+  const { failed } = setup();
+  let begun = 0;
+  const refuse = (code: 'UNAUTHENTICATED' | 'INTERNAL') => () => {
+    begun += 1;
+    return Promise.reject(new MusterError(code, 'no'));
+  };
+  for (let i = 0; i < 9; i++) {
+    await assert.rejects(failed.guard('192.0.2.1', refuse('INTERNAL')), { code: 'INTERNAL' });
+  }
+  for (let i = 0; i < 5; i++) {
+    await assert.rejects(failed.guard('192.0.2.1', refuse('UNAUTHENTICATED')));
+  }
+  await assert.rejects(failed.guard('192.0.2.1', refuse('UNAUTHENTICATED')), {
+    code: 'RESOURCE_EXHAUSTED',
+  });
+  assert.equal(begun, 14);
+  assert.equal(await failed.guard('192.0.2.2', async () => 'in'), 'in');
+});
+
+test('a node that invents addresses is slowed down all the same, and no other node is', async () => {
+  const { clock, failed } = setup();
+  for (let address = 0; address < 25; address++) failed.count(`10.0.0.${address} via rogue`);
+  assert.throws(() => failed.count('10.0.0.99 via rogue'), { code: 'RESOURCE_EXHAUSTED' });
+  failed.count('10.0.0.99 via nas');
+  failed.count('10.0.0.99');
+  clock.advance(30_000);
+  const waiting = Array.from({ length: 25 }, (_, address) =>
+    failed.attempt(`10.0.1.${address} via rogue`, () => new Promise(() => {})),
+  );
+  await assert.rejects(failed.attempt('10.0.1.99 via rogue', async () => 'in'));
+  assert.equal(waiting.length, 25);
+});

@@ -1,0 +1,450 @@
+import assert from 'node:assert/strict';
+import { createHash, randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { createServer } from 'node:https';
+import {
+  type AddressInfo,
+  connect as connectTcp,
+  createServer as createTcpServer,
+  type Socket,
+  type Server as TcpServer,
+} from 'node:net';
+import { PassThrough, Readable } from 'node:stream';
+import { text as textOf } from 'node:stream/consumers';
+import { after, before, test } from 'node:test';
+import { connect } from 'node:tls';
+import { until } from '../../../tests/support/until.ts';
+import type { AuditView } from '../../accounts/api/audit.ts';
+import type { SessionView, WhoView } from '../../accounts/api/sessions.ts';
+import { connect as connectClient } from '../../client/connect.ts';
+import { readSse } from '../../client/sse.ts';
+import { audit } from '../../cluster/enrolment/testing/cluster.ts';
+import {
+  type TestCluster,
+  type TestMember,
+  testCluster,
+  testForwardingDoor,
+  testGroup,
+  testMember,
+} from '../../daemon/testing/cluster.ts';
+import { untilStdinComes } from '../../daemon/testing/setup.ts';
+import { outputTail, TestWorker } from '../../daemon/testing/worker.ts';
+import type { TaskView } from '../../tasks/api/tasks.ts';
+import type { Door } from './server.ts';
+import { TestClient } from './testing/client.ts';
+
+let cluster: TestCluster;
+let member: TestMember;
+let door: Door;
+let hostCalls: string[];
+let socketPath: string;
+/** Over HTTPS to the node that is no controller. */
+let client: TestClient;
+/** A person at that node. */
+let local: TestClient;
+let worker: TestWorker;
+let key: string;
+
+before(async () => {
+  cluster = await testCluster();
+  member = await cluster.join('pi', 'operator');
+  const forwarding = await testForwardingDoor(cluster, member);
+  ({ door, hostCalls, socketPath } = forwarding);
+  client = new TestClient(door);
+  local = new TestClient(socketPath);
+  worker = new TestWorker(cluster, member);
+  key = await cluster.key('operator');
+});
+after(async () => {
+  for (const one of [client, local, worker.http]) await one.close();
+  await door.stop();
+  await cluster.stop();
+});
+
+const spec = { command: ['x'] };
+
+test('an API key works at a node that is no controller', async () => {
+  const answer = await client.call('GET', '/api/v1/status', { key });
+  assert.equal(answer.status, 200);
+  assert.equal((answer.json.data as { node: { name: string } }).node.name, 'first');
+  assert.equal((await client.call('GET', '/api/v1/status')).status, 401);
+  assert.equal((await client.call('GET', '/api/v1/keys', { key })).status, 403);
+  assert.equal((await client.call('GET', '/api/v1/nothing', { key })).status, 404);
+});
+
+test('members of the group at that node are told apart from its root', async () => {
+  const group = new TestClient(testGroup(cluster.home, member.nodeId.slice(0, 4)).path);
+  const who: WhoView = (await group.call('GET', '/api/v1/session')).json.data;
+  const root: WhoView = (await local.call('GET', '/api/v1/session')).json.data;
+  assert.deepEqual([who.actor, who.role], ['node:pi/group', 'submitter']);
+  assert.deepEqual([root.actor, root.role], ['node:pi', 'operator']);
+  assert.equal((await group.call('POST', '/api/v1/node/shutdown', { json: {} })).status, 403);
+  await group.close();
+});
+
+test('who is a member of gossip is answered at the machine itself, also without a controller', async () => {
+  const alone = await testForwardingDoor(cluster, await cluster.join('alone'), () => []);
+  const person = new TestClient(alone.socketPath);
+  const stranger = new TestClient(alone.door);
+  const { status, json } = await person.call('GET', '/api/v1/members');
+  assert.deepEqual([status, json.data], [200, [testMember]]);
+  // Who is not at the machine has to be judged by a controller.
+  assert.equal((await stranger.call('GET', '/api/v1/members', { key })).status, 503);
+  assert.equal((await client.call('GET', '/api/v1/members', { key })).status, 200);
+  assert.equal((await client.call('GET', '/api/v1/members')).status, 401);
+  for (const one of [person, stranger]) await one.close();
+  await alone.door.stop();
+});
+
+test('a person at the node has the role that the cluster gave the node', async () => {
+  const made = await local.call('POST', '/api/v1/tasks', { json: spec });
+  assert.equal(made.status, 201, made.text);
+  assert.equal((made.json.data as TaskView).owner, 'node:pi');
+  worker.end(await worker.run());
+  assert.equal((await local.call('GET', '/api/v1/keys')).status, 403);
+  assert.equal(
+    (await local.call('POST', '/api/v1/backup', { json: { folder: '/x' } })).status,
+    403,
+  );
+  assert.deepEqual(cluster.hostCalls, []);
+});
+
+test('who sends forwarding headers to a node gains nothing', async () => {
+  const headers = { 'x-muster-forwarded-for': 'local', 'x-muster-local': 'admin' };
+  assert.equal((await client.call('GET', '/api/v1/status', { headers })).status, 401);
+  const raised = await local.call('GET', '/api/v1/keys', { headers });
+  assert.equal(raised.status, 403);
+  const hash = 'a'.repeat(64);
+  assert.equal((await client.call('GET', `/api/v1/blobs/${hash}`, { headers })).status, 401);
+});
+
+test('the audit log says from where a call came, and through which node', async () => {
+  const admin = await cluster.key('admin');
+  const json = { name: 'through', role: 'viewer' };
+  assert.equal((await client.call('POST', '/api/v1/keys', { key: admin, json })).status, 201);
+  const { json: answer } = await client.call('GET', '/api/v1/audit?page_size=1', { key: admin });
+  const [line] = answer.data as AuditView[];
+  assert.deepEqual([line?.action, line?.source], ['key.create', '127.0.0.1 via pi']);
+});
+
+test('a browser signs in at any node, and other sites still cannot use it', async () => {
+  const { secret } = await cluster.sessions.createLink(
+    { name: 'local', user: null, role: 'admin' },
+    audit,
+  );
+  const signin = await client.call('GET', `/signin?token=${secret}`);
+  assert.equal(signin.status, 303);
+  const cookie = String(signin.headers['set-cookie']).split(';')[0] ?? '';
+  assert.match((await client.call('GET', '/docs', { cookie })).text, /<title>Muster API/);
+  const post = (origin: string) =>
+    client.call('POST', '/api/v1/signin-links', { cookie, json: {}, headers: { origin } });
+  assert.equal((await post(`https://127.0.0.1:${door.port}`)).status, 201);
+  assert.equal((await post(`https://${cluster.controller.https}`)).status, 403);
+  assert.equal((await post('https://evil.example')).status, 403);
+});
+
+test('a person signs in with name and password at any node, and reads its text there', async () => {
+  const password = 'correct horse battery';
+  const admin = await cluster.key('admin');
+  const user = { name: 'alice', role: 'viewer', password };
+  assert.equal(
+    (await client.call('POST', '/api/v1/users', { key: admin, json: user })).status,
+    201,
+  );
+  const origin = `https://127.0.0.1:${door.port}`;
+  const signIn = (body: string, from = origin) =>
+    client.call('POST', '/signin', {
+      body,
+      headers: { 'content-type': 'application/x-www-form-urlencoded', origin: from },
+    });
+  const form = new URLSearchParams({ name: 'alice', password, next: '/text/status' }).toString();
+  assert.equal((await signIn(form, `https://${cluster.controller.https}`)).status, 403);
+  assert.equal((await signIn('name=alice&password=wrong')).status, 401);
+  const answer = await signIn(form);
+  assert.deepEqual([answer.status, answer.headers['location']], [303, '/text/status']);
+  const cookie = String(answer.headers['set-cookie']).split(';')[0] ?? '';
+  assert.match((await client.call('GET', '/text/status', { cookie })).text, /^STATUS: /);
+  const [session] = (await client.call('GET', '/api/v1/sessions', { cookie })).json
+    .data as SessionView[];
+  assert.equal(session?.source, '127.0.0.1 via pi');
+  const out = await client.call('POST', '/signout', { cookie, headers: { origin } });
+  assert.equal(out.status, 303);
+  assert.equal((await client.call('GET', '/text/status', { cookie })).status, 401);
+});
+
+test('files pass through in both directions', async () => {
+  const bytes = randomBytes(3 << 20);
+  const path = `/api/v1/blobs/${createHash('sha256').update(bytes).digest('hex')}`;
+  assert.equal((await client.call('HEAD', path, { key })).status, 404);
+  assert.equal((await client.call('PUT', path, { key, body: bytes })).status, 201);
+  const head = await client.call('HEAD', path, { key });
+  assert.deepEqual([head.status, head.headers['content-length']], [200, String(bytes.length)]);
+  const response = await client.open('GET', path, { key });
+  assert.deepEqual(Buffer.from(await response.body.arrayBuffer()), bytes);
+});
+
+test('refusals pass through with their error, also of bodies that are too large', async () => {
+  const large = { command: ['x'.repeat(9 << 20)] };
+  const answer = await client.call('POST', '/api/v1/tasks', { key, json: large });
+  assert.deepEqual([answer.status, answer.json['error_code']], [413, 'PAYLOAD_TOO_LARGE']);
+  const wrong = await client.call('POST', '/api/v1/tasks', {
+    key,
+    body: '{',
+    headers: { 'content-type': 'application/json' },
+  });
+  assert.deepEqual([wrong.status, wrong.json['error_code']], [400, 'INVALID_ARGUMENT']);
+});
+
+test('stdin and a followed log pass through while they happen', async () => {
+  const made = await client.call('POST', '/api/v1/tasks', {
+    key,
+    json: { ...spec, stdin: 'stream' },
+  });
+  const { id } = made.json.data as TaskView;
+  const body = new PassThrough();
+  const sent = client.call('PUT', `/api/v1/tasks/${id}/stdin`, { key, body });
+  const events = await client.open('GET', `/api/v1/tasks/${id}/logs?follow=true`, {
+    key,
+    headers: { accept: 'text/event-stream' },
+  });
+  const running = await worker.run();
+  const stdin = await worker.http.open('GET', `/internal/tasks/${id}/stdin?attempt=1`);
+  const pieces = stdin.body[Symbol.asyncIterator]();
+  body.write('ping');
+  assert.equal(String((await pieces.next()).value), 'ping');
+  body.end();
+  assert.equal((await pieces.next()).done, true);
+  assert.equal((await sent).status, 200);
+  worker.end(running, { stdout: outputTail('pong') });
+  const seen = await Array.fromAsync(readSse(events.body));
+  assert.ok(seen.some(({ event, data }) => event === 'log' && data.includes('"text":"pong"')));
+  assert.equal(seen.at(-1)?.event, 'end');
+});
+
+test('a stdin that says nothing yet is known to the controller, which can refuse it', async () => {
+  const made = await client.call('POST', '/api/v1/tasks', { key, json: spec });
+  const { id } = made.json.data as TaskView;
+  const caller = await connectClient({ socketPath });
+  await assert.rejects(caller.sendStdin(id, new PassThrough()), { code: 'CONFLICT' });
+  await caller.close();
+});
+
+test('a client that goes away is gone for the controller too', async () => {
+  const parked = {
+    ...spec,
+    stdin: 'stream',
+    queue_if_unsatisfiable: true,
+    requirements: { node: 'none' },
+  };
+  const made = await client.call('POST', '/api/v1/tasks', { key, json: parked });
+  const { id } = made.json.data as TaskView;
+  const gone = new AbortController();
+  const body = new PassThrough();
+  const options = { key, body, signal: gone.signal };
+  const sent = client.call('PUT', `/api/v1/tasks/${id}/stdin`, options);
+  body.write('half');
+  await untilStdinComes(cluster, id);
+  const cancelled = client.call('GET', `/api/v1/tasks/${id}/wait`, { key });
+  gone.abort();
+  await assert.rejects(sent);
+  assert.equal(((await cancelled).json.data as TaskView).state, 'cancelled');
+});
+
+test('what concerns the machine itself is done by the node', async () => {
+  assert.equal((await client.call('GET', '/health')).status, 200);
+  const shut = await local.call('POST', '/api/v1/node/shutdown', { json: { kill_tasks: true } });
+  assert.deepEqual(shut.json.data, { tasks_left_running: 2 });
+  assert.deepEqual(hostCalls, ['shutdown true']);
+  const remote = await client.call('POST', '/api/v1/node/shutdown', { key, json: {} });
+  assert.ok([401, 403].includes(remote.status));
+  assert.deepEqual(hostCalls, ['shutdown true']);
+  assert.deepEqual(cluster.hostCalls, []);
+});
+
+test('what concerns the machine itself is for nobody elsewhere, however good their key', async () => {
+  const answer = await client.call('GET', '/api/v1/node/lending', {
+    key: await cluster.key('admin'),
+  });
+  assert.equal(answer.status, 403, answer.text);
+  assert.match(answer.text, /only be done on the machine itself/);
+});
+
+test('without a controller every call says which were tried and why they failed', async () => {
+  const https = '127.0.0.1:1';
+  const nowhere = await testForwardingDoor(cluster, member, () => [{ id: 'x', https }]);
+  const caller = new TestClient(nowhere.door);
+  const answer = await caller.call('POST', '/api/v1/tasks', { key, json: spec });
+  assert.deepEqual([answer.status, answer.json['error_code']], [503, 'UNAVAILABLE']);
+  assert.equal(answer.headers['retry-after'], '5');
+  assert.match(answer.text, new RegExp(`${https}: nothing listens there`));
+  assert.equal((await caller.call('GET', '/health')).status, 200);
+  await caller.close();
+  await nowhere.door.stop();
+});
+
+test('the next controller is tried with the same body', async () => {
+  const targets = () => [{ id: cluster.controller.id, https: '127.0.0.1:1' }, cluster.controller];
+  const second = await testForwardingDoor(cluster, member, targets);
+  const caller = new TestClient(second.door);
+  const json = { ...spec, name: 'second', queue_if_unsatisfiable: true };
+  const answer = await caller.call('POST', '/api/v1/tasks', { key, json });
+  assert.equal(answer.status, 201, answer.text);
+  assert.equal((answer.json.data as TaskView).name, 'second');
+  worker.end(await worker.run());
+  await caller.close();
+  await second.door.stop();
+});
+
+test('a controller that is slow to answer is passed over, but not when there is no other', async () => {
+  const silent = createTcpServer().listen(0, '127.0.0.1');
+  const slow = createTcpServer().listen(0, '127.0.0.1');
+  await Promise.all([once(silent, 'listening'), once(slow, 'listening')]);
+  // Servers on a port have an address of this kind.
+  const at = (server: TcpServer) => `127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const { controller } = cluster;
+  const clientOf = async (...addresses: readonly string[]) => {
+    const targets = addresses.map((https) => ({ ...controller, https }));
+    const forwarding = await testForwardingDoor(cluster, await cluster.join('x'), () => targets);
+    return { ...forwarding, http: new TestClient(forwarding.door) };
+  };
+  const [choosing, waiting] = [
+    await clientOf(at(silent), controller.https),
+    await clientOf(at(slow)),
+  ];
+  const waited = waiting.http.call('GET', '/api/v1/status', { key });
+  const [held] = (await once(slow, 'connection')) as [Socket];
+  assert.equal((await choosing.http.call('GET', '/api/v1/status', { key })).status, 200);
+  // It has waited for longer than the other call for the silent one.
+  const real = connectTcp(cluster.door.port, '127.0.0.1');
+  held.pipe(real).pipe(held);
+  assert.equal((await waited).status, 200);
+  for (const { http, door: made } of [choosing, waiting]) {
+    await http.close();
+    await made.stop();
+  }
+  for (const server of [silent, slow]) server.close();
+});
+
+test('another machine at the address of a controller gets nothing', async () => {
+  const impostor = () => [{ id: cluster.controller.id, https: `127.0.0.1:${door.port}` }];
+  const deceived = await testForwardingDoor(cluster, member, impostor);
+  const caller = new TestClient(deceived.door);
+  const answer = await caller.call('GET', '/api/v1/status', { key });
+  assert.equal(answer.status, 503);
+  assert.match(answer.text, /another machine answers/);
+  await caller.close();
+  await deceived.door.stop();
+});
+
+test('headers between two machines are not passed on', async () => {
+  const socket = connect({ port: door.port, host: '127.0.0.1', rejectUnauthorized: false });
+  await once(socket, 'secureConnect');
+  socket.write(
+    `GET /api/v1/status HTTP/1.1\r\nhost: x\r\nauthorization: Bearer ${key}\r\n` +
+      'connection: keep-alive, x-api-key\r\nx-api-key: other\r\nte: trailers\r\nupgrade: h2c\r\n\r\n',
+  );
+  const [data] = (await once(socket, 'data')) as [Buffer];
+  assert.match(data.toString(), /^HTTP\/1.1 200 /);
+  socket.destroy();
+});
+
+test('a body is never taken for a request of the node that passes it on', async () => {
+  const hidden = 'POST /api/v1/tasks HTTP/1.1\r\nhost: x\r\nx-muster-local: admin\r\n\r\n';
+  const seen: string[] = [];
+  const { keyPem, certificatePem, caPem } = cluster.credentials;
+  // Answers once it has seen the hidden text, wherever that came out.
+  const controller = createServer({ key: keyPem, cert: certificatePem, ca: caPem });
+  controller.on('request', async (request, response) => {
+    seen.push(`${request.method} ${await textOf(request)}`);
+    if (seen.at(-1)?.includes('POST')) response.end();
+    if (seen.at(-1)?.startsWith('POST')) response.socket?.destroy();
+  });
+  await once(controller.listen(0, '127.0.0.1'), 'listening');
+  // It listens on a port, as asked for above.
+  const { port } = controller.address() as AddressInfo;
+  const { id } = cluster.controller;
+  const between = await testForwardingDoor(cluster, member, () => [
+    { id, https: `127.0.0.1:${port}` },
+  ]);
+  const caller = new TestClient(between.door);
+  const length = { 'content-length': String(hidden.length) };
+  const framings = [
+    { 'transfer-encoding': 'chunked' },
+    { 'transfer-encoding': 'chunked', connection: 'transfer-encoding' },
+    length,
+    // What it names is for the next machine only: the end of a body is not the client's to take away.
+    { ...length, connection: 'Content-Length' },
+  ];
+  for (const method of ['GET', 'DELETE', 'OPTIONS', 'PATCH']) {
+    for (const headers of framings) {
+      const body = Readable.from([hidden], { objectMode: false });
+      await caller.call(method, '/api/v1/nodes', { body, headers });
+      assert.deepEqual(seen.splice(0), [`${method} ${hidden}`], JSON.stringify(headers));
+    }
+  }
+  await caller.close();
+  await between.door.stop();
+  controller.close();
+});
+
+test('a call that was hidden in another one has no rights, and ends its connection', async () => {
+  const { keyPem, certificatePem, caPem: ca } = member.credentials;
+  const { port } = cluster.door;
+  const anyone = { checkServerIdentity: () => undefined };
+  const node = { ...anyone, key: keyPem, cert: certificatePem };
+  const body = JSON.stringify(spec);
+  const submit = (seal: string) =>
+    `POST /api/v1/tasks HTTP/1.1\r\nhost: x\r\nx-muster-forwarded-for: local\r\nx-muster-local: operator\r\n` +
+    `content-type: application/json\r\n${seal}content-length: ${body.length}\r\n\r\n${body}`;
+  const answersTo = async (identity: object, ...calls: readonly string[]) => {
+    const socket = connect({ ca, ...identity, port, host: '127.0.0.1' });
+    socket.on('error', () => {});
+    let answers = '';
+    socket.on('data', (data) => void (answers += data));
+    for (const [index, call] of calls.entries()) {
+      socket.write(call);
+      await until('it is answered, or over', () => socket.destroyed || count(answers) > index);
+    }
+    socket.destroy();
+    return count(answers);
+  };
+  const count = (answers: string) => answers.split('HTTP/1.1 201 ').length - 1;
+  const seal = 'x-muster-seal: one\r\n';
+  assert.equal(await answersTo(node, submit(seal), submit(seal)), 2);
+  for (const other of ['', 'x-muster-seal: two\r\n'])
+    assert.equal(await answersTo(node, submit(seal), submit(other)), 1);
+  // A proxy has the calls of many on one connection: none of them can take it from the others.
+  const withKey = `authorization: Bearer ${key}\r\n`;
+  assert.equal(await answersTo(anyone, submit(`${withKey}${seal}`), submit(withKey)), 2);
+});
+
+test('stopping the node ends what it passes on', async () => {
+  const stopping = await testForwardingDoor(cluster, member);
+  const caller = new TestClient(stopping.door);
+  const parked = { ...spec, queue_if_unsatisfiable: true, requirements: { node: 'none' } };
+  const made = await caller.call('POST', '/api/v1/tasks', { key, json: parked });
+  const { id } = made.json.data as TaskView;
+  const events = await caller.open('GET', `/api/v1/tasks/${id}/logs?follow=true`, {
+    key,
+    headers: { accept: 'text/event-stream' },
+  });
+  const text = events.body.text().catch(() => 'cut');
+  await stopping.door.stop();
+  assert.doesNotMatch(await text, /event: end/);
+  await caller.close();
+});
+
+test('a call that waits for the controller when its node stops is told so, and to try again', async () => {
+  const stopping = await testForwardingDoor(cluster, member);
+  const caller = new TestClient(stopping.door);
+  const parked = { ...spec, queue_if_unsatisfiable: true, requirements: { node: 'none' } };
+  const made = await caller.call('POST', '/api/v1/tasks', { key, json: parked });
+  const { id } = made.json.data as TaskView;
+  const waiting = caller.call('GET', `/api/v1/tasks/${id}/wait`, { key });
+  await caller.call('GET', '/api/v1/status', { key });
+  await stopping.door.stop();
+  const answer = await waiting;
+  assert.deepEqual([answer.status, answer.json['error_code']], [503, 'UNAVAILABLE'], answer.text);
+  assert.match(answer.text, /this node is stopping/);
+  await caller.close();
+});

@@ -1,0 +1,78 @@
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { connect, constants, createServer } from 'node:http2';
+import type { AddressInfo } from 'node:net';
+import test from 'node:test';
+import { until } from '../../../tests/support/until.ts';
+import { limits } from '../../lib/limits.ts';
+import { createSystemClock } from '../../lib/system/clock.ts';
+import { Http2Requests, streamWindowBytes } from './http2-requests.ts';
+
+test('bodies that nobody reads fill no memory: who has most of them loses the oldest', async (context) => {
+  const requests = new Http2Requests(createSystemClock());
+  const server = createServer({ settings: { initialWindowSize: streamWindowBytes } });
+  const given = new Map<string, boolean>();
+  server.on('session', (session) => {
+    requests.watch(session, '10.0.0.1');
+    session.on('error', () => {});
+  });
+  server.on('stream', (stream, { ':path': path = '' }) => {
+    given.set(path, false);
+    stream.on('error', () => {}).once('close', () => given.set(path, true));
+  });
+  server.listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  // It listens on TCP.
+  const { port } = server.address() as AddressInfo;
+  const perConnection = 15;
+  const count = Math.ceil(limits.http2BodyBytesPerAddressMax / (perConnection * streamWindowBytes));
+  const connections = Array.from({ length: count + 1 }, () => connect(`http://127.0.0.1:${port}`));
+  context.after(() => {
+    for (const session of connections) session.destroy();
+    server.close();
+  });
+  for (const [at, session] of connections.entries()) {
+    session.on('error', () => {});
+    for (let number = 0; number < perConnection; number++) {
+      const upload = session.request({ ':method': 'POST', ':path': `/${at}/${number}` });
+      upload.on('error', () => {}).write(Buffer.alloc(streamWindowBytes));
+    }
+  }
+  await until('one is given up', () => [...given.values()].includes(true));
+  const left = [...given.values()].filter((isGone) => !isGone).length;
+  assert.ok(left > given.size / 2, `${left} of ${given.size} are left`);
+});
+
+test('requests are bounded over all connections: who has most loses the oldest, and is told so', async (context) => {
+  const requests = new Http2Requests(createSystemClock());
+  const server = createServer();
+  let sessionCount = 0;
+  server.on('session', (session) => {
+    requests.watch(session, sessionCount++ === 0 ? '10.0.0.1' : '10.0.1.1');
+    session.on('error', () => {});
+  });
+  server.on('stream', (stream) => stream.on('error', () => {}).respond());
+  server.listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  context.after(() => server.close());
+  // It listens on TCP.
+  const { port } = server.address() as AddressInfo;
+  const open = async (count: number) => {
+    const session = connect(`http://127.0.0.1:${port}`).on('error', () => {});
+    context.after(() => session.destroy());
+    const streams = Array.from({ length: count }, () => session.request().on('error', () => {}));
+    await Promise.all(streams.map((stream) => once(stream.resume(), 'response')));
+    return streams;
+  };
+  const all = await open(1);
+  while (all.length < limits.http2RequestsMax) {
+    all.push(
+      ...(await open(Math.min(limits.http2StreamsMax, limits.http2RequestsMax - all.length))),
+    );
+  }
+  const ended = () => all.flatMap(({ closed, rstCode }, at) => (closed ? [[at, rstCode]] : []));
+  assert.deepEqual(ended(), []);
+  await open(1);
+  await until('one is given up', () => ended().length > 0);
+  assert.deepEqual(ended(), [[1, constants.NGHTTP2_INTERNAL_ERROR]]);
+});

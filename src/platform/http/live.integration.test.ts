@@ -1,0 +1,185 @@
+import assert from 'node:assert/strict';
+import type { Readable } from 'node:stream';
+import { test } from 'node:test';
+import { constants, createGunzip } from 'node:zlib';
+import { readSse } from '../../client/sse.ts';
+import { TableMirror } from '../../client/table-mirror.ts';
+import type { DeviceView, LiveGpuView } from '../../cluster/inventory/api.ts';
+import type { Gpu } from '../../cluster/inventory/model/schemas.ts';
+import type { NodeView } from '../../cluster/nodes/api.ts';
+import { testForwardingDoor } from '../../daemon/testing/cluster.ts';
+import { startCluster } from '../../daemon/testing/setup.ts';
+import { TestWorker } from '../../daemon/testing/worker.ts';
+import type { TaskView } from '../../tasks/api/tasks.ts';
+import { TestClient } from './testing/client.ts';
+
+const gpu: Gpu = {
+  id: 0,
+  model: 'RTX',
+  uuid: 'GPU-1',
+  memory_total_bytes: 24 * 2 ** 30,
+  memory_used_bytes: 2 ** 30 + 5,
+  utilization: 41.6,
+};
+
+const { cluster, client } = await startCluster();
+const key = await cluster.key('viewer');
+const member = await cluster.join('pi');
+const worker = new TestWorker(cluster, member);
+worker.measured({ system_metrics: { cpu_usage: 12.3 }, gpus: [gpu] });
+
+/** The events of a stream, one by one. */
+async function open(from = client, headers: Readonly<Record<string, string>> = {}) {
+  const gone = new AbortController();
+  const path = '/stream/devices';
+  const answer = await from.open('GET', path, { key, headers, signal: gone.signal });
+  assert.equal(answer.statusCode, 200);
+  const isPacked = answer.headers['content-encoding'] === 'gzip';
+  const body: Readable = isPacked
+    ? answer.body.pipe(createGunzip({ flush: constants.Z_SYNC_FLUSH }))
+    : answer.body;
+  body.on('error', () => {});
+  answer.body.on('error', () => {});
+  const events = readSse(body);
+  const next = async () => {
+    const { value, done } = await events.next();
+    assert.ok(!done);
+    return { ...value, json: JSON.parse(value.data) };
+  };
+  return { next, isPacked, close: () => gone.abort() };
+}
+
+test('a stream begins with the fleet, rounded, and goes on with what changes', async () => {
+  const { next, close, isPacked } = await open();
+  assert.equal(isPacked, false);
+  const first = await next();
+  assert.equal(first.event, 'snapshot');
+  const nodes = new TableMirror<NodeView>(first.json.tables.nodes);
+  const gpus = new TableMirror<LiveGpuView>(first.json.tables.gpus);
+  assert.deepEqual(nodes.rows.map(({ name }) => name).toSorted(), ['first', 'pi']);
+  assert.equal(nodes.rows.find(({ name }) => name === 'pi')?.cpu_usage, 12);
+  assert.deepEqual(gpus.rows, [
+    {
+      node_id: member.nodeId,
+      id: 0,
+      model: 'RTX',
+      uuid: 'GPU-1',
+      state: 'ok',
+      bottleneck: null,
+      memory_total_bytes: 24 * 2 ** 30,
+      memory_used_bytes: 2 ** 30,
+      utilization: 42,
+      temperature: null,
+      power_watts: null,
+      tasks: 0,
+      used_by: [],
+    },
+  ]);
+  worker.measured({ system_metrics: { cpu_usage: 12.4 }, gpus: [{ ...gpu, utilization: 90 }] });
+  for (;;) {
+    const { event, json } = await next();
+    assert.equal(event, 'device_update');
+    if (json.tables.nodes) nodes.apply(json.tables.nodes);
+    if (json.tables.gpus === undefined) continue;
+    assert.deepEqual(json.tables.gpus, { changed: { utilization: { values: [90] } } });
+    break;
+  }
+  close();
+});
+
+test('while somebody follows, the nodes are asked to measure themselves every second', async () => {
+  const { data } = await worker.next('metrics_request');
+  assert.equal(data.interval_ms, 1000);
+});
+
+test('a compressed stream has the same events, made of pieces that all readers share', async () => {
+  const [one, other] = await Promise.all([
+    open(client, { 'accept-encoding': 'gzip, deflate, br' }),
+    open(client, { 'accept-encoding': 'gzip' }),
+  ]);
+  assert.ok(one.isPacked && other.isPacked);
+  const [first, same] = await Promise.all([one.next(), other.next()]);
+  assert.deepEqual(first, same);
+  await cluster.join('later');
+  const names: unknown[] = [];
+  for (const stream of [one, other]) {
+    for (;;) {
+      const { json } = await stream.next();
+      if (json.tables.nodes?.added === undefined) continue;
+      names.push(json.tables.nodes.added[0][1][1]);
+      break;
+    }
+    stream.close();
+  }
+  assert.deepEqual(names, ['later', 'later']);
+});
+
+test('it goes on where it broke, and says when it cannot', async () => {
+  const first = await open();
+  const { id } = await first.next();
+  first.close();
+  worker.measured({ system_metrics: { cpu_usage: 77 }, gpus: [gpu] });
+  const again = await open(client, { 'last-event-id': id });
+  assert.equal((await again.next()).event, 'device_update');
+  again.close();
+  const lost = await open(client, { 'last-event-id': 'fffff-3' });
+  assert.deepEqual([(await lost.next()).event, (await lost.next()).event], ['gap', 'snapshot']);
+  lost.close();
+});
+
+test('it ends after as many events as were asked for', async () => {
+  const { text } = await client.call('GET', '/stream/devices?limit=1', { key });
+  assert.equal(text.match(/^event: /gm)?.length, 1);
+  assert.match(text, /^event: snapshot\nid: \w+-\d+\ndata: \{"at"/);
+  assert.equal((await client.call('GET', '/stream/devices')).status, 401);
+  assert.equal((await client.call('GET', '/stream/devices?limit=x', { key })).status, 400);
+});
+
+test('the stream passes through a node that is no controller', async () => {
+  const through = await testForwardingDoor(cluster, member);
+  const there = new TestClient(through.door);
+  const { next, close } = await open(there, { 'accept-encoding': 'gzip' });
+  assert.equal((await next()).event, 'snapshot');
+  close();
+  await there.close();
+  await through.door.stop();
+});
+
+test('a GPU says who uses it, and for what', async () => {
+  const rig = await cluster.join('rig');
+  const free = { ...gpu, uuid: 'GPU-2', memory_free_bytes: 2 ** 34, memory_used_bytes: 0 };
+  const gpus = [free, { ...free, id: 1, uuid: 'GPU-3' }];
+  const specs = {
+    cpu_cores: 4,
+    memory_total: 2 ** 32,
+    disk_space: 2 ** 40,
+    network_interfaces: [],
+  };
+  const player = new TestWorker(cluster, rig, { hardware_specs: { ...specs, gpus } });
+  const script = `python3 train.py ${'x'.repeat(500)}`;
+  const body = { command: ['sh', '-c', script], resources: { gpus: 1 } };
+  const own = await cluster.key('submitter');
+  const submitted = await client.call('POST', '/api/v1/tasks', { key: own, json: body });
+  const { id, owner } = submitted.json.data as TaskView; // as the route says
+  await player.run();
+  const processes = ['blender', 'blender'].map((name, at) => ({ pid: 7 + at, name }));
+  player.measured({ system_metrics: {}, gpus: gpus.map((each) => ({ ...each, processes })) });
+  const { json } = await client.call('GET', '/api/v1/devices?page_size=100', { key });
+  const device = (json.data as DeviceView[]).find(({ name }) => name === 'rig');
+  const stranger = { task_id: null, name: 'blender', owner: null };
+  const user = { task_id: id, name: `${script.slice(0, 100)}…`, owner };
+  const usedBy = device?.gpus.map((each) => each.used_by).toSorted((a, b) => a.length - b.length);
+  assert.deepEqual(usedBy, [[stranger], [user, stranger]]);
+});
+
+test('the devices are listed page by page, with their GPUs', async () => {
+  const { json } = await client.call('GET', '/api/v1/devices?page_size=1&page=3', { key });
+  const [device] = json.data as DeviceView[];
+  assert.equal(device?.name, 'pi');
+  assert.equal(device?.gpus[0]?.memory_used_bytes, 2 ** 30);
+  const online = await client.call('GET', '/api/v1/devices?state=online', { key });
+  assert.deepEqual(
+    (online.json.data as DeviceView[]).map(({ name }) => name),
+    ['pi', 'rig'],
+  );
+});

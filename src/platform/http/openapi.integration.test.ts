@@ -1,0 +1,138 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { Ajv2020 } from 'ajv/dist/2020.js';
+import { startCluster } from '../../daemon/testing/setup.ts';
+import type { TaskView } from '../../tasks/api/tasks.ts';
+
+interface Operation {
+  readonly summary?: string;
+  readonly description?: string;
+  readonly tags?: readonly string[];
+  readonly parameters?: readonly {
+    readonly name: string;
+    readonly in: string;
+    readonly required?: boolean;
+    readonly schema: object;
+  }[];
+  readonly requestBody?: { readonly content: Record<string, { readonly schema: object }> };
+  readonly responses: Record<
+    string,
+    { readonly description: string; readonly content?: Record<string, { readonly schema: object }> }
+  >;
+}
+
+interface Document {
+  readonly openapi: string;
+  readonly info: { readonly title: string; readonly version: string };
+  readonly paths: Record<string, Record<string, Operation>>;
+  readonly components: {
+    readonly schemas: Record<string, object>;
+    readonly securitySchemes: object;
+  };
+}
+
+const { cluster, client } = await startCluster();
+const key = await cluster.key('admin');
+const answer = await client.call('GET', '/api/v1/openapi.json', { key });
+// Its form is what the tests below check.
+const document = answer.json as unknown as Document;
+
+function* operations(): Generator<[label: string, path: string, operation: Operation]> {
+  for (const [path, methods] of Object.entries(document.paths)) {
+    for (const [method, operation] of Object.entries(methods)) {
+      yield [`${method} ${path}`, path, operation];
+    }
+  }
+}
+
+/** Every object in the document that refers to something. */
+function* references(value: unknown): Generator<string> {
+  if (typeof value !== 'object' || value === null) return;
+  for (const [name, inner] of Object.entries(value)) {
+    if (name === '$ref' && typeof inner === 'string') yield inner;
+    else yield* references(inner);
+  }
+}
+
+test('it is an OpenAPI 3.1 document of this version', () => {
+  assert.equal(document.openapi, '3.1.0');
+  assert.deepEqual([document.info.title, document.info.version], ['Muster', '1.2.3']);
+  assert.ok(Object.keys(document.paths).length > 25);
+});
+
+test('every reference leads somewhere', () => {
+  let count = 0;
+  for (const reference of references(document)) {
+    const name = /^#\/components\/schemas\/(.+)$/.exec(reference)?.[1];
+    assert.ok(name !== undefined && name in document.components.schemas, reference);
+    count += 1;
+  }
+  assert.ok(count > 50);
+});
+
+test('every operation says what it does, who may call it, and how it fails', () => {
+  for (const [label, path, operation] of operations()) {
+    assert.ok((operation.summary ?? '').length > 5, label);
+    assert.match(operation.description ?? '', /^(Needs|Open|Only|For nodes)/, label);
+    assert.equal(operation.tags?.length, 1, label);
+    const codes = Object.keys(operation.responses);
+    assert.ok(
+      codes.some((code) => code.startsWith('2') || code === '101'),
+      label,
+    );
+    for (const code of ['4XX', '5XX']) {
+      const schema = operation.responses[code]?.content?.['application/json']?.schema;
+      assert.deepEqual(schema, { $ref: '#/components/schemas/Error' }, `${label} ${code}`);
+    }
+    const named = [...path.matchAll(/\{([^}]+)\}/g)].map(([, name]) => name).toSorted();
+    const given = (operation.parameters ?? [])
+      .filter((parameter) => parameter.in === 'path')
+      .map(({ name, required }) => (required ? name : `optional ${name}`))
+      .toSorted();
+    assert.deepEqual(given, named, label);
+  }
+});
+
+test('every schema is valid JSON Schema 2020-12, and answers fit theirs', async () => {
+  const ajv = new Ajv2020({ strict: false });
+  ajv.addSchema({ $id: 'api', components: document.components });
+  for (const name of Object.keys(document.components.schemas)) {
+    assert.ok(ajv.getSchema(`api#/components/schemas/${name}`), name);
+  }
+  const submitted = await client.call('POST', '/api/v1/tasks', {
+    key,
+    json: { command: ['x'], queue_if_unsatisfiable: true },
+  });
+  const { id } = submitted.json.data as TaskView;
+  const answers: [path: string, url: string][] = [
+    ['/api/v1/tasks', '/api/v1/tasks'],
+    ['/api/v1/tasks/{id}', `/api/v1/tasks/${id}`],
+    ['/api/v1/tasks/{id}/why', `/api/v1/tasks/${id}/why`],
+    ['/api/v1/status', '/api/v1/status'],
+    ['/api/v1/cluster', '/api/v1/cluster'],
+    ['/api/v1/nodes', '/api/v1/nodes'],
+    ['/api/v1/nodes/{id}', '/api/v1/nodes/first'],
+    ['/api/v1/nodes/{id}/metrics', '/api/v1/nodes/first/metrics'],
+    ['/api/v1/gpus', '/api/v1/gpus'],
+    ['/api/v1/trends', '/api/v1/trends'],
+    ['/api/v1/keys', '/api/v1/keys'],
+    ['/api/v1/audit', '/api/v1/audit'],
+    ['/api/v1/alerts', '/api/v1/alerts'],
+    ['/api/v1/alerts/rules', '/api/v1/alerts/rules'],
+    ['/api/v1/alerts/channels', '/api/v1/alerts/channels'],
+    ['/health', '/health'],
+  ];
+  for (const [path, url] of answers) {
+    const schema =
+      document.paths[path]?.['get']?.responses['200']?.content?.['application/json']?.schema;
+    assert.ok(schema, path);
+    const text = JSON.stringify(schema).replaceAll('"#/components', '"api#/components');
+    const validate = ajv.compile(JSON.parse(text));
+    const { json } = await client.call('GET', url, { key });
+    assert.ok(validate(json), `${path}: ${ajv.errorsText(validate.errors)}`);
+    assert.ok(!validate({ status: 'success' }), `${path} takes anything`);
+  }
+  const failed = await client.call('GET', '/api/v1/tasks/none12', { key });
+  const validateError = ajv.getSchema('api#/components/schemas/Error');
+  assert.ok(validateError?.(failed.json));
+});

@@ -1,0 +1,143 @@
+import assert from 'node:assert/strict';
+import { createHash } from 'node:crypto';
+import { PassThrough } from 'node:stream';
+import { test } from 'node:test';
+import type { AuditView } from '../../accounts/api/audit.ts';
+import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
+import { startCluster } from '../../daemon/testing/setup.ts';
+import { limits } from '../../lib/limits.ts';
+import type { TaskView } from '../../tasks/api/tasks.ts';
+import { doorTiming } from './server.ts';
+import { TestClient } from './testing/client.ts';
+
+/** What was begun ends when the rights end with which it was begun. */
+
+const clock = new ManualClock();
+const { cluster, client } = await startCluster({ clock });
+const local = new TestClient(`${cluster.home}/muster.sock`);
+const own = { origin: `https://127.0.0.1:${cluster.door.port}` };
+const password = 'correct horse battery';
+
+/** A new account, signed in. */
+async function person(name: string, role = 'admin') {
+  const made = await local.call('POST', '/api/v1/users', { json: { name, role, password } });
+  assert.equal(made.status, 201, made.text);
+  const signedIn = await client.call('POST', '/api/v1/session', { json: { name, password } });
+  const cookie = String(signedIn.headers['set-cookie']).split(';')[0] ?? '';
+  return { cookie, headers: own };
+}
+
+const demote = (name: string) =>
+  local.call('POST', `/api/v1/users/${name}/role`, { json: { role: 'viewer' } });
+
+async function queuedTask(spec: object): Promise<string> {
+  const json = { command: ['x'], queue_if_unsatisfiable: true, ...spec };
+  const made = await local.call('POST', '/api/v1/tasks', { json });
+  assert.equal(made.status, 201, made.text);
+  return (made.json.data as TaskView).id;
+}
+
+test('who is removed while their request is on its way changes nothing any more', async () => {
+  const mallory = await person('mallory');
+  const wanted = JSON.stringify({ name: 'evil', role: 'admin', password });
+  const body = new PassThrough();
+  // Nobody waits for a body any more.
+  clock.advance(doorTiming.checkMs);
+  const before = clock.timerCount;
+  const answer = client.call('POST', '/api/v1/users', {
+    ...mallory,
+    headers: { ...own, 'content-type': 'application/json' },
+    body,
+  });
+  body.write(wanted.slice(0, 5));
+  // The door has looked at the credentials once it waits for the rest.
+  while (clock.timerCount <= before) await client.call('GET', '/health');
+  assert.equal((await local.call('DELETE', '/api/v1/users/mallory')).status, 200);
+  clock.advance(1000);
+  body.end(wanted.slice(5));
+  const { status, text } = await answer;
+  assert.equal(status, 401, text);
+  const users = await local.call('GET', '/api/v1/users');
+  assert.doesNotMatch(users.text, /evil/);
+});
+
+test('who signs in over a slow line is let in', async () => {
+  const { cookie } = await person('slow');
+  assert.notEqual(cookie, '');
+  clock.advance(doorTiming.checkMs);
+  const before = clock.timerCount;
+  const body = new PassThrough();
+  const headers = { 'content-type': 'application/json' };
+  const answer = client.call('POST', '/api/v1/session', { headers, body });
+  body.write('{"name":"slow",');
+  while (clock.timerCount <= before) await client.call('GET', '/health');
+  clock.advance(1000);
+  body.end(`"password":"${password}"}`);
+  assert.equal((await answer).status, 201);
+});
+
+for (const [what, method, spec, path] of [
+  ['an output that is followed', 'GET', {}, 'logs?follow=true'],
+  ['a standard input that is sent', 'PUT', { stdin: 'stream' }, 'stdin'],
+  ['a task that is waited for', 'GET', {}, 'wait?timeout_ms=60000'],
+] as const) {
+  test(`${what} is cut off when its sender’s role is taken away`, async () => {
+    const name = `user-${method}-${path.slice(0, 4)}`.toLowerCase().replaceAll('/', '');
+    const caller = await person(name);
+    const id = await queuedTask(spec);
+    const body = new PassThrough();
+    const before = clock.timerCount;
+    const call = client.call(method, `/api/v1/tasks/${id}/${path}`, {
+      ...caller,
+      ...(method === 'PUT' && { body }),
+    });
+    const cut = assert.rejects(call);
+    body.write('one\n');
+    while (clock.timerCount <= before) await client.call('GET', '/health');
+    assert.equal((await demote(name)).status, 200);
+    clock.advance(5000);
+    await cut;
+    body.destroy();
+  });
+}
+
+test('a download is cut off when its key is revoked', async () => {
+  const key = await cluster.key('operator');
+  const bytes = Buffer.alloc(32 << 20);
+  const path = `/api/v1/blobs/${createHash('sha256').update(bytes).digest('hex')}`;
+  assert.equal((await local.call('PUT', path, { body: bytes })).status, 201);
+  const { body } = await client.open('GET', path, { key });
+  const revoked = await local.call('DELETE', `/api/v1/keys/${key.split('_')[2]}`);
+  assert.equal(revoked.status, 200);
+  clock.advance(5000);
+  await assert.rejects(body.arrayBuffer());
+});
+
+test('nobody pushes other lines out of the audit log by being refused', async () => {
+  const viewer = await cluster.key('viewer');
+  for (let tries = 0; tries < limits.repeatedAuditLinesMax + 10; tries++) {
+    const { status } = await client.call('DELETE', '/api/v1/keys/none', { key: viewer });
+    assert.equal(status, 403);
+  }
+  const refusals = async () => {
+    const { json } = await local.call('GET', '/api/v1/audit?page_size=100');
+    const lines: readonly AuditView[] = json.data;
+    return lines.filter(({ action, result }) => action === 'key.remove' && result === 'denied');
+  };
+  assert.equal((await refusals()).length, limits.repeatedAuditLinesMax);
+  clock.advance(60_000);
+  await client.call('DELETE', '/api/v1/keys/none', { key: viewer });
+  assert.equal((await refusals())[1]?.subject, '10 more before');
+});
+
+test('nor by what they may do, and do again and again', async () => {
+  const submitter = await cluster.key('submitter');
+  for (let tries = 0; tries < limits.repeatedAuditLinesMax + 10; tries++) {
+    const path = `/api/v1/tasks/${'0'.repeat(20)}/cancel`;
+    assert.equal((await client.call('POST', path, { key: submitter, json: {} })).status, 404);
+  }
+  const { json } = await local.call('GET', '/api/v1/audit?page_size=100');
+  const lines: readonly AuditView[] = json.data;
+  const cancels = lines.filter(({ action }) => action === 'task.cancel');
+  assert.equal(cancels.length, limits.repeatedAuditLinesMax);
+});

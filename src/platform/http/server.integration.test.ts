@@ -1,0 +1,234 @@
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { stat, writeFile } from 'node:fs/promises';
+import { connect as connectPlain } from 'node:net';
+import { after, before, test } from 'node:test';
+import { type ConnectionOptions, connect } from 'node:tls';
+import { type TestCluster, testCluster, testForwardingDoor } from '../../daemon/testing/cluster.ts';
+import { createSystemClock } from '../../lib/system/clock.ts';
+import { type Answering, Door, doorTiming } from './server.ts';
+import { TestClient } from './testing/client.ts';
+
+const timing = { ...doorTiming, headMs: 200, bodyMs: 200, idleMs: 600, checkMs: 50 };
+const spec = { command: ['true'], queue_if_unsatisfiable: true };
+
+let cluster: TestCluster;
+let key: string;
+
+before(async () => {
+  cluster = await testCluster({ timing });
+  key = await cluster.key('operator');
+});
+after(() => cluster.stop());
+
+async function tlsConnection(options: ConnectionOptions = {}) {
+  const { port } = cluster.door;
+  const socket = connect({ port, host: '127.0.0.1', rejectUnauthorized: false, ...options });
+  socket.on('error', () => undefined);
+  await once(socket, 'secureConnect');
+  return socket;
+}
+
+async function closeOf(socket: NodeJS.EventEmitter): Promise<void> {
+  await new Promise((resolve) => {
+    socket.once('close', resolve);
+    socket.on('data', () => undefined);
+  });
+}
+
+test('a client that sends its head byte by byte is cut off', async () => {
+  const socket = await tlsConnection();
+  const drip = setInterval(() => socket.write('x'), 40);
+  socket.write('GET /health HTTP/1.1\r\nx-');
+  await closeOf(socket);
+  clearInterval(drip);
+});
+
+test('a client that sends its body byte by byte is cut off', async () => {
+  const socket = await tlsConnection();
+  socket.write(
+    `POST /api/v1/tasks HTTP/1.1\r\nhost: x\r\nauthorization: Bearer ${key}\r\n` +
+      'content-type: application/json\r\ncontent-length: 100000\r\n\r\n',
+  );
+  const drip = setInterval(() => socket.write(' '), 40);
+  await closeOf(socket);
+  clearInterval(drip);
+});
+
+test('a client that never finishes its handshake is cut off', async () => {
+  const socket = connectPlain(cluster.door.port, '127.0.0.1');
+  await once(socket, 'connect');
+  socket.write(Buffer.from([0x16, 0x03, 0x01]));
+  await closeOf(socket);
+});
+
+test('an idle connection is closed', async () => {
+  await closeOf(await tlsConnection());
+});
+
+test('an upload may take longer than an ordinary body', async () => {
+  const socket = await tlsConnection();
+  socket.write(
+    `PUT /api/v1/blobs/${'a'.repeat(64)} HTTP/1.1\r\nhost: x\r\nauthorization: Bearer ${key}\r\n` +
+      'content-length: 12\r\n\r\n',
+  );
+  for (let sent = 0; sent < 12; sent++) {
+    await new Promise((resolve) => setTimeout(resolve, 50));
+    socket.write('x');
+  }
+  const [answer] = (await once(socket, 'data')) as [Buffer];
+  assert.match(answer.toString(), /^HTTP\/1.1 400 .*do not have the hash/s);
+  socket.destroy();
+});
+
+test('TLS 1.1 and plain HTTP are not spoken', async () => {
+  await assert.rejects(tlsConnection({ maxVersion: 'TLSv1.1' }));
+  const plain = connectPlain(cluster.door.port, '127.0.0.1');
+  plain.write('GET /health HTTP/1.1\r\nhost: x\r\n\r\n');
+  const pieces: Buffer[] = [];
+  plain.on('data', (piece) => pieces.push(piece)).on('error', () => undefined);
+  await once(plain, 'close');
+  assert.doesNotMatch(Buffer.concat(pieces).toString('latin1'), /200 OK/);
+});
+
+test('of TLS 1.2 only what is still good is spoken, also with a renewed certificate', async () => {
+  const old = { maxVersion: 'TLSv1.2' } as const;
+  for (let time = 0; time < 2; time++) {
+    await assert.rejects(tlsConnection({ ...old, ciphers: 'ECDHE-ECDSA-AES128-SHA' }));
+    (await tlsConnection({ ...old, ciphers: 'ECDHE-ECDSA-AES128-GCM-SHA256' })).destroy();
+    cluster.door.replaceCredentials(cluster.credentials, () => true);
+  }
+});
+
+test('the local socket is for its owner alone', async () => {
+  const facts = await stat(`${cluster.home}/muster.sock`);
+  assert.equal(facts.mode & 0o777, 0o600);
+});
+
+test('stopping ends long polls, logs and uploads, and frees the port', async () => {
+  // If anything had to be cut, this would take too long.
+  const other = await testCluster({ timing: { ...doorTiming, stopMs: 600_000 } });
+  const client = new TestClient(other.door);
+  const otherKey = await other.key('operator');
+  const made = await client.call('POST', '/api/v1/tasks', {
+    key: otherKey,
+    json: { ...spec, stdin: 'stream' },
+  });
+  const { id } = made.json.data as { id: string };
+  const waiting = client.call('GET', `/api/v1/tasks/${id}/wait`, { key: otherKey });
+  const followed = await client.open('GET', `/api/v1/tasks/${id}/logs?follow=true`, {
+    key: otherKey,
+    headers: { accept: 'text/event-stream' },
+  });
+  const idle = connect({ port: other.door.port, host: '127.0.0.1', rejectUnauthorized: false });
+  await once(idle, 'secureConnect');
+  const { port } = other.door;
+  const stopped = other.stop();
+  const answer = await waiting;
+  assert.equal(answer.status, 200);
+  assert.equal((answer.json.data as { state: string }).state, 'queued');
+  assert.doesNotMatch(await followed.body.text(), /event: end/);
+  await stopped;
+  await client.close();
+  const refused = connectPlain(port, '127.0.0.1');
+  const [error] = (await once(refused, 'error')) as [NodeJS.ErrnoException];
+  assert.equal(error.code, 'ECONNREFUSED');
+});
+
+test('a taken port and a bad address are errors that say so, and stop is legal after', async () => {
+  const member = await cluster.join('clash');
+  const taken = await testForwardingDoor(cluster, member);
+  const { door } = taken;
+  const clash = () => testForwardingDoor(cluster, member, undefined, { port: door.port });
+  await assert.rejects(clash(), { code: 'UNAVAILABLE' });
+  const foreign = () => testForwardingDoor(cluster, member, undefined, { host: '192.0.2.1' });
+  await assert.rejects(foreign(), { code: 'UNAVAILABLE' });
+  await door.stop();
+  await door.stop();
+});
+
+test('a socket left by a crash is replaced', async () => {
+  const member = await cluster.join('crashed');
+  await writeFile(`${cluster.home}/${member.nodeId.slice(0, 8)}.sock`, '');
+  const { door, socketPath } = await testForwardingDoor(cluster, member);
+  const client = new TestClient(socketPath);
+  assert.equal((await client.call('GET', '/health')).status, 200);
+  await client.close();
+  await door.stop();
+});
+
+test('a renewed certificate is shown to new connections while old ones stay', async () => {
+  const member = await cluster.join('renewed');
+  const old = await tlsConnection();
+  const serial = old.getPeerCertificate().serialNumber;
+  cluster.door.replaceCredentials(member.credentials, () => true);
+  const fresh = await tlsConnection();
+  assert.notEqual(fresh.getPeerCertificate().serialNumber, serial);
+  old.write('GET /health HTTP/1.1\r\nhost: x\r\n\r\n');
+  const [answer] = (await once(old, 'data')) as [Buffer];
+  assert.match(answer.toString(), /^HTTP\/1.1 200 /);
+  old.destroy();
+  fresh.destroy();
+  cluster.door.replaceCredentials(cluster.credentials, () => true);
+});
+
+test('nodes whose certificate counts no more are cut off, others stay', async () => {
+  const { keyPem, certificatePem } = (await cluster.join('outdated')).credentials;
+  const browser = await tlsConnection();
+  const isAnswered = async () => {
+    browser.write('GET /health HTTP/1.1\r\nhost: x\r\n\r\n');
+    const [answer] = (await once(browser, 'data')) as [Buffer];
+    assert.match(answer.toString(), /^HTTP\/1.1 200 /);
+  };
+  await isAnswered();
+  const node = await tlsConnection({ key: keyPem, cert: certificatePem });
+  const cut = once(node.resume(), 'close');
+  cluster.door.replaceCredentials(cluster.credentials, () => false);
+  await cut;
+  await isAnswered();
+  browser.destroy();
+});
+
+const here: Answering = { answer: (_request, response) => void response.end('here') };
+
+async function lazyDoor(host: string, makeApp: () => Promise<Answering>): Promise<Door> {
+  const { credentials } = await cluster.join(`at-${host.replace(/\W/g, '-')}`);
+  return new Door({
+    makeApp,
+    isLazy: true,
+    clock: createSystemClock(),
+    host,
+    port: 0,
+    socketPath: `${cluster.home}/lazy.sock`,
+    credentials,
+    timing,
+    stopping: new AbortController(),
+    close: async () => {},
+  });
+}
+
+test('who listens on all addresses of IPv4 is reached by IPv6, too', async () => {
+  const door = await lazyDoor('0.0.0.0', async () => here);
+  await door.start();
+  for (const host of ['127.0.0.1', '::1']) {
+    const socket = connect({ host, port: door.port, rejectUnauthorized: false });
+    await once(socket, 'secureConnect');
+    socket.destroy();
+  }
+  await door.stop();
+});
+
+test('a door whose first request finds no app makes it for the next', async () => {
+  let tries = 0;
+  const door = await lazyDoor('127.0.0.1', async () => {
+    tries += 1;
+    if (tries === 1) throw new Error('too many open files');
+    return here;
+  });
+  await door.start();
+  const lazy = new TestClient(door);
+  await assert.rejects(lazy.call('GET', '/'));
+  assert.equal((await lazy.call('GET', '/')).text, 'here');
+  await lazy.close();
+  await door.stop();
+});

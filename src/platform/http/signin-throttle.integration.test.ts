@@ -1,0 +1,52 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
+import { MusterError } from '../../lib/errors.ts';
+import { FailedSignins, SigninGuard } from './signin-throttle.ts';
+
+function setup() {
+  const clock = new ManualClock();
+  const guard = new SigninGuard(clock, new FailedSignins(clock));
+  const signIn = (address: string, isRight: boolean, isKnownThere = false) =>
+    guard.attempt({ account: 'alice', address, isKnownThere }, async () => {
+      if (!isRight) throw new MusterError('UNAUTHENTICATED', 'name or password is not right');
+    });
+  /** Tries for hours, each address as often as it is let. Returns how many guesses were looked at. */
+  const attack = async (addresses: readonly string[], hours: number): Promise<number> => {
+    let guesses = 0;
+    for (let round = 0; round < hours * 120; round++) {
+      for (const address of addresses) {
+        for (let tries = 0; tries < 6; tries++) {
+          const [tried] = await Promise.allSettled([signIn(address, false)]);
+          if (tried.status === 'rejected' && tried.reason.code === 'UNAUTHENTICATED') guesses += 1;
+        }
+      }
+      clock.advance(30_000);
+    }
+    return guesses;
+  };
+  return { clock, signIn, attack };
+}
+
+const addresses = (count: number) => Array.from({ length: count }, (_, i) => `198.51.100.${i}`);
+
+test('a stranger does not shut a person out who comes from elsewhere', async () => {
+  const { signIn, attack } = setup();
+  assert.ok((await attack(addresses(3), 2)) > 40);
+  await signIn('192.0.2.7', true);
+});
+
+test('a member that invents addresses is one address', async () => {
+  const { signIn, attack } = setup();
+  const invented = addresses(100).map((address) => `${address} via laptop`);
+  assert.ok((await attack(invented, 1)) <= 40);
+  await signIn('192.0.2.7', true);
+});
+
+test('guesses from many addresses are bounded, and do not shut out who is signed in', async () => {
+  const { signIn, attack } = setup();
+  assert.equal(await attack(addresses(30), 0.5), 200);
+  await assert.rejects(signIn('192.0.2.7', true), { code: 'RESOURCE_EXHAUSTED' });
+  await signIn('192.0.2.8', true, true);
+  assert.ok((await attack(addresses(30), 2)) <= 400);
+});

@@ -1,0 +1,26 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { ManualClock } from '../../../cluster/enrolment/testing/cluster.ts';
+import { Links } from './links.ts';
+
+function linksOf(...nodeIds: readonly string[]) {
+  const clock = new ManualClock();
+  const links = new Links({ clock, boot: 'b', nameOf: (nodeId) => nodeId });
+  const closed: number[] = [];
+  for (const [id, nodeId] of nodeIds.entries())
+    links.add(nodeId, { id, address: '', send: () => {}, close: () => closed.push(id) });
+  return { clock, links, closed };
+}
+
+test('a link whose place another has taken is closed a moment later', () => {
+  const { clock, closed } = linksOf('nas', 'nas');
+  assert.deepEqual(closed, []);
+  clock.advance(60_000);
+  assert.deepEqual(closed, [0]);
+});
+
+test('a node that is removed loses its former links at once, and no other does', () => {
+  const { links, closed } = linksOf('nas', 'nas', 'nas', 'pi', 'pi');
+  links.close('nas');
+  assert.deepEqual(closed, [0, 1, 2]);
+});

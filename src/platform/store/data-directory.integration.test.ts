@@ -1,0 +1,59 @@
+import assert from 'node:assert/strict';
+import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { test } from 'node:test';
+import { createSmallDisk, whyNoSmallDisks } from '../../../tests/support/small-disk.ts';
+import { makeRoomToStart, pathOfTasks, startReserve } from './data-directory.ts';
+
+test('a full disk has room for a start: what is of least use goes first, and no more than it takes', {
+  skip: whyNoSmallDisks,
+}, async (t) => {
+  const disk = createSmallDisk(64);
+  t.after(() => disk.remove());
+  const home = disk.folder;
+  const store = join(home, 'store.sqlite');
+  startReserve(home).make();
+  const reserve = join(home, 'start-reserve');
+  const cached = join(home, 'cache', 'input');
+  mkdirSync(join(home, 'cache'));
+  writeFileSync(cached, Buffer.alloc(3 << 20));
+
+  await makeRoomToStart(home, store);
+  assert.ok(existsSync(cached), 'there is enough');
+  disk.fill();
+  await makeRoomToStart(home, store);
+  assert.deepEqual([existsSync(cached), existsSync(reserve)], [false, true]);
+  disk.fill();
+  await makeRoomToStart(home, store);
+  assert.equal(existsSync(reserve), false);
+});
+
+test('ended attempts make room wherever they are, when it is their disk that is full', {
+  skip: whyNoSmallDisks,
+}, async (t) => {
+  const [full, other] = [createSmallDisk(64), createSmallDisk(64)];
+  t.after(() => full.remove());
+  t.after(() => other.remove());
+  const home = join(other.folder, 'home');
+  const outputs = [full, other].map(({ folder }) => join(folder, 'attempts', 'ended', 'output'));
+  for (const output of outputs) {
+    mkdirSync(dirname(output), { recursive: true });
+    writeFileSync(output, Buffer.alloc(3 << 20));
+  }
+  full.fill();
+  const attempts = [full, other].map(({ folder }) => join(folder, 'attempts'));
+  await makeRoomToStart(home, join(home, 'store.sqlite'), attempts);
+  assert.deepEqual(outputs.map(existsSync), [false, true]);
+});
+
+test('tasks are told of no folder of programs that is closed to them', {
+  skip: process.getuid?.() === 0 ? false : 'own uids need root',
+}, async (t) => {
+  const folder = mkdtempSync(join(tmpdir(), 'muster-path-'));
+  t.after(() => rmSync(folder, { recursive: true }));
+  const closed = join(folder, 'ann', 'bin');
+  mkdirSync(closed, { recursive: true });
+  assert.equal(await pathOfTasks(`${closed}:/usr/bin:/none:/usr/bin:/bin`), '/usr/bin:/bin');
+  assert.equal(await pathOfTasks(closed), await pathOfTasks(undefined));
+});

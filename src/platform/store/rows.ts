@@ -1,0 +1,357 @@
+import { MusterError } from '../../lib/errors.ts';
+import type { AttemptOutcome } from '../../tasks/model/outcome.ts';
+import type {
+  AttemptRecord,
+  AuditRecord,
+  TaskGroup,
+  TaskRecord,
+} from '../../tasks/model/records.ts';
+import type { TaskSpec } from '../../tasks/model/spec.ts';
+import { isTerminal } from '../../tasks/model/states.ts';
+import type { Write } from './ports.ts';
+
+/**
+ * How records become rows, for every engine: a row is a flat list of cells in a fixed order, so it
+ * is a copy by nature, cheap to send to a thread, and means the same in each engine.
+ */
+
+export type Cell = string | number | null;
+export type Row = readonly Cell[];
+
+/** A write as engines apply it: its kind, then the cells in the order documented at `encodeWrite`. */
+export type EncodedWrite = readonly [Write['kind'], ...Cell[]];
+
+/** Columns of a task as engines select them, and as `decodeTask` reads them. */
+export const taskColumns = [
+  'id',
+  'owner',
+  'name',
+  'priority',
+  'created_at',
+  'group_id',
+  'generation',
+  'element',
+  'state',
+  'reason',
+  'cancel_reason',
+  'attempt',
+  'node_id',
+  'retries',
+  'losses',
+  'not_before',
+  'assigned_at',
+  'started_at',
+  'ended_at',
+  'outcome',
+  'finished_at',
+  'rank',
+  'spec',
+] as const;
+export type TaskColumn = (typeof taskColumns)[number];
+
+export const attemptColumns = [
+  'task_id',
+  'attempt',
+  'node_id',
+  'state',
+  'reason',
+  'assigned_at',
+  'started_at',
+  'ended_at',
+  'outcome',
+] as const;
+
+export const auditColumns = [
+  'at',
+  'actor',
+  'action',
+  'subject',
+  'source',
+  'result',
+  'details',
+] as const;
+
+/**
+ * The cells of each kind:
+ * `task.insert` as `taskColumns`; `task.update` id, then `taskColumns` from state to rank;
+ * `task.delete` id; `attempt.put` as `attemptColumns`; `document.put` collection, id, body; `document.delete`
+ * collection, id; `audit.append` as `auditColumns`.
+ *
+ * Throws INVALID_ARGUMENT for what no engine could keep: a key that is not text, a time or count
+ * that is not an integer, a body without a JSON form.
+ */
+export function encodeWrite(write: Write): EncodedWrite {
+  switch (write.kind) {
+    case 'task.insert':
+      return [write.kind, ...encodeTask(write.task)];
+    case 'task.update':
+      return [write.kind, key(write.task.id), ...encodeProgress(write.task)];
+    case 'task.delete':
+      return [write.kind, key(write.id)];
+    case 'attempt.put':
+      return [write.kind, ...encodeAttempt(write.attempt)];
+    case 'document.put':
+      return [write.kind, key(write.collection), key(write.id), json(write.body)];
+    case 'document.delete':
+      return [write.kind, key(write.collection), key(write.id)];
+    case 'audit.append':
+      return [write.kind, ...encodeAudit(write.audit)];
+  }
+}
+
+function encodeTask(task: TaskRecord): Cell[] {
+  return [
+    key(task.id),
+    text(task.owner),
+    task.spec.name === undefined ? null : text(task.spec.name),
+    integer(task.priority),
+    integer(task.createdAt),
+    task.group === null ? null : key(task.group.id),
+    task.group === null ? null : integer(task.group.generation),
+    optionalInteger(task.group?.index ?? null),
+    ...encodeProgress(task),
+    json(task.spec),
+  ];
+}
+
+/** What an update replaces. */
+function encodeProgress(task: TaskRecord): Cell[] {
+  const finishedAt = isTerminal(task.state) ? (task.endedAt ?? task.createdAt) : null;
+  return [
+    task.state,
+    optionalText(task.reason),
+    optionalText(task.cancelReason),
+    integer(task.attempt),
+    optionalText(task.nodeId),
+    integer(task.retries),
+    integer(task.losses),
+    optionalInteger(task.notBefore),
+    optionalInteger(task.assignedAt),
+    optionalInteger(task.startedAt),
+    optionalInteger(task.endedAt),
+    optionalJson(task.outcome),
+    optionalInteger(finishedAt),
+    optionalInteger(task.rank),
+  ];
+}
+
+function encodeAttempt(attempt: AttemptRecord): Cell[] {
+  return [
+    key(attempt.taskId),
+    integer(attempt.attempt),
+    text(attempt.nodeId),
+    attempt.state,
+    optionalText(attempt.reason),
+    integer(attempt.assignedAt),
+    optionalInteger(attempt.startedAt),
+    integer(attempt.endedAt),
+    optionalJson(attempt.outcome),
+  ];
+}
+
+function encodeAudit(audit: AuditRecord): Cell[] {
+  return [
+    integer(audit.at),
+    text(audit.actor),
+    text(audit.action),
+    text(audit.subject),
+    text(audit.source),
+    audit.result,
+    optionalText(audit.details),
+  ];
+}
+
+// Rows come back as the encoders above have written them: that is the reason of the casts below.
+
+type TaskRow = readonly [
+  id: string,
+  owner: string,
+  name: string | null,
+  priority: number,
+  createdAt: number,
+  groupId: string | null,
+  generation: number | null,
+  element: number | null,
+  state: TaskRecord['state'],
+  reason: string | null,
+  cancelReason: string | null,
+  attempt: number,
+  nodeId: string | null,
+  retries: number,
+  losses: number,
+  notBefore: number | null,
+  assignedAt: number | null,
+  startedAt: number | null,
+  endedAt: number | null,
+  outcome: string | null,
+  finishedAt: number | null,
+  rank: number | null,
+  spec: string,
+];
+
+export function decodeTask(row: Row): TaskRecord {
+  const [id, owner, , priority, createdAt, ...more] = row as TaskRow; // see above
+  const [groupId, generation, element, ...progress] = more;
+  const [state, reason, cancelReason, attempt, nodeId, retries, losses, ...ends] = progress;
+  const [notBefore, assignedAt, startedAt, endedAt, outcome, , rank, spec] = ends;
+  return {
+    id,
+    owner,
+    spec: JSON.parse(spec) as TaskSpec, // see above
+    priority,
+    createdAt,
+    group: groupId === null ? null : groupOf(groupId, generation ?? 0, element),
+    state,
+    reason,
+    cancelReason,
+    attempt,
+    nodeId,
+    retries,
+    losses,
+    notBefore,
+    assignedAt,
+    startedAt,
+    endedAt,
+    outcome: decodeOutcome(outcome),
+    rank,
+  };
+}
+
+function groupOf(id: string, generation: number, element: number | null): TaskGroup {
+  return { id, generation, ...(element !== null && { index: element }) };
+}
+
+type AttemptRow = readonly [
+  taskId: string,
+  attempt: number,
+  nodeId: string,
+  state: AttemptRecord['state'],
+  reason: string | null,
+  assignedAt: number,
+  startedAt: number | null,
+  endedAt: number,
+  outcome: string | null,
+];
+
+export function decodeAttempt(row: Row): AttemptRecord {
+  const [taskId, attempt, nodeId, state, reason, ...times] = row as AttemptRow; // see above
+  const [assignedAt, startedAt, endedAt, outcome] = times;
+  return {
+    taskId,
+    attempt,
+    nodeId,
+    state,
+    reason,
+    assignedAt,
+    startedAt,
+    endedAt,
+    outcome: decodeOutcome(outcome),
+  };
+}
+
+function decodeOutcome(outcome: string | null): AttemptOutcome | null {
+  return outcome === null ? null : (JSON.parse(outcome) as AttemptOutcome); // see above
+}
+
+type AuditRow = readonly [
+  at: number,
+  actor: string,
+  action: string,
+  subject: string,
+  source: string,
+  result: AuditRecord['result'],
+  details: string | null,
+];
+
+export function decodeAudit(row: Row): AuditRecord {
+  const [at, actor, action, subject, source, result, details] = row as AuditRow; // see above
+  return { at, actor, action, subject, source, result, details };
+}
+
+export interface StoredDocument {
+  readonly id: string;
+  readonly body: unknown;
+}
+
+/** From id and body. */
+export function decodeDocument([id, body]: Row): StoredDocument {
+  return { id: String(id), body: JSON.parse(String(body)) };
+}
+
+/** NUL and lone surrogates: text that not every engine can keep. */
+function isStorable(value: string): boolean {
+  return value.isWellFormed() && !value.includes('\0');
+}
+
+/** A key must come back as it went in, so what cannot be kept exactly is refused. */
+function key(value: string): string {
+  if (isStorable(value)) return value;
+  throw new MusterError('INVALID_ARGUMENT', 'this name cannot be stored', {
+    details: `${JSON.stringify(value)} contains a NUL character or half a surrogate pair`,
+    suggestion: 'use another name',
+  });
+}
+
+/** Text for people: a character that cannot be kept becomes U+FFFD, the sign for just that. */
+function text(value: string): string {
+  return isStorable(value) ? value : value.toWellFormed().replaceAll('\0', '\uFFFD');
+}
+
+function optionalText(value: string | null): string | null {
+  return value === null ? null : text(value);
+}
+
+function integer(value: number): number {
+  if (Number.isSafeInteger(value)) return value;
+  throw new MusterError('INVALID_ARGUMENT', 'times and counts must be integers', {
+    details: `got ${value}`,
+  });
+}
+
+function optionalInteger(value: number | null): number | null {
+  return value === null ? null : integer(value);
+}
+
+function json(value: unknown): string {
+  const encoded = tryStringify(value);
+  if (typeof encoded === 'string') return encoded;
+  throw new MusterError('INVALID_ARGUMENT', 'this value has no JSON form', {
+    details: encoded === undefined ? `it is of type ${typeof value}` : encoded.message,
+  });
+}
+
+/** What `JSON.stringify` really does: undefined for functions and symbols, an error for cycles. */
+function tryStringify(value: unknown): string | undefined | Error {
+  try {
+    return JSON.stringify(value);
+  } catch (error) {
+    return error instanceof Error ? error : new TypeError(String(error));
+  }
+}
+
+function optionalJson(value: unknown): string | null {
+  return value === null ? null : json(value);
+}
+
+/**
+ * How many rows each owner can lose of a table that is too long: nobody pushes out the newest `ownMin` of
+ * another one by doing much. With very many owners that is less, so that there is always enough to lose.
+ * @param held rows by owner
+ */
+export function spareRows(
+  held: ReadonlyMap<string, number>,
+  { max, ownMin }: { readonly max: number; readonly ownMin: number },
+): Map<string, number> {
+  const own = Math.min(ownMin, Math.floor(max / Math.max(1, held.size)));
+  return new Map(
+    [...held].map(([owner, rows]) => [owner, rows - own] as const).filter(([, rows]) => rows > 0),
+  );
+}
+
+/** Takes a row of this owner away; false: the owner has none to lose. */
+export function takeSpare(spare: Map<string, number>, owner: string): boolean {
+  const left = spare.get(owner) ?? 0;
+  if (left > 1) spare.set(owner, left - 1);
+  else spare.delete(owner);
+  return left > 0;
+}

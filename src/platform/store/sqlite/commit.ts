@@ -1,0 +1,150 @@
+import type { DatabaseSync } from 'node:sqlite';
+import { MusterError } from '../../../lib/errors.ts';
+import { limits } from '../../../lib/limits.ts';
+import {
+  attemptColumns,
+  auditColumns,
+  type Cell,
+  type EncodedWrite,
+  taskColumns,
+} from '../rows.ts';
+import { transact } from './database.ts';
+
+/** The writes of one `Store.commit` call. */
+export type Call = readonly EncodedWrite[];
+
+/** A call of the group that was refused, while the others of the group were applied. */
+export interface FailedCall {
+  readonly index: number;
+  readonly error: unknown;
+}
+
+/**
+ * Applies the calls in order as one transaction with one sync. A call that fails leaves nothing
+ * behind and is named in the answer. Throws when the disk fails: then no call was applied.
+ */
+export type Committer = (calls: readonly Call[]) => readonly FailedCall[];
+
+export function createCommitter(database: DatabaseSync): Committer {
+  const apply = createWriter(database);
+  const applyCall = (call: Call) => call.forEach(apply);
+
+  return (calls) => {
+    try {
+      transact(database, () => calls.forEach(applyCall));
+      return [];
+    } catch {
+      // Savepoints cost a third of the throughput, so only a group that failed pays for them.
+      return commitWithSavepoints(database, calls, applyCall);
+    }
+  };
+}
+
+function commitWithSavepoints(
+  database: DatabaseSync,
+  calls: readonly Call[],
+  applyCall: (call: Call) => void,
+): readonly FailedCall[] {
+  const failed: FailedCall[] = [];
+  transact(database, () => {
+    for (const [index, call] of calls.entries()) {
+      database.exec('savepoint one_call');
+      try {
+        applyCall(call);
+      } catch (error) {
+        // On a full or broken disk SQLite may have ended the whole transaction.
+        if (!database.isTransaction) throw error;
+        database.exec('rollback to one_call');
+        failed.push({ index, error });
+      }
+      database.exec('release one_call');
+    }
+  });
+  return failed;
+}
+
+/** One prepared statement per kind of write; the cells come in the order of `encodeWrite`. */
+function createWriter(database: DatabaseSync): (write: EncodedWrite) => void {
+  const statements = prepareStatements(database);
+  return (write) => {
+    const [kind, ...cells] = write;
+    const [id = null] = cells;
+    switch (kind) {
+      case 'task.insert': {
+        const spec = cells.pop() ?? null;
+        const inserted = statements.insertTask.run(...cells);
+        if (inserted.changes === 0) throw taskExists(id);
+        statements.insertSpec.run(inserted.lastInsertRowid, spec);
+        return;
+      }
+      case 'task.update':
+        if (statements.updateTask.run(...cells).changes === 0) throw taskMissing(id);
+        return;
+      case 'task.delete':
+        for (const part of statements.deleteTaskParts) part.run(id);
+        if (statements.deleteTask.run(id).changes === 0) throw taskMissing(id);
+        return;
+      case 'attempt.put':
+        // The task's id comes last in the statement: it is looked up, not stored.
+        if (statements.putAttempt.run(...cells.slice(1), id).changes === 0) throw taskMissing(id);
+        if (Number(cells[1]) > limits.attemptsKeptMax)
+          statements.pruneAttempts.run(id, cells[1] ?? 0);
+        return;
+      case 'document.put':
+        statements.putDocument.run(...cells);
+        return;
+      case 'document.delete':
+        statements.deleteDocument.run(...cells);
+        return;
+      case 'audit.append':
+        statements.appendAudit.run(...cells);
+    }
+  };
+}
+
+function prepareStatements(database: DatabaseSync) {
+  // All but the spec, which has its own table.
+  const columns = taskColumns.slice(0, -1);
+  const changing = columns.slice(columns.indexOf('state'));
+  const assignments = changing.map((column, index) => `${column} = ?${index + 2}`);
+  return {
+    insertTask: database.prepare(
+      `insert into tasks (${columns}) values (${marks(columns)}) on conflict (id) do nothing`,
+    ),
+    insertSpec: database.prepare('insert into task_specs (seq, spec) values (?, ?)'),
+    updateTask: database.prepare(`update tasks set ${assignments} where id = ?1`),
+    deleteTaskParts: ['attempts where task_seq', 'task_specs where seq'].map((rows) =>
+      database.prepare(`delete from ${rows} = (select seq from tasks where ${endedTask})`),
+    ),
+    deleteTask: database.prepare(`delete from tasks where ${endedTask}`),
+    putAttempt: database.prepare(
+      `insert or replace into attempts (task_seq, ${attemptColumns.slice(1)})
+       select seq, ${marks(attemptColumns.slice(1))} from tasks where id = ?`,
+    ),
+    pruneAttempts: database.prepare(
+      `delete from attempts where task_seq = (select seq from tasks where id = ?1)
+       and attempt <= ?2 - ${limits.attemptsKeptMax}`,
+    ),
+    putDocument: database.prepare('insert or replace into documents values (?, ?, ?)'),
+    deleteDocument: database.prepare('delete from documents where collection = ? and id = ?'),
+    appendAudit: database.prepare(
+      `insert into audit (${auditColumns}) values (${marks(auditColumns)})`,
+    ),
+  };
+}
+
+const endedTask = 'id = ? and finished_at is not null';
+
+function marks(columns: readonly string[]): string {
+  return columns.map(() => '?').join(', ');
+}
+
+function taskExists(id: Cell): MusterError {
+  return new MusterError('CONFLICT', `task ${id} exists already`);
+}
+
+function taskMissing(id: Cell): MusterError {
+  return new MusterError('NOT_FOUND', `there is no task ${id}`, {
+    suggestion: 'it may have been pruned from the history: see muster tasks list',
+  });
+}

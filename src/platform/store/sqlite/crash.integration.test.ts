@@ -1,0 +1,66 @@
+import assert from 'node:assert/strict';
+import { type ChildProcess, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { test } from 'node:test';
+import { seed } from '../../../../tests/support/soak.ts';
+import { Random } from '../../../lib/testing/random.ts';
+import { taskId } from '../testing/records.ts';
+import { storeAt, temporaryFolder } from '../testing/sqlite-store.ts';
+
+const writer = new URL('../testing/crash-writer.ts', import.meta.url).pathname;
+
+function startWriter(path: string, first: number): ChildProcess {
+  return spawn(process.execPath, [writer, path, String(first)], {
+    stdio: ['ignore', 'pipe', 'inherit'],
+  });
+}
+
+/** Lets a writer run until so many commits are acknowledged, kills it, returns all that were. */
+async function writeAndKill(path: string, first: number, killAfter: number): Promise<number[]> {
+  const child = startWriter(path, first);
+  assert.ok(child.stdout);
+  const acknowledged: number[] = [];
+  for await (const line of createInterface({ input: child.stdout })) {
+    acknowledged.push(Number(line));
+    if (acknowledged.length === killAfter) child.kill('SIGKILL');
+  }
+  return acknowledged;
+}
+
+test('kill -9 at any moment loses no acknowledged commit and leaves no half of one', async (context) => {
+  const path = join(temporaryFolder(context), 'muster.db');
+  const acknowledged: number[] = [];
+  const random = new Random(seed);
+  for (let round = 0; round < 8; round++) {
+    const killAfter = random.integer(1, 3000);
+    acknowledged.push(...(await writeAndKill(path, round * 1_000_000, killAfter)));
+
+    const store = storeAt(context, path);
+    await store.open();
+    const tasks = new Set((await store.activeTasks()).map(({ id }) => id));
+    const lost = acknowledged.filter((n) => !tasks.has(taskId(n)));
+    assert.deepEqual(lost, [], `killed after ${killAfter} in round ${round}`);
+    const documents = await store.documents('numbers');
+    assert.deepEqual(new Set(documents.map(({ body }) => taskId(Number(body)))), tasks);
+    await store.close();
+  }
+});
+
+test('a database that another process has open is refused, with the name of that process', async (context) => {
+  const path = join(temporaryFolder(context), 'muster.db');
+  const child = startWriter(path, 0);
+  assert.ok(child.stdout);
+  await once(child.stdout, 'data');
+  const store = storeAt(context, path);
+  await assert.rejects(store.open(), {
+    code: 'CONFLICT',
+    details: new RegExp(`^${path} is locked by process ${child.pid} .*test-crash-writer`),
+  });
+  const exited = once(child, 'exit');
+  child.kill('SIGKILL');
+  await exited;
+  await store.open();
+  assert.ok((await store.activeTasks()).length > 0);
+});

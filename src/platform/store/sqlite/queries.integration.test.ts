@@ -1,0 +1,96 @@
+import assert from 'node:assert/strict';
+import { DatabaseSync } from 'node:sqlite';
+import { test } from 'node:test';
+import { taskStates } from '../../../tasks/model/states.ts';
+import type { TaskFilter } from '../ports.ts';
+import { createMemoryStore } from '../testing/memory-store.ts';
+import { insert, newTask, taskId } from '../testing/records.ts';
+import { temporaryStore } from '../testing/sqlite-store.ts';
+import { migrate, ownMigrations } from './migrate.ts';
+import { listQueries } from './queries.ts';
+
+const parts: readonly TaskFilter[] = [
+  { states: ['queued', 'completed'] },
+  { states: ['running', 'failed'] },
+  { nodeId: 'n1' },
+  { owner: 'local' },
+  { name: 'render' },
+  { group: 'g1' },
+  { group: null },
+  { createdSince: 1 },
+];
+/** Every combination of them. */
+const filters: TaskFilter[] = [{}];
+for (const part of parts) filters.push(...filters.map((one) => ({ ...one, ...part })));
+
+test('whatever a list asks for, indexes alone say which tasks are on its page and how many there are', () => {
+  using database = new DatabaseSync(':memory:');
+  migrate(database, ownMigrations());
+  for (const filter of filters) {
+    for (const behind of [{}, { after: 't1' }]) {
+      const queries = listQueries(filter, { offset: 0, limit: 50, ...behind });
+      for (const { sql, values } of Object.values(queries)) {
+        const plan = database.prepare(`explain query plan ${sql}`).all(...values);
+        const steps = plan.map(({ detail }) => String(detail));
+        const reads = steps.filter((step) => /^(SCAN|SEARCH) /.test(step));
+        const isCovered = reads.every((step) => step.includes('USING COVERING INDEX'));
+        assert.ok(reads.length > 0 && isCovered, `${sql}: ${steps.join('; ')}`);
+        assert.ok(!reads.some((step) => step.startsWith('SCAN listed')), `again for each: ${sql}`);
+      }
+    }
+  }
+});
+
+test('what runs or has failed is found without a look at the whole history', () => {
+  using database = new DatabaseSync(':memory:');
+  migrate(database, ownMigrations());
+  const queries = listQueries(
+    { states: ['running', 'failed'], group: null },
+    { offset: 0, limit: 50 },
+  );
+  for (const { sql, values } of Object.values(queries)) {
+    const [first] = database.prepare(`explain query plan ${sql}`).all(...values);
+    assert.match(
+      String(first?.['detail']),
+      /^SEARCH found USING COVERING INDEX tasks_by_rare_state/,
+    );
+  }
+});
+
+test('tasks of every state are counted, also of those that have no index', async (context) => {
+  const { store } = await temporaryStore(context);
+  const states = taskStates.flatMap((state, at) => Array.from({ length: at + 1 }, () => state));
+  await store.commit(states.map((state, n) => insert({ ...newTask(n), state })));
+  const wanted = Object.fromEntries(taskStates.map((state, at) => [state, at + 1]));
+  assert.deepEqual(await store.taskCounts(), wanted);
+});
+
+test('whatever a list asks for, it has the tasks that a look at each of them finds', async (context) => {
+  const { store } = await temporaryStore(context);
+  const plain = createMemoryStore();
+  await plain.open();
+  const writes = Array.from({ length: 256 }, (_, n) => {
+    const has = (bit: number) => (n >> bit) % 2 === 1;
+    const task = newTask(n);
+    const index = has(4) && { index: n };
+    return insert({
+      ...task,
+      state: has(0) ? 'queued' : 'running',
+      nodeId: has(1) ? 'n1' : null,
+      owner: has(2) ? 'local' : 'user:ann',
+      spec: { ...task.spec, name: has(3) ? 'render' : 'other' },
+      group: has(5) ? { id: has(6) ? 'g1' : 'g2', generation: 0, ...index } : null,
+      createdAt: Number(has(7)),
+    });
+  });
+  await Promise.all([store.commit(writes), plain.commit(writes)]);
+  const first = { offset: 0, limit: 3 };
+  const later = { offset: 1, limit: 3, order: 'oldest', after: taskId(130) } as const;
+  for (const filter of filters) {
+    for (const page of [first, later]) {
+      const [found, wanted] = [await store.tasks(filter, page), await plain.tasks(filter, page)];
+      assert.ok(wanted.total > 0);
+      assert.deepEqual(found, wanted, JSON.stringify({ filter, page }));
+    }
+  }
+});

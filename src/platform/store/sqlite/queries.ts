@@ -1,0 +1,217 @@
+import type { DatabaseSync, SQLInputValue, StatementSync } from 'node:sqlite';
+import { isTerminal, type TaskState } from '../../../tasks/model/states.ts';
+import type { ElementsWanted, Page, TaskFilter, TaskPage } from '../ports.ts';
+import { attemptColumns, auditColumns, type Row, taskColumns } from '../rows.ts';
+
+export interface PagedRows {
+  readonly rows: readonly Row[];
+  readonly total: number;
+}
+
+/** A stretch of a long list. */
+export interface RowsFrom {
+  readonly rows: readonly Row[];
+  /** Where the next stretch starts; undefined at the end. */
+  readonly next: number | undefined;
+}
+
+/** The reads of the store, as rows. */
+export interface Queries {
+  task(id: string): Row | undefined;
+  tasksOf(ids: readonly string[]): readonly Row[];
+  tasksByPrefix(prefix: string, limit: number): readonly Row[];
+  tasks(filter: TaskFilter, page: TaskPage): PagedRows;
+  elements(groupId: string, wanted: ElementsWanted): readonly Row[];
+  activeTasks(from: number): RowsFrom;
+  /** State and count. */
+  taskCounts(): readonly Row[];
+  attempts(taskId: string): readonly Row[];
+  /** The body, as JSON. */
+  document(collection: string, id: string): string | undefined;
+  /** Id and body. */
+  documents(collection: string): readonly Row[];
+  audit(page: Page): PagedRows;
+}
+
+/** Tasks per answer when a controller loads them all: keeps messages and pauses small, also of large ones. */
+const activeTasksPerRead = 100;
+/** Sorts after every id that starts with the same prefix. */
+const lastCharacter = '\u{10FFFF}';
+
+/** The state that most tasks have before their end, and after it: no index has them. */
+const commonStates = { active: 'queued', ended: 'completed' } as const;
+/** Word for word as in `tasks_by_rare_state`: SQLite uses that index only where this is said. */
+const rareState = `state not in ('${commonStates.active}', '${commonStates.ended}')`;
+
+const selectTasks = `select ${taskColumns.join(', ')} from tasks join task_specs using (seq)`;
+
+export function createQueries(database: DatabaseSync): Queries {
+  const prepare = preparedOnce(database);
+  const all = (sql: string, ...values: SQLInputValue[]) => rowsOf(prepare(sql), values);
+  const count = (sql: string, ...values: SQLInputValue[]) => Number(all(sql, ...values)[0]?.[0]);
+
+  return {
+    task: (id) => all(`${selectTasks} where id = ?`, id)[0],
+    tasksOf: (ids) =>
+      all(`${selectTasks} where id in (select value from json_each(?))`, JSON.stringify(ids)),
+    tasksByPrefix: (prefix, limit) =>
+      all(
+        `${selectTasks} where id >= ? and id < ? order by seq desc limit ?`,
+        prefix,
+        prefix + lastCharacter,
+        limit,
+      ),
+    tasks: (filter, page) => {
+      const { seqs, total } = listQueries(filter, page);
+      // The page is cut from indexes alone; only its rows are then read whole.
+      const rowsSql = `${selectTasks} where seq in (${seqs.sql}) order by seq ${direction(page)}`;
+      return { rows: all(rowsSql, ...seqs.values), total: count(total.sql, ...total.values) };
+    },
+    elements: (groupId, { by, after, limit }) => all(elementsSql(by), groupId, after, limit),
+    activeTasks: (from) => {
+      const rows = all(
+        `select seq, ${taskColumns.join(', ')} from tasks join task_specs using (seq)
+         where seq >= ? and finished_at is null order by seq limit ?`,
+        from,
+        activeTasksPerRead,
+      );
+      const last = rows.length < activeTasksPerRead ? undefined : rows.at(-1)?.[0];
+      return {
+        rows: rows.map((row) => row.slice(1)),
+        next: last === undefined ? undefined : Number(last) + 1,
+      };
+    },
+    taskCounts: () =>
+      withCommonStates(
+        all(`select state, count(*) from tasks where ${rareState} group by state`),
+        count('select count(*) from tasks'),
+        count('select count(*) from tasks where finished_at is not null'),
+      ),
+    attempts: (taskId) =>
+      all(
+        `select tasks.id, ${attemptColumns.slice(1).map((column) => `attempts.${column}`)}
+         from attempts join tasks on seq = task_seq where tasks.id = ? order by attempts.attempt`,
+        taskId,
+      ),
+    document: (collection, id) => {
+      const sql = 'select body from documents where collection = ? and id = ?';
+      return all(sql, collection, id)[0]?.[0]?.toString();
+    },
+    documents: (collection) =>
+      all('select id, body from documents where collection = ? order by id', collection),
+    audit: (page) => ({
+      rows: all(
+        `select ${auditColumns} from audit order by seq ${direction(page)} limit ? offset ?`,
+        page.limit,
+        page.offset,
+      ),
+      total: count('select count(*) from audit'),
+    }),
+  };
+}
+
+/** The two states that no index counts are what the others leave. @param rare state and count */
+function withCommonStates(rare: readonly Row[], total: number, ended: number): readonly Row[] {
+  const common = { [commonStates.active]: total - ended, [commonStates.ended]: ended };
+  for (const [state, count] of rare) {
+    // Only states are written into that column.
+    common[isTerminal(state as TaskState) ? commonStates.ended : commonStates.active] -=
+      Number(count);
+  }
+  return [...rare, ...Object.entries(common).filter(([, count]) => count > 0)];
+}
+
+function elementsSql(by: ElementsWanted['by']): string {
+  const wanted = `where group_id = ? and ${by === 'rank' ? by : 'element'} > ?`;
+  if (by === 'rank') return `${selectTasks} ${wanted} order by rank limit ?`;
+  const last = `select max(seq) from tasks ${wanted} group by element order by element limit ?`;
+  return `${selectTasks} where seq in (${last}) order by element`;
+}
+
+function rowsOf(statement: StatementSync, values: SQLInputValue[]): readonly Row[] {
+  // Arrays are asked for in `preparedOnce`, and no column holds blobs or big integers.
+  return statement.all(...values) as unknown as Row[];
+}
+
+/** Statements by their text. As many as there are combinations of filters, so no bound is needed. */
+function preparedOnce(database: DatabaseSync): (sql: string) => StatementSync {
+  const statements = new Map<string, StatementSync>();
+  return (sql) => {
+    const known = statements.get(sql);
+    if (known !== undefined) return known;
+    const statement = database.prepare(sql);
+    statement.setReturnArrays(true);
+    statements.set(sql, statement);
+    return statement;
+  };
+}
+
+function direction(page: Page): 'asc' | 'desc' {
+  return page.order === 'oldest' ? 'asc' : 'desc';
+}
+
+/** SQL, or a part of it, with the values of its marks. */
+interface Sql {
+  readonly sql: string;
+  readonly values: readonly SQLInputValue[];
+}
+
+/** Which tasks are on a page, and how many there are on all. Neither reads a row of the table. */
+export function listQueries(filter: TaskFilter, page: TaskPage): { seqs: Sql; total: Sql } {
+  const { from, conditions } = matching(filter);
+  const { after, order, limit, offset } = page;
+  const isBehind = `found.seq ${order === 'oldest' ? '>' : '<'} (select seq from tasks where id = ?)`;
+  const onPage = allOf(
+    after === undefined ? conditions : [...conditions, condition(isBehind, after)],
+  );
+  const onAll = allOf(conditions);
+  return {
+    seqs: {
+      sql: `select found.seq from ${from} ${onPage.sql} order by found.seq ${direction(page)} limit ? offset ?`,
+      values: [...onPage.values, limit, offset],
+    },
+    total: { sql: `select count(*) from ${from} ${onAll.sql}`, values: onAll.values },
+  };
+}
+
+/**
+ * SQLite cannot know which condition is the most selective. That one finds tasks by its own index, if it has
+ * one, and the others are looked up in `tasks_listed`. That has no names: a name is always what finds.
+ */
+function matching(filter: TaskFilter): { from: string; conditions: readonly Sql[] } {
+  const { name, group, owner, nodeId, createdSince } = filter;
+  const states = [...new Set(filter.states)];
+  const marks = states.map(() => '?').join(', ');
+  const isCommon = Object.values(commonStates).some((state) => states.includes(state));
+  const isRare = states.length > 0 && !isCommon;
+  const [first, ...others] = [
+    name !== undefined && ((of: string) => condition(`${of}.name = ?`, name)),
+    group != null &&
+      ((of: string) => condition(`${of}.group_id = ? and ${of}.element is not null`, group)),
+    isRare &&
+      ((of: string) => condition(`${of}.state in (${marks}) and ${of}.${rareState}`, ...states)),
+  ].filter((one) => one !== false);
+  const listed = first ? 'listed' : 'found';
+  const rest = [
+    ...others.map((on) => on(listed)),
+    isCommon && condition(`${listed}.state in (${marks})`, ...states),
+    group === null && condition(`${listed}.element is null`),
+    owner !== undefined && condition(`${listed}.owner = ?`, owner),
+    nodeId !== undefined && condition(`${listed}.node_id = ?`, nodeId),
+    createdSince !== undefined && condition(`${listed}.created_at >= ?`, createdSince),
+  ].filter((one) => one !== false);
+  const index = `tasks ${listed} indexed by tasks_listed`;
+  if (!first) return { from: index, conditions: rest };
+  // A cross join keeps its order.
+  const from = rest.length > 0 ? `tasks found cross join ${index} using (seq)` : 'tasks found';
+  return { from, conditions: [first('found'), ...rest] };
+}
+
+function condition(sql: string, ...values: SQLInputValue[]): Sql {
+  return { sql, values };
+}
+
+function allOf(conditions: readonly Sql[]): Sql {
+  const sql = conditions.map((one) => one.sql).join(' and ');
+  return { sql: sql && `where ${sql}`, values: conditions.flatMap(({ values }) => values) };
+}

@@ -1,0 +1,41 @@
+import assert from 'node:assert/strict';
+import { mkdir, rm, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { stateProblem } from '../../cluster/backup.ts';
+import { openIdentity } from '../../cluster/identity/identity-directory.ts';
+import { writeAuthorityFiles } from '../../lib/system/private-files.ts';
+import type { Write } from './ports.ts';
+import { storeAt, temporaryFolder } from './testing/sqlite-store.ts';
+
+test('a controller that could not start with what it has is told what it has lost', async (context) => {
+  const home = temporaryFolder(context);
+  await openIdentity(home, {});
+  const path = join(home, 'store.sqlite');
+  const problem = async (roles: readonly string[] | null = ['controller']) =>
+    (await stateProblem(home, () => path, roles))?.message;
+
+  assert.match((await problem()) ?? '', /lost the key of its cluster/);
+  await writeAuthorityFiles(home, { name: 'ca', keyPem: 'key', certificatePem: 'certificate' });
+  assert.match((await problem()) ?? '', /lost its store/);
+
+  const withStore = async (...writes: readonly Write[]) => {
+    const store = storeAt(context, path);
+    await store.open();
+    await store.commit(writes);
+    assert.equal(await problem(), undefined, 'it is in use');
+    await store.close();
+  };
+  await withStore();
+  assert.match((await problem()) ?? '', /lost its cluster/);
+  await withStore({ kind: 'document.put', collection: 'settings', id: 'cluster', body: {} });
+  assert.equal(await problem(), undefined);
+  await writeFile(path, 'damaged');
+  assert.match((await problem()) ?? '', /lost its store/);
+
+  assert.equal(await problem(null), undefined, 'a first start that was cut short');
+  await rm(join(home, 'identity'), { recursive: true });
+  assert.match((await problem(null)) ?? '', /lost its identity/);
+  await mkdir(join(home, 'restore.partial'));
+  assert.match((await problem(null)) ?? '', /restore .* was cut short/);
+});

@@ -1,0 +1,44 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { TestContext } from 'node:test';
+import type { Store } from '../ports.ts';
+import { createSqliteStore } from '../sqlite/store.ts';
+
+const cleanups = new WeakMap<TestContext, (() => unknown)[]>();
+
+/** As `context.after`, but what was made last goes first: a store before its folder. */
+export function afterTest(context: TestContext, cleanup: () => unknown): void {
+  const stack = cleanups.get(context) ?? [];
+  if (stack.length === 0) {
+    cleanups.set(context, stack);
+    context.after(async () => {
+      for (const one of stack.toReversed()) await one();
+    });
+  }
+  stack.push(cleanup);
+}
+
+/** A folder that is gone after the test. */
+export function temporaryFolder(context: TestContext): string {
+  const folder = mkdtempSync(join(tmpdir(), 'store-sqlite-'));
+  afterTest(context, () => rmSync(folder, { recursive: true }));
+  return folder;
+}
+
+/** A store, not open yet, that is closed after the test. */
+export function storeAt(context: TestContext, path: string): Store {
+  const store = createSqliteStore({ path });
+  afterTest(context, () => store.close());
+  return store;
+}
+
+/** A store in a folder of its own, open. */
+export async function temporaryStore(
+  context: TestContext,
+): Promise<{ store: Store; path: string }> {
+  const path = join(temporaryFolder(context), 'muster.db');
+  const store = storeAt(context, path);
+  await store.open();
+  return { store, path };
+}

@@ -1,0 +1,97 @@
+import { type Cli, listing, showing } from '../../cli/cli.ts';
+import { confirm, readGiven, readSecret } from '../../cli/prompt.ts';
+import { viewOf, yesNo } from '../../cli/render/column.ts';
+import type { CertificateView } from '../../gateway/api.ts';
+import type { SecretView } from '../secrets/api.ts';
+import type { VolumeView } from '../volumes/api.ts';
+
+type Arguments = readonly string[];
+
+const secretView = viewOf<SecretView>('name', {
+  name: {},
+  owner: {},
+  changed_at: { title: 'changed' },
+  used_by: { title: 'used by', value: (it) => it.used_by.join(', '), mayShrink: true },
+});
+
+export const listSecrets = listing(
+  secretView,
+  (cli) => cli.ask('GET /secrets'),
+  'no secrets; make one with: muster secrets set NAME',
+);
+export const removeSecret = showing(secretView, (cli, id) =>
+  cli.ask('DELETE /secrets/:id', { id }),
+);
+
+export async function setSecret(cli: Cli, [name = '']: Arguments): Promise<void> {
+  const client = await cli.client();
+  const value = await readSecret(cli, name, `muster secrets set ${name}`);
+  const secret = await client.ask('POST /secrets', { name, value });
+  await cli.showOne(secretView, secret);
+  const services = await client.all('GET /services');
+  const users = services.filter((service) => secret.used_by.includes(service.name));
+  if (users.length === 0) return;
+  const commands = users.map((service) => `muster services restart ${service.name}`);
+  await cli.note(`muster: what runs keeps the old value until: ${commands.join('; ')}`);
+}
+
+const volumeView = viewOf<VolumeView>('name', {
+  name: {},
+  is_cache: { title: 'kind', as: (isCache) => (isCache ? 'cache' : 'volume') },
+  node: {},
+  is_reachable: {
+    title: 'reachable',
+    as: yesNo,
+    tone: (it) => (it.is_reachable ? 'plain' : 'danger'),
+  },
+  used_by: { title: 'used by', value: (it) => it.used_by.join(', '), mayShrink: true },
+  owner: {},
+  created_at: [],
+});
+
+export const listVolumes = listing(
+  volumeView,
+  (cli) => cli.ask('GET /volumes'),
+  'no volumes; make one with: --volume data:/data',
+);
+
+export async function removeVolume(
+  cli: Cli,
+  [id = '']: Arguments,
+  { yes }: { readonly yes?: boolean },
+): Promise<number> {
+  const client = await cli.client();
+  if (!yes && !(await confirm(cli, `Delete ${id} with all of its files?`, true))) return 1;
+  await cli.showOne(volumeView, await client.ask('DELETE /volumes/:id', { id }));
+  return 0;
+}
+
+const certificateView = viewOf<CertificateView>('name', {
+  name: {},
+  hosts: { value: (it) => it.hosts.join(', '), mayShrink: true },
+  valid_until: { title: 'valid until' },
+  issuer: { mayShrink: true },
+  changed_at: [],
+});
+
+export const listCertificates = listing(
+  certificateView,
+  (cli) => cli.ask('GET /certificates'),
+  'none; names such as web.local have certificates of the cluster',
+);
+export const removeCertificate = showing(certificateView, (cli, id) =>
+  cli.ask('DELETE /certificates/:id', { id }),
+);
+
+export async function setCertificate(
+  cli: Cli,
+  [name = '', certificatePath = '', keyPath = '']: Arguments,
+): Promise<void> {
+  const pem = String(await readGiven(certificatePath));
+  const wanted = { name, certificate_pem: pem, key_pem: String(await readGiven(keyPath)) };
+  await cli.showOne(certificateView, await cli.ask('POST /certificates', wanted));
+  if (pem.split('BEGIN CERTIFICATE').length > 2) return;
+  await cli.note(
+    'muster: only one certificate is in that file; if browsers do not know its issuer, send fullchain.pem',
+  );
+}

@@ -1,0 +1,347 @@
+import { BlockList, isIP } from 'node:net';
+import type { Environment } from '../../../cli/environment.ts';
+import { splitWords } from '../../../lib/command-text.ts';
+import { parseDuration } from '../../../lib/duration.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { parseSize } from '../../../lib/size.ts';
+import type { TaskSpec } from '../../../tasks/model/spec.ts';
+import type { Place } from './read.ts';
+
+/** A service of a Compose file, as far as it was read. */
+export interface ComposeService {
+  readonly name: string;
+  readonly at: Place;
+  entrypoint: readonly string[];
+  command: readonly string[];
+  replicas: number | 'each' | undefined;
+  /** Files with variables. */
+  readonly envFiles: string[];
+  /** Undefined: as it is here. */
+  readonly env: Record<string, string | undefined>;
+  /** By name, where the file says so. */
+  readonly needs: Map<string, Place>;
+  /** It has a profile: it starts only when it is asked for. */
+  isOptional: boolean;
+  /** Container ports that the file binds to a loopback address, with that address. */
+  readonly loopbackPorts: Map<number, string>;
+  spec: Omit<TaskSpec, 'command'>;
+}
+
+/** What a key of a service does. */
+interface Key {
+  /** For the documentation. */
+  readonly about: string;
+  /** Absent: it has no meaning here, and does no harm. */
+  readonly read?: (at: Place, service: ComposeService) => void;
+}
+
+const none = (why: string): Key => ({ about: `no effect: ${why}` });
+
+/** Every key that a service may have; any other is refused. */
+export const serviceKeys: Readonly<Record<string, Key>> = {
+  image: {
+    about: 'the image that it runs in, where the nodes can run images',
+    read: (at, { spec }) => void Object.assign(spec, { image: at.text() }),
+  },
+  command: {
+    about: 'program and arguments, as a list or a line; no shell is involved',
+    read: (at, service) => void (service.command = wordsOf(at)),
+  },
+  entrypoint: {
+    about: 'stands before `command`, instead of what the image has for that',
+    read: (at, service) => void (service.entrypoint = wordsOf(at)),
+  },
+  environment: {
+    about: 'a list or a map; a name without a value passes on the variable from here',
+    read: (at, { env }) => {
+      if (at.isMap) {
+        for (const one of at.fields()) env[one.key] = one.value === null ? undefined : one.text();
+      } else {
+        for (const one of at.items()) {
+          const [, name = '', value] = /^([^=]*)(?:=(.*))?$/s.exec(one.text()) ?? [];
+          env[name] = value;
+        }
+      }
+    },
+  },
+  env_file: {
+    about: 'files of `NAME=VALUE` lines',
+    read: (at, { envFiles }) => void envFiles.push(...at.items().map((one) => one.text())),
+  },
+  ports: {
+    about:
+      'the port in the container, over TCP; the one of the host does not count, since the service is opened at its own name. A port that is bound to a loopback address (`127.0.0.1:8080:80`, `host_ip: ::1`) is private, as with `expose`',
+    read: readPorts,
+  },
+  volumes: {
+    about:
+      'named volumes, which only one service may use; folders of the host are refused, and so are nested mounts',
+    read: readVolumes,
+  },
+  secrets: {
+    about: 'files below `/run/secrets`; one from a file or a variable is set anew with each deploy',
+    read: readSecrets,
+  },
+  healthcheck: {
+    about: '`test`, `interval`, `timeout`, `start_period`; `retries` is always 3',
+    read: readHealth,
+  },
+  deploy: {
+    about:
+      '`replicas`, `mode`, and `cpus` and `memory` of `resources.limits`; how it is updated is always the same',
+    read: readDeploy,
+  },
+  scale: {
+    about: 'as `deploy.replicas`',
+    read: (at, service) => void (service.replicas = at.number()),
+  },
+  cpus: {
+    about: 'CPUs reserved, and its limit',
+    read: (at, { spec }) => void (spec.resources = { ...spec.resources, cpus: at.number() }),
+  },
+  mem_limit: { about: 'memory reserved, and its limit', read: readMemory },
+  depends_on: {
+    about:
+      'these are ready before it starts, and it reaches them by their names, at the first of their `ports`',
+    read: (at, { needs }) => {
+      if (at.isMap) for (const one of at.fields()) needs.set(one.key, one);
+      else for (const one of at.items()) needs.set(one.text(), one);
+    },
+  },
+  restart: {
+    about: 'any but `no`: a service always begins again',
+    read: (at) => {
+      if (at.text() === 'no' || at.value === false) {
+        at.problem('a service always begins again; what runs once is for: muster run');
+      }
+    },
+  },
+  stop_grace_period: {
+    about: 'time to end in peace',
+    read: (at, { spec }) => void (spec.grace_ms = durationOf(at)),
+  },
+  profiles: {
+    about: 'it starts only when it is named: `muster deploy -f compose.yaml NAME`',
+    read: (at, service) => void (service.isOptional = at.items().length > 0),
+  },
+  expose: {
+    about:
+      'private ports, which have no gateway route and are reachable only through a link. If a well-known image such as `postgres` lists no port, its usual port is added as a private port',
+    read: (at, { spec }) => {
+      for (const one of at.items()) {
+        const number = portOf(one, one.text());
+        if (number !== undefined) spec.ports = withPort(spec.ports, number, true);
+      }
+    },
+  },
+  working_dir: {
+    about: 'where its command begins',
+    read: (at, { spec }) => void (spec.workdir = at.text()),
+  },
+  container_name: none('replicas have the name of the service'),
+  hostname: none('a program sees the name of its machine'),
+  init: none('every program has one'),
+  labels: none('nothing reads them'),
+  logging: none('see `muster services logs`'),
+  networks: none('all services are in one'),
+  pull_policy: none('a node fetches an image that it lacks'),
+  stdin_open: none('a service reads nothing'),
+  tty: none('a service has no terminal'),
+};
+
+function wordsOf(at: Place): readonly string[] {
+  if (Array.isArray(at.value)) return at.items().map((one) => one.text());
+  const words = at.value === null ? [] : splitWords(at.text());
+  if (words === null) at.problem('a quote has no end');
+  return words ?? [];
+}
+
+const durationOf = (at: Place) => at.try(() => parseDuration(at.text())) ?? 0;
+
+function readMemory(at: Place, { spec }: ComposeService): void {
+  const bytes = at.try(() => parseSize(at.text().replace(/b$/i, ''))) ?? 0;
+  spec.resources = { ...spec.resources, memory_bytes: bytes };
+}
+
+type Ports = NonNullable<TaskSpec['ports']>;
+
+function readPorts(at: Place, { spec, loopbackPorts }: ComposeService): void {
+  let ports: Ports = {};
+  for (const one of at.items()) {
+    const fields = new Map(one.isMap ? one.fields().map((field) => [field.key, field]) : []);
+    const text = one.isMap
+      ? `${fields.get('target')?.text() ?? ''}/${fields.get('protocol')?.text() ?? 'tcp'}`
+      : one.text();
+    const number = portOf(one, text);
+    if (number === undefined) continue;
+    // The short syntax is [[HOST_IP:]HOST_PORT:]CONTAINER_PORT.
+    const host = one.isMap ? fields.get('host_ip')?.text() : hostIpOf(text);
+    const isPrivate = host !== undefined && host !== '' && isLoopback(one, host);
+    if (isPrivate) loopbackPorts.set(number, host);
+    ports = withPort(ports, number, isPrivate);
+  }
+  // Entries of `ports` come before those of `expose`, whatever the order of the two keys.
+  if (Object.keys(ports).length > 0) spec.ports = { ...ports, ...spec.ports, ...ports };
+}
+
+/** The host address in the short syntax. In `127.0.0.1:80`, the address is in place of the host port. */
+function hostIpOf(text: string): string {
+  return text.replace(/(?:^|:)[^:]*$/, '').replace(/(?:^|:)[\d-]*$/, '');
+}
+
+/** Reports an invalid address as a problem, so that a typing error cannot make a port public. */
+function isLoopback(at: Place, host: string): boolean {
+  const address = host.replace(/^\[(.*)\]$/, '$1');
+  const family = isIP(address);
+  if (family === 0) {
+    at.problem(`${host} is not an IP address; write the port like 127.0.0.1:8080:80`);
+    return true;
+  }
+  const loopback = new BlockList();
+  loopback.addSubnet('127.0.0.0', 8, 'ipv4');
+  loopback.addAddress('::1', 'ipv6');
+  return loopback.check(address, family === 4 ? 'ipv4' : 'ipv6');
+}
+
+/** Adds a port. A port that is listed several times is public if any of its entries is. */
+export function withPort(ports: Ports | undefined, number: number, isPrivate: boolean): Ports {
+  const name = `port_${number}`;
+  if (isPrivate && ports?.[name] !== undefined) return ports;
+  return { ...ports, [name]: { number, ...(isPrivate && { private: true }) } };
+}
+
+/** Returns the container port, or reports a problem and returns undefined. */
+function portOf(at: Place, text: string): number | undefined {
+  const number = Number(/^(?:.*:)?(\d{1,5})(?:\/tcp)?$/.exec(text)?.[1]);
+  if (number >= 1 && number <= 65_535) return number;
+  at.problem('one TCP port is needed here, e.g. 8080:80');
+  return undefined;
+}
+
+/** Where images of Docker Hub listen: files for Compose need not say it of what only services use. */
+const knownPorts: Readonly<Record<string, number>> = {
+  elasticsearch: 9200,
+  influxdb: 8086,
+  mariadb: 3306,
+  memcached: 11_211,
+  mongo: 27_017,
+  mysql: 3306,
+  nats: 4222,
+  postgres: 5432,
+  rabbitmq: 5672,
+  redis: 6379,
+  valkey: 6379,
+};
+
+export function knownPortOf(image = ''): number | undefined {
+  const [, name = ''] = /([^/:@]+)(?:[:@][^/]*)?$/.exec(image) ?? [];
+  return Object.hasOwn(knownPorts, name) ? knownPorts[name] : undefined;
+}
+
+function readVolumes(at: Place, { spec }: ComposeService): void {
+  spec.volumes = {};
+  for (const one of at.items()) {
+    const fields = new Map(one.isMap ? one.fields().map((field) => [field.key, field]) : []);
+    const text = one.isMap
+      ? `${fields.get('source')?.text() ?? ''}:${fields.get('target')?.text() ?? ''}`
+      : one.text();
+    const [, name = '', path = ''] = /^([A-Za-z0-9][\w.-]*):(\/[^:]*)(?::rw)?$/.exec(text) ?? [];
+    if (name === '' || fields.get('read_only')?.value === true) {
+      one.problem('only a named volume that it may write is possible, e.g. data:/data');
+    } else spec.volumes[name] = path;
+  }
+  if (Object.keys(spec.volumes).length === 0) delete spec.volumes;
+}
+
+function readSecrets(at: Place, { spec }: ComposeService): void {
+  spec.secrets = {};
+  for (const one of at.items()) {
+    const fields = new Map(one.isMap ? one.fields().map((field) => [field.key, field]) : []);
+    const name = (one.isMap ? fields.get('source') : one)?.text() ?? '';
+    const target = fields.get('target')?.text() ?? name;
+    spec.secrets[name] = target.startsWith('/') ? target : `/run/secrets/${target}`;
+  }
+  if (Object.keys(spec.secrets).length === 0) delete spec.secrets;
+}
+
+const healthFields = {
+  interval: 'interval_ms',
+  timeout: 'timeout_ms',
+  start_period: 'start_ms',
+} as const;
+
+function readHealth(at: Place, { spec }: ComposeService): void {
+  const health: NonNullable<TaskSpec['health']> = {};
+  for (const one of at.fields()) {
+    if (one.key === 'disable' || one.key === 'retries' || one.key === 'start_interval') continue;
+    if (one.key === 'test') {
+      const words = Array.isArray(one.value)
+        ? one.items().map((word) => word.text())
+        : [one.text()];
+      const path =
+        /\b(?:curl|wget)\b.*\bhttp:\/\/(?:localhost|127\.0\.0\.1)(?::\d+)?(\/[^\s'"|;]*)?/s.exec(
+          words.join(' '),
+        );
+      const [kind = '', ...rest] = words;
+      // Asked by the node, which needs no program in the image for that.
+      if (path) health.http = path[1] ?? '/';
+      else if (!Array.isArray(one.value)) health.command = ['sh', '-c', kind];
+      else if (kind === 'CMD-SHELL') health.command = ['sh', '-c', rest.join(' ')];
+      else if (kind === 'CMD' && rest.length > 0) health.command = rest;
+      else if (kind !== 'NONE') one.problem('it begins with CMD, CMD-SHELL or NONE');
+    } else if (Object.hasOwn(healthFields, one.key)) {
+      // It has just been looked up.
+      health[healthFields[one.key as keyof typeof healthFields]] = durationOf(one);
+    } else one.problem('this is not supported');
+  }
+  if (Object.keys(health).length > 0) spec.health = health;
+}
+
+function readDeploy(at: Place, service: ComposeService): void {
+  for (const one of at.fields()) {
+    if (one.key === 'replicas') service.replicas ??= one.number();
+    else if (one.key === 'mode') readMode(one, service);
+    else if (one.key === 'resources') readResources(one, service);
+    else if (!['labels', 'restart_policy', 'update_config', 'rollback_config'].includes(one.key)) {
+      one.problem('this is not supported');
+    }
+  }
+}
+
+function readMode(at: Place, service: ComposeService): void {
+  const mode = at.text();
+  if (mode === 'global') service.replicas = 'each';
+  else if (mode !== 'replicated') at.problem('it is replicated or global');
+}
+
+function readResources(at: Place, service: ComposeService): void {
+  for (const kind of at.fields()) {
+    // What is limited is reserved, too.
+    if (kind.key === 'reservations' && kind.fields().every(({ key }) => key !== 'devices'))
+      continue;
+    for (const one of kind.fields()) {
+      const key = { cpus: 'cpus', memory: 'mem_limit' }[one.key];
+      const read = key !== undefined && kind.key === 'limits' ? serviceKeys[key]?.read : undefined;
+      if (read) read(one, service);
+      else one.problem('this is not supported');
+    }
+  }
+}
+
+const reference =
+  /\$(?:(\$)|([A-Za-z_]\w*)|\{([A-Za-z_]\w*)(?:(:?[-?+])((?:[^{}]|\{[^{}]*\})*))?\})/g;
+
+/** `$NAME`, `${NAME:-default}`, `${NAME:?why}` and `$$`, as Compose reads them. */
+export function interpolate(text: string, env: Environment): string {
+  return text.replace(reference, (_, dollar?: string, plain?: string, ...others: string[]) => {
+    if (dollar !== undefined) return '$';
+    const [braced = '', how, other = ''] = others;
+    const value = env[plain ?? braced];
+    const isThere = how?.startsWith(':') ? Boolean(value) : value !== undefined;
+    if (how?.endsWith('+')) return isThere ? interpolate(other, env) : '';
+    if (isThere) return value ?? '';
+    if (how?.endsWith('-')) return interpolate(other, env);
+    if (how === undefined) return '';
+    throw new MusterError('INVALID_ARGUMENT', `the variable ${braced} is needed: ${other}`);
+  });
+}

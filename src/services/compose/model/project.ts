@@ -1,0 +1,40 @@
+/** The identity of a Compose project, which is recorded on its services and volumes. */
+import { limits } from '../../../lib/limits.ts';
+import { type Static, Type } from '../../../lib/schema.ts';
+
+export const ComposeProject = Type.Object(
+  {
+    name: Type.String({ pattern: '^[a-z0-9][a-z0-9_-]*$', maxLength: 255 }),
+    directory: Type.Optional(
+      Type.String({
+        maxLength: limits.pathLengthMax,
+        description: 'directory of the Compose file, if the name was derived from it',
+      }),
+    ),
+  },
+  { additionalProperties: false },
+);
+export type ComposeProject = Static<typeof ComposeProject>;
+
+/**
+ * Whether a deploy from `project` may change a resource of `owner`. Undefined means no project.
+ * An explicit name identifies the project from any directory. A derived name is not enough, because
+ * unrelated directories often have the same base name.
+ */
+export function isSameProject(
+  project: ComposeProject | undefined,
+  owner: ComposeProject | undefined,
+): boolean {
+  if (project?.name !== owner?.name) return false;
+  return project?.directory === undefined || project.directory === owner?.directory;
+}
+
+/** Returns a copy of the record that belongs to `project`, or to no project if that is undefined. */
+export function inProject<Row extends { readonly project?: ComposeProject }>(
+  row: Row,
+  project: ComposeProject | undefined,
+): Row {
+  const copy: Row & { project?: ComposeProject } = { ...row, ...(project && { project }) };
+  if (project === undefined) delete copy.project;
+  return copy;
+}

@@ -1,0 +1,251 @@
+import type { Deployment, StatefulSet } from 'kubernetes-types/apps/v1.js';
+import type {
+  Container,
+  EnvVar,
+  PersistentVolumeClaim,
+  Probe,
+  Service,
+  Volume,
+  VolumeMount,
+} from 'kubernetes-types/core/v1.js';
+import type { Ingress, NetworkPolicy } from 'kubernetes-types/networking/v1.js';
+import { stringify } from 'yaml';
+import type { ServiceView } from '../../api.ts';
+
+type Spec = NonNullable<ServiceView['spec']>;
+
+/** Where a program listens that would have been told a free port. */
+const firstPort = 8080;
+const secretFolder = '/run/secrets/';
+
+/**
+ * A service as objects of Kubernetes, in YAML. Its secrets have to be there, each with its value below
+ * the key `value`.
+ * @param service with its spec, which has an image
+ * @param domain absent: nobody outside reaches it
+ * @param linkedAt ports at which other services reach it by its name
+ * @param linkedBy names of the services that link to it, which may reach its private ports
+ */
+export function kubernetesObjects(
+  service: ServiceView,
+  domain?: string,
+  linkedAt: readonly number[] = [],
+  linkedBy: readonly string[] = [],
+): string {
+  const { name, spec, replicas } = service;
+  if (spec === undefined) throw new Error('the service came without its spec');
+  const labels = { app: name };
+  const ports = portsOf(spec);
+  const entry = ports.find(({ isPrivate }) => !isPrivate);
+  const pod = {
+    replicas,
+    selector: { matchLabels: labels },
+    template: {
+      metadata: { labels },
+      spec: {
+        ...(spec.grace_ms !== undefined && {
+          terminationGracePeriodSeconds: Math.ceil(spec.grace_ms / 1000),
+        }),
+        ...(spec.requirements?.architecture !== undefined && {
+          nodeSelector: { 'kubernetes.io/arch': architectureOf(spec.requirements.architecture) },
+        }),
+        containers: [containerOf(name, spec, ports)],
+        ...some('volumes', secretVolumesOf(spec)),
+      },
+    },
+  };
+  const about = { apiVersion: 'apps/v1' as const, metadata: { name, labels } };
+  const claims = Object.keys(spec.volumes ?? {}).map(claimOf);
+  const objects = [
+    // Each replica has volumes of its own.
+    claims.length === 0
+      ? ({ ...about, kind: 'Deployment', spec: pod } satisfies Deployment)
+      : ({
+          ...{ ...about, kind: 'StatefulSet' },
+          spec: { serviceName: name, ...pod, volumeClaimTemplates: claims },
+        } satisfies StatefulSet),
+    ...(ports.length === 0 ? [] : [serviceOf(name, labels, ports, linkedAt)]),
+    ...(entry === undefined || domain === undefined
+      ? []
+      : [ingressOf(name, domain, servicePortOf(entry, ports))]),
+    ...(ports.some(({ isPrivate }) => isPrivate) ? [policyOf(name, ports, linkedBy)] : []),
+  ];
+  return objects.map((object) => `---\n${stringify(object)}`).join('');
+}
+
+interface NamedPort {
+  readonly name: string;
+  readonly number: number;
+  readonly isPrivate: boolean;
+}
+
+/** The Ingress routes to the first port that is not private. */
+function portsOf({ ports = {} }: Spec): readonly NamedPort[] {
+  let free = firstPort;
+  const taken = new Set(Object.values(ports).map(({ number }) => number));
+  return Object.entries(ports).map(([name, { number, private: isPrivate = false }]) => {
+    // A public port must not get the number of a private port.
+    while (taken.has(free)) free++;
+    return { name, number: number ?? free++, isPrivate };
+  });
+}
+
+function containerOf(name: string, spec: Spec, ports: readonly NamedPort[]): Container {
+  const { image = '', entrypoint = [], command, resources = {}, volumes = {} } = spec;
+  const numbers = new Map(ports.map((port) => [`MUSTER_PORT_${port.name.toUpperCase()}`, port]));
+  const [first] = ports;
+  if (first !== undefined) numbers.set('PORT', first);
+  const known = [...numbers].map(([variable, port]) => [variable, String(port.number)] as const);
+  const limits = {
+    ...(resources.cpus !== undefined && { cpu: String(resources.cpus) }),
+    ...(resources.memory_bytes !== undefined && { memory: String(resources.memory_bytes) }),
+    ...(resources.gpus !== undefined && { 'nvidia.com/gpu': String(resources.gpus) }),
+  };
+  const mounts: VolumeMount[] = [
+    ...Object.entries(volumes).map(([volume, path]) => ({ name: nameOf(volume), mountPath: path })),
+    ...secretFilesOf(spec).map(([secret, path]) => {
+      return { name: nameOf(secret), mountPath: path, subPath: 'value', readOnly: true };
+    }),
+  ];
+  return {
+    name,
+    image,
+    ...some('command', entrypoint),
+    ...some(
+      'args',
+      command.map((word) => known.reduce(withPort, word.replaceAll('$(', '$$$$('))),
+    ),
+    env: [
+      ...known.map(([variable, value]) => ({ name: variable, value })),
+      ...Object.entries(spec.env ?? {}).map(([variable, value]) => ({ name: variable, value })),
+      ...secretVariablesOf(spec),
+    ],
+    ...some(
+      'ports',
+      ports.map((port) => ({ name: portName(port), containerPort: port.number })),
+    ),
+    ...(Object.keys(limits).length > 0 && { resources: { limits } }),
+    ...(first !== undefined && { readinessProbe: probeOf(spec, first) }),
+    ...some('volumeMounts', mounts),
+  };
+}
+
+/** `$PORT` and `${PORT}`, as Muster fills them in. */
+function withPort(word: string, [variable, value]: readonly [string, string]): string {
+  return word.replaceAll(new RegExp(`\\$(?:${variable}\\b|\\{${variable}\\})`, 'g'), value);
+}
+
+function secretVariablesOf({ secrets = {} }: Spec): readonly EnvVar[] {
+  return Object.entries(secrets)
+    .filter(([, place]) => !place.startsWith(secretFolder))
+    .map(([secret, name]) => {
+      return { name, valueFrom: { secretKeyRef: { name: nameOf(secret), key: 'value' } } };
+    });
+}
+
+function secretFilesOf({ secrets = {} }: Spec): readonly (readonly [string, string])[] {
+  return Object.entries(secrets).filter(([, place]) => place.startsWith(secretFolder));
+}
+
+function secretVolumesOf(spec: Spec): readonly Volume[] {
+  return secretFilesOf(spec).map(([secret]) => {
+    return { name: nameOf(secret), secret: { secretName: nameOf(secret) } };
+  });
+}
+
+function probeOf({ health = {} }: Spec, { number: port }: NamedPort): Probe {
+  const { http: path, command } = health;
+  return {
+    ...(path !== undefined && { httpGet: { path, port } }),
+    ...(command !== undefined && { exec: { command: [...command] } }),
+    ...(path === undefined && command === undefined && { tcpSocket: { port } }),
+    periodSeconds: Math.ceil((health.interval_ms ?? 5000) / 1000),
+    timeoutSeconds: Math.ceil((health.timeout_ms ?? 5000) / 1000),
+  };
+}
+
+function claimOf(volume: string): PersistentVolumeClaim {
+  return {
+    metadata: { name: nameOf(volume) },
+    spec: { accessModes: ['ReadWriteOnce'], resources: { requests: { storage: '10Gi' } } },
+  };
+}
+
+function serviceOf(
+  name: string,
+  selector: Readonly<Record<string, string>>,
+  ports: readonly NamedPort[],
+  linkedAt: readonly number[],
+): Service {
+  const shown = ports.map((port) => {
+    return { name: portName(port), port: servicePortOf(port, ports), targetPort: port.number };
+  });
+  const others = new Set(linkedAt.filter((port) => !shown.some((one) => one.port === port)));
+  const linked = [...others].map((port) => {
+    const target = ports.find(({ number }) => number === port) ?? ports[0];
+    return { name: `link-${port}`, port, targetPort: target?.number ?? port };
+  });
+  return {
+    ...{ apiVersion: 'v1', kind: 'Service', metadata: { name } },
+    spec: { selector: { ...selector }, ports: [...shown, ...linked] },
+  };
+}
+
+/** The first public port is port 80 of the Service, unless another port has that number. */
+function servicePortOf(port: NamedPort, ports: readonly NamedPort[]): number {
+  const isEntry = port === ports.find(({ isPrivate }) => !isPrivate);
+  return isEntry && !ports.some(({ number }) => number === 80) ? 80 : port.number;
+}
+
+/** Allows all clients on the public ports, and only linked services on the private ports. */
+function policyOf(
+  name: string,
+  ports: readonly NamedPort[],
+  linkedBy: readonly string[],
+): NetworkPolicy {
+  const open = ports.flatMap(({ number, isPrivate }) => (isPrivate ? [] : [{ port: number }]));
+  const from = linkedBy.map((app) => ({ podSelector: { matchLabels: { app } } }));
+  return {
+    ...{ apiVersion: 'networking.k8s.io/v1', kind: 'NetworkPolicy', metadata: { name } },
+    spec: {
+      podSelector: { matchLabels: { app: name } },
+      policyTypes: ['Ingress'],
+      // A rule with an empty list would allow everything.
+      ingress: [
+        ...(open.length > 0 ? [{ ports: open }] : []),
+        ...(from.length > 0 ? [{ from }] : []),
+      ],
+    },
+  };
+}
+
+function ingressOf(name: string, domain: string, port: number): Ingress {
+  const backend = { service: { name, port: { number: port } } };
+  const host = `${name}.${domain}`;
+  return {
+    ...{ apiVersion: 'networking.k8s.io/v1', kind: 'Ingress', metadata: { name } },
+    spec: {
+      tls: [{ hosts: [host], secretName: `${name}-tls` }],
+      rules: [{ host, http: { paths: [{ path: '/', pathType: 'Prefix', backend }] } }],
+    },
+  };
+}
+
+/** Names there are small letters, digits and dashes. */
+function nameOf(text: string): string {
+  return text.toLowerCase().replace(/[^a-z0-9-]/g, '-');
+}
+
+/** At most 15 characters. */
+function portName({ name }: NamedPort): string {
+  return nameOf(name).slice(0, 15).replace(/-$/, '');
+}
+
+function architectureOf(name: string): string {
+  return name === 'x64' ? 'amd64' : name;
+}
+
+function some<Name extends string, Item>(name: Name, items: readonly Item[]) {
+  // The key is the one of the type.
+  return (items.length === 0 ? {} : { [name]: [...items] }) as { [Key in Name]?: Item[] };
+}

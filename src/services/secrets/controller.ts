@@ -1,0 +1,165 @@
+import type { Call } from '../../accounts/controller/audit.ts';
+import type { SecretBox } from '../../cluster/identity/ports.ts';
+import type { AttemptKey } from '../../drivers/ports.ts';
+import { compareNames } from '../../lib/compare-names.ts';
+import { MusterError } from '../../lib/errors.ts';
+import { limits } from '../../lib/limits.ts';
+import type { Clock } from '../../lib/ports/clock.ts';
+import { isoTime } from '../../lib/wall-time.ts';
+import { requireRole } from '../../platform/http/api/caller.ts';
+import type { Operations } from '../../platform/http/api/endpoint.ts';
+import {
+  type AuditedCommit,
+  Collection,
+  refuseTooMany,
+} from '../../platform/store/controller/collection.ts';
+import type { Store } from '../../platform/store/ports.ts';
+import type { DispatcherView } from '../../tasks/controller/queue.ts';
+import {
+  type SpecUsersParts,
+  specUsers,
+  usersTold,
+} from '../../tasks/controller/spec-references.ts';
+import type { TaskOperations } from '../../tasks/controller/tasks.ts';
+import type { SecretView, secrets as verbs } from './api.ts';
+
+/** One as the store keeps it. Times are wall-clock milliseconds since 1970. */
+interface SecretRecord {
+  readonly name: string;
+  readonly owner: string;
+  readonly createdAt: number;
+  readonly changedAt: number;
+  /** By the `SecretBox`. */
+  readonly sealed: string;
+}
+
+export interface SecretsParts extends SpecUsersParts {
+  readonly store: Store;
+  readonly clock: Clock;
+  readonly box: SecretBox;
+  readonly tasks: Pick<DispatcherView, 'activeTasks' | 'task'>;
+}
+
+/** What programs are told and nobody else: a node asks for it when it starts one. */
+export class Secrets {
+  readonly #parts: SecretsParts;
+  readonly #secrets = new Collection<SecretRecord>('secrets');
+
+  constructor(parts: SecretsParts) {
+    this.#parts = parts;
+  }
+
+  async start(): Promise<void> {
+    await this.#secrets.load(this.#parts.store);
+  }
+
+  get all(): readonly SecretRecord[] {
+    return this.#secrets.all().map(([, secret]) => secret);
+  }
+
+  find(name: string): SecretRecord | undefined {
+    return this.#secrets.get(name);
+  }
+
+  async set(
+    { name, owner }: Pick<SecretRecord, 'name' | 'owner'>,
+    value: string,
+    commit: AuditedCommit,
+  ): Promise<SecretRecord> {
+    const { store, clock, box } = this.#parts;
+    const known = this.find(name);
+    if (known === undefined) refuseTooMany('secrets', this.all, owner, limits.secretsMax);
+    const changedAt = clock.wallNow();
+    const { createdAt } = known ?? { createdAt: changedAt };
+    const secret = { name, owner, createdAt, changedAt, sealed: box.seal(name, value) };
+    await commit.commit(store, [], [this.#secrets.put(name, secret)]);
+    return secret;
+  }
+
+  async remove({ name }: SecretRecord, commit: AuditedCommit): Promise<void> {
+    const [user] = this.usersOf(name);
+    // Else whoever uses the name would get the secret that somebody sets under it later.
+    if (user !== undefined) throw inUse(name, user);
+    await commit.commit(this.#parts.store, [], [this.#secrets.delete(name)]);
+  }
+
+  usersOf(name: string): string[] {
+    return usersTold(specUsers(this.#parts, 'secrets', name));
+  }
+
+  /** In base64, by name. Throws unless the node holds just this attempt. */
+  ofAttempt({ taskId, attempt }: AttemptKey, nodeId: string): Readonly<Record<string, string>> {
+    const task = this.#parts.tasks.task(taskId);
+    if (task?.nodeId !== nodeId || task.attempt !== attempt) {
+      throw new MusterError('PERMISSION_DENIED', 'this node does not run that attempt');
+    }
+    const names = Object.keys(task.spec.secrets ?? {});
+    return Object.fromEntries(
+      names.map((name) => [name, Buffer.from(this.#open(name)).toString('base64')]),
+    );
+  }
+
+  #open(name: string): string {
+    const secret = this.find(name);
+    if (secret === undefined) throw noSuchSecret(name);
+    const value = this.#parts.box.open(name, secret.sealed);
+    if (value !== null) return value;
+    throw new MusterError('CONFLICT', `the secret ${name} cannot be read`, {
+      details: 'it was encrypted with a key that this controller does not have',
+      suggestion: `set it again: muster secrets set ${name}`,
+    });
+  }
+}
+
+/** What people do with secrets. */
+export function secretOperations(parts: {
+  readonly secrets: Secrets;
+  readonly tasks: TaskOperations;
+}): Operations<typeof verbs, Call> {
+  const { secrets, tasks } = parts;
+  const view = ({ name, owner, changedAt }: SecretRecord): SecretView => ({
+    ...{ name, owner },
+    changed_at: isoTime(changedAt),
+    used_by: secrets.usersOf(name),
+  });
+  return {
+    list: () => secrets.all.toSorted((a, b) => compareNames(a.name, b.name)).map(view),
+    set: async ({ name, value }, { caller, commit }) => {
+      const known = secrets.find(name);
+      if (known && !tasks.isOwner(caller, known)) requireRole(caller, 'operator');
+      const other = `take another name, or remove it first: muster secrets remove ${name}`;
+      if (known) tasks.refuseGift(caller, known, `the secret ${name}`, other);
+      if (Buffer.byteLength(value) > limits.secretBytesMax) throw tooLong(name);
+      const { owner } = known ?? { owner: caller.principal.actor };
+      return view(await secrets.set({ name, owner }, value, commit));
+    },
+    remove: async ({ id }, { caller, commit }) => {
+      const secret = secrets.find(id);
+      if (secret === undefined) throw noSuchSecret(id);
+      if (!tasks.isOwner(caller, secret)) requireRole(caller, 'operator');
+      await secrets.remove(secret, commit);
+      return view(secret);
+    },
+  };
+}
+
+export function noSuchSecret(name: string): MusterError {
+  return new MusterError('NOT_FOUND', 'there is no such secret', {
+    details: `nothing has the name ${JSON.stringify(name.slice(0, limits.secretNameLengthMax))}`,
+    suggestion: 'make it with: muster secrets set NAME; see: muster secrets list',
+  });
+}
+
+function tooLong(name: string): MusterError {
+  return new MusterError('PAYLOAD_TOO_LARGE', `the secret ${name} is too long`, {
+    details: `at most ${limits.secretBytesMax} bytes`,
+    suggestion: 'encrypt a file with a key, send it as an input, and make the key the secret',
+  });
+}
+
+function inUse(name: string, user: string): MusterError {
+  return new MusterError('CONFLICT', `the secret ${name} is in use`, {
+    details: `by ${user}`,
+    suggestion: 'remove that service or cancel that task first, or deploy it without the secret',
+  });
+}

@@ -1,0 +1,35 @@
+import { randomBytes } from 'node:crypto';
+import { mkdir } from 'node:fs/promises';
+import { join } from 'node:path';
+import { makeAesGcmKey } from '../../cluster/gossip/cipher.ts';
+import type { SecretBox } from '../../cluster/identity/ports.ts';
+import { readPrivateFile, syncPath, writePrivateFile } from '../../lib/system/private-files.ts';
+
+const keyBytes = 32;
+const nonceBytes = 12;
+
+/** With the key in this folder, which is made where there is none yet. */
+export async function openSecretBox(folder: string): Promise<SecretBox> {
+  const path = join(folder, 'key');
+  let text = await readPrivateFile(path);
+  if (text === undefined) {
+    text = randomBytes(keyBytes).toString('base64');
+    await mkdir(folder, { recursive: true, mode: 0o700 });
+    await writePrivateFile(path, text);
+    await syncPath(folder);
+  }
+  const key = makeAesGcmKey(Buffer.from(text, 'base64'));
+  return {
+    seal(name, plain) {
+      const nonce = randomBytes(nonceBytes);
+      const sealed = key.seal(nonce, Buffer.from(plain), Buffer.from(name));
+      return Buffer.concat([nonce, ...sealed]).toString('base64');
+    },
+    open(name, sealed) {
+      const bytes = Buffer.from(sealed, 'base64');
+      const [nonce, rest] = [bytes.subarray(0, nonceBytes), bytes.subarray(nonceBytes)];
+      const plain = key.open(nonce, rest, Buffer.from(name));
+      return plain === undefined ? null : Buffer.from(plain).toString();
+    },
+  };
+}

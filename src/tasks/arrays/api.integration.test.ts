@@ -1,0 +1,127 @@
+import assert from 'node:assert/strict';
+import { createHash } from 'node:crypto';
+import { rm, truncate } from 'node:fs/promises';
+import { after, test } from 'node:test';
+import { until } from '../../../tests/support/until.ts';
+import { startCluster } from '../../daemon/testing/setup.ts';
+import { outputTail, TestWorker } from '../../daemon/testing/worker.ts';
+import { unzipped } from '../../lib/testing/unzip.ts';
+import type { GroupResultView, GroupView } from './api.ts';
+
+const { cluster, client } = await startCluster();
+const key = await cluster.key('submitter');
+const worker = new TestWorker(cluster, await cluster.join('nas'));
+after(() => worker.http.close());
+const blobPath = (sha256: string) => `${cluster.home}/blobs/${sha256.slice(0, 2)}/${sha256}`;
+
+test('who hears that a group is over has what ended last, also while that is being stored', async () => {
+  const json = { spec: { command: ['echo', 'hi'] }, array: { first: 1, last: 1 } };
+  const { json: made } = await client.call('POST', '/api/v1/groups', { key, json });
+  const { id }: GroupView = made.data;
+  const attempt = await worker.run();
+  const { store } = cluster;
+  const commit = store.commit.bind(store);
+  const stored = Promise.withResolvers<void>();
+  let line: Promise<void> = stored.promise;
+  // A slow disk.
+  store.commit = (writes) => {
+    line = line.then(() => commit(writes));
+    return line;
+  };
+  worker.end(attempt, { stdout: outputTail('hi\n') });
+  const path = `/api/v1/groups/${id}`;
+  await until('it is over', async () => {
+    const { json: now } = await client.call('GET', path, { key });
+    return (now.data as GroupView).ended_at !== null;
+  });
+  const asked = client.call('GET', `${path}/results`, { key });
+  await client.call('GET', path, { key });
+  stored.resolve();
+  const { json: answer } = await asked;
+  const { group, results }: { group: GroupView; results: GroupResultView[] } = answer.data;
+  assert.deepEqual([group.state, results.length], ['completed', 1]);
+});
+
+test('all results are one archive, which says what it lacks, and who is cut off knows it', async () => {
+  const files = { 'out/A.txt': 'one', 'out/a.txt': 'two', gone: 'three', '../../x': 'four' };
+  const outputs = Object.entries(files).map(([path, text]) => ({
+    ...{ path, sha256: createHash('sha256').update(text).digest('hex') },
+    size_bytes: text.length,
+  }));
+  for (const [at, { sha256 }] of outputs.entries()) {
+    const body = Object.values(files)[at] ?? '';
+    await worker.http.call('PUT', `/api/v1/blobs/${sha256}`, { body });
+  }
+  await rm(blobPath(outputs[2]?.sha256 ?? ''));
+  const json = { spec: { command: ['x'] }, array: { first: 5, last: 25, step: 5 }, max_running: 2 };
+  const { json: made } = await client.call('POST', '/api/v1/groups', { key, json });
+  const { id }: GroupView = made.data;
+  const path = `/api/v1/groups/${id}/archive`;
+  worker.end(await worker.run(), { stdout: outputTail('hi\n'), outputs });
+  const end = { exit_code: 3, stderr: outputTail('end', 10_000) };
+  worker.end(await worker.run(), end, 'failed');
+  const rest = [await worker.run(), await worker.run()];
+  await until('two have ended', async () => {
+    const { json: now } = await client.call('GET', `/api/v1/groups/${id}`, { key });
+    const { done, failed }: GroupView = now.data;
+    return done + failed === 2;
+  });
+  const { headers, body } = await client.open('GET', path, { key });
+  assert.equal(headers['content-disposition'], `attachment; filename="${id}.zip"`);
+  const found = unzipped(Buffer.from(await body.arrayBuffer()));
+  const { [`${id}/MISSING.txt`]: missing = '', ...others } = found;
+  assert.deepEqual(others, {
+    [`${id}/5/stdout.txt`]: 'hi\n',
+    [`${id}/5/out/A.txt`]: 'one',
+    [`${id}/5/out/a (2).txt`]: 'two',
+    [`${id}/5/_/_/x`]: 'four',
+    [`${id}/10/stderr-end.txt`]: 'end',
+  });
+  assert.match(
+    missing,
+    /^5\/gone: it is not kept any more\n10: failed: exit code 3\n10\/stderr\.txt: 10000 bytes .* --stderr\n15: it is running\n20: it is running\n25: it has not begun\n$/,
+  );
+  for (const attempt of rest) worker.end(attempt);
+  worker.end(await worker.run());
+  assert.equal((await client.call('HEAD', path, { key })).status, 200);
+  assert.equal((await client.call('GET', '/api/v1/groups/g999/archive', { key })).status, 404);
+});
+
+test('an archive that fails half-way is cut off, and does not look whole', async () => {
+  const json = { spec: { command: ['x'] }, array: { first: 1, last: 1 } };
+  const { json: made } = await client.call('POST', '/api/v1/groups', { key, json });
+  const { id }: GroupView = made.data;
+  const bytes = Buffer.alloc(32 << 20, 'a');
+  const sha256 = createHash('sha256').update(bytes).digest('hex');
+  await worker.http.call('PUT', `/api/v1/blobs/${sha256}`, { body: bytes });
+  worker.end(await worker.run(), { outputs: [{ path: 'a', sha256, size_bytes: bytes.length }] });
+  await client.call('GET', `/api/v1/groups/${id}/wait`, { key });
+  const { statusCode, body } = await client.open('GET', `/api/v1/groups/${id}/archive`, { key });
+  assert.equal(statusCode, 200);
+  // Far less than all of it fits between here and there.
+  await truncate(blobPath(sha256), 1000);
+  await assert.rejects(body.arrayBuffer());
+});
+
+test('a few placeholders and a long text fill no memory, and long lists hold nobody up', async () => {
+  const submit = (json: object) => client.call('POST', '/api/v1/groups', { key, json });
+  const template = '{}'.repeat(60_000);
+  const large = await submit({
+    spec: { command: ['true', template] },
+    items: [{ text: 'a'.repeat(100_000) }],
+  });
+  assert.deepEqual([large.status, large.json.error_code], [400, 'INVALID_ARGUMENT']);
+  const items = Array.from({ length: 100_000 }, () => ({ text: 'a' }));
+  const command = ['true', 'x'.repeat(100_000)];
+  const many = submit({ spec: { command, outputs: ['{}'] }, items });
+  const order: string[] = [];
+  const others = Array.from({ length: 20 }, async () => {
+    await client.call('GET', '/api/v1/groups', { key });
+    order.push('other');
+  });
+  await Promise.all([many.then(() => order.push('many')), ...others]);
+  assert.equal((await many).status, 201);
+  assert.equal(order.at(-1), 'many', 'others are answered meanwhile');
+  const outputs = Array.from({ length: 11 }, (_, at) => `{}${at}`);
+  assert.equal((await submit({ spec: { command: ['true'], outputs }, items })).status, 400);
+});

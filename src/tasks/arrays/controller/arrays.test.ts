@@ -1,0 +1,370 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { until } from '../../../../tests/support/until.ts';
+import { limits } from '../../../lib/limits.ts';
+import { createSystemClock } from '../../../lib/system/clock.ts';
+import { createSystemRandom } from '../../../lib/system/random.ts';
+import type { DataOf, Draft } from '../../../platform/link/model/messages.ts';
+import { commitWith } from '../../../platform/store/controller/collection.ts';
+import {
+  createMemoryStore,
+  type MemoryStore,
+} from '../../../platform/store/testing/memory-store.ts';
+import { Services } from '../../../services/controller/services.ts';
+import { Queue } from '../../controller/queue.ts';
+import { newTask, type TaskRecord } from '../../model/records.ts';
+import { PlacesLeft, roomIn } from '../../model/scheduler/active-tasks.ts';
+import { Dispatcher } from '../../model/scheduler/dispatcher.ts';
+import { Schedules } from '../../schedules/controller.ts';
+import type { GroupRecord } from '../model/array.ts';
+import { Groups } from './arrays.ts';
+
+const nodeId = 'a'.repeat(32);
+const systemClock = createSystemClock();
+/** How far the wall clock has leapt. */
+let leapMs = 0;
+const clock = { ...systemClock, wallNow: () => systemClock.wallNow() + leapMs };
+
+/** A node that completes what it is given, unless told otherwise, and says so to the next controller, too. */
+class PlayedNode {
+  readonly #held = new Map<string, { attempt: number; index: number }>();
+  readonly #failing: ReadonlySet<number>;
+  session = 0;
+  /** How many attempts of each element were begun. */
+  readonly begun = new Map<number, number>();
+
+  constructor(failing: ReadonlySet<number> = new Set()) {
+    this.#failing = failing;
+  }
+
+  connect(queue: Queue): void {
+    const id = ++this.session;
+    const say = (draft: Draft) => {
+      const envelope = { sender_id: nodeId, target_id: 'c', message_id: 'm', timestamp: '' };
+      if (id === this.session) queue.message(nodeId, id, { ...envelope, ...draft });
+    };
+    const send = (draft: Draft) => {
+      if (draft.message_type !== 'task_assign') return;
+      const { task_id: taskId, attempt, environment } = draft.data.task;
+      const index = Number(environment['MUSTER_INDEX']);
+      if (!this.#held.has(taskId)) this.begun.set(index, (this.begun.get(index) ?? 0) + 1);
+      this.#held.set(taskId, { attempt, index });
+      setImmediate(() => say(this.#resultOf(taskId)));
+    };
+    const attempts = [...this.#held].map(([taskId, { attempt }]) => ({
+      task_id: taskId,
+      attempt,
+      state: 'running' as const,
+    }));
+    const session = { id, address: '127.0.0.1', send, close: () => {} };
+    assert.equal(queue.register(nodeId, session, { ...registration, attempts }), true);
+    for (const taskId of this.#held.keys()) say(this.#resultOf(taskId));
+  }
+
+  #resultOf(taskId: string): Draft {
+    const { attempt = 0, index = 0 } = this.#held.get(taskId) ?? {};
+    const status = this.#failing.has(index) ? ('failed' as const) : ('completed' as const);
+    const result = { exit_code: status === 'failed' ? 1 : 0, execution_ms: 1 };
+    return {
+      message_type: 'task_result',
+      data: { task_id: taskId, attempt, status, execution_time: 0, result },
+    };
+  }
+}
+
+const registration: DataOf<'register'> = {
+  device_info: {
+    hostname: 'h',
+    platform: 'linux',
+    architecture: 'x64',
+    role: 'worker',
+    version: '1',
+  },
+  hardware_specs: {
+    cpu_cores: 8,
+    memory_total: 2 ** 35,
+    disk_space: 2 ** 40,
+    network_interfaces: [],
+    gpus: [],
+  },
+  capabilities: [],
+  drivers: ['exec'],
+  isolation_levels: [0, 1, 2],
+  attempts: [],
+  // It says nothing but results: on a busy machine it must not be given up for that.
+  heartbeat_ms: 3_600_000,
+  addresses: [],
+  https_port: 7443,
+};
+
+async function newStore(): Promise<MemoryStore> {
+  const store = createMemoryStore();
+  await store.open();
+  const body = { id: nodeId, name: 'nas', state: 'active', roles: [], draining: false };
+  const put = { kind: 'document.put', collection: 'nodes', id: nodeId } as const;
+  await store.commit([{ ...put, body: { ...body, addresses: [], joinedAt: 1 } }]);
+  return store;
+}
+
+async function openGroups(store: MemoryStore, node: PlayedNode) {
+  const groups = new Groups(store, () => queue.wake());
+  const schedules = new Schedules(store, clock, () => queue.wake());
+  const random = createSystemRandom();
+  const steering = [groups, schedules];
+  const queue = new Queue({ store, clock, random, steering, failed: () => {} });
+  await groups.start();
+  await schedules.start();
+  await queue.start();
+  node.connect(queue);
+  return { groups, schedules, queue };
+}
+
+const wanted: Omit<GroupRecord, 'id'> = {
+  owner: 'local',
+  createdAt: 1,
+  spec: { command: ['true'] },
+  count: 400,
+  first: 1,
+  step: 1,
+  items: null,
+  listBytes: 0,
+  maxRunning: null,
+  failFast: false,
+  cancelReason: null,
+  repeats: 0,
+  key: null,
+};
+
+const indexOf = ({ group }: TaskRecord) => group?.index ?? 0;
+
+test('every element ends once, however often the controller is killed meanwhile', async () => {
+  const store = await newStore();
+  const node = new PlayedNode();
+  let { groups, queue } = await openGroups(store, node);
+  const { id } = await groups.add(wanted, commitWith());
+  const endedOf = () => store.elements(id, { by: 'rank', after: 0, limit: 1000 });
+  for (const [kill, survivors] of [
+    [50, 0],
+    [150, 1],
+    [300, 2],
+  ] as const) {
+    await until(`${kill} have ended`, async () => (await endedOf()).length >= kill);
+    store.crash(survivors);
+    const stopped = queue.stop();
+    await store.open();
+    ({ groups, queue } = await openGroups(store, node));
+    void stopped;
+  }
+  const progress = () => groups.progressOf({ id, ...wanted });
+  await until('all have ended', async () => progress().endedAt !== null);
+  const ended = await endedOf();
+  const numbers = Array.from({ length: wanted.count }, (_, at) => at + 1);
+  assert.deepEqual(
+    ended.map(({ rank }) => rank),
+    numbers,
+  );
+  assert.deepEqual(
+    ended.map(indexOf).toSorted((a, b) => a - b),
+    numbers,
+  );
+  assert.equal(progress().done, wanted.count);
+  await queue.stop();
+});
+
+test('what has failed runs again under the same id, and nothing else', async () => {
+  const failing = new Set([3, 399]);
+  const store = await newStore();
+  const node = new PlayedNode(failing);
+  const { groups, queue } = await openGroups(store, node);
+  const group = await groups.add(wanted, commitWith());
+  const isOver = async () => groups.progressOf(group).endedAt !== null;
+  await until('it has ended', isOver);
+  const { done, failed } = groups.progressOf(group);
+  assert.deepEqual([done, failed], [398, 2]);
+  failing.clear();
+  await groups.save({ ...group, repeats: 1 }, commitWith());
+  await until('it has ended again', async () => groups.progressOf(group).done === 400);
+  const again = [...node.begun].filter(([, times]) => times > 1).map(([index]) => index);
+  assert.deepEqual(
+    again.toSorted((a, b) => a - b),
+    [3, 399],
+  );
+  await queue.stop();
+});
+
+test('a group begins when another is over, also when it comes later, or the controller is new', async () => {
+  const store = await newStore();
+  const node = new PlayedNode(new Set([7]));
+  let { groups, queue } = await openGroups(store, node);
+  const first = await groups.add({ ...wanted, count: 10 }, commitWith());
+  const after = (end: 'ok' | 'failed') => ({ command: ['true'], after: { [first.id]: end } });
+  const second = { ...wanted, count: 2000, spec: after('failed') };
+  const early = await groups.add(second, commitWith());
+  const stateOf = (group: GroupRecord) => {
+    const { done, cancelled, endedAt } = groups.progressOf(group);
+    return endedAt !== null && { done, cancelled };
+  };
+  assert.deepEqual(await until('the second has ended', async () => stateOf(early)), {
+    done: 1999,
+    cancelled: 0,
+  });
+  const late = await groups.add(second, commitWith());
+  await until('a later one has ended', async () => stateOf(late));
+  const never = await groups.add({ ...second, spec: after('ok') }, commitWith());
+  await queue.stop();
+  ({ groups, queue } = await openGroups(store, node));
+  const ended = await until('one that cannot run has ended', async () => stateOf(never));
+  assert.deepEqual(ended, { done: 0, cancelled: 1 });
+  await queue.stop();
+});
+
+test('a schedule starts its task when it is due, once for all days that were missed', async () => {
+  const store = await newStore();
+  let { schedules, queue } = await openGroups(store, new PlayedNode());
+  const daily = { cron: '@daily', zone: 'UTC', overlap: 'skip', missed: 'run' } as const;
+  const spec = { name: 'nightly', command: ['true'] };
+  const about = { owner: 'local', createdAt: clock.wallNow(), spec };
+  const schedule = await schedules.add({ ...about, ...daily, isPaused: false }, commitWith());
+  const isDue = async () => schedules.progressOf(schedule).nextAt !== null;
+  await until('it knows when it is due', isDue);
+  await queue.stop();
+  leapMs = 5 * 24 * 3600 * 1000;
+  ({ schedules, queue } = await openGroups(store, new PlayedNode()));
+  const last = async () => schedules.progressOf(schedule).last?.state === 'completed';
+  await until('it has run', last);
+  assert.equal(schedules.progressOf(schedule).runs, 1);
+  assert.equal((await store.tasks({ name: 'nightly' }, { offset: 0, limit: 9 })).total, 1);
+  // The clock was ahead all the time, and is set right.
+  leapMs = 0;
+  queue.wake();
+  await until('it is due on the next day again', async () => {
+    return (schedules.progressOf(schedule).nextAt ?? 0) - clock.wallNow() <= 24 * 3600 * 1000;
+  });
+  await queue.stop();
+});
+
+test('a schedule starts a run at once when somebody asks, and the next one when it is due', async () => {
+  const { schedules, queue } = await openGroups(await newStore(), new PlayedNode());
+  const yearly = { cron: '@yearly', zone: 'UTC', overlap: 'skip', missed: 'run' } as const;
+  const about = { owner: 'local', createdAt: clock.wallNow(), spec: { command: ['true'] } };
+  const schedule = await schedules.add({ ...about, ...yearly, isPaused: false }, commitWith());
+  await until('it is due', async () => schedules.progressOf(schedule).nextAt !== null);
+  const { nextAt } = schedules.progressOf(schedule);
+  await schedules.runNow(schedule, commitWith());
+  await queue.decided();
+  assert.ok(schedules.progressOf(schedule).last?.taskId, 'who asked can follow it');
+  await until('it has run', async () => {
+    return schedules.progressOf(schedule).last?.state === 'completed';
+  });
+  const { runs, nextAt: after } = schedules.progressOf(schedule);
+  assert.deepEqual([runs, after], [1, nextAt]);
+  await queue.stop();
+});
+
+test('when one is due is found out once, not in each turn: that takes time', async () => {
+  const store = await newStore();
+  const schedules = new Schedules(store, clock, () => {});
+  await schedules.start();
+  const about = { owner: 'local', createdAt: 1, spec: { command: ['true'] }, isPaused: false };
+  const usual = { ...about, zone: 'UTC', overlap: 'skip', missed: 'run' } as const;
+  const rare = await schedules.add({ ...usual, cron: '0 0 29 2 *' }, commitWith());
+  await schedules.add({ ...usual, cron: '* * * * *' }, commitWith());
+  const tasks = new Dispatcher();
+  const turn = (wallMs: number) => {
+    const places = new PlacesLeft(tasks, roomIn(Number.POSITIVE_INFINITY));
+    const changed = { isFleetChanged: false, changedGroups: new Set<string>(), places };
+    const { steps, start } = schedules.steer({ wallMs, nowMs: 0 }, tasks, changed);
+    for (const step of steps) step.apply();
+    return start.length;
+  };
+  assert.equal(turn(0), 0);
+  let asked = 0;
+  Object.defineProperty(rare, 'cron', { get: () => (asked++, '0 0 29 2 *') });
+  assert.deepEqual([turn(60_000), turn(120_000), asked], [1, 1, 0]);
+});
+
+test('who has no place left in the queue starts no more by schedules, groups or services', async () => {
+  const store = await newStore();
+  const owner = 'local';
+  const about = { owner, createdAt: 1, spec: { command: ['true'] } };
+  const schedules = new Schedules(store, clock, () => {});
+  const groups = new Groups(store, () => {});
+  const services = new Services({
+    ...{ store, clock, random: createSystemRandom() },
+    ...{ wake() {}, addressOf: () => undefined, tellRoutes() {} },
+  });
+  const times = { cron: '* * * * *', zone: 'UTC', overlap: 'allow', missed: 'run' } as const;
+  await schedules.add({ ...about, ...times, isPaused: false }, commitWith());
+  await groups.add({ ...wanted, owner, count: 10 }, commitWith());
+  const state = { isStopped: false, isProven: false, earlier: [], failure: null, isEach: false };
+  const version = { image: null, generation: 1, lastGeneration: 1, replicas: 5, ...state };
+  await services.save({ ...about, ...version, id: 'a'.repeat(16), name: 'web' }, commitWith());
+  const tasks = new Dispatcher();
+  let taken = 2 * limits.ownActiveTasksMax;
+  const turn = (minute: number) => {
+    const at = { wallMs: minute * 60_000, nowMs: minute * 60_000 };
+    const places = new PlacesLeft(
+      { placesTaken: 0, placesTakenBy: () => taken },
+      roomIn(Number.POSITIVE_INFINITY),
+    );
+    const changed = { isFleetChanged: true, changedGroups: new Set<string>(), places };
+    return [schedules, groups, services].map((one) => {
+      const { steps, start } = one.steer(at, tasks, changed);
+      for (const step of steps) step.apply();
+      const made = start.map((member, index) =>
+        newTask({
+          ...member,
+          id: `${member.group.id}-${minute}-${index}`,
+          priority: 2,
+          createdAt: 1,
+        }),
+      );
+      tasks.handle(at, { type: 'submit', tasks: made });
+      return made.length;
+    });
+  };
+  assert.deepEqual(
+    [turn(1), turn(2), turn(3)],
+    [
+      [0, 1, 1],
+      [1, 0, 0],
+      [0, 0, 0],
+    ],
+  );
+  taken = 0;
+  assert.deepEqual(turn(4), [1, 9, 4]);
+});
+
+test('who has most groups makes room for more, and nobody else', async () => {
+  const store = await newStore();
+  const { groups, queue } = await openGroups(store, new PlayedNode());
+  const listBytes = limits.groupListsBytesMax / 3;
+  const add = async (owner: string, bytes: number) => {
+    const group = await groups.add({ ...wanted, count: 1, owner, listBytes: bytes }, commitWith());
+    await until('it has ended', async () => groups.progressOf(group).endedAt !== null);
+    return group.id;
+  };
+  const ids = [await add('ann', 100)];
+  for (let count = 0; count < 5; count++) ids.push(await add('bob', listBytes));
+  assert.deepEqual(
+    groups.all.map(({ id }) => id),
+    [ids[0], ...ids.slice(-2)],
+  );
+  await queue.stop();
+});
+
+test('groups are in the order of their submission, after a restart, too', async () => {
+  const store = await newStore();
+  const { groups, queue } = await openGroups(store, new PlayedNode());
+  const ids: string[] = [];
+  for (let count = 0; count < 11; count++) {
+    ids.push((await groups.add({ ...wanted, count: 1 }, commitWith())).id);
+  }
+  await queue.stop();
+  const next = await openGroups(store, new PlayedNode());
+  assert.deepEqual(
+    next.groups.all.map(({ id }) => id),
+    ids,
+  );
+  await next.queue.stop();
+});

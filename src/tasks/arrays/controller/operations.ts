@@ -1,0 +1,394 @@
+import type { Call } from '../../../accounts/controller/audit.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { limits } from '../../../lib/limits.ts';
+import type { Clock } from '../../../lib/ports/clock.ts';
+import { isoTime, isoTimeOrNull } from '../../../lib/wall-time.ts';
+import { PortableNames } from '../../../lib/zip.ts';
+import { type KnownCaller, requireRole } from '../../../platform/http/api/caller.ts';
+import { type Input, type Operations, pageOf } from '../../../platform/http/api/endpoint.ts';
+import { Places } from '../../../platform/http/controller/caller-quota.ts';
+import { noSuch } from '../../../platform/store/controller/collection.ts';
+import type { Store } from '../../../platform/store/ports.ts';
+import { waitMsMax } from '../../api/tasks.ts';
+import type { DispatcherView, Queue } from '../../controller/queue.ts';
+import type { TaskOperations } from '../../controller/tasks.ts';
+import type { TaskRecord } from '../../model/records.ts';
+import type { TaskSpec } from '../../model/spec.ts';
+import type { Blobs } from '../../ports/blobs.ts';
+import { type GroupResultView, type GroupView, resultsMax, type groups as verbs } from '../api.ts';
+import { elementSpec, type GroupProgress, type GroupRecord, isEnding } from '../model/array.ts';
+import { filledLengthMax, hasPlaceholder } from '../model/template.ts';
+import { type ArchiveReader, noOutput, writeGroupArchive } from './archive.ts';
+import { endStateOf, type Groups } from './arrays.ts';
+
+/** Elements that are looked at before others have their turn. */
+const checkedAtOnce = 500;
+
+/** What the operations on groups are made of. */
+export interface GroupOperationsParts {
+  readonly groups: Groups;
+  readonly tasks: TaskOperations;
+  readonly store: Store;
+  readonly clock: Clock;
+  readonly blobs: Pick<Blobs, 'get'>;
+  readonly queue: Pick<Queue, 'refuseImpossible' | 'watch'> & {
+    readonly dispatcher: DispatcherView;
+  };
+}
+
+/** What is packed while it is read. */
+interface GroupArchive {
+  readonly name: string;
+  /** Rejects with RESOURCE_EXHAUSTED, and with what `take` of the reader rejects with. */
+  read(reader: ArchiveReader): Promise<void>;
+}
+
+type Submission = Input<(typeof verbs)['submit']>;
+
+/** What people do with groups. */
+export class GroupOperations {
+  readonly #parts: GroupOperationsParts;
+  readonly #archivePlaces = new Places(limits.archiveReadersMax);
+
+  constructor(parts: GroupOperationsParts) {
+    this.#parts = parts;
+  }
+
+  readonly verbs: Operations<typeof verbs, Call> = {
+    list: (page) => {
+      const { items, total } = pageOf(this.#parts.groups.all.toReversed(), page);
+      return { items: items.map((group) => this.#view(group)), total };
+    },
+    show: ({ id }, { caller }) => {
+      const group = this.#find(id);
+      return { ...this.#view(group), is_own: this.#parts.tasks.isOwner(caller, group) };
+    },
+    submit: async (wanted, { caller, commit }) => {
+      const { groups } = this.#parts;
+      const { actor } = caller.principal;
+      const { idempotency_key: key = null } = wanted;
+      const known = groups.all.find((one) => one.key === key && one.owner === actor);
+      if (key !== null && known !== undefined) return this.#view(known);
+      const group = await this.#fresh(caller, wanted);
+      return this.#view(await groups.add(group, commit));
+    },
+    wait: async ({ id, timeout_ms: timeoutMs }, { life }) => {
+      const group = this.#find(id);
+      const isOver = () => this.#parts.groups.progressOf(group).endedAt !== null;
+      await this.#until(id, async () => isOver(), timeoutMs, life());
+      return this.#view(this.#find(id));
+    },
+    results: async ({ id, order = 'ended', after, timeout_ms: timeoutMs = 0 }, { life }) => {
+      const group = this.#find(id);
+      const by = order === 'ended' ? 'rank' : 'index';
+      const last = after ?? (by === 'rank' ? 0 : -1);
+      let results: readonly GroupResultView[] = [];
+      // Before the last look, so that nothing which ends meanwhile is missed by who trusts it.
+      let view = this.#view(group);
+      const look = async () => {
+        view = this.#view(this.#find(id));
+        if (view.ended_at !== null) {
+          // It is over as soon as that is being stored: what has ended last may not be there yet.
+          await this.#parts.store.commit([]);
+          view = this.#view(this.#find(id));
+        }
+        results = await this.#results(group, by, last, view.ended_at !== null);
+        return results.length > 0 || view.ended_at !== null;
+      };
+      await this.#until(id, look, timeoutMs, life());
+      return { group: view, results };
+    },
+    cancel: async ({ id }, { caller, commit }) => {
+      const group = this.#findToHandle(caller, id);
+      if (this.#parts.groups.progressOf(group).endedAt !== null) throw hasEnded(group);
+      const cancelReason = `cancelled by ${caller.principal.actor}`;
+      await this.#parts.groups.save({ ...group, cancelReason }, commit);
+      return this.#view(this.#find(id));
+    },
+    retry: async ({ id }, { caller, commit }) => {
+      const group = this.#findToHandle(caller, id);
+      const { failed, cancelled, next, endedAt } = this.#parts.groups.progressOf(group);
+      const isLeft = endedAt !== null && next < group.count;
+      if (failed + cancelled === 0 && !isLeft) throw nothingFailed(group);
+      this.#parts.tasks.refuseForeign(caller, group.spec, group);
+      const again = { ...group, cancelReason: null, repeats: group.repeats + 1 };
+      await this.#parts.groups.save(again, commit);
+      return this.#view(this.#find(id));
+    },
+  };
+
+  /** Everything that there is of a group, as a ZIP archive of a size that is not known. */
+  openArchive(caller: KnownCaller, id: string): GroupArchive {
+    const { groups, tasks } = this.#parts;
+    const group = this.#find(id);
+    const nodes = new PortableNames();
+    const isByNode = filesBy(group) === 'node';
+    const folderOf = (task: TaskRecord) => {
+      const { node, index } = tasks.view(task);
+      return isByNode && node !== null ? nodes.place(node) : String(index);
+    };
+    const write = async (reader: ArchiveReader) =>
+      writeGroupArchive({ ...this.#parts, folderOf }, group, groups.progressOf(group), reader);
+    const read = async (reader: ArchiveReader) =>
+      this.#archivePlaces.during(caller, () => write(reader));
+    return { name: `${group.id}.zip`, read };
+  }
+
+  async #fresh(caller: KnownCaller, wanted: Submission): Promise<Omit<GroupRecord, 'id'>> {
+    const { tasks, queue, clock } = this.#parts;
+    // The schema's own type, which only the wire makes read-only: a copy is ours.
+    const own = structuredClone(wanted.spec as TaskSpec);
+    const [spec = own] = await tasks.withWholeIds(caller, [own]);
+    refuseUnrepeatable(spec);
+    const elements = this.#elementsOf(wanted, spec);
+    const group = {
+      owner: caller.principal.actor,
+      createdAt: clock.wallNow(),
+      spec,
+      ...elements,
+      maxRunning: wanted.max_running ?? null,
+      failFast: wanted.fail_fast ?? false,
+      ...{ cancelReason: null, repeats: 0, key: wanted.idempotency_key ?? null },
+    };
+    await this.#check({ ...group, id: '' });
+    tasks.refuseForeign(caller, spec);
+    if (!wanted.each_node) queue.refuseImpossible(spec);
+    return group;
+  }
+
+  #elementsOf(
+    { array, items, each_node: isEach }: Submission,
+    spec: TaskSpec,
+  ): Pick<GroupRecord, 'count' | 'first' | 'step' | 'items' | 'listBytes'> {
+    if ([array, items, isEach || undefined].filter((one) => one !== undefined).length !== 1) {
+      throw invalid('say one of array, items and each_node', 'it says what the elements are');
+    }
+    if (array !== undefined) {
+      const { first, last, step = 1 } = array;
+      const count = Math.floor((last - first) / step) + 1;
+      if (count < 1)
+        throw invalid('the array has no element', `it begins at ${first}, and ends at ${last}`);
+      if (count > limits.groupElementsMax) {
+        throw invalid(
+          'the array has too many elements',
+          `${count}, of at most ${limits.groupElementsMax}`,
+        );
+      }
+      return { count, first, step, items: null, listBytes: 0 };
+    }
+    if (items !== undefined) {
+      // See `#fresh`.
+      const own = structuredClone(items) as NonNullable<GroupRecord['items']>;
+      const listBytes = JSON.stringify(own).length;
+      return { count: own.length, first: 1, step: 1, items: own, listBytes };
+    }
+    const nodes = this.#parts.queue.dispatcher.nodesFor(spec).map(({ id }) => ({ node: id }));
+    if (nodes.length === 0) {
+      this.#parts.queue.refuseImpossible(spec);
+      throw new MusterError('UNSATISFIABLE', 'no machine that is online matches', {
+        suggestion: 'see: muster nodes list',
+      });
+    }
+    return { count: nodes.length, first: 1, step: 1, items: nodes, listBytes: 0 };
+  }
+
+  /** What an item makes of its task must be as sound as what is said of all. */
+  async #check(group: GroupRecord): Promise<void> {
+    const { spec, items } = group;
+    const isOwn = spec.outputs?.some(hasPlaceholder) || items?.some(({ inputs }) => inputs);
+    const lengths = items?.map(({ text = '' }) => text.length) ?? [0];
+    const longest = lengths.indexOf(lengths.reduce((most, length) => Math.max(most, length), 0));
+    // Before it is filled in: placeholders by the thousand, and a long text, would take all memory.
+    const templates = [...spec.command, ...(spec.outputs ?? [])];
+    const filled = templates.map((each) => filledLengthMax(each, lengths[longest] ?? 0));
+    if (filled.reduce((sum, length) => sum + length, 0) > limits.specBytesMax) {
+      throw invalid(
+        'the tasks become too large',
+        `with their items in place, command and outputs have more than ${limits.specBytesMax} bytes`,
+      );
+    }
+    const sizes = new Map<string, number | undefined>();
+    await this.#checkElement(group, longest, sizes);
+    if (!isOwn) return;
+    const { inputs = [], outputs = [] } = spec;
+    if (lengths.length * (inputs.length + outputs.length) > limits.groupFilesMax) {
+      throw invalid(
+        'the elements have too many files together',
+        `${lengths.length} elements with ${inputs.length + outputs.length} each; at most ${limits.groupFilesMax}`,
+      );
+    }
+    // All else is the same for all. Others have their turn meanwhile.
+    const files = { ...group, spec: { command: ['true'], inputs, outputs } };
+    for (const position of lengths.keys()) {
+      if (position % checkedAtOnce === 0) await new Promise(setImmediate);
+      await this.#checkElement(files, position, sizes);
+    }
+  }
+
+  async #checkElement(
+    group: GroupRecord,
+    position: number,
+    sizes: Map<string, number | undefined>,
+  ): Promise<void> {
+    const own = elementSpec(group, position);
+    const where = group.items === null ? '' : `items/${position}/`;
+    const leadsOut = own.outputs?.find((path) => /^\/|(^|\/)\.\.(\/|$)/.test(path));
+    if (leadsOut !== undefined) {
+      throw invalid(
+        'an output file must lie in the work folder',
+        `${where}${JSON.stringify(leadsOut.slice(0, 80))} leads out of it`,
+      );
+    }
+    await this.#parts.tasks.check(own, where, sizes);
+  }
+
+  async #results(
+    { id, first, step }: GroupRecord,
+    by: 'rank' | 'index',
+    after: number,
+    isOver: boolean,
+  ): Promise<readonly GroupResultView[]> {
+    const { store, tasks } = this.#parts;
+    const found = await store.elements(id, { by, after, limit: resultsMax });
+    const results: GroupResultView[] = [];
+    let expected = after < first ? first : after + step;
+    for (const task of found) {
+      const { rank, outcome, group } = task;
+      const index = group?.index ?? 0;
+      // One that has not ended, or that had no task yet, holds up those behind it.
+      if (by === 'index' && !isOver && (rank === null || index !== expected)) break;
+      if (rank === null) continue;
+      expected = index + step;
+      const { stdout = noOutput, stderr = noOutput } = outcome ?? {};
+      results.push({ rank, task: tasks.view(task), stdout, stderr });
+    }
+    return results;
+  }
+
+  /** Until it is so, the time is over, or the caller is gone. Looks when a task of the group has changed. */
+  async #until(
+    id: string,
+    isSo: () => Promise<boolean>,
+    timeoutMs = waitMsMax,
+    life: AbortSignal,
+  ): Promise<void> {
+    const { queue, clock } = this.#parts;
+    const over = new AbortController();
+    let next = Promise.withResolvers<void>();
+    const stopWatching = queue.watch(id, () => next.resolve());
+    const giveUp = () => {
+      over.abort();
+      next.resolve();
+    };
+    const stopTimer = clock.after(Math.min(timeoutMs, waitMsMax), giveUp);
+    life.addEventListener('abort', giveUp, { once: true });
+    try {
+      while (!(await isSo()) && !over.signal.aborted && !life.aborted) {
+        await next.promise;
+        next = Promise.withResolvers();
+      }
+    } finally {
+      stopWatching();
+      stopTimer();
+    }
+  }
+
+  #find(id: string): GroupRecord {
+    const group = this.#parts.groups.find(id.toLowerCase());
+    if (group !== undefined) return group;
+    throw noSuch('group', id, []);
+  }
+
+  #findToHandle(caller: KnownCaller, id: string): GroupRecord {
+    const group = this.#find(id);
+    if (!this.#parts.tasks.isOwner(caller, group)) requireRole(caller, 'operator');
+    return group;
+  }
+
+  #view(group: GroupRecord): GroupView {
+    const { dispatcher } = this.#parts.queue;
+    const progress = this.#parts.groups.progressOf(group);
+    const { done, failed, cancelled } = progress;
+    const members = dispatcher.membersOf(group.id);
+    const running = members.filter(({ isPlaced }) => isPlaced).length;
+    return {
+      id: group.id,
+      name: group.spec.name ?? null,
+      ...this.#stateOf(group, progress, running),
+      owner: group.owner,
+      command: group.spec.command,
+      count: group.count,
+      ...{ done, failed, cancelled, running },
+      max_running: group.maxRunning,
+      left_ms: this.#leftMs(group, progress),
+      files_by: filesBy(group),
+      created_at: isoTime(group.createdAt),
+      ended_at: isoTimeOrNull(progress.endedAt),
+    };
+  }
+
+  #stateOf(
+    group: GroupRecord,
+    progress: GroupProgress,
+    running: number,
+  ): Pick<GroupView, 'state' | 'reason'> {
+    const { failed, endedAt, next, cancelled } = progress;
+    const isStopped = isEnding(group, progress) && next < group.count;
+    const why =
+      group.cancelReason ??
+      progress.blockedBecause ??
+      (isStopped ? 'stopped at the first failure' : null);
+    if (endedAt === null) {
+      if (running > 0) return { state: 'running', reason: why };
+      const { queue, clock } = this.#parts;
+      const { summary } = queue.dispatcher.explain(
+        clock.wallNow(),
+        elementSpec(group, Math.min(next, group.count - 1)),
+        { owner: group.owner },
+      );
+      return { state: 'queued', reason: why ?? summary };
+    }
+    const state = endStateOf(group, progress);
+    if (state === 'completed') return { state, reason: null };
+    const counted = state === 'failed' ? `${failed} of ${group.count} failed` : null;
+    return { state, reason: why ?? counted ?? `${cancelled} of ${group.count} were cancelled` };
+  }
+
+  #leftMs({ count }: GroupRecord, progress: GroupProgress): number | null {
+    const { done, failed, cancelled, ended, since, endedAt } = progress;
+    const passed = ended - since.ended;
+    if (endedAt !== null || passed === 0) return null;
+    const tookMs = this.#parts.clock.wallNow() - since.at;
+    return Math.max(0, Math.round((tookMs / passed) * (count - done - failed - cancelled)));
+  }
+}
+
+function filesBy({ items, spec: { outputs = [] } }: GroupRecord): GroupView['files_by'] {
+  if (items?.[0]?.node !== undefined) return 'node';
+  return outputs.length > 0 && outputs.every(hasPlaceholder) ? 'name' : 'index';
+}
+
+function refuseUnrepeatable({ stdin, lifetime }: TaskSpec): void {
+  if (stdin === 'stream') {
+    throw invalid('many tasks cannot read one standard input', 'send it along as a file: inputs');
+  }
+  if (lifetime === 'service') {
+    throw invalid('a group has no services', 'they never end; make one with replicas instead');
+  }
+}
+
+function invalid(message: string, details: string): MusterError {
+  return new MusterError('INVALID_ARGUMENT', message, { details });
+}
+
+function hasEnded({ id }: GroupRecord): MusterError {
+  return new MusterError('CONFLICT', `the group ${id} has ended`, {
+    suggestion: `run again what failed: muster tasks retry ${id}`,
+  });
+}
+
+function nothingFailed({ id }: GroupRecord): MusterError {
+  return new MusterError('CONFLICT', 'there is nothing to run again', {
+    details: `no task of ${id} has failed or was cancelled`,
+  });
+}

@@ -1,0 +1,323 @@
+import { basename } from 'node:path';
+import type { InputAt } from '../../api.ts';
+import type { Cli } from '../../cli/cli.ts';
+import { groupMeant } from '../../cli/find-array.ts';
+import { showProgress } from '../../cli/progress.ts';
+import { confirm, isAttended } from '../../cli/prompt.ts';
+import { columnsOf, viewOf, yesNo } from '../../cli/render/column.ts';
+import type { MusterClient } from '../../client/muster-client.ts';
+import { patiently } from '../../client/reconnecting.ts';
+import { type ErrorCode, MusterError } from '../../lib/errors.ts';
+import { printable } from '../../lib/printable.ts';
+import { formatSize } from '../../lib/size.ts';
+import type { PrunableView } from '../api/files.ts';
+import type { ExplanationView, TaskView } from '../api/tasks.ts';
+import { endOfGroup, showGroup, showNewestGroups, waitForGroup } from '../arrays/cli/actions.ts';
+import type { NodeVerdict } from '../model/placement/explanation.ts';
+import { isTerminal, type TaskState } from '../model/states.ts';
+import { taskExitCode } from './notices.ts';
+import { type RunOptions, taskSpec } from './spec.ts';
+import { attemptColumns, type TaskEnd, taskEndView, taskListView, taskView } from './views.ts';
+
+type Arguments = readonly string[];
+const tableLimit = 50;
+const running = ['running', 'assigned'] as const satisfies readonly TaskState[];
+const waiting = ['queued', 'pending'] as const satisfies readonly TaskState[];
+const over = [
+  'completed',
+  'failed',
+  'cancelled',
+  'timeout',
+] as const satisfies readonly TaskState[];
+
+interface ListOptions {
+  readonly state?: readonly TaskState[];
+  readonly node?: string;
+  readonly owner?: string;
+  readonly name?: string;
+  readonly group?: string;
+  readonly since?: number;
+  readonly limit?: number;
+}
+
+export async function listTasks(cli: Cli, _: Arguments, options: ListOptions): Promise<void> {
+  const { state, node, owner, name, group, since } = options;
+  const from = since === undefined ? undefined : new Date(Date.now() - since).toISOString();
+  // Programs get everything: a list that is silently cut would be taken for the whole.
+  const isTable = cli.format === 'table' && !cli.quiet;
+  const limit = options.limit ?? (isTable ? tableLimit : Infinity);
+  const client = await cli.client();
+  // People see a group as one thing.
+  const isGrouped = isTable && group === undefined;
+  const hasGroups =
+    isGrouped && node === undefined && (await showNewestGroups(cli, client, options));
+  const query = { node, owner, name, since: from, group: isGrouped ? 'none' : group };
+  // They look for what runs, then for what waits: these go first, however much has ended since.
+  const parts = isTable && state === undefined ? [running, waiting, over] : [state];
+  const items: TaskView[] = [];
+  let total = 0;
+  for (const part of parts) {
+    const wanted = { ...query, state: part?.join(',') };
+    const room = limit - items.length;
+    const found = await client.first('GET /tasks', wanted, Math.max(1, room));
+    items.push(...found.items.slice(0, room));
+    total += found.total;
+  }
+  const isFiltered = [state, node, owner, name, group, since].some((one) => one !== undefined);
+  const none = isFiltered ? 'no tasks match' : 'no tasks; try: muster run -- uname -a';
+  await cli.showList(taskListView(), items, hasGroups ? 'no other tasks' : none);
+  if (isTable && items.length < total) {
+    await cli.note(`${items.length} of ${total} tasks; more with: --limit ${total}`);
+  }
+}
+
+export async function showTask(cli: Cli, [id = '']: Arguments): Promise<void> {
+  const client = await cli.client();
+  const group = await groupMeant(client, id);
+  if (group !== null) return await showGroup(cli, [group]);
+  const task = await client.ask('GET /tasks/:id', { id });
+  await cli.showOne(taskView, task);
+  if (cli.format !== 'table' || cli.quiet || !task.attempts || task.attempts.length === 0) return;
+  const { renderTable } = await import('../../cli/render/table.ts');
+  const options = { paint: cli.paint, width: cli.out.columns };
+  await cli.out.write(`\n${renderTable(attemptColumns, task.attempts, options)}`);
+}
+
+const verdictColumns = columnsOf<NodeVerdict>({
+  node: { mayShrink: true },
+  fits: { as: yesNo, tone: ({ fits }) => (fits ? 'ok' : 'warning') },
+  rules: [
+    {
+      key: 'because',
+      value: ({ rules }) =>
+        rules
+          .filter(({ pass }) => !pass)
+          .map(({ rule, detail }) => `${rule}: ${detail}`)
+          .join('; '),
+      mayShrink: true,
+    },
+  ],
+});
+
+export async function why(cli: Cli, [id = '']: Arguments): Promise<void> {
+  const client = await cli.client();
+  const group = await groupMeant(client, id);
+  const ofGroup = { group: group ?? 'none', state: waiting.join(',') };
+  const [next] = group === null ? [] : (await client.first('GET /tasks', ofGroup, 1)).items;
+  if (group !== null && next === undefined) return await showGroup(cli, [group]);
+  const explanation = await client.ask('GET /tasks/:id/why', { id: next?.id ?? id });
+  // Nodes matter to what waits for one.
+  const isWaiting = waiting.some((state) => state === explanation.state);
+  const nodes = isWaiting || cli.format !== 'table' ? explanation.nodes : [];
+  await showVerdicts(cli, { ...explanation, nodes }, explanation.summary);
+}
+
+/** `muster plan`: what is sent along plays no part in where a task may run. */
+export async function plan(cli: Cli, command: Arguments, options: RunOptions): Promise<void> {
+  // An image in a file asks the same of a node as one with a name.
+  const { image: given, ...others } = options;
+  const image = given !== undefined && { image: basename(given) };
+  // Every program may run anywhere.
+  const any = command.length === 0 ? ['true'] : command;
+  const spec = taskSpec(any, { ...others, ...image }, { env: {}, inputs: [], stdin: false });
+  const found = await cli.ask('POST /tasks/plan', spec);
+  if (cli.quiet) return cli.out.write(found.node === null ? '' : `${found.node}\n`);
+  const where = found.node === null ? 'it would wait' : `it would go to ${found.node}`;
+  await showVerdicts(cli, found, `${where}: ${found.summary}`);
+}
+
+async function showVerdicts(
+  cli: Cli,
+  explanation: Pick<ExplanationView, 'nodes'>,
+  summary: string,
+): Promise<void> {
+  if (cli.format === 'json') {
+    return cli.writeJson(explanation);
+  }
+  if (cli.format === 'table' || cli.quiet) {
+    await cli.out.write(`${printable(summary)}\n`);
+    if (cli.quiet || explanation.nodes.length === 0) return;
+  }
+  await cli.showList({ id: ({ node }) => node, columns: verdictColumns }, explanation.nodes, '');
+}
+
+interface CancelOptions {
+  readonly all?: boolean;
+  readonly signal?: InputAt<'POST /tasks/:id/cancel'>['signal'];
+  readonly yes?: boolean;
+}
+
+export async function cancelTasks(
+  cli: Cli,
+  ids: Arguments,
+  options: CancelOptions,
+): Promise<number> {
+  if (options.all ? ids.length > 0 : ids.length === 0) {
+    throw new MusterError('INVALID_ARGUMENT', 'name the tasks to cancel, or say --all', {
+      details: options.all ? 'both were given' : 'neither was given',
+      suggestion: 'see: muster tasks cancel --help',
+    });
+  }
+  const client = await cli.client();
+  let wanted = ids;
+  if (options.all) {
+    const items = await client.all('GET /tasks', { state: [...running, ...waiting].join(',') });
+    wanted = items.map((task) => task.id);
+    const question = `Cancel ${wanted.length} tasks?`;
+    if (!options.yes && wanted.length > 0 && !(await confirm(cli, question, true))) return 1;
+  }
+  // Of all, one that ended by itself before its turn needs no cancelling.
+  const ignored = options.all ? 'CONFLICT' : undefined;
+  const work = async (id: string): Promise<TaskEnd> => {
+    const group = await groupMeant(client, id);
+    return group === null
+      ? await client.ask('POST /tasks/:id/cancel', { id, signal: options.signal })
+      : endOfGroup(await client.ask('POST /groups/:id/cancel', { id: group }));
+  };
+  const { done, failure } = await forEach(wanted, work, ignored);
+  if (done.length > 0 || !failure) await cli.showList(taskEndView, done, 'nothing to cancel');
+  if (failure) throw failure;
+  return 0;
+}
+
+export async function deleteTasks(cli: Cli, ids: Arguments): Promise<void> {
+  const { done, failure } = await forEach(ids, (id) => cli.ask('DELETE /tasks/:id', { id }));
+  if (done.length > 0) await cli.showList(taskEndView, done, '');
+  if (failure) throw failure;
+}
+
+export async function retryTasks(cli: Cli, ids: Arguments): Promise<void> {
+  const client = await cli.client();
+  const work = async (id: string): Promise<TaskEnd> => {
+    const group = await groupMeant(client, id);
+    return group === null
+      ? await client.retryTask(id)
+      : endOfGroup(await client.ask('POST /groups/:id/retry', { id: group }));
+  };
+  const { done, failure } = await forEach(ids, work);
+  if (cli.format === 'table') await cli.out.write(done.map(({ id }) => `${id}\n`).join(''));
+  else await cli.showList(taskEndView, done, '');
+  if (failure) throw failure;
+}
+
+/**
+ * Each in turn; what is refused for one does not keep the others from being done.
+ * @param ignored an error that counts as done
+ */
+async function forEach(
+  ids: Arguments,
+  work: (id: string) => Promise<TaskEnd>,
+  ignored?: ErrorCode,
+): Promise<{ done: readonly TaskEnd[]; failure: MusterError | undefined }> {
+  const done: TaskEnd[] = [];
+  const failures = new Map<string, MusterError>();
+  for (const id of ids) {
+    try {
+      done.push(await work(id));
+    } catch (error) {
+      if (!(error instanceof MusterError) || error.code === 'UNAVAILABLE') throw error;
+      if (error.code !== ignored) failures.set(id, error);
+    }
+  }
+  return { done, failure: oneFailure(failures) };
+}
+
+/** A single one is told as it is; of several, each task with what was said of it. */
+function oneFailure(failures: ReadonlyMap<string, MusterError>): MusterError | undefined {
+  const [first] = failures.values();
+  if (first === undefined || failures.size === 1) return first;
+  const each = [...failures].map(([id, { message }]) => `${id}: ${message}`);
+  return new MusterError(first.code, `${failures.size} tasks were refused`, {
+    details: each.join('; '),
+    suggestion: first.suggestion,
+  });
+}
+
+const prunedView = viewOf<PrunableView>('bytes', {
+  files: { title: 'deleted files' },
+  bytes: { title: 'freed', as: formatSize },
+});
+
+export async function prune(
+  cli: Cli,
+  _: readonly string[],
+  { unused, yes = false }: { readonly unused?: number; readonly yes?: boolean },
+): Promise<number> {
+  const wanted = { unused_ms: unused };
+  if (!yes) {
+    const { files, bytes } = await cli.ask('GET /files/prunable', wanted);
+    const question = `Delete ${files} files of ended tasks, which take ${formatSize(bytes)}?`;
+    if (files > 0 && !isAttended(cli)) throw unasked(question);
+    if (files > 0 && !(await confirm(cli, question, false))) return 1;
+  }
+  await cli.showOne(prunedView, await cli.ask('POST /files/prune', wanted));
+  return 0;
+}
+
+function unasked(question: string): MusterError {
+  return new MusterError('INVALID_ARGUMENT', 'nothing was deleted: nobody can be asked here', {
+    details: question,
+    suggestion: 'if that is right, add --yes',
+  });
+}
+
+const callMsMax = 30_000;
+/** Tasks that are waited for at once; the others have their turn when one of these ends. */
+const waitsMax = 32;
+
+interface WaitOptions {
+  readonly exitCode?: boolean;
+  readonly timeout?: number;
+}
+
+export async function waitTasks(
+  cli: Cli,
+  ids: readonly string[],
+  options: WaitOptions,
+): Promise<number> {
+  const client = await cli.client();
+  const deadline = options.timeout === undefined ? Infinity : performance.now() + options.timeout;
+  const bar = ids.length > 1 ? showProgress(cli, 'waiting', ids.length, String) : undefined;
+  const ended: TaskEnd[] = Array.from({ length: ids.length });
+  const turns = ids.entries();
+  const waiter = async (): Promise<void> => {
+    for (const [index, id] of turns) {
+      const group = await groupMeant(client, id);
+      ended[index] =
+        group === null
+          ? await waitFor(client, id, deadline)
+          : await waitForGroup(client, group, deadline);
+      bar?.add(1);
+    }
+  };
+  try {
+    await Promise.all(Array.from({ length: Math.min(waitsMax, ids.length) }, waiter));
+  } finally {
+    await bar?.end();
+  }
+  await cli.showList(taskEndView, ended, '');
+  if (!options.exitCode) return 0;
+  return ended.map(taskExitCode).find((code) => code !== 0) ?? 0;
+}
+
+/** @param deadline on the clock of `performance`. Rejects with TIMEOUT. */
+export async function waitFor(
+  client: MusterClient,
+  id: string,
+  deadline: number,
+): Promise<TaskView> {
+  // A name may come to mean another task. And a node that has answered once may restart meanwhile.
+  const { id: known } = await client.waitTask(id, 0);
+  for (;;) {
+    const leftMs = Math.max(0, deadline - performance.now());
+    const wait = () => client.waitTask(known, Math.min(callMsMax, leftMs));
+    const task = await patiently(wait, known, leftMs);
+    if (isTerminal(task.state)) return task;
+    if (performance.now() >= deadline) {
+      throw new MusterError('TIMEOUT', 'a task has not ended in time', {
+        details: `${task.id} is ${task.state}`,
+        suggestion: `see: muster why ${task.id}`,
+      });
+    }
+  }
+}

@@ -1,0 +1,268 @@
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { mkdir, mkdtemp, rm, stat, symlink, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { MusterError } from '../../lib/errors.ts';
+import { limits } from '../../lib/limits.ts';
+import { collectInputs, splitInput } from './inputs.ts';
+import { forgottenFiles, taskExitCode } from './notices.ts';
+import { plainGlob, prepareFolder, selectOutputs } from './outputs.ts';
+import { parseVariables, taskEnvironment, taskSpec } from './spec.ts';
+
+async function makeFolder(t: TestContext): Promise<string> {
+  const folder = await mkdtemp(join(tmpdir(), 'cli-run-'));
+  t.after(() => rm(folder, { recursive: true, force: true }));
+  return folder;
+}
+
+test('only what was asked for is in the spec', () => {
+  const parts = { env: {}, inputs: [], stdin: false };
+  assert.deepEqual(taskSpec(['ls', '-l'], {}, parts), { command: ['ls', '-l'] });
+});
+
+test('every flag finds its field', () => {
+  const input = { path: 'a', sha256: '0'.repeat(64), size_bytes: 1 };
+  const spec = taskSpec(
+    ['job'],
+    {
+      node: 'nas',
+      tag: ['ssd', 'fast'],
+      platform: 'linux',
+      arch: 'arm64',
+      cpus: 1.5,
+      memory: 2 ** 30,
+      disk: 10,
+      gpus: 1,
+      pids: 100,
+      isolation: 'sandbox',
+      network: true,
+      output: ['out/*'],
+      timeout: 60_000,
+      grace: 30_000,
+      onOom: 'continue',
+      retries: 3,
+      retryDelay: 500,
+      onDisconnect: 'exclusive',
+      replaceAfter: 5000,
+      queueIfUnsatisfiable: true,
+      name: 'nightly',
+      priority: 'high',
+    },
+    { env: { A: '1' }, inputs: [input], stdin: true },
+  );
+  assert.deepEqual(spec, {
+    command: ['job'],
+    name: 'nightly',
+    env: { A: '1' },
+    stdin: 'stream',
+    inputs: [input],
+    outputs: ['out/*'],
+    resources: { cpus: 1.5, memory_bytes: 2 ** 30, disk_bytes: 10, gpus: 1 },
+    limits: { pids: 100 },
+    requirements: { node: 'nas', platform: 'linux', architecture: 'arm64', tags: ['ssd', 'fast'] },
+    isolation: 'sandbox',
+    network: true,
+    priority: 'high',
+    timeout_ms: 60_000,
+    grace_ms: 30_000,
+    on_oom: 'continue',
+    max_retries: 3,
+    retry_delay_ms: 500,
+    on_disconnect: 'exclusive',
+    replace_after_ms: 5000,
+    queue_if_unsatisfiable: true,
+  });
+});
+
+test('files of remote memory are named', () => {
+  const parts = { env: {}, inputs: [], stdin: false };
+  const of = (options: object) => taskSpec(['true'], options, parts);
+  assert.throws(() => of({ input: ['mem:data'] }), /no handle of memory/);
+  assert.throws(() => of({ output: ['mem:'] }), /which file/);
+});
+
+test('variables come from files, from flags, and from the caller when named alone', () => {
+  const env = taskEnvironment(['A=x=y', 'HOME', 'B='], { A: 'file', C: '3' }, { HOME: '/root' });
+  assert.deepEqual(env, { A: 'x=y', HOME: '/root', B: '', C: '3' });
+});
+
+test('a line of a file that sets no variable is refused with its number, and never passed over', () => {
+  const text = '# all\n\nA=1\r\nexport B = "x\nno = line\ny" # two\nC=\nD=\'"\'\nE="open\n';
+  assert.deepEqual(
+    { ...parseVariables(Buffer.from(text), 'env') },
+    { A: '1', B: 'x\nno = line\ny', C: '', D: '"', E: '"open' },
+  );
+  const hashes = 'A=p#ss#\nB=a #b\nC=#c\nD="x#y"\nE=it\'s #1\nF=two w#rds # three\n';
+  assert.deepEqual(
+    { ...parseVariables(Buffer.from(hashes), 'env') },
+    { A: 'p#ss#', B: 'a', C: '#c', D: 'x#y', E: "it's", F: 'two w#rds' },
+  );
+  for (const wrong of ['SECRET', 'A: 1', 'two words=1', '=1', 'Ü=1', '2=1']) {
+    assert.throws(() => parseVariables(Buffer.from(`A="\n"\n${wrong}\nB=1\n`), 'env'), {
+      details: 'env line 3',
+    });
+  }
+});
+
+test('a file of variables may come from any editor, or is refused for what it is', () => {
+  const windows = Buffer.from('\ufeffA=1\r\nB="two"\r\n');
+  assert.deepEqual({ ...parseVariables(windows, 'env') }, { A: '1', B: 'two' });
+  const details = (bytes: Uint8Array) => {
+    try {
+      return parseVariables(bytes, 'env');
+    } catch (error) {
+      return error instanceof MusterError ? error.details : error;
+    }
+  };
+  assert.equal(details(Buffer.from('\ufeffA=1', 'utf16le')), 'env is UTF-16');
+  assert.match(String(details(Buffer.from('A=caf\xe9', 'latin1'))), /Latin-1/);
+});
+
+test('a colon splits an input, unless it belongs to the name of a file', () => {
+  const no = () => false;
+  assert.deepEqual(splitInput('data.csv', no), { local: 'data.csv', path: 'data.csv' });
+  assert.deepEqual(splitInput('/a/b/data.csv', no), { local: '/a/b/data.csv', path: 'data.csv' });
+  assert.deepEqual(splitInput('a/:in', no), { local: 'a/', path: 'in' });
+  assert.deepEqual(splitInput('a:b:c', no), { local: 'a:b', path: 'c' });
+  assert.deepEqual(
+    splitInput('a:b', (path) => path === 'a:b'),
+    { local: 'a:b', path: 'a:b' },
+  );
+  assert.deepEqual(splitInput(':x', no), { local: ':x', path: ':x' });
+});
+
+test('a folder is taken apart, with links to files as files, and a file goes into a folder', async (t) => {
+  const folder = await makeFolder(t);
+  await mkdir(join(folder, 'd/sub'), { recursive: true });
+  await writeFile(join(folder, 'd/b'), 'b');
+  await writeFile(join(folder, 'd/sub/a'), 'a');
+  await symlink('b', join(folder, 'd/link'));
+  const paths = async (flag: string) =>
+    (await collectInputs({ guest: null }, [flag])).map(({ file }) => file.path);
+  assert.deepEqual(await paths(join(folder, 'd')), ['d/b', 'd/link', 'd/sub/a']);
+  assert.deepEqual(await paths(`${join(folder, 'd')}/:in/x/`), [
+    'in/x/b',
+    'in/x/link',
+    'in/x/sub/a',
+  ]);
+  assert.deepEqual(await paths(`${join(folder, 'd')}:.`), ['b', 'link', 'sub/a']);
+  assert.deepEqual(await paths(`${join(folder, 'd/b')}:in/`), ['in/b']);
+  assert.deepEqual(await paths(`${join(folder, 'd/b')}:.`), ['b']);
+});
+
+test('names in a folder are bytes, whatever wrote them', async (t) => {
+  const folder = await makeFolder(t);
+  await mkdir(Buffer.from(`${folder}/d\xe9`, 'latin1'));
+  await writeFile(Buffer.from(`${folder}/d\xe9/caf\xe9`, 'latin1'), 'menu');
+  await writeFile(join(folder, 'ü'), '');
+  const inputs = await collectInputs({ guest: null }, [`${folder}:.`]);
+  assert.deepEqual(
+    inputs.map(({ file }) => [file.path, file.size_bytes]),
+    [
+      ['d\\xE9/caf\\xE9', 4],
+      ['ü', 0],
+    ],
+  );
+});
+
+test('what stands in a folder and is no file is left out and told, and refused by its own name', async (t) => {
+  const folder = await makeFolder(t);
+  const [pipe, link] = [join(folder, 'pipe'), join(folder, 'link')];
+  execFileSync('mkfifo', [pipe]);
+  await symlink('nowhere', link);
+  await writeFile(join(folder, 'file'), '');
+  const skipped: string[] = [];
+  const inputs = await collectInputs({ guest: null }, [`${folder}:.`], (path) =>
+    skipped.push(path),
+  );
+  assert.deepEqual(
+    inputs.map(({ file }) => file.path),
+    ['file'],
+  );
+  assert.deepEqual(skipped, [link, pipe]);
+  await assert.rejects(collectInputs({ guest: null }, [pipe]), { code: 'INVALID_ARGUMENT' });
+  await assert.rejects(collectInputs({ guest: null }, [link]), { code: 'NOT_FOUND' });
+});
+
+test('inputs that collide, lead out, go round in circles or are too many are refused', async (t) => {
+  const folder = await makeFolder(t);
+  await writeFile(join(folder, 'a'), 'a');
+  const a = join(folder, 'a');
+  await assert.rejects(collectInputs({ guest: null }, [a, `${a}:a`]), /the same place/);
+  for (const path of ['..', '../x', '/etc/x', '', 'x/../../y']) {
+    await assert.rejects(
+      collectInputs({ guest: null }, [`${a}:${path}`]),
+      /must lie in the work folder/,
+      path,
+    );
+  }
+  await assert.rejects(collectInputs({ guest: null }, [join(folder, 'none')]), {
+    code: 'NOT_FOUND',
+  });
+  await mkdir(join(folder, 'round'));
+  await symlink('.', join(folder, 'round/again'));
+  await writeFile(join(folder, 'round/f'), '');
+  await assert.rejects(collectInputs({ guest: null }, [join(folder, 'round')]), {
+    code: 'INVALID_ARGUMENT',
+  });
+  for (const name of ['left', 'right']) await symlink('.', join(folder, 'round', name));
+  await rm(join(folder, 'round/f'));
+  await assert.rejects(collectInputs({ guest: null }, [join(folder, 'round')]), {
+    code: 'INVALID_ARGUMENT',
+  });
+  await mkdir(join(folder, 'many'));
+  for (let i = 0; i <= limits.filesPerTaskMax; i++) await writeFile(join(folder, `many/${i}`), '');
+  await assert.rejects(collectInputs({ guest: null }, [join(folder, 'many')]), /too many files/);
+});
+
+test('only outputs that were asked for are fetched, and what nothing matches is known', () => {
+  const globs = ['./out/*', 'logs/', '*.txt', 'deep/**/x', 'none', 'out/b'].map(plainGlob);
+  const wanted = ['out/a', 'logs/a/b', 'a.txt', 'deep/1/2/x', 'out/dir/file'];
+  const others = ['.bashrc', 'other/a', 'a.txt.exe', 'deep/y', 'out'];
+  const outputs = [...wanted, ...others].map((path) => ({ path, sha256: '', size_bytes: 0 }));
+  const { files, unmatched } = selectOutputs(outputs, globs);
+  assert.deepEqual(
+    files.map(({ path }) => path),
+    wanted,
+  );
+  assert.deepEqual(unmatched, ['none', 'out/b']);
+});
+
+test('a file that a command names, is here and was not sent is told', () => {
+  const here = new Set(['job.py', 'in/data.csv', 'sent.txt']);
+  const forgotten = (...command: string[]) =>
+    forgottenFiles(command, ['sent.txt'], (path) => here.has(path));
+  assert.deepEqual(forgotten('python3', './job.py', 'sent.txt', '1.5', '/etc/job.py'), ['job.py']);
+  assert.deepEqual(forgotten('sh', '-c', 'wc <in/data.csv; cat job.py'), ['in/data.csv', 'job.py']);
+  assert.deepEqual(forgotten('make', 'all'), []);
+});
+
+test('the folder for outputs is made, and refused where no file can be written', async (t) => {
+  const folder = await makeFolder(t);
+  await prepareFolder(join(folder, 'a/b'));
+  await prepareFolder(join(folder, 'a/b'));
+  assert.ok((await stat(join(folder, 'a/b'))).isDirectory());
+  await writeFile(join(folder, 'file'), '');
+  for (const wrong of [join(folder, 'file'), join(folder, 'file/x'), '/proc/x', '/proc/x/y']) {
+    await assert.rejects(prepareFolder(wrong), { code: 'INVALID_ARGUMENT' }, wrong);
+  }
+});
+
+test('the exit code is the command’s, 128 + n for a signal, 8 for a timeout, else 1', () => {
+  const code = (
+    state: Parameters<typeof taskExitCode>[0]['state'],
+    exit: number | null,
+    signal: string | null = null,
+  ) => taskExitCode({ state, exit_code: exit, signal });
+  assert.equal(code('completed', 0), 0);
+  assert.equal(code('failed', 3), 3);
+  assert.equal(code('failed', null, 'SIGKILL'), 137);
+  assert.equal(code('failed', null, 'SIGWHAT'), 128);
+  assert.equal(code('timeout', null, 'SIGTERM'), 8);
+  assert.equal(code('failed', null), 1);
+  assert.equal(code('failed', 0), 1);
+  assert.equal(code('cancelled', null), 1);
+  assert.equal(code('cancelled', null, 'SIGINT'), 130);
+});

@@ -1,0 +1,94 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { MusterError } from '../../lib/errors.ts';
+import { readJobs } from './submit.ts';
+
+const toml = `
+[prepare]
+command = "make data > x"
+[train]
+after = ["prepare", "check:any"]
+command = ["python3", "train.py"]
+memory = "2g"
+gpu-memory = "1g"
+network = true
+env = { A = "1" }
+timeout_ms = 5
+`;
+
+test('a file has the words of flags and of the API, and tasks by name', async () => {
+  const [prepare, train, ...others] = await readJobs('x.toml', toml);
+  assert.deepEqual(others, []);
+  assert.deepEqual(prepare, {
+    ...{ spec: {}, command: ['sh', '-c', 'make data > x'], options: { name: 'prepare' } },
+  });
+  // The tables of the parser have no prototype.
+  assert.deepEqual(JSON.parse(JSON.stringify(train)), {
+    spec: { env: { A: '1' }, timeout_ms: 5 },
+    command: ['python3', 'train.py'],
+    options: {
+      ...{ name: 'train', after: ['prepare', 'check:any'], memory: 2 ** 31 },
+      ...{ gpuMemory: 2 ** 30, network: true },
+    },
+  });
+});
+
+test('a list, one value, and a value a line are files of tasks, too', async () => {
+  const commands = async (path: string, text: string) =>
+    (await readJobs(path, text)).map(({ command }) => command[0]);
+  assert.deepEqual(await commands('-', '{"command":["a"]}'), ['a']);
+  assert.deepEqual(await commands('x.json', '{"tasks":[{"command":["a"]},{"command":["b"]}]}'), [
+    'a',
+    'b',
+  ]);
+  assert.deepEqual(await commands('x.jsonl', '{"command":["a"]}\n\n{"command":["b"]}\n'), [
+    'a',
+    'b',
+  ]);
+  assert.deepEqual(await commands('x.yaml', 'a: {command: [x]}\nb: {command: [y]}'), ['x', 'y']);
+  assert.deepEqual(await commands('x.yml', '- command: [x]'), ['x']);
+});
+
+test('what no task has is named with its line, and with what was meant', async () => {
+  const problem = async (path: string, text: string) => {
+    const error: unknown = await readJobs(path, text).then(
+      () => undefined,
+      (reason: unknown) => reason,
+    );
+    assert.ok(error instanceof MusterError, text);
+    return [error.details, error.suggestion];
+  };
+  assert.deepEqual(await problem('x.toml', `${toml}memry = "1g"\n`), [
+    'x.toml: line 12: a task has no "memry"',
+    'did you mean memory?',
+  ]);
+  const yaml = 'a:\n  command: x\n  resorces: {cpus: 1}\n';
+  assert.deepEqual(await problem('x.yaml', yaml), [
+    'x.yaml: line 3: a task has no "resorces"',
+    'did you mean resources?',
+  ]);
+  assert.match(
+    (await problem('x.json', '{"command":["a"],\n"memory":"lots"}'))[0] ?? '',
+    /line 2: .*lots/,
+  );
+  const later: readonly (readonly [path: string, text: string, line: number])[] = [
+    ['x.yaml', 'a: {command: x, memory: 1g}\nb:\n  command: x\n  memory: lots\n', 4],
+    ['x.toml', '[a]\ncommand = "x"\ntimeout = "1h"\n[b]\ncommand = "x"\ntimeout = "long"\n', 6],
+    ['x.jsonl', '{"command":["a"],"cpus":1}\n{"command":["a"],"cpus":-1}\n', 2],
+    ['x.jsonl', '{"command":["a","b"]}\n{"command":["a",{}]}\n', 2],
+    ['x.yaml', 'a:\n  command: x\n  env: {memry: 1}\nb:\n  command: x\n  memry: 2g\n', 6],
+  ];
+  for (const [path, text, line] of later) {
+    assert.match((await problem(path, text))[0] ?? '', new RegExp(`line ${line}: `), text);
+  }
+  assert.match((await problem('x.json', '{"command":3}'))[0] ?? '', /line 1: a command is/);
+  for (const [path, text] of [
+    ['x.json', '{'],
+    ['x.json', '[]'],
+    ['x.toml', 'a = '],
+    ['x.yaml', 'a: [}'],
+    ['x.jsonl', '{}\n{'],
+  ] as const) {
+    assert.match((await problem(path, text))[0] ?? '', /^x\./, text);
+  }
+});

@@ -1,0 +1,287 @@
+import type { Command } from 'commander';
+import { parse as parseToml, TomlError } from 'smol-toml';
+import type { Cli } from '../../cli/cli.ts';
+import { MusterCommand } from '../../cli/command.ts';
+import { showProgress } from '../../cli/progress.ts';
+import { isAttended, readGiven, readStdin } from '../../cli/prompt.ts';
+import { shellWords } from '../../lib/command-text.ts';
+import { suggestionFor } from '../../lib/compare-names.ts';
+import { MusterError, reworded, toMusterError } from '../../lib/errors.ts';
+import { limits } from '../../lib/limits.ts';
+import { inOrder } from '../model/scheduler/dependencies.ts';
+import { TaskSpec } from '../model/spec.ts';
+import { prepareSpec } from './run.ts';
+import { defineInputs, defineOutcome, definePlace, defineResources } from './run-commands.ts';
+import type { RunOptions } from './spec.ts';
+
+/** Of a request's size, what the envelope of a batch takes. */
+const batchBytesMax = limits.requestBytesMax - 1024;
+
+/** Submits the tasks of a file or of stdin, in batches, and prints their ids in the order of the file. */
+export async function submitTasks(
+  cli: Cli,
+  [file = '-']: readonly string[],
+  { idempotencyKey: key }: { readonly idempotencyKey?: string },
+): Promise<void> {
+  if (file === '-' && isAttended(cli)) await cli.note('type or paste the tasks, then Ctrl-D');
+  const text = file === '-' ? readStdin() : readGiven(file, 'the file with the tasks');
+  const specs: TaskSpec[] = [];
+  for (const { spec, command, options } of await readJobs(file, String(await text))) {
+    specs.push({ ...(await prepareSpec(cli, command, options, false)), ...spec });
+  }
+  // Each after those that it names, since these may be in an earlier batch.
+  const order = inOrder(specs);
+  const client = await cli.client();
+  const bar = showProgress(cli, 'submitting', specs.length, String);
+  const ids: string[] = [];
+  const idOf = new Map<string, string>();
+  try {
+    for (const batch of batches(order.map((at) => specs[at] ?? { command: [] }))) {
+      // A key stands for one request.
+      const options = key === undefined ? {} : { idempotencyKey: `${key}/${ids.length}` };
+      const submitted = await client.submitTasks(
+        batch.map((spec) => withIds(spec, idOf)),
+        options,
+      );
+      ids.push(...submitted);
+      for (const [at, { name }] of batch.entries()) if (name) idOf.set(name, submitted[at] ?? name);
+      bar.add(batch.length);
+    }
+  } catch (error) {
+    throw ids.length === 0 ? error : partlySubmitted(error, ids.length, specs.length);
+  } finally {
+    await bar.end();
+    const placed = ids.map((id, at) => ({ id, place: order[at] ?? 0 }));
+    const inFile = placed.toSorted((a, b) => a.place - b.place);
+    await printIds(
+      cli,
+      inFile.map(({ id }) => id),
+    );
+  }
+}
+
+/** What it runs after may have been submitted already, and has an id then. */
+function withIds(spec: TaskSpec, idOf: ReadonlyMap<string, string>): TaskSpec {
+  if (spec.after === undefined || idOf.size === 0) return spec;
+  const after = Object.entries(spec.after).map(
+    ([name, end]) => [idOf.get(name) ?? name, end] as const,
+  );
+  return { ...spec, after: Object.fromEntries(after) };
+}
+
+/** In order, each within the bounds of one request. */
+function* batches(specs: readonly TaskSpec[]): Generator<readonly TaskSpec[]> {
+  let batch: TaskSpec[] = [];
+  let bytes = 0;
+  for (const spec of specs) {
+    const size = Buffer.byteLength(JSON.stringify(spec)) + 1;
+    if (
+      batch.length === limits.batchTasksMax ||
+      (batch.length > 0 && bytes + size > batchBytesMax)
+    ) {
+      yield batch;
+      batch = [];
+      bytes = 0;
+    }
+    batch.push(spec);
+    bytes += size;
+  }
+  if (batch.length > 0) yield batch;
+}
+
+function partlySubmitted(cause: unknown, done: number, total: number): MusterError {
+  return reworded(cause, {
+    message: `${toMusterError(cause).message}; ${done} of ${total} tasks were submitted`,
+    suggestion: 'the ids printed are of the first tasks: correct the rest and submit only that',
+  });
+}
+
+async function printIds(cli: Cli, ids: readonly string[]): Promise<void> {
+  if (cli.format === 'table' || cli.quiet)
+    return cli.out.write(ids.map((id) => `${id}\n`).join(''));
+  const rows = ids.map((id) => ({ id }));
+  await cli.showList(
+    { id: ({ id }) => id, columns: [{ key: 'id', value: ({ id }) => id }] },
+    rows,
+    '',
+  );
+}
+
+/** A task of a file: words of the API as they are, and those of `muster run`. */
+interface Job {
+  readonly spec: Partial<TaskSpec>;
+  readonly command: readonly string[];
+  readonly options: RunOptions;
+}
+
+interface Source {
+  readonly path: string;
+  readonly text: string;
+}
+
+/**
+ * The tasks of a file, in its order: JSON, one JSON value a line, YAML or TOML, by its ending. They are a
+ * list, or have names. Throws INVALID_ARGUMENT with the line.
+ */
+export async function readJobs(path: string, text: string): Promise<readonly Job[]> {
+  if (text.startsWith('#!')) {
+    const program = path.includes('/') ? path : `./${path}`;
+    throw new MusterError('INVALID_ARGUMENT', 'this is a program, and no list of tasks', {
+      details: path,
+      suggestion: `to run it: muster run --detach ${shellWords([program])}`,
+    });
+  }
+  const source = { path, text };
+  const values = await parse(source);
+  const jobs = values.flatMap((value) => tasksIn(value));
+  if (jobs.length === 0) throw invalid(path, 'there is no task in it');
+  const flags = flagsOf();
+  return jobs.map((job) => readJob(source, job, flags));
+}
+
+async function parse({ path, text }: Source): Promise<readonly unknown[]> {
+  try {
+    if (/\.toml$/i.test(path)) return [parseToml(text)];
+    if (/\.(jsonl|ndjson)$/i.test(path)) {
+      return text
+        .split('\n')
+        .flatMap((line, at) => (line.trim() === '' ? [] : [lineOfJson(line, at)]));
+    }
+    if (/\.ya?ml$/i.test(path)) {
+      const { parse: parseYaml } = await import('yaml');
+      const value: unknown = parseYaml(text, { merge: true });
+      return [value];
+    }
+    const value: unknown = JSON.parse(text);
+    return [value];
+  } catch (error) {
+    const line = error instanceof TomlError ? `line ${error.line}: ` : '';
+    throw invalid(path, `${line}${toMusterError(error).details ?? toMusterError(error).message}`);
+  }
+}
+
+function lineOfJson(line: string, at: number): unknown {
+  try {
+    return JSON.parse(line);
+  } catch (error) {
+    throw new Error(`line ${at + 1}: ${error instanceof Error ? error.message : ''}`, {
+      cause: error,
+    });
+  }
+}
+
+type Fields = Readonly<Record<string, unknown>>;
+
+function isFields(value: unknown): value is Fields {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
+}
+
+/** One task, a list of them, or a table by name; also as `tasks`. */
+function tasksIn(value: unknown): readonly Fields[] {
+  if (Array.isArray(value)) return value.filter(isFields);
+  if (!isFields(value)) return [];
+  if (value['tasks'] !== undefined) return tasksIn(value['tasks']);
+  const named = Object.entries(value).flatMap(([name, one]) =>
+    isFields(one) ? [{ name, ...one }] : [],
+  );
+  const isTask = Object.hasOwn(value, 'command') || named.length < Object.keys(value).length;
+  return isTask ? [value] : named;
+}
+
+/** What `muster run` understands of one task. */
+function flagsOf(): ReadonlyMap<string, Command['options'][number]> {
+  const command = new MusterCommand();
+  for (const define of [definePlace, defineResources, defineInputs, defineOutcome]) define(command);
+  const notOfFiles = ['detach', 'output-dir', 'idempotency-key', 'at'];
+  const all = command.options.map(
+    (option) => [(option.long ?? '').replace('--', ''), option] as const,
+  );
+  return new Map(all.filter(([name]) => !notOfFiles.includes(name)));
+}
+
+function readJob(source: Source, fields: Fields, flags: ReturnType<typeof flagsOf>): Job {
+  const spec: Record<string, unknown> = {};
+  const options: Record<string, unknown> = {};
+  let command: readonly string[] = [];
+  for (const [key, value] of Object.entries(fields)) {
+    const flag = flags.get(key.replaceAll('_', '-'));
+    if (key === 'command') command = wordsOf(source, value);
+    else if (isFields(value) || (flag === undefined && Object.hasOwn(TaskSpec.properties, key))) {
+      if (!Object.hasOwn(TaskSpec.properties, key)) throw unknownKey(source, key, value, flags);
+      spec[key] = value;
+    } else if (flag === undefined) throw unknownKey(source, key, value, flags);
+    else options[flag.attributeName()] = valueOf(source, key, flag, value);
+  }
+  // The server checks what words of the API mean, and each flag has read its own.
+  return { spec, command, options };
+}
+
+/** A line is for the shell. */
+function wordsOf(source: Source, value: unknown): readonly string[] {
+  if (typeof value === 'string') return ['sh', '-c', value];
+  if (Array.isArray(value) && value.every((word) => typeof word === 'string')) return value;
+  throw invalid(
+    source.path,
+    `line ${lineOf(source, 'command', value)}: a command is a text, or a list of texts`,
+  );
+}
+
+/** As if it had been typed behind its flag, once for each of a list. */
+function valueOf(
+  source: Source,
+  key: string,
+  flag: Command['options'][number],
+  value: unknown,
+): unknown {
+  if (flag.isBoolean()) return value === true;
+  const texts = Array.isArray(value) ? value.map(String) : [String(value)];
+  try {
+    return texts.reduce<unknown>(
+      // Its own last answer, as commander hands it over.
+      (earlier, text) => (flag.parseArg ? flag.parseArg(text, earlier as string) : text),
+      undefined,
+    );
+  } catch (error) {
+    throw invalid(
+      source.path,
+      `line ${lineOf(source, key, value)}: ${error instanceof Error ? error.message : key}`,
+    );
+  }
+}
+
+function unknownKey(
+  source: Source,
+  key: string,
+  value: unknown,
+  flags: ReadonlyMap<string, unknown>,
+): MusterError {
+  const known = ['command', ...Object.keys(TaskSpec.properties), ...flags.keys()];
+  return invalid(
+    source.path,
+    `line ${lineOf(source, key, value)}: a task has no ${JSON.stringify(key.slice(0, 64))}`,
+    suggestionFor(key, known, 'it has what muster run has as flags: muster run --help'),
+  );
+}
+
+/**
+ * Of the first key that is written like this with this value: an earlier task may have another. Where the
+ * value is written in a way of its own, of the first such key.
+ */
+function lineOf({ text }: Source, key: string, value: unknown): number {
+  const escaped = (part: unknown) => {
+    if (typeof part === 'object') return '[{]';
+    return JSON.stringify(part).replace(/^"|"$/g, '').slice(0, 200).replace(/[^\w]/g, '\\$&');
+  };
+  const name = `(?<=^|[\\s{,"'.])${escaped(key)}["']?\\s*[:=]`;
+  const parts: readonly unknown[] = Array.isArray(value) ? value : [value];
+  const values = `[\\s"'[-]*${parts.map(escaped).join(`["'\\s,-]+`)}(?![\\w.])`;
+  const at = [name + values, name].map((pattern) => text.search(new RegExp(pattern, 'm')));
+  return text.slice(0, Math.max(0, at.find((found) => found >= 0) ?? 0)).split('\n').length;
+}
+
+function invalid(path: string, details: string, suggestion?: string): MusterError {
+  return new MusterError('INVALID_ARGUMENT', 'the file with the tasks cannot be read', {
+    details: `${path}: ${details}`,
+    suggestion: suggestion ?? 'see the examples in docs/groups.md',
+  });
+}

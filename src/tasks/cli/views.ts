@@ -1,0 +1,149 @@
+import type { Tone } from '../../cli/output.ts';
+import {
+  ago,
+  columnsOf,
+  columnsWithin,
+  type Fields,
+  timeAndAge,
+  type View,
+  viewOf,
+} from '../../cli/render/column.ts';
+import { commandText, shellWords } from '../../lib/command-text.ts';
+import { formatDuration } from '../../lib/duration.ts';
+import { elementId } from '../../lib/ids.ts';
+import { formatSize } from '../../lib/size.ts';
+import type { AttemptView, TaskView } from '../api/tasks.ts';
+import { progressOf, type TaskState } from '../model/states.ts';
+
+/** What is told of a task that has ended. */
+export type TaskEnd = Pick<TaskView, 'id' | 'state' | 'node' | 'exit_code' | 'signal' | 'reason'>;
+
+const tones: Readonly<Record<TaskState, Tone>> = {
+  pending: 'off',
+  queued: 'off',
+  assigned: 'plain',
+  running: 'plain',
+  completed: 'ok',
+  failed: 'danger',
+  cancelled: 'off',
+  timeout: 'danger',
+};
+
+/** The exit status, or the signal that took its place. */
+function exitText({ exit_code, signal }: Pick<TaskView, 'exit_code' | 'signal'>): string {
+  if (exit_code !== null) return String(exit_code);
+  return signal ?? '-';
+}
+
+/** As its node measured it; while it runs, since its start. */
+function runTime({ state, started_at, execution_ms }: TaskView, wallNow: number): string {
+  if (execution_ms !== null) return formatDuration(execution_ms);
+  if (state !== 'running' || started_at === null) return '-';
+  return formatDuration(wallNow - Date.parse(started_at));
+}
+
+/** Enough to tell tasks apart. */
+const shownIdLength = 8;
+
+/** As people type it: the beginning of an id is one, too. */
+function shownId({ id: whole, group, index }: TaskView): string {
+  return group === null || index === null ? whole.slice(0, shownIdLength) : elementId(group, index);
+}
+
+const state = {
+  text: ({ state: now, reason }: TaskEnd) => {
+    const share = progressOf(reason);
+    return now === 'running' && share !== '' ? `running ${share}` : now;
+  },
+  tone: (task: TaskEnd) => tones[task.state],
+};
+const exitCode = { title: 'exit', text: exitText, align: 'right' } as const;
+const command: Fields<TaskView>['command'] = {
+  value: (task) => shellWords(task.command),
+  as: commandText,
+  mayShrink: true,
+};
+
+/** @param wallNow wall-clock ms: ages are told from it */
+export function taskListView(wallNow = Date.now()): View<TaskView> {
+  return {
+    id: (task) => task.id,
+    columns: columnsOf<TaskView>({
+      id: { text: shownId },
+      state,
+      node: { mayShrink: true },
+      attempt: { align: 'right', isExtra: true },
+      exit_code: exitCode,
+      created_at: { title: 'created', as: (made) => ago(made, wallNow), isExtra: true },
+      execution_ms: { title: 'time', text: (task) => runTime(task, wallNow), align: 'right' },
+      name: { mayShrink: true },
+      command,
+    }),
+  };
+}
+
+/** How a task that was waited for has ended. */
+export const taskEndView: View<TaskEnd> = {
+  id: (task) => task.id,
+  columns: columnsOf<TaskEnd>({
+    id: {},
+    state,
+    node: { mayShrink: true },
+    exit_code: exitCode,
+    reason: { mayShrink: true },
+  }),
+};
+
+export const taskView = viewOf<TaskView>('id', {
+  id: {},
+  name: {},
+  state,
+  reason: {},
+  command,
+  node: { mayShrink: true },
+  attempt: { align: 'right' },
+  retries: {},
+  exit_code: exitCode,
+  owner: {},
+  priority: {},
+  isolation_level: {},
+  created_at: { as: timeAndAge },
+  started_at: { as: timeAndAge },
+  ended_at: { as: timeAndAge },
+  execution_ms: { title: 'time', text: (task) => runTime(task, Date.now()) },
+  stdout_bytes: { title: 'stdout', as: formatSize },
+  stderr_bytes: { title: 'stderr', as: formatSize },
+  outputs: {
+    value: (task) => task.outputs.map((file) => file.path).join(' '),
+    text: (task) =>
+      task.outputs.map((file) => `${file.path} (${formatSize(file.size_bytes)})`).join(', ') || '-',
+  },
+  usage: columnsWithin(
+    ({ usage }) => usage ?? {},
+    columnsOf<NonNullable<TaskView['usage']>>({
+      memory_peak_bytes: { title: 'memory peak', as: formatSize },
+      oom_kills: { title: 'killed for memory', value: (usage) => usage.oom_kills ?? 0 },
+      cpu_ms: { title: 'cpu time', as: formatDuration },
+    }),
+  ),
+  // In its state, its id and its node, or below.
+  signal: [],
+  group: [],
+  index: [],
+  node_id: [],
+  driver: [],
+  lacks_outputs: [],
+  is_own: [],
+  spec: [],
+  attempts: [],
+});
+
+export const attemptColumns = columnsOf<AttemptView>({
+  attempt: { align: 'right' },
+  state: {},
+  node: { value: (one) => one.node ?? one.node_id, mayShrink: true },
+  exit_code: exitCode,
+  assigned_at: {},
+  ended_at: {},
+  reason: { mayShrink: true },
+});

@@ -1,0 +1,26 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { newRecord } from '../testing/cluster.ts';
+import { Images } from './images.ts';
+
+test('a machine that does not answer keeps nobody from an image that another has', async () => {
+  const digest = `sha256:${'a'.repeat(64)}`;
+  const task = {
+    ...newRecord('t', { image: `example/x@${digest}` }),
+    ...{ nodeId: 'asks', attempt: 1 },
+  };
+  const nodes = ['asks', 'silent', 'has'].map((id) => ({ id, name: id, state: 'online' }));
+  const answer = { digest, size_bytes: 5 };
+  // Only what is asked of each part is there.
+  const images = new Images({
+    queue: { nodes: () => nodes, dispatcher: { node: () => ({ closedBecause: null }) } },
+    links: { ask: async (id: string) => (id === 'has' ? answer : await new Promise(() => {})) },
+    clock: { after: (_delayMs: number, run: () => void) => setImmediate(run) },
+    tasks: { find: async () => task },
+    node: () => ({ id: 'controller' }),
+    record: () => undefined,
+  } as never);
+  const principal = { kind: 'node', actor: 'node:asks', role: null, nodeId: 'asks' } as const;
+  const found = await images.open({ principal } as never, 't', 1);
+  assert.deepEqual([found.node.id, found.digest, found.sizeBytes], ['has', digest, 5]);
+});

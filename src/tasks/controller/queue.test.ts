@@ -1,0 +1,427 @@
+import assert from 'node:assert/strict';
+import { afterEach, beforeEach, test } from 'node:test';
+import { until } from '../../../tests/support/until.ts';
+import { MusterError } from '../../lib/errors.ts';
+import { limits } from '../../lib/limits.ts';
+import { createSystemClock } from '../../lib/system/clock.ts';
+import { createSystemRandom } from '../../lib/system/random.ts';
+import type { DataOf, Draft } from '../../platform/link/model/messages.ts';
+import { createMemoryStore, type MemoryStore } from '../../platform/store/testing/memory-store.ts';
+import { refuseTooMany, roomIn } from '../model/scheduler/active-tasks.ts';
+import { isTerminal } from '../model/states.ts';
+import { Queue } from './queue.ts';
+
+const nodeId = 'a'.repeat(32);
+const spec = { command: ['true'] };
+
+const registration: DataOf<'register'> = {
+  device_info: {
+    hostname: 'h',
+    platform: 'linux',
+    architecture: 'x64',
+    role: 'worker',
+    version: '1',
+  },
+  hardware_specs: {
+    cpu_cores: 2,
+    memory_total: 2 ** 31,
+    disk_space: 2 ** 40,
+    network_interfaces: [],
+    gpus: [],
+  },
+  capabilities: ['fast'],
+  drivers: ['exec'],
+  isolation_levels: [0, 1, 2],
+  attempts: [],
+  heartbeat_ms: 5000,
+  addresses: [],
+  https_port: 7443,
+};
+
+/** A node on an open link, as the test plays it. */
+class PlayedNode {
+  readonly sent: Draft[] = [];
+  #wakeUp = () => {};
+  readonly #queue: Queue;
+
+  constructor(queue: Queue, attempts: DataOf<'register'>['attempts'] = []) {
+    this.#queue = queue;
+    const session = {
+      id: 1,
+      address: '127.0.0.1',
+      send: (draft: Draft) => {
+        this.sent.push(draft);
+        this.#wakeUp();
+      },
+      close: () => {},
+    };
+    assert.equal(queue.register(nodeId, session, { ...registration, attempts }), true);
+  }
+
+  async next<Kind extends Draft['message_type']>(kind: Kind) {
+    for (;;) {
+      const at = this.sent.findIndex((draft) => draft.message_type === kind);
+      const [found] = at < 0 ? [] : this.sent.splice(at, 1);
+      if (found) return found as Extract<Draft, { message_type: Kind }>;
+      await new Promise<void>((resolve) => {
+        this.#wakeUp = resolve;
+      });
+    }
+  }
+
+  say(draft: Draft): void {
+    const envelope = { sender_id: nodeId, target_id: 'c', message_id: 'm', timestamp: '' };
+    this.#queue.message(nodeId, 1, { ...envelope, ...draft });
+  }
+
+  complete(taskId: string, attempt: number): void {
+    const result = { exit_code: 0, execution_ms: 5 };
+    const data = {
+      task_id: taskId,
+      attempt,
+      status: 'completed' as const,
+      execution_time: 0,
+      result,
+    };
+    this.say({ message_type: 'task_result', data });
+  }
+}
+
+let fault: (() => MusterError | undefined) | null = null;
+let store: MemoryStore;
+let queue: Queue;
+
+beforeEach(async () => {
+  fault = null;
+  store = createMemoryStore({ commitFault: () => fault?.() });
+  await store.open();
+  const body = {
+    id: nodeId,
+    name: 'nas',
+    state: 'active',
+    roles: ['worker'],
+    draining: false,
+    addresses: [],
+    joinedAt: 1,
+  };
+  await store.commit([{ kind: 'document.put', collection: 'nodes', id: nodeId, body }]);
+  queue = await startedQueue();
+});
+
+afterEach(() => queue.stop());
+
+/** How long the process has stood still, as its clock tells when it goes on. */
+let stalledMs = 0;
+
+async function startedQueue(): Promise<Queue> {
+  stalledMs = 0;
+  const system = createSystemClock();
+  const clock = { ...system, now: () => system.now() + stalledMs };
+  const made = new Queue({ store, clock, random: createSystemRandom() });
+  await made.start();
+  return made;
+}
+
+const full = () => new MusterError('STORAGE_FULL', 'the disk is full');
+
+function ended(id: string): Promise<void> {
+  return new Promise((resolve) => {
+    const stop = queue.watch(id, (task) => {
+      if (!isTerminal(task.state)) return;
+      stop();
+      resolve();
+    });
+  });
+}
+
+async function submitOne(wanted: Parameters<Queue['submit']>[1][number] = spec): Promise<string> {
+  const [task] = await queue.submit('ada', [wanted]);
+  assert.ok(task);
+  return task.id;
+}
+
+async function attemptsOf(id: string) {
+  const task = await queue.task(id);
+  assert.ok(task);
+  return await queue.attempts(task);
+}
+
+test('a task goes to the node, and its result into the store before it is acknowledged', async () => {
+  const node = new PlayedNode(queue);
+  const id = await submitOne();
+  const { data } = await node.next('task_assign');
+  assert.deepEqual([data.task.task_id, data.task.attempt], [id, 1]);
+  node.complete(id, 1);
+  const ack = await node.next('ack');
+  assert.deepEqual(ack.data.result, { accepted: true });
+  assert.equal((await store.task(id))?.state, 'completed');
+  assert.equal((await attemptsOf(id))[0]?.state, 'completed');
+});
+
+test('the attempt that completes a task is told by the task, and once where it has a record, too', async () => {
+  const node = new PlayedNode(queue);
+  const id = await submitOne();
+  await node.next('task_assign');
+  assert.deepEqual(await attemptsOf(id), []);
+  node.complete(id, 1);
+  await node.next('ack');
+  assert.deepEqual(await store.attempts(id), []);
+  const [attempt, ...others] = await attemptsOf(id);
+  assert.ok(attempt);
+  assert.deepEqual([attempt.attempt, attempt.outcome?.exit_code, others], [1, 0, []]);
+  await store.commit([{ kind: 'attempt.put', attempt }]);
+  assert.deepEqual(await attemptsOf(id), [attempt]);
+});
+
+test('what a node said last counts, however much it said before and although its link is gone', async () => {
+  const node = new PlayedNode(queue);
+  const id = await submitOne();
+  await node.next('task_assign');
+  for (let stale = 0; stale < 2000; stale++) node.complete(id, 7);
+  node.complete(id, 1);
+  queue.disconnect(nodeId, 1);
+  await ended(id);
+  assert.equal((await store.task(id))?.state, 'completed');
+});
+
+test('an acknowledged submission is in the store, also when the process dies right after', async () => {
+  const id = await submitOne();
+  store.crash(0);
+  await store.open();
+  assert.equal((await store.activeTasks())[0]?.id, id);
+});
+
+test('a submission that cannot be stored is refused and leaves nothing behind', async () => {
+  const node = new PlayedNode(queue);
+  fault = full;
+  await assert.rejects(queue.submit('ada', [spec, spec]), { code: 'STORAGE_FULL' });
+  assert.equal(queue.storeHealth().healthy, false);
+  fault = null;
+  const id = await submitOne();
+  assert.equal(queue.storeHealth().healthy, true);
+  assert.equal((await node.next('task_assign')).data.task.task_id, id);
+  assert.equal(queue.nodes()[0]?.attemptCount, 1);
+});
+
+test('a full disk does not end leases, and results wait until they are stored', async () => {
+  const node = new PlayedNode(queue);
+  const id = await submitOne();
+  await node.next('task_assign');
+  fault = full;
+  node.complete(id, 1);
+  const heartbeat = {
+    system_metrics: {},
+    status: 'online' as const,
+    active_tasks: 1,
+    last_activity: null,
+  };
+  node.say({ message_type: 'heartbeat', data: heartbeat });
+  const lease = await node.next('ack');
+  assert.deepEqual(lease.data.result, { lease_ms: 30_000 });
+  assert.equal((await store.task(id))?.state, 'assigned');
+  fault = null;
+  const done = ended(id);
+  const result = await node.next('ack');
+  assert.deepEqual(result.data.result, { accepted: true });
+  await done;
+  assert.equal((await store.task(id))?.state, 'completed');
+});
+
+test('what no node could ever run is refused, with the reason of each node', async () => {
+  const node = new PlayedNode(queue);
+  assert.deepEqual(node.sent, []);
+  await assert.rejects(queue.submit('ada', [{ ...spec, resources: { cpus: 64 } }]), (error) => {
+    assert.ok(error instanceof MusterError);
+    assert.equal(error.code, 'UNSATISFIABLE');
+    assert.match(error.details ?? '', /nas: size – needs 64 CPUs/);
+    return true;
+  });
+  await submitOne({ ...spec, resources: { cpus: 64 }, queue_if_unsatisfiable: true });
+});
+
+test('who fills the queue leaves room for others', async () => {
+  await queue.stop();
+  const memoryBytes = 16 * 2 ** 20;
+  queue = new Queue({
+    store,
+    clock: createSystemClock(),
+    random: createSystemRandom(),
+    memoryBytes,
+  });
+  await queue.start();
+  const waiting = { ...spec, queue_if_unsatisfiable: true };
+  const all = Array.from({ length: roomIn(memoryBytes).own }, () => waiting);
+  const [first] = await queue.submit('greedy', all);
+  await assert.rejects(queue.submit('greedy', [waiting]), { code: 'RESOURCE_EXHAUSTED' });
+  await queue.submit('modest', [waiting]);
+  await queue.cancel(first?.id ?? '', 'to make room');
+  await queue.submit('greedy', [waiting]);
+});
+
+test('what asks for much takes the places of several tasks', () => {
+  const env = Object.fromEntries(['A', 'B', 'C'].map((name) => [name, 'x'.repeat(4096)]));
+  const left = (places: number) => ({
+    placesTaken: 0,
+    placesTakenBy: () => limits.ownActiveTasksMax - places,
+  });
+  const large = roomIn(8 * 2 ** 30);
+  refuseTooMany(left(4), large, 'greedy', [{ ...spec, env }]);
+  assert.throws(() => refuseTooMany(left(3), large, 'greedy', [{ ...spec, env }]), {
+    code: 'RESOURCE_EXHAUSTED',
+  });
+  refuseTooMany(left(3), large, 'greedy', [spec, spec, spec]);
+  // A Raspberry Pi holds less, and shares it out alike.
+  assert.deepEqual(roomIn(2 ** 30), { all: 65_536, own: 58_982 });
+});
+
+test('a node that does not exist is told as such, with the one that was meant or how to find it', async () => {
+  const node = new PlayedNode(queue);
+  assert.deepEqual(node.sent, []);
+  const refused = async (wanted: string, message: string, suggestion: RegExp) => {
+    const submitted = queue.submit('ada', [{ ...spec, requirements: { node: wanted } }]);
+    await assert.rejects(submitted, { code: 'UNSATISFIABLE', message, suggestion });
+  };
+  await refused('nsa', 'no node is called nsa', /^did you mean nas\?$/);
+  await refused('rack=7', 'there is no node with rack=7', /^ask for name, .*vram, or a label/);
+});
+
+test('a full cluster queues and says why', async () => {
+  const node = new PlayedNode(queue);
+  const first = await submitOne({ ...spec, resources: { cpus: 2 } });
+  const second = await submitOne({ ...spec, resources: { cpus: 2 } });
+  await node.next('task_assign');
+  assert.equal((await queue.task(second))?.state, 'queued');
+  assert.match(
+    (await queue.explain(second)).summary,
+    /all 2 CPUs of nas are reserved: true \(ada\) has them/,
+  );
+  node.complete(first, 1);
+  assert.equal((await node.next('task_assign')).data.task.task_id, second);
+});
+
+test('a task that backs off says when it is tried again', async () => {
+  const node = new PlayedNode(queue);
+  const id = await submitOne({ ...spec, max_retries: 1, retry_delay_ms: 3_000_000 });
+  await node.next('task_assign');
+  const result = { exit_code: 1, execution_ms: 5 };
+  const data = { task_id: id, attempt: 1, status: 'failed' as const, execution_time: 0, result };
+  node.say({ message_type: 'task_result', data });
+  await node.next('ack');
+  assert.match(
+    (await queue.explain(id)).summary,
+    /^the task is pending; attempt 1 has ended, and the next is due in \d+m/,
+  );
+});
+
+test('cancelling a waiting task ends it at once, a finished one is a conflict', async () => {
+  const id = await submitOne();
+  assert.equal((await queue.cancel(id, 'by ada')).state, 'cancelled');
+  await assert.rejects(queue.cancel(id, 'again'), { code: 'CONFLICT' });
+  await assert.rejects(queue.cancel('nothing', 'x'), { code: 'NOT_FOUND' });
+});
+
+test('cancelling a running task asks its node and survives a restart of the controller', async () => {
+  const node = new PlayedNode(queue);
+  const id = await submitOne();
+  await node.next('task_assign');
+  await queue.cancel(id, 'by ada');
+  assert.equal((await node.next('task_cancel')).data.signal, 'SIGTERM');
+  await queue.stop();
+  queue = await startedQueue();
+  const again = new PlayedNode(queue, [{ task_id: id, attempt: 1, state: 'running' }]);
+  assert.equal((await again.next('task_cancel')).data.task_id, id);
+});
+
+test('a restarted controller takes up running attempts instead of running them twice', async () => {
+  const node = new PlayedNode(queue);
+  const id = await submitOne();
+  await node.next('task_assign');
+  await queue.stop();
+  queue = await startedQueue();
+  const again = new PlayedNode(queue, [{ task_id: id, attempt: 1, state: 'running' }]);
+  again.complete(id, 1);
+  await again.next('ack');
+  const task = await store.task(id);
+  assert.deepEqual([task?.state, task?.attempt], ['completed', 1]);
+});
+
+test('a removed node loses its link and its tasks go elsewhere', async () => {
+  const node = new PlayedNode(queue);
+  const id = await submitOne();
+  await node.next('task_assign');
+  const [record] = (await store.documents('nodes')).map(({ body }) => body as { id: string });
+  queue.memberChanged({ ...record, state: 'removed' } as Parameters<Queue['memberChanged']>[0]);
+  assert.deepEqual(queue.nodes(), []);
+  assert.equal((await queue.task(id))?.state, 'queued');
+  const session = { id: 2, address: '', send: () => {}, close: () => {} };
+  assert.equal(queue.register(nodeId, session, registration), false);
+});
+
+test('a stopped queue refuses and forgets nothing that was acknowledged', async () => {
+  const id = await submitOne();
+  await queue.stop();
+  await queue.stop();
+  await assert.rejects(queue.submit('ada', [spec]), { code: 'UNAVAILABLE' });
+  assert.equal((await store.task(id))?.state, 'queued');
+});
+
+test('a controller that stood still accuses no node, whatever it looks at first', async () => {
+  const node = new PlayedNode(queue);
+  await submitOne({ ...spec, requirements: { node: 'other' }, queue_if_unsatisfiable: true });
+  stalledMs = 600_000;
+  assert.deepEqual(
+    queue.nodes().map(({ state }) => state),
+    ['online'],
+  );
+  queue.disconnect(nodeId, 1);
+  assert.equal(queue.nodes()[0]?.cause, 'its link closed');
+  assert.equal(node.sent.length, 0);
+});
+
+test('what happens to nodes and tasks is told, in order and with its cause', async () => {
+  const told: string[] = [];
+  const watched = new Queue({
+    store,
+    clock: createSystemClock(),
+    random: createSystemRandom(),
+    happened: (events) => {
+      for (const { kind, what, cause } of events) told.push(`${kind} ${what}: ${cause}`);
+    },
+  });
+  await watched.start();
+  const node = new PlayedNode(watched);
+  const [task] = await watched.submit('ada', [spec]);
+  await node.next('task_assign');
+  node.complete(task?.id ?? '', 1);
+  await node.next('ack');
+  watched.disconnect(nodeId, 1);
+  await watched.stop();
+  assert.deepEqual(told, [
+    'node online: its link is open',
+    'task assigned: null',
+    'task completed: null',
+    'node suspect: its link closed',
+  ]);
+});
+
+test('a defect costs the turn that it was met in, and not the queue', async () => {
+  const failures: unknown[] = [];
+  let isBroken = true;
+  await queue.stop();
+  const other = new Queue({
+    store,
+    clock: createSystemClock(),
+    random: createSystemRandom(),
+    happened: (events) => {
+      if (isBroken && events.some(({ kind }) => kind === 'task')) throw new Error('a defect');
+    },
+    failed: (error) => failures.push(error),
+  });
+  await other.start();
+  await other.submit('o', [{ ...spec, queue_if_unsatisfiable: true }]);
+  await until('the defect is told', () => failures.length > 0);
+  isBroken = false;
+  const [task] = await other.submit('o', [{ ...spec, queue_if_unsatisfiable: true }]);
+  assert.ok(task && (await other.task(task.id)));
+  await other.stop();
+});

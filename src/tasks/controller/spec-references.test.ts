@@ -1,0 +1,28 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { TaskRecord } from '../model/records.ts';
+import { type SpecUsersParts, specUsers } from './spec-references.ts';
+
+const spec = { command: ['env'], secrets: { DB: 'DB' }, volumes: { DB: '/db' } };
+const about = { owner: 'key:a', createdAt: 1, spec };
+
+/** Those that are told, of secrets and of volumes. */
+function usersOf(schedules: readonly string[], tasks: readonly Partial<TaskRecord>[]): string[][] {
+  const parts = {
+    services: { all: [] },
+    groups: { unfinished: () => [] },
+    schedules: { all: schedules.map((id) => ({ ...about, id })) },
+    tasks: { activeTasks: () => tasks.map((task) => ({ ...about, cancelReason: null, ...task })) },
+    // Nothing else of them is looked at.
+  } as unknown as SpecUsersParts;
+  const kinds = ['secrets', 'volumes'] as const;
+  return kinds.map((kind) => [...specUsers(parts, kind, 'DB')].map(({ id }) => id));
+}
+
+test('a task that has outlived its schedule keeps the name that it uses from being given to others', () => {
+  const started = { id: 't', group: { id: 's1', generation: 1 } };
+  assert.deepEqual(usersOf(['s1'], [started]), [['s1'], ['s1']]);
+  assert.deepEqual(usersOf([], [started]), [['t'], ['t']]);
+  assert.deepEqual(usersOf([], [{ ...started, cancelReason: 'enough' }]), [[], []]);
+  assert.deepEqual(usersOf([], [{ id: 'u', group: null }]), [['u'], ['u']]);
+});

@@ -1,0 +1,228 @@
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { createHash } from 'node:crypto';
+import { mkdtemp, readdir, rm, stat, utimes, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { PassThrough, Readable } from 'node:stream';
+import { buffer } from 'node:stream/consumers';
+import { after, test } from 'node:test';
+import { promisify } from 'node:util';
+import * as fc from '../../../tests/support/properties.ts';
+import { createSmallDisk, whyNoSmallDisks } from '../../../tests/support/small-disk.ts';
+import { createSystemClock } from '../../lib/system/clock.ts';
+import { FileBlobs } from './blob-store.ts';
+
+const folders: string[] = [];
+after(() => Promise.all(folders.map((folder) => rm(folder, { recursive: true }))));
+
+const hashOf = (bytes: Uint8Array) => createHash('sha256').update(bytes).digest('hex');
+const plenty = 1 << 30;
+
+async function setup() {
+  const root = await mkdtemp(join(tmpdir(), 'rest-blobs-'));
+  folders.push(root);
+  const blobs = new FileBlobs(root, createSystemClock());
+  await blobs.start();
+  return { root, blobs, incoming: () => readdir(join(root, 'incoming')) };
+}
+
+test('what is put under its hash comes back byte for byte, in whatever pieces it came', async () => {
+  const { blobs, incoming } = await setup();
+  await fc.assert(
+    fc.asyncProperty(
+      fc.array(fc.uint8Array({ maxLength: 5000 }), { maxLength: 8 }),
+      async (pieces) => {
+        const whole = Buffer.concat(pieces);
+        const sha256 = hashOf(whole);
+        const known = (await blobs.stat(sha256)) !== undefined;
+        const stored = await blobs.put(
+          sha256,
+          Readable.from(pieces.map((p) => Buffer.from(p))),
+          plenty,
+        );
+        assert.deepEqual(stored, { sizeBytes: whole.length, created: !known });
+        const content = await blobs.get(sha256);
+        assert.ok(content);
+        assert.equal(content.sizeBytes, whole.length);
+        assert.deepEqual(await buffer(content.stream), whole);
+      },
+    ),
+    { numRuns: 30 },
+  );
+  assert.deepEqual(await incoming(), []);
+});
+
+test('a file takes no more of the disk than it took where it was made, however its holes are spread', async () => {
+  const { blobs } = await setup();
+  const [pieceBytes, count] = [64 << 10, 64];
+  const whole = Buffer.alloc(pieceBytes * count);
+  for (let at = 5000; at < whole.length; at += pieceBytes) whole[at] = 1;
+  const sha256 = hashOf(whole);
+  // As they come over a connection: with other bounds than those of the blocks.
+  const pieces = Array.from({ length: count + 1 }, (_, index) =>
+    whole.subarray(Math.max(0, index * pieceBytes - 1000), (index + 1) * pieceBytes - 1000),
+  );
+  await blobs.put(sha256, Readable.from(pieces), plenty);
+  const content = await blobs.get(sha256);
+  assert.ok(content && whole.equals(await buffer(content.stream)));
+  const [stored] = await blobs.list();
+  assert.ok(stored && stored.diskBytes <= 2 * 4096 * count, `${stored?.diskBytes}`);
+});
+
+test('bytes with another hash are refused and leave nothing', async () => {
+  const { blobs, incoming } = await setup();
+  const sha256 = hashOf(Buffer.from('right'));
+  await assert.rejects(blobs.put(sha256, Readable.from([Buffer.from('wrong')]), plenty), {
+    code: 'INVALID_ARGUMENT',
+  });
+  assert.equal(await blobs.stat(sha256), undefined);
+  assert.equal(await blobs.get(sha256), undefined);
+  assert.deepEqual(await incoming(), []);
+});
+
+test('too many bytes are refused and leave nothing, also under a hash that is here', async () => {
+  const { blobs, incoming } = await setup();
+  const bytes = Buffer.alloc(1000);
+  const sha256 = hashOf(bytes);
+  await assert.rejects(blobs.put(sha256, Readable.from([bytes]), 999), {
+    code: 'PAYLOAD_TOO_LARGE',
+  });
+  assert.equal(await blobs.stat(sha256), undefined);
+  assert.equal((await blobs.put(sha256, Readable.from([bytes]), 1000)).created, true);
+  await assert.rejects(blobs.put(sha256, Readable.from([bytes, bytes]), 1000), {
+    code: 'PAYLOAD_TOO_LARGE',
+  });
+  assert.equal(await blobs.stat(sha256), 1000);
+  assert.deepEqual(await incoming(), []);
+});
+
+test('a sender that goes away leaves nothing', async () => {
+  const { blobs, incoming } = await setup();
+  const content = new PassThrough();
+  const put = blobs.put(hashOf(Buffer.from('ab')), content, plenty);
+  content.write('a', () => content.destroy());
+  await assert.rejects(put, { code: 'UNAVAILABLE' });
+  assert.deepEqual(await incoming(), []);
+});
+
+test('many puts of one hash at once leave one whole file', async () => {
+  const { root, blobs, incoming } = await setup();
+  const bytes = Buffer.alloc(200_000, 7);
+  const sha256 = hashOf(bytes);
+  const all = Array.from({ length: 20 }, () => blobs.put(sha256, Readable.from([bytes]), plenty));
+  for (const stored of await Promise.all(all)) assert.equal(stored.sizeBytes, bytes.length);
+  assert.deepEqual(await readdir(join(root, sha256.slice(0, 2))), [sha256]);
+  assert.deepEqual(await incoming(), []);
+});
+
+test('a name that is no hash never becomes a path', async () => {
+  const { blobs } = await setup();
+  for (const name of ['../../etc/passwd', '', 'A'.repeat(64), `${'a'.repeat(63)}/`, 'incoming']) {
+    await assert.rejects(blobs.get(name), { code: 'INVALID_ARGUMENT' });
+    await assert.rejects(blobs.stat(name), { code: 'INVALID_ARGUMENT' });
+    await assert.rejects(blobs.remove(name), { code: 'INVALID_ARGUMENT' });
+    await assert.rejects(blobs.put(name, Readable.from([]), plenty), { code: 'INVALID_ARGUMENT' });
+  }
+});
+
+test('what a crash left half written is gone after the next start', async () => {
+  const { root, blobs, incoming } = await setup();
+  await writeFile(join(root, 'incoming', 'half'), 'x');
+  await blobs.start();
+  assert.deepEqual(await incoming(), []);
+});
+
+test('files and folders are private', async () => {
+  const { root, blobs } = await setup();
+  const sha256 = hashOf(Buffer.from('x'));
+  await blobs.put(sha256, Readable.from([Buffer.from('x')]), plenty);
+  const mode = async (path: string) => (await stat(join(root, path))).mode & 0o777;
+  assert.equal(await mode(sha256.slice(0, 2)), 0o700);
+  assert.equal(await mode(join(sha256.slice(0, 2), sha256)), 0o600);
+});
+
+test('a sweep takes what is old and not kept; looking at a file makes it young', async () => {
+  const { root, blobs } = await setup();
+  const put = async (text: string, ageMs: number) => {
+    const sha256 = hashOf(Buffer.from(text));
+    await blobs.put(sha256, Readable.from([Buffer.from(text)]), plenty);
+    const at = new Date(Date.now() - ageMs);
+    await utimes(join(root, sha256.slice(0, 2), sha256), at, at);
+    return sha256;
+  };
+  const [young, old, kept, used] = [
+    await put('young', 0),
+    await put('old', 90_000),
+    await put('kept', 90_000),
+    await put('used', 90_000),
+  ];
+  await blobs.stat(used);
+  const swept = await blobs.sweep(Date.now() - 60_000, (sha256) => sha256 === kept);
+  assert.deepEqual(
+    swept.map(({ sha256 }) => sha256),
+    [old],
+  );
+  assert.equal(await blobs.stat(old), undefined);
+  for (const sha256 of [young, kept, used]) assert.notEqual(await blobs.stat(sha256), undefined);
+});
+
+test('a full disk is STORAGE_FULL, leaves nothing, and the next small file is stored', async () => {
+  const script = `
+    import { createHash } from 'node:crypto';
+    import { readdirSync } from 'node:fs';
+    import { Readable } from 'node:stream';
+    import { FileBlobs } from ${JSON.stringify(join(import.meta.dirname, 'blob-store.ts'))};
+    const [root] = process.argv.slice(1);
+    const clock = { now: Date.now, wallNow: Date.now, after: () => () => undefined };
+    const blobs = new FileBlobs(root, clock);
+    await blobs.start();
+    const put = (bytes) =>
+      blobs.put(createHash('sha256').update(bytes).digest('hex'), Readable.from([bytes]), 1 << 30);
+    const code = await put(Buffer.alloc(4 << 20, 1)).then(() => 'stored', (error) => error.code);
+    const left = readdirSync(root + '/incoming').length;
+    const next = await put(Buffer.from('small'));
+    console.log(JSON.stringify({ code, left, next }));`;
+  const mountPoint = await mkdtemp(join(tmpdir(), 'rest-full-'));
+  folders.push(mountPoint);
+  const { stdout } = await promisify(execFile)('unshare', [
+    ...['--user', '--map-root-user', '--mount', 'sh', '-c'],
+    'mount -t tmpfs -o size=1m tmpfs "$1" && exec "$2" --input-type=module -e "$3" "$1"',
+    ...['sh', mountPoint, process.execPath, script],
+  ]);
+  assert.deepEqual(JSON.parse(stdout), {
+    code: 'STORAGE_FULL',
+    left: 0,
+    next: { sizeBytes: 5, created: true },
+  });
+});
+
+test('files leave the space free that they are told to', { skip: whyNoSmallDisks }, async (t) => {
+  const disk = createSmallDisk(32);
+  t.after(() => disk.remove());
+  const blobs = new FileBlobs(disk.folder, createSystemClock(), 8 << 20);
+  await blobs.start();
+  assert.equal(blobs.isDiskLow, false);
+  const pieces = Array.from({ length: 1000 }, () => Buffer.alloc(64 << 10, 1));
+  const put = blobs.put('0'.repeat(64), Readable.from(pieces), 1 << 30);
+  await assert.rejects(put, { code: 'STORAGE_FULL', details: /is kept/ });
+  disk.fill(1 << 20);
+  assert.equal(blobs.isDiskLow, true);
+});
+
+test('a disk that has room for no more files is full, however much of it is free', {
+  skip: whyNoSmallDisks,
+}, async (t) => {
+  const disk = createSmallDisk(32, 400);
+  t.after(() => disk.remove());
+  const blobs = new FileBlobs(disk.folder, createSystemClock(), 1 << 20);
+  await blobs.start();
+  const fill = async () => {
+    for (let n = 0; n < 400; n++) {
+      const content = Buffer.from(String(n));
+      await blobs.put(hashOf(content), Readable.from([content]), plenty);
+    }
+  };
+  await assert.rejects(fill(), { code: 'STORAGE_FULL', details: /is kept/ });
+  assert.equal(blobs.isDiskLow, true, 'old files make room');
+});

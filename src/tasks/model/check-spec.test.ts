@@ -1,0 +1,169 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { limits } from '../../lib/limits.ts';
+import { matches } from '../../lib/validate.ts';
+import { checkSpec } from './check-spec.ts';
+import { TaskSpec } from './spec.ts';
+
+const input = (path: string) => ({ path, sha256: 'a'.repeat(64), size_bytes: 1 });
+
+function details(spec: Partial<TaskSpec>): string | undefined {
+  const fault = checkSpec({ command: ['true'], ...spec });
+  if (fault) assert.ok(['INVALID_ARGUMENT', 'PAYLOAD_TOO_LARGE'].includes(fault.code));
+  return fault && `${fault.message}: ${fault.details}`;
+}
+
+test('a sound task has no fault', () => {
+  assert.equal(
+    details({
+      command: ['sh', '-c', 'a; b | $(c) `d`', ''],
+      env: { A: '1', _b: '' },
+      inputs: [input('data.csv'), input('data/b'), input('data.csv2')],
+      outputs: ['out/*', '**/*.txt', '...'],
+      on_disconnect: 'reschedule',
+      replace_after_ms: 1000,
+    }),
+    undefined,
+  );
+});
+
+test('a demand on GPUs without any GPU is a fault', () => {
+  const wish = { gpus: 0, gpu_memory_bytes: 2 ** 30 };
+  assert.match(
+    details({ resources: wish }) ?? '',
+    /field resources\/gpu_memory_bytes .* gpus is 0/,
+  );
+  assert.equal(details({ resources: { ...wish, gpus: 1 } }), undefined);
+  assert.equal(details({ resources: { gpus: 0 } }), undefined);
+});
+
+test('an empty program name is a fault of command/0', () => {
+  assert.match(details({ command: [''] }) ?? '', /field command\/0 .* no name/);
+});
+
+test('only an image has a command of its own, and it has to be there and in a sandbox', () => {
+  assert.match(details({ command: [] }) ?? '', /field command .* there is no image/);
+  const image = { command: [], image: './a.tar' };
+  assert.match(details(image) ?? '', /field image .* no input "a\.tar"/);
+  assert.equal(details({ ...image, inputs: [input('a.tar')] }), undefined);
+  const isolation = 'limits';
+  assert.match(details({ ...image, isolation }) ?? '', /field isolation .* sandbox/);
+});
+
+test('a variable needs the name of a variable', () => {
+  assert.match(details({ env: { 'A-B': 'x' } }) ?? '', /env .*"A-B" is no name/);
+  assert.match(details({ env: { '1A': 'x' } }) ?? '', /env .*"1A"/);
+  assert.match(details({ env: { ['A\u0000'.repeat(99)]: 'x' } }) ?? '', /\\u0000.*…/);
+});
+
+test('a secret has a place of its own, and as a file a sandbox', () => {
+  const [variable, file] = ['PASSWORD', '/run/secrets/key'];
+  assert.equal(details({ secrets: { a: variable, b: file }, env: { OTHER: '' } }), undefined);
+  const taken = /secrets .*"PASSWORD" has another value already/;
+  assert.match(details({ secrets: { a: variable, b: variable } }) ?? '', taken);
+  assert.match(details({ secrets: { a: variable }, env: { PASSWORD: '' } }) ?? '', taken);
+  assert.equal(details({ secrets: { a: variable }, isolation: 'limits' }), undefined);
+  assert.match(details({ secrets: { a: file }, isolation: 'limits' }) ?? '', /isolation .*limits/);
+});
+
+test('a volume has a place that is nobody else’s', () => {
+  assert.equal(details({ volumes: { a: '/tmp/x', b: '/var/lib/postgresql/data' } }), undefined);
+  const image = 'nginx:1';
+  for (const path of ['/usr/share/nginx/html', '/etc/nginx/conf.d', '/opt/x', '/etcetera']) {
+    assert.equal(checkSpec({ command: [], image, volumes: { data: path } }), undefined, path);
+  }
+  for (const path of ['/', '/etc', '/etc/ld.so.preload', '/tmp', '/run/x', '/proc', '/work/x']) {
+    assert.ok(checkSpec({ command: [], image, volumes: { data: path } }), path);
+  }
+  for (const path of ['/', '/etc', '/usr/x', '/work/x', '/a/../etc', '/a//b', '/a/']) {
+    assert.match(details({ volumes: { a: path } }) ?? '', /the field volumes is not valid/, path);
+  }
+  assert.match(details({ volumes: { a: '/data', b: '/data' } }) ?? '', /"\/data" is named twice/);
+  assert.match(details({ volumes: { a: '/data' }, isolation: 'none' }) ?? '', /isolation/);
+});
+
+test('a mount point cannot be inside a volume or a shared directory', () => {
+  for (const spec of [
+    { volumes: { a: '/a', b: '/a/x' } },
+    { volumes: { b: '/a/x/y', a: '/a' }, image: 'nginx:1' },
+    { volumes: { a: '/a' }, mounts: { '/mnt': '/a/x' } },
+    { volumes: { a: '/a/x' }, mounts: { '/mnt': '/a' } },
+    { volumes: { a: '/tmp/a', b: '/var/tmp/a/x' } },
+    { volumes: { a: '/var/tmp', b: '/tmp/x' } },
+    { volumes: { a: '/var', b: '/var/tmp/x' } },
+  ]) {
+    assert.match(details(spec) ?? '', /is inside the mount point/, JSON.stringify(spec));
+  }
+  // Both unpaired surrogates are encoded as U+FFFD, so these paths would be nested.
+  assert.match(details({ volumes: { a: '/a\ud800', b: '/a\ud801/x' } }) ?? '', /valid Unicode/);
+  assert.equal(details({ volumes: { a: '/a', b: '/ab', c: '/b/a', d: '/données' } }), undefined);
+});
+
+test('two inputs at one path, or a file where a folder must be, are faults', () => {
+  assert.match(details({ inputs: [input('a'), input('a')] }) ?? '', /"a" is named twice/);
+  assert.match(
+    details({ inputs: [input('a/b/c'), input('a/b')] }) ?? '',
+    /"a\/b" cannot be a file and the folder of "a\/b\/c"/,
+  );
+});
+
+test('a region stands in the work folder, and where no other file does', () => {
+  const region = '0123456789abcdef';
+  const taken = (path: string) =>
+    matches(TaskSpec, { command: ['true'], memory_inputs: { [path]: region } });
+  assert.deepEqual(['in/x', '/x', '../x', 'in/../../x', 'a\n/../x'].map(taken), [
+    true,
+    false,
+    false,
+    false,
+    false,
+  ]);
+  const both = { inputs: [input('a')], memory_inputs: { a: region } };
+  assert.match(details(both) ?? '', /"a" is named twice/);
+});
+
+test('paths with empty and dot parts are faults', () => {
+  assert.match(details({ inputs: [input('a//b')] }) ?? '', /"a\/\/b" has an empty/);
+  assert.match(details({ outputs: ['./out'] }) ?? '', /outputs .*"\.\/out"/);
+  assert.match(details({ outputs: ['out/'] }) ?? '', /"out\/"/);
+  assert.match(details({ outputs: ['out/{a,b}'] }) ?? '', /has a brace/);
+});
+
+test('replace_after_ms belongs to reschedule', () => {
+  assert.match(
+    details({ on_disconnect: 'wait', replace_after_ms: 5000 }) ?? '',
+    /replace_after_ms .*"wait"/,
+  );
+});
+
+test('a task must fit on a line of the link, counted in bytes of its JSON', () => {
+  const argument = '\u0001'.repeat(1 << 16);
+  assert.equal(details({ command: ['echo', argument] }), undefined);
+  assert.match(
+    details({ command: ['echo', argument, argument] }) ?? '',
+    /too large.*at most 524288/,
+  );
+  assert.equal(details({ command: ['echo', 'a'.repeat(limits.specBytesMax - 100)] }), undefined);
+});
+
+test('what listens nowhere cannot be asked how it is', () => {
+  const health = { http: '/' };
+  const fault = checkSpec({ command: ['x'], health });
+  assert.match(fault?.details ?? '', /has none: name one in ports/);
+  assert.equal(checkSpec({ command: ['x'], health, ports: { http: {} } }), undefined);
+});
+
+test('a task is as long as all that it says, wherever that stands', () => {
+  const words = Array.from({ length: 40 }, () => 'x'.repeat(16_000));
+  const ports = { http: {} };
+  for (const spec of [
+    { command: words },
+    { ports, health: { command: words } },
+    { image: 'a', entrypoint: words },
+    { after: Object.fromEntries(words.map((word, at) => [`${at}${word}`, 'ok' as const])) },
+    { command: ['é'.repeat(limits.specBytesMax / 2)] },
+  ]) {
+    assert.match(details(spec) ?? '', /^the task is too large: as JSON it takes \d+ bytes/);
+  }
+  assert.equal(details({ command: ['é'.repeat(limits.specBytesMax / 2 - 100)] }), undefined);
+});

@@ -1,0 +1,329 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { failure, success } from '../testing/cluster.ts';
+import { TestWorker } from '../testing/worker.ts';
+
+function running(spec: Parameters<TestWorker['assign']>[2] = {}) {
+  const worker = new TestWorker();
+  worker.lease();
+  worker.assign('t', 1, spec);
+  worker.start('t');
+  worker.done();
+  return worker;
+}
+
+const killed = { exit_code: null, signal: 'SIGTERM', execution_ms: 1 };
+const exclusive = { on_disconnect: 'exclusive' } as const;
+
+test('a cancel is SIGTERM, SIGKILL after ten seconds, and again every ten', () => {
+  const worker = running();
+  worker.cancel('t');
+  assert.deepEqual(worker.done(), ['SIGTERM t/1']);
+  worker.advance(9999);
+  assert.deepEqual(worker.done(), []);
+  worker.advance(1);
+  assert.deepEqual(worker.done(), ['SIGKILL t/1']);
+  worker.advance(10_000);
+  assert.deepEqual(worker.done(), ['SIGKILL t/1']);
+  worker.end('t', 1, { ...failure, exit_code: null, signal: 'SIGKILL' });
+  assert.deepEqual(worker.done(), ['cancelled t/1: cancelled']);
+});
+
+test('a task has the time to save its work that it asked for, if the owner allows it', () => {
+  const worker = running({ grace_ms: 30_000 });
+  worker.cancel('t');
+  worker.advance(29_999);
+  assert.deepEqual(worker.done(), ['SIGTERM t/1']);
+  worker.advance(1);
+  assert.deepEqual(worker.done(), ['SIGKILL t/1']);
+  const greedy = new TestWorker(4, 20_000);
+  greedy.assign('t', 1, { grace_ms: 3_600_000, timeout_ms: 1000 });
+  greedy.start('t');
+  greedy.done();
+  greedy.advance(20_999);
+  assert.deepEqual(greedy.done(), ['SIGTERM t/1']);
+  greedy.advance(1);
+  assert.deepEqual(greedy.done(), ['SIGKILL t/1']);
+});
+
+test('another cancel does not put off the SIGKILL', () => {
+  const worker = running();
+  worker.cancel('t');
+  worker.advance(3000);
+  worker.cancel('t', 1, 'SIGINT');
+  assert.deepEqual(worker.done(), ['SIGTERM t/1', 'SIGINT t/1']);
+  worker.advance(7000);
+  assert.deepEqual(worker.done(), ['SIGKILL t/1']);
+});
+
+test('a process that succeeds in spite of a cancel has completed', () => {
+  const worker = running();
+  worker.cancel('t');
+  worker.done();
+  worker.end('t', 1, success);
+  assert.deepEqual(worker.done(), ['completed t/1']);
+});
+
+test('a cancel that comes after the process has ended changes nothing', () => {
+  const worker = running();
+  worker.exit('t');
+  worker.cancel('t');
+  worker.fail('t');
+  worker.cancel('t');
+  assert.deepEqual(worker.done(), ['failed t/1']);
+});
+
+test('a cancel before the start ends what is being prepared', () => {
+  const worker = new TestWorker();
+  worker.assign('t');
+  worker.done();
+  worker.cancel('t');
+  worker.unprepared('t', false);
+  assert.deepEqual(worker.done(), ['SIGTERM t/1', 'cancelled t/1: cancelled']);
+});
+
+test('a stale cancel ends an attempt without a word', () => {
+  const worker = running();
+  worker.cancel('t', 1, 'SIGKILL', true);
+  assert.deepEqual(worker.attempts(), []);
+  worker.fail('t');
+  assert.deepEqual(worker.done(), ['SIGKILL t/1', 'retire t/1']);
+  const ended = running();
+  ended.fail('t');
+  ended.done();
+  ended.cancel('t', 1, 'SIGKILL', true);
+  assert.deepEqual(ended.done(), ['retire t/1']);
+  const storing = running();
+  storing.exit('t');
+  storing.cancel('t', 1, 'SIGKILL', true);
+  assert.deepEqual(storing.done(), []);
+  storing.fail('t');
+  assert.deepEqual(storing.done(), ['retire t/1']);
+});
+
+test('a stale attempt that starts late is not announced', () => {
+  const worker = new TestWorker();
+  worker.assign('t');
+  worker.cancel('t', 1, 'SIGKILL', true);
+  worker.done();
+  worker.start('t');
+  assert.deepEqual(worker.done(), []);
+});
+
+test('a cancel of an attempt that waits for an older one is answered, a stale one is not', () => {
+  for (const stale of [false, true]) {
+    const worker = running();
+    worker.assign('t', 2);
+    worker.done();
+    worker.cancel('t', 2, 'SIGTERM', stale);
+    const answer = stale ? [] : ['rejected t/2: cancelled before it was started'];
+    assert.deepEqual(worker.done(), answer);
+    worker.end('t', 1);
+    assert.deepEqual(worker.done(), ['retire t/1']);
+    worker.assign('t', 2);
+    assert.equal(worker.done().includes('launch t/2'), stale);
+  }
+});
+
+test('an attempt that runs longer than it may is ended, and has timed out', () => {
+  const worker = running({ timeout_ms: 2000 });
+  worker.advance(1999);
+  assert.deepEqual(worker.done(), []);
+  worker.advance(1);
+  assert.deepEqual(worker.done(), ['SIGTERM t/1']);
+  worker.advance(10_000);
+  assert.deepEqual(worker.done(), ['SIGKILL t/1']);
+  worker.end('t', 1, killed);
+  assert.deepEqual(worker.done(), ['timeout t/1: timed out after 2s']);
+});
+
+test('a timeout counts from the start, and not while outputs are stored', () => {
+  const worker = new TestWorker();
+  worker.assign('t', 1, { timeout_ms: 2000 });
+  worker.advance(60_000);
+  worker.start('t');
+  worker.advance(1999);
+  worker.exit('t');
+  worker.done();
+  worker.advance(60_000);
+  assert.deepEqual(worker.done(), []);
+  worker.fail('t');
+  assert.deepEqual(worker.done(), ['failed t/1']);
+});
+
+test('the reason that came first is the one that is told', () => {
+  const worker = running({ timeout_ms: 1000 });
+  worker.advance(1000);
+  worker.cancel('t');
+  worker.end('t', 1, killed);
+  assert.equal(worker.done().at(-1), 'timeout t/1: timed out after 1s');
+});
+
+test('a process that handles SIGTERM after its timeout has timed out, whatever its exit status', () => {
+  const worker = running({ timeout_ms: 1000 });
+  worker.advance(1000);
+  worker.end('t', 1, { exit_code: 143, execution_ms: 1020 });
+  assert.equal(worker.done().at(-1), 'timeout t/1: timed out after 1s');
+});
+
+test('a process that had ended by itself when a daemon that stood still looked has failed', () => {
+  const late = running({ timeout_ms: 1000 });
+  late.advance(60_000);
+  late.end('t', 1, { exit_code: 3, execution_ms: 200 });
+  assert.equal(late.done().at(-1), 'failed t/1');
+  const leased = running(exclusive);
+  leased.advance(60_000);
+  leased.end('t', 1, { exit_code: 3, execution_ms: 200 });
+  assert.equal(leased.done().at(-1), 'failed t/1');
+});
+
+test('exclusive work is killed when the lease is over, and is lost', () => {
+  const worker = running(exclusive);
+  worker.advance(29_999);
+  assert.deepEqual(worker.done(), []);
+  worker.advance(1);
+  assert.deepEqual(worker.done(), ['SIGKILL t/1']);
+  worker.end('t', 1, { exit_code: null, signal: 'SIGKILL', execution_ms: 1 });
+  assert.deepEqual(worker.done(), ['lost t/1: its lease ended while the node was cut off']);
+});
+
+test('other work does not mind the end of the lease', () => {
+  for (const onDisconnect of ['reschedule', 'wait'] as const) {
+    const worker = running({ on_disconnect: onDisconnect });
+    worker.advance(3_600_000);
+    assert.deepEqual(worker.done(), []);
+  }
+});
+
+test('a lease counts from when the heartbeat left, and an older answer does not shorten it', () => {
+  const worker = running(exclusive);
+  worker.advance(10_000);
+  worker.lease(4000);
+  assert.deepEqual(worker.done(), ['renew t/1 26000']);
+  worker.lease(9000);
+  worker.done();
+  worker.advance(25_999);
+  assert.deepEqual(worker.done(), []);
+  worker.advance(1);
+  assert.deepEqual(worker.done(), ['SIGKILL t/1']);
+});
+
+test('a lease that has ended is not revived by a late answer', () => {
+  const worker = running(exclusive);
+  worker.nowMs += 30_000;
+  worker.lease();
+  assert.deepEqual(worker.done(), ['SIGKILL t/1']);
+});
+
+test('exclusive work that is being ended gets no grace past the lease, and no renewal', () => {
+  const worker = running(exclusive);
+  worker.advance(28_000);
+  worker.cancel('t');
+  worker.lease();
+  assert.deepEqual(worker.done(), ['SIGTERM t/1']);
+  worker.advance(5000);
+  assert.deepEqual(worker.done(), ['SIGKILL t/1']);
+  const late = running(exclusive);
+  late.advance(28_000);
+  late.cancel('t');
+  late.done();
+  late.advance(2000);
+  assert.deepEqual(late.done(), ['SIGKILL t/1']);
+});
+
+test('exclusive work is rejected without a lease, and when it has ended', () => {
+  const worker = new TestWorker();
+  worker.assign('t', 1, exclusive);
+  worker.lease();
+  worker.assign('u', 1, exclusive);
+  worker.nowMs += 30_000;
+  worker.assign('v', 1, exclusive);
+  assert.deepEqual(worker.done(), [
+    'rejected t/1: it holds no lease',
+    'launch u/1',
+    'rejected v/1: it holds no lease',
+  ]);
+});
+
+test('a launch is told what is left of the lease', () => {
+  const worker = new TestWorker();
+  worker.lease();
+  worker.assign('t', 1, exclusive);
+  worker.assign('u');
+  const left = (taskId: string) =>
+    worker.executor.leaseLeftMs(worker.nowMs, { taskId, attempt: 1 });
+  worker.nowMs += 12_000;
+  assert.equal(left('t'), 18_000);
+  assert.equal(left('u'), Number.POSITIVE_INFINITY);
+  assert.equal(left('gone'), 0);
+  worker.nowMs += 20_000;
+  assert.ok(left('t') <= 0);
+});
+
+test('the supervisor of a process that has started gets the newest lease', () => {
+  const worker = new TestWorker();
+  worker.lease();
+  worker.assign('t', 1, exclusive);
+  worker.advance(10_000);
+  worker.lease();
+  assert.ok(!worker.done().some((what) => what.startsWith('renew')));
+  worker.start('t');
+  assert.ok(worker.done().includes('renew t/1 30000'));
+});
+
+test('an attempt of an earlier daemon goes on: it is registered, watched and reported', () => {
+  const worker = new TestWorker();
+  worker.adopt('t', 2, { timeout_ms: 5000 });
+  assert.deepEqual(worker.attempts(), ['t/2 starting']);
+  worker.start('t', 2, 3000);
+  assert.deepEqual(worker.attempts(), ['t/2 running']);
+  worker.done();
+  worker.advance(2000);
+  assert.deepEqual(worker.done(), ['SIGTERM t/2']);
+  worker.end('t', 2, killed);
+  assert.deepEqual(worker.done(), ['timeout t/2: timed out after 5s']);
+});
+
+test('an adopted attempt that ended meanwhile is reported once there is a link', () => {
+  const worker = new TestWorker();
+  worker.adopt('t');
+  worker.end('t');
+  worker.done();
+  worker.handle({ type: 'connected' });
+  assert.deepEqual(worker.done(), ['completed t/1']);
+});
+
+test('exclusive work of an earlier daemon is left to its supervisor until there is a lease', () => {
+  const worker = new TestWorker();
+  worker.adopt('t', 1, exclusive);
+  worker.start('t');
+  assert.equal(worker.executor.wakeAt(), null);
+  assert.deepEqual(worker.done(), ['started t/1 at 5']);
+  worker.lease();
+  assert.deepEqual(worker.done(), ['renew t/1 30000']);
+  worker.advance(30_000);
+  assert.deepEqual(worker.done(), ['SIGKILL t/1']);
+});
+
+test('of two adopted attempts of one task the older is retired, in any order', () => {
+  for (const order of [
+    [1, 2],
+    [2, 1],
+  ]) {
+    const worker = new TestWorker(1);
+    for (const attempt of order) worker.adopt('t', attempt);
+    assert.deepEqual(worker.done(), ['retire t/1']);
+    assert.deepEqual(worker.attempts(), ['t/2 starting']);
+    worker.end('t', 2);
+    worker.done();
+    worker.assign('u');
+    assert.deepEqual(worker.done(), ['launch u/1']);
+  }
+});
+
+test('adopted attempts count against what the node lends', () => {
+  const worker = new TestWorker(1);
+  worker.adopt('t');
+  worker.assign('u');
+  assert.deepEqual(worker.done(), ['rejected u/1: its CPUs are in use']);
+});

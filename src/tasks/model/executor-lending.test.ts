@@ -1,0 +1,116 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { failure, success } from '../testing/cluster.ts';
+import { TestWorker } from '../testing/worker.ts';
+
+function running(spec: Parameters<TestWorker['assign']>[2] = {}) {
+  const worker = new TestWorker();
+  worker.lease();
+  worker.assign('t', 1, spec);
+  worker.start('t');
+  worker.done();
+  return worker;
+}
+
+test('a machine that is not lent now rejects what comes, and says why', () => {
+  const worker = new TestWorker();
+  worker.lend('its owner lends it at night');
+  worker.assign('t');
+  assert.deepEqual(worker.done(), ['rejected t/1: its owner lends it at night']);
+  worker.lend(null);
+  worker.assign('u');
+  assert.deepEqual(worker.done(), ['launch u/1']);
+});
+
+test('what runs may finish when its owner wants no more', () => {
+  const worker = running();
+  worker.lend('not now');
+  assert.deepEqual(worker.done(), []);
+  worker.end('t');
+  assert.deepEqual(worker.done(), ['completed t/1']);
+});
+
+test('less is lent from now on, and what runs keeps what it has', () => {
+  const worker = running({ resources: { cpus: 3 } });
+  worker.lend(null, 'finish', 1);
+  worker.assign('u');
+  assert.deepEqual(worker.done(), ['rejected u/1: its CPUs are in use']);
+});
+
+test('what runs is returned gracefully when its owner wants the machine back', () => {
+  const worker = running();
+  worker.lend('somebody uses it', 'return');
+  assert.deepEqual(worker.done(), ['SIGTERM t/1']);
+  worker.lend('somebody uses it', 'return');
+  assert.deepEqual(worker.done(), []);
+  worker.advance(10_000);
+  assert.deepEqual(worker.done(), ['SIGKILL t/1']);
+  worker.end('t', 1, { ...failure, exit_code: null, signal: 'SIGKILL' });
+  assert.deepEqual(worker.done(), ['returned t/1: somebody uses it']);
+});
+
+test('a task that completes while it is returned has completed', () => {
+  const worker = running();
+  worker.lend('somebody uses it', 'return');
+  worker.done();
+  worker.end('t', 1, success);
+  assert.deepEqual(worker.done(), ['completed t/1']);
+});
+
+test('the time in which a task is paused does not count for its timeout', () => {
+  const worker = running({ timeout_ms: 10_000 });
+  worker.advance(6000);
+  worker.lend('somebody uses it', 'pause');
+  assert.deepEqual(worker.done(), ['pause t/1']);
+  worker.advance(3_600_000);
+  assert.deepEqual(worker.done(), []);
+  worker.lend(null, 'pause');
+  assert.deepEqual(worker.done(), ['resume t/1']);
+  worker.advance(3999);
+  assert.deepEqual(worker.done(), []);
+  worker.advance(1);
+  assert.deepEqual(worker.done(), ['SIGTERM t/1']);
+});
+
+test('a paused task can be cancelled, and then hears it', () => {
+  const worker = running();
+  worker.lend('somebody uses it', 'pause');
+  worker.done();
+  worker.cancel('t');
+  assert.deepEqual(worker.done(), ['SIGTERM t/1', 'resume t/1']);
+  worker.lend('somebody else uses it', 'pause');
+  assert.deepEqual(worker.done(), []);
+});
+
+test('what starts while the machine is not lent is paused at once', () => {
+  const worker = new TestWorker();
+  worker.assign('t');
+  worker.lend('somebody uses it', 'pause');
+  worker.done();
+  worker.start('t');
+  assert.deepEqual(worker.done(), ['started t/1 at 5', 'pause t/1'].toSorted());
+});
+
+test('a daemon that takes up a paused task keeps it so while the machine is not lent', () => {
+  const worker = new TestWorker();
+  worker.lend('somebody uses it', 'pause');
+  worker.adopt('t', 1, { timeout_ms: 10_000 });
+  const started = { type: 'started', taskId: 't', attempt: 1, startedAtWallMs: 5 } as const;
+  worker.handle({ ...started, runningForMs: 4000, isPaused: true });
+  assert.deepEqual(worker.done(), ['pause t/1', 'started t/1 at 5']);
+  worker.advance(3_600_000);
+  worker.lend(null);
+  assert.deepEqual(worker.done(), ['resume t/1']);
+  worker.advance(6000);
+  assert.deepEqual(worker.done(), ['SIGTERM t/1']);
+});
+
+test('a daemon that takes up a paused task lets it go on when it may', () => {
+  const worker = new TestWorker();
+  worker.adopt('t', 1, { timeout_ms: 10_000 });
+  const started = { type: 'started', taskId: 't', attempt: 1, startedAtWallMs: 5 } as const;
+  worker.handle({ ...started, runningForMs: 4000, isPaused: true });
+  assert.deepEqual(worker.done(), ['resume t/1', 'started t/1 at 5']);
+  worker.advance(6000);
+  assert.deepEqual(worker.done(), ['SIGTERM t/1']);
+});

@@ -1,0 +1,215 @@
+import { limits } from '../../../lib/limits.ts';
+import { isolationLevels } from '../spec.ts';
+import type { Candidate } from './candidate.ts';
+import type { Demand, GpuDemand } from './demand.ts';
+
+/**
+ * The rules that admit a node, as data. `lasting` rules look only at what the node is; the others at
+ * how it is just now. A task that no node passes on the lasting rules can never run as things are.
+ */
+export interface Rule {
+  readonly name: string;
+  readonly lasting: boolean;
+  passes(node: Candidate, demand: Demand): boolean;
+  /** Says for people how demand and node compare; used for passes and refusals alike. */
+  describe(node: Candidate, demand: Demand): string;
+}
+
+const cpus = (milliCpus: number) => `${milliCpus / 1000} CPU${milliCpus === 1000 ? '' : 's'}`;
+const mebibytes = (bytes: number) => `${Math.round(bytes / 2 ** 20)} MiB`;
+const wanted = ({ count, memoryBytes, computeCapability }: GpuDemand) =>
+  [
+    count === 1 ? '1 GPU' : `${count} GPUs`,
+    ...(memoryBytes === null ? ['alone'] : [`with ${mebibytes(memoryBytes)} free`]),
+    ...(computeCapability === null ? [] : [`of compute capability ${computeCapability}`]),
+  ].join(' ');
+const list = (items: Iterable<string | number>) => [...items].join(', ') || 'none';
+
+export const hasCpus = ({ capacity, reserved }: Candidate, { resources }: Demand) =>
+  resources.milliCpus <= capacity.milliCpus - reserved.milliCpus;
+
+/** What is not reserved, as far as programs of others leave it. */
+export const freeMemory = ({ capacity, reserved, memoryFreeBytes }: Candidate) =>
+  Math.max(0, Math.min(capacity.memoryBytes - reserved.memoryBytes, memoryFreeBytes));
+
+/** The first of them that its owner does not let tasks read, by itself or with one that it is in. */
+const unshared = (node: Candidate, paths: readonly string[]) =>
+  paths.find((path) => !node.folders?.some((one) => path === one || path.startsWith(`${one}/`)));
+
+export const rules: readonly Rule[] = [
+  {
+    name: 'node',
+    lasting: true,
+    passes: (node, { where }) => where?.missing(node, node.isSeen) === undefined,
+    describe: (node, { where }) => {
+      const missing = where?.missing(node, node.isSeen);
+      return missing === undefined ? 'it may run here' : `wants ${missing}, this is ${node.name}`;
+    },
+  },
+  {
+    name: 'driver',
+    lasting: true,
+    passes: (node, demand) => node.drivers.has(demand.driver),
+    describe: (node, demand) => `needs ${demand.driver}, has ${list(node.drivers)}`,
+  },
+  {
+    name: 'features',
+    lasting: true,
+    passes: (node, demand) => demand.features.every((name) => node.features.has(name)),
+    describe: (node, demand) => {
+      const missing = demand.features.filter((name) => !node.features.has(name));
+      if (missing.length === 0) return 'it understands all that is asked for';
+      return `its version of Muster does not know ${list(missing)}: muster upgrade`;
+    },
+  },
+  {
+    name: 'isolation',
+    lasting: true,
+    // One without any level cannot run commands at all: its driver did not start.
+    passes: ({ isolationLevels: levels }, { isolationLevels: needed }) =>
+      needed === null ? levels.size > 0 : needed.some((level) => levels.has(level)),
+    describe: ({ isolationLevels: levels }, { isolationLevels: needed }) => {
+      if (levels.size === 0) return 'it cannot run commands: muster doctor there says why';
+      if (needed === null) return `needs any level, has ${list(levels)}`;
+      const isRefused = Math.max(...needed) < Math.min(...levels);
+      const setting = isRefused ? ' (worker.isolation_min there says what is allowed)' : '';
+      return `needs level ${needed.join(' or ')}, has ${list(levels)}${setting}`;
+    },
+  },
+  {
+    name: 'system port',
+    lasting: true,
+    // Who can link services has networks to give away.
+    passes: ({ features, isolationLevels: levels }, demand) =>
+      !demand.hasSystemPort ||
+      features.has('links') ||
+      (demand.isolationLevels?.includes(isolationLevels.container) === true &&
+        levels.has(isolationLevels.container)),
+    describe: (_node, { hasSystemPort }) =>
+      hasSystemPort
+        ? 'its port is below 1024, which takes a node that runs as root'
+        : 'it listens on no port of the system',
+  },
+  {
+    name: 'platform',
+    lasting: true,
+    passes: (node, demand) =>
+      (demand.platform === null || demand.platform === node.platform) &&
+      (demand.architecture === null || demand.architecture === node.architecture),
+    describe: (node, demand) =>
+      `needs ${demand.platform ?? 'any'}/${demand.architecture ?? 'any'}, is ${node.platform}/${node.architecture}`,
+  },
+  {
+    name: 'tags',
+    lasting: true,
+    passes: (node, demand) => demand.tags.every((tag) => node.tags.has(tag)),
+    describe: (node, { tags }) => {
+      const missing = tags.filter((tag) => !node.tags.has(tag));
+      return missing.length === 0 ? 'it has all tags' : `has no tag ${missing.join(', ')}`;
+    },
+  },
+  {
+    name: 'size',
+    lasting: true,
+    passes: ({ capacity }, { resources }) =>
+      resources.milliCpus <= capacity.milliCpus && resources.memoryBytes <= capacity.memoryBytes,
+    describe: ({ capacity }, { resources }) =>
+      `needs ${cpus(resources.milliCpus)}, ${mebibytes(resources.memoryBytes)}; ` +
+      `lends ${cpus(capacity.milliCpus)}, ${mebibytes(capacity.memoryBytes)}`,
+  },
+  {
+    name: 'gpu-kind',
+    lasting: true,
+    passes: ({ gpus }, demand) => demand.gpus === null || gpus.couldFit(demand.gpus),
+    describe: ({ gpus }, demand) =>
+      demand.gpus === null ? 'needs none' : `needs ${wanted(demand.gpus)}; ${gpus.offer}`,
+  },
+  {
+    name: 'mounts',
+    lasting: true,
+    passes: (node, { mounts }) => unshared(node, mounts) === undefined,
+    describe: (node, { mounts }) => {
+      const path = unshared(node, mounts);
+      if (path === undefined) return 'it shares all folders that are asked for';
+      return `needs ${path}, shares ${list(node.folders ?? [])}: muster share, there`;
+    },
+  },
+  {
+    name: 'volumes',
+    lasting: true,
+    passes: ({ id, volumes }, demand) => volumes?.elsewhere(id, demand.volumes) === undefined,
+    describe: ({ id, volumes }, demand) => {
+      const name = volumes?.elsewhere(id, demand.volumes);
+      if (name === undefined) return 'no volume of it is elsewhere';
+      return `its volume ${name} is on another node: see muster volumes list`;
+    },
+  },
+  {
+    name: 'online',
+    lasting: false,
+    passes: (node) => node.online,
+    describe: (node) => (node.online ? 'its link is up' : 'its link is down'),
+  },
+  {
+    name: 'lending',
+    lasting: false,
+    passes: (node) => node.closedBecause === null,
+    describe: (node) => node.closedBecause ?? 'its owner lends it',
+  },
+  {
+    name: 'drain',
+    lasting: false,
+    passes: (node) => !node.draining,
+    describe: (node) => (node.draining ? 'it is being drained' : 'it takes new work'),
+  },
+  {
+    name: 'cpus',
+    lasting: false,
+    passes: hasCpus,
+    describe: ({ capacity, reserved }, { resources }) =>
+      `needs ${cpus(resources.milliCpus)}, ${(capacity.milliCpus - reserved.milliCpus) / 1000} of ${capacity.milliCpus / 1000} are free`,
+  },
+  {
+    name: 'memory',
+    lasting: false,
+    passes: (node, { resources }) => resources.memoryBytes <= freeMemory(node),
+    describe: (node, { resources }) =>
+      `needs ${mebibytes(resources.memoryBytes)}, ${mebibytes(freeMemory(node))} of ${mebibytes(node.capacity.memoryBytes)} are free`,
+  },
+  {
+    name: 'gpus',
+    lasting: false,
+    passes: ({ gpus }, demand) => demand.gpus === null || gpus.pick(demand.gpus) !== null,
+    describe: ({ gpus }, demand) =>
+      demand.gpus === null
+        ? 'needs none'
+        : `needs ${wanted(demand.gpus)}: ${gpus.describe(demand.gpus)}`,
+  },
+  {
+    name: 'disk',
+    lasting: false,
+    passes: (node, demand) => demand.diskBytes <= node.diskFreeBytes,
+    describe: (node, demand) =>
+      `needs ${mebibytes(demand.diskBytes)} of disk, ${mebibytes(node.diskFreeBytes)} were free`,
+  },
+  {
+    name: 'volumes in use',
+    lasting: false,
+    passes: ({ volumes }, demand) => volumes?.inUse(demand.volumes) === undefined,
+    describe: ({ volumes }, demand) => {
+      const { name, taskId } = volumes?.inUse(demand.volumes) ?? {};
+      return name === undefined
+        ? 'no volume of it is in use'
+        : `task ${taskId} uses its volume ${name}`;
+    },
+  },
+  {
+    name: 'attempts',
+    lasting: false,
+    passes: (node) => node.attemptCount < limits.attemptsPerNodeMax,
+    describe: (node) => `runs ${node.attemptCount} of at most ${limits.attemptsPerNodeMax}`,
+  },
+];
+
+/** All that can be said of a node that has not said yet what it is. */
+export const rulesUnseen = rules.filter(({ name }) => name === 'node' || name === 'online');

@@ -1,0 +1,131 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import * as fc from '../../../../tests/support/properties.ts';
+import { limits } from '../../../lib/limits.ts';
+import { newRecord } from '../../testing/cluster.ts';
+import type { TaskRecord } from '../records.ts';
+import type { TaskSpec } from '../spec.ts';
+import { mayBecome } from '../states.ts';
+import { defaultTiming } from '../timing.ts';
+import { type AttemptEnd, afterAttempt } from './after-attempt.ts';
+
+function after(end: AttemptEnd, spec: Partial<TaskSpec> = {}, changes: Partial<TaskRecord> = {}) {
+  const record = { ...newRecord('t', spec), ...changes };
+  const { state, delayMs } = afterAttempt(record, end, 'why', defaultTiming);
+  return state === 'pending' ? `${state} ${delayMs}` : state;
+}
+
+test('a completed or cancelled attempt ends its task', () => {
+  assert.equal(after('completed', { max_retries: 3 }), 'completed');
+  assert.equal(after('cancelled', { max_retries: 3 }), 'cancelled');
+});
+
+test('without retries, failed and timeout end the task', () => {
+  assert.equal(after('failed'), 'failed');
+  assert.equal(after('timeout'), 'timeout');
+});
+
+test('a retry waits one second, or as long as the task says, and twice as long each time', () => {
+  assert.equal(after('failed', { max_retries: 9 }), 'pending 1000');
+  assert.equal(after('failed', { max_retries: 9 }, { retries: 4 }), 'pending 16000');
+  const spec = { max_retries: 9, retry_delay_ms: 10 };
+  assert.equal(after('timeout', spec, { retries: 2 }), 'pending 40');
+  assert.equal(after('failed', { max_retries: 1, retry_delay_ms: 0 }), 'pending 0');
+});
+
+test('work that is done is not repeated because its files are missing', () => {
+  const outcome = { exit_code: 0, execution_ms: 1, lacks_outputs: true };
+  assert.equal(after('failed', { max_retries: 9 }, { outcome }), 'failed');
+});
+
+test('no back-off is longer than the longest', () => {
+  assert.equal(after('failed', { max_retries: 100 }, { retries: 99 }), 'pending 3600000');
+});
+
+test('only the ends that retry_on names are retried', () => {
+  assert.equal(after('timeout', { max_retries: 1, retry_on: ['failed'] }), 'timeout');
+  assert.equal(after('failed', { max_retries: 1, retry_on: ['timeout'] }), 'failed');
+  assert.equal(after('failed', { max_retries: 1, retry_on: [] }), 'failed');
+});
+
+test('the last retry is the last', () => {
+  assert.equal(after('failed', { max_retries: 2 }, { retries: 1 }), 'pending 2000');
+  assert.equal(after('failed', { max_retries: 2 }, { retries: 2 }), 'failed');
+});
+
+test('a first loss is replaced at once, further ones and rejections back off', () => {
+  assert.equal(after('lost'), 'queued');
+  assert.equal(after('lost', {}, { losses: 1 }), 'pending 1000');
+  assert.equal(after('lost', {}, { losses: 4 }), 'pending 8000');
+  assert.equal(after('rejected', { retry_delay_ms: 0 }), 'pending 1000');
+  assert.equal(after('rejected', {}, { losses: 3 }), 'pending 8000');
+});
+
+test('losses do not count as retries', () => {
+  const next = afterAttempt(newRecord('t'), 'lost', 'why', defaultTiming);
+  assert.deepEqual([next.retries, next.losses], [0, 1]);
+  const failed = afterAttempt(newRecord('t', { max_retries: 1 }), 'failed', 'why', defaultTiming);
+  assert.deepEqual([failed.retries, failed.losses], [1, 0]);
+});
+
+test('too many losses fail the task and say why', () => {
+  const record = { ...newRecord('t'), losses: limits.lostAttemptsMax };
+  const next = afterAttempt(record, 'rejected', 'no driver', defaultTiming);
+  assert.equal(next.state, 'failed');
+  assert.equal(next.reason, 'given up after 21 lost or rejected attempts: no driver');
+});
+
+test('after a cancel nothing is tried again, and who cancelled is named', () => {
+  const record = { ...newRecord('t', { max_retries: 9 }), cancelReason: 'by ann' };
+  for (const end of ['failed', 'timeout', 'lost', 'rejected', 'cancelled'] as const) {
+    const next = afterAttempt(record, end, 'why', defaultTiming);
+    assert.deepEqual([next.state, next.reason], ['cancelled', 'by ann'], end);
+  }
+  assert.equal(afterAttempt(record, 'completed', null, defaultTiming).state, 'completed');
+});
+
+test('every outcome is a legal step, bounded in retries, losses and time', () => {
+  const ends = fc.constantFrom<AttemptEnd>(
+    'completed',
+    'failed',
+    'cancelled',
+    'timeout',
+    'rejected',
+    'lost',
+  );
+  const small = fc.nat({ max: 120 });
+  const step = fc.record({
+    end: ends,
+    retries: small,
+    losses: fc.nat({ max: limits.lostAttemptsMax }),
+    maxRetries: small,
+    delayMs: fc.nat({ max: limits.timeoutMsMax }),
+    isCancelled: fc.boolean(),
+    isRunning: fc.boolean(),
+  });
+  fc.assert(
+    fc.property(step, ({ end, retries, losses, maxRetries, delayMs, isCancelled, isRunning }) => {
+      const spec = { max_retries: maxRetries, retry_delay_ms: delayMs };
+      const cancelReason = isCancelled ? 'x' : null;
+      const record = { ...newRecord('t', spec), retries, losses, cancelReason };
+      const next = afterAttempt(record, end, 'why', defaultTiming);
+      assert.ok(mayBecome(isRunning ? 'running' : 'assigned', next.state));
+      assert.ok(next.retries <= Math.max(retries, maxRetries));
+      assert.ok(next.losses <= limits.lostAttemptsMax);
+      assert.ok(next.delayMs >= 0 && next.delayMs <= defaultTiming.retryDelayMaxMs);
+      if (next.state !== 'pending') assert.equal(next.delayMs, 0);
+    }),
+  );
+});
+
+test('a service begins again however it ended, ever slower, and is never given up', () => {
+  const service = { lifetime: 'service' } as const;
+  for (const end of ['completed', 'failed', 'timeout'] as const) {
+    assert.equal(after(end, service), 'pending 1000');
+    assert.equal(after(end, service, { retries: 1e6 }), 'pending 300000');
+  }
+  assert.equal(after('lost', service), 'queued');
+  assert.equal(after('lost', service, { losses: 1e6 }), 'pending 300000');
+  assert.equal(after('returned', service), 'queued');
+  assert.equal(after('completed', service, { cancelReason: 'enough' }), 'cancelled');
+});

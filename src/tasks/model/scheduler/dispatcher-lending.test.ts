@@ -1,0 +1,93 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { freelyLent, type LendingState } from '../../../cluster/lending/model/rules.ts';
+import { TestCluster } from '../../testing/cluster.ts';
+
+function lend(cluster: TestCluster, nodeId: string, of: Partial<LendingState> = {}): void {
+  const { reasons = [] } = of;
+  const data = {
+    is_open: reasons.length === 0,
+    reasons,
+    next_change_at: null,
+    cpus: 4,
+    memory_bytes: 2 ** 33,
+    rules: freelyLent,
+    ...of,
+  };
+  cluster.say(nodeId, { message_type: 'lending', data });
+}
+
+const atNight = { reasons: ['its owner lends it 19:00-07:00, next at 19:00'] };
+
+test('a task that only closed machines could run waits, and starts when one opens', () => {
+  const cluster = new TestCluster();
+  cluster.join('a');
+  lend(cluster, 'a', atNight);
+  assert.equal(cluster.dispatcher.refusal({ command: ['true'] }), null);
+  const id = cluster.add();
+  assert.equal(cluster.state(id), 'queued');
+  const [verdict] = cluster.dispatcher.explain(cluster.at.wallMs, { command: ['true'] }).nodes;
+  const blocker = verdict?.rules.find(({ pass }) => !pass);
+  assert.deepEqual([blocker?.rule, blocker?.detail], ['lending', atNight.reasons[0]]);
+  lend(cluster, 'a');
+  assert.equal(cluster.state(id), 'assigned');
+});
+
+test('a task that is returned starts elsewhere at once, and it costs none of its retries', () => {
+  const cluster = new TestCluster();
+  cluster.join('a');
+  const id = cluster.add();
+  cluster.start(id);
+  cluster.join('b');
+  for (let night = 0; night < 50; night++) {
+    const from = cluster.task(id).nodeId ?? '';
+    const to = from === 'a' ? 'b' : 'a';
+    lend(cluster, to);
+    lend(cluster, from, atNight);
+    cluster.end(id, 'returned');
+    const { state, nodeId, retries, losses } = cluster.task(id);
+    assert.deepEqual([state, nodeId, retries, losses], ['assigned', to, 0, 0]);
+  }
+});
+
+test('what is lent can grow and shrink, and what runs keeps what it has', () => {
+  const cluster = new TestCluster();
+  cluster.join('a', { cpus: 4 });
+  const large = { resources: { cpus: 3 } };
+  const running = cluster.add(large);
+  lend(cluster, 'a', { cpus: 1 });
+  const waiting = cluster.add();
+  assert.deepEqual([cluster.state(running), cluster.state(waiting)], ['assigned', 'queued']);
+  lend(cluster, 'a', { cpus: 4 });
+  assert.equal(cluster.state(waiting), 'assigned');
+});
+
+test('that a machine opens or closes is told once, with the cause', () => {
+  const cluster = new TestCluster();
+  cluster.join('a');
+  cluster.dispatcher.takeNews();
+  lend(cluster, 'a', atNight);
+  lend(cluster, 'a', { reasons: [...atNight.reasons, 'it is hot'] });
+  lend(cluster, 'a');
+  lend(cluster, 'a', { cpus: 1 });
+  assert.deepEqual(
+    cluster.dispatcher.takeNews().map(({ to, cause }) => [to, cause]),
+    [
+      ['withheld', atNight.reasons[0]],
+      ['lent', 'its owner lends it'],
+    ],
+  );
+});
+
+test('a task that stands still on a machine says so', () => {
+  const cluster = new TestCluster();
+  cluster.join('a');
+  const id = cluster.add();
+  cluster.start(id);
+  const rules = { ...freelyLent, when_closed: 'pause' } as const;
+  lend(cluster, 'a', { reasons: ['somebody uses it'], rules });
+  assert.equal(cluster.task(id).reason, 'paused: somebody uses it');
+  lend(cluster, 'a', { rules });
+  assert.equal(cluster.task(id).reason, null);
+  assert.equal(cluster.state(id), 'running');
+});

@@ -1,0 +1,229 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { newRecord, TestCluster } from '../../testing/cluster.ts';
+
+function runningOn(nodes: readonly string[], spec: Parameters<TestCluster['add']>[0] = {}) {
+  const cluster = new TestCluster();
+  for (const node of nodes) cluster.join(node);
+  const id = cluster.add(spec);
+  cluster.start(id);
+  return { cluster, id, where: () => [cluster.state(id), cluster.task(id).attempt] };
+}
+
+test('a restarted controller waits 45 s for its workers before it calls anything lost', () => {
+  for (const spec of [{}, { replace_after_ms: 1000 }]) {
+    const { cluster, where } = runningOn(['a'], spec);
+    cluster.restart(3_600_000);
+    cluster.advance(44_999);
+    assert.deepEqual(where(), ['running', 1]);
+    cluster.advance(1);
+    assert.deepEqual(where(), ['queued', 1]);
+  }
+});
+
+test('a restarted controller waits 55 s for exclusive work, and without end under wait', () => {
+  const exclusive = runningOn(['a'], { on_disconnect: 'exclusive' });
+  exclusive.cluster.restart();
+  exclusive.cluster.advance(54_999);
+  assert.deepEqual(exclusive.where(), ['running', 1]);
+  exclusive.cluster.advance(1);
+  assert.deepEqual(exclusive.where(), ['queued', 1]);
+  const wait = runningOn(['a'], { on_disconnect: 'wait' });
+  wait.cluster.restart();
+  wait.cluster.advance(3_600_000);
+  assert.deepEqual(wait.where(), ['running', 1]);
+});
+
+test('after a restart, workers go on with what they run and the queue with what waits', () => {
+  const { cluster, id, where } = runningOn(['a']);
+  const second = cluster.add({ resources: { cpus: 4 } });
+  cluster.restart(10_000);
+  assert.equal(cluster.reserved('a'), 1000);
+  assert.equal(cluster.state(second), 'queued');
+  cluster.register('a', { attempts: [{ task_id: id, attempt: 1, state: 'running' }] });
+  assert.deepEqual(where(), ['running', 1]);
+  cluster.end(id);
+  assert.deepEqual(where(), ['completed', 1]);
+  assert.equal(cluster.state(second), 'assigned');
+});
+
+test('history knows after a restart, too, when an attempt was given to its node', () => {
+  const cluster = new TestCluster();
+  const id = cluster.add();
+  cluster.advance(60_000);
+  cluster.join('a');
+  const assignedAt = cluster.at.wallMs;
+  assert.equal(cluster.state(id), 'assigned');
+  cluster.restart(10_000);
+  cluster.register('a', { attempts: [{ task_id: id, attempt: 1, state: 'running' }] });
+  cluster.end(id);
+  assert.equal(cluster.attempts.at(-1)?.assignedAt, assignedAt);
+});
+
+test('a back-off goes on after a restart', () => {
+  const { cluster, id } = runningOn(['a'], { max_retries: 2, retry_delay_ms: 100_000 });
+  cluster.end(id, 'failed');
+  cluster.restart(30_000);
+  cluster.register('a');
+  cluster.advanceWith(['a'], 69_999);
+  assert.equal(cluster.state(id), 'pending');
+  cluster.advance(1);
+  assert.equal(cluster.state(id), 'assigned');
+});
+
+test('a back-off that began while the clock was ahead is no longer for that after a restart', () => {
+  const kinds = [
+    [{ max_retries: 2, retry_delay_ms: 5000 }, ['failed'], 5000],
+    [{}, ['lost', 'lost'], 2000],
+    [{ lifetime: 'service' }, ['failed'], 1000],
+  ] as const;
+  for (const [spec, ends, waitMs] of kinds) {
+    const { cluster, id } = runningOn(['a'], spec);
+    for (const end of ends) cluster.end(id, end);
+    cluster.stored.set(id, { ...cluster.task(id), notBefore: cluster.at.wallMs + 86_400_000 });
+    cluster.restart();
+    cluster.register('a');
+    cluster.advanceWith(['a'], waitMs - 1);
+    assert.equal(cluster.state(id), 'pending');
+    cluster.advance(1);
+    assert.equal(cluster.state(id), 'assigned');
+  }
+});
+
+test('work of a node that was removed is lost at the restart, exclusive work after 55 s', () => {
+  for (const spec of [{}, { on_disconnect: 'exclusive' } as const]) {
+    const { cluster, where } = runningOn(['a', 'b'], spec);
+    cluster.members.delete('a');
+    cluster.restart();
+    cluster.advance(spec.on_disconnect ? 54_999 : 0);
+    assert.deepEqual(where(), [spec.on_disconnect ? 'running' : 'queued', 1]);
+    cluster.advance(1);
+    assert.deepEqual(where(), ['queued', 1]);
+    assert.equal(cluster.dispatcher.node('a'), undefined);
+  }
+});
+
+test('an attempt of an earlier controller has a whole time of assignment in history', () => {
+  const { cluster, id } = runningOn(['a']);
+  const startedAt = cluster.task(id).startedAt;
+  cluster.restart(5000);
+  cluster.register('a', { attempts: [{ task_id: id, attempt: 1, state: 'running' }] });
+  cluster.end(id);
+  assert.equal(cluster.attempts[0]?.assignedAt, startedAt);
+});
+
+test('submissions of a batch that was not stored never happened', () => {
+  const cluster = new TestCluster();
+  cluster.join('a');
+  const id = cluster.submit();
+  cluster.failCommit();
+  assert.equal(cluster.dispatcher.task(id), undefined);
+  assert.equal(cluster.dispatcher.activeCount, 0);
+  assert.equal(cluster.reserved('a'), 0);
+  assert.deepEqual(cluster.sent(), []);
+  assert.equal(cluster.stored.size, 0);
+  const next = cluster.add({ resources: { cpus: 4 } });
+  assert.equal(cluster.state(next), 'assigned');
+});
+
+test('everything else of a batch that was not stored comes again, once', () => {
+  const cluster = new TestCluster();
+  cluster.join('a');
+  const done = cluster.add();
+  const cancelled = cluster.add({ requirements: { tags: ['none'] } });
+  cluster.sent();
+  const data = { task_id: done, attempt: 1, status: 'completed', execution_time: 0 } as const;
+  const result = { exit_code: 0, execution_ms: 0 };
+  const batches = [];
+  cluster.handle({ type: 'cancel', taskId: cancelled, reason: 'x' });
+  cluster.handle({
+    type: 'message',
+    nodeId: 'a',
+    session: 1,
+    message: {
+      message_type: 'task_result',
+      sender_id: 'a',
+      target_id: 'c',
+      message_id: 'r',
+      timestamp: '',
+      data: { ...data, result },
+    },
+  });
+  for (let round = 0; round < 3; round++) {
+    const batch = cluster.dispatcher.drain(cluster.at);
+    batches.push(batch);
+    cluster.dispatcher.undrain(batch);
+  }
+  assert.deepEqual(batches[0], batches[1]);
+  assert.deepEqual(batches[1], batches[2]);
+  assert.deepEqual(cluster.sent(), ['a: ack r']);
+  assert.deepEqual([cluster.state(done), cluster.state(cancelled)], ['completed', 'cancelled']);
+  assert.equal(cluster.attempts.length, 1);
+  assert.deepEqual(cluster.sent(), []);
+});
+
+test('what happened to a submission while it was being stored leaves no trace if that fails', () => {
+  const changes: readonly ((cluster: TestCluster, id: string) => void)[] = [
+    (cluster, id) => cluster.handle({ type: 'cancel', taskId: id, reason: 'x' }),
+    (cluster) => cluster.handle({ type: 'remove', nodeId: 'a' }),
+    (cluster) => cluster.handle({ type: 'disconnect', nodeId: 'a', session: 1 }),
+    (cluster) => cluster.advance(0),
+  ];
+  for (const change of changes) {
+    const cluster = new TestCluster();
+    cluster.join('a');
+    const id = cluster.submit();
+    const batch = cluster.dispatcher.drain(cluster.at);
+    change(cluster, id);
+    cluster.dispatcher.undrain(batch);
+    assert.deepEqual(
+      cluster.sent().filter((sent) => sent.includes('assign')),
+      [],
+    );
+    assert.equal(cluster.stored.size, 0);
+    assert.deepEqual(cluster.attempts, []);
+    assert.equal(cluster.dispatcher.activeCount, 0);
+    assert.equal(cluster.reserved('a') ?? 0, 0);
+  }
+});
+
+test('an assignment that was given up while it was being stored is not sent', () => {
+  const cluster = new TestCluster();
+  cluster.join('a');
+  cluster.submit();
+  const { sends } = cluster.dispatcher.drain(cluster.at);
+  assert.deepEqual(
+    sends.map((send) => cluster.dispatcher.isCurrent(send)),
+    [true],
+  );
+  cluster.handle({ type: 'remove', nodeId: 'a' });
+  assert.deepEqual(
+    sends.map((send) => cluster.dispatcher.isCurrent(send)),
+    [false],
+  );
+});
+
+test('a record that was submitted is not changed by what comes after a failed commit', () => {
+  const cluster = new TestCluster();
+  const record = newRecord('01aaaaaaaaaaaaaaaaaa');
+  cluster.handle({ type: 'submit', tasks: [record] });
+  cluster.failCommit();
+  cluster.join('a');
+  assert.equal(record.attempt, 0);
+  assert.equal(record.nodeId, null);
+});
+
+test('a node that has not come back yet is away, and nothing else is said against it', () => {
+  const cluster = new TestCluster();
+  for (const id of ['a', 'b']) cluster.join(id);
+  cluster.restart();
+  const why = (node?: string) => {
+    const spec = { command: ['x'], ...(node !== undefined && { requirements: { node } }) };
+    return cluster.dispatcher.explain(cluster.at.wallMs, spec).summary;
+  };
+  assert.equal(why(), 'name-a, name-b are away');
+  assert.equal(why('name-a'), 'name-a is away');
+  cluster.register('b');
+  cluster.add({ resources: { cpus: 4 } });
+  assert.match(why(), /^name-a is away; all 4 CPUs of name-b are reserved/);
+});

@@ -1,0 +1,264 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { failure, newRecord, success, TestCluster } from '../../testing/cluster.ts';
+
+test('a task is stored, assigned, runs and completes', () => {
+  const cluster = new TestCluster();
+  cluster.join('a');
+  const id = cluster.submit();
+  assert.equal(cluster.dispatcher.task(id)?.state, 'queued');
+  assert.deepEqual(cluster.sent(), [`a: assign ${id}/1`]);
+  assert.equal(cluster.state(id), 'assigned');
+  cluster.accept(id);
+  assert.equal(cluster.state(id), 'assigned');
+  cluster.start(id);
+  assert.equal(cluster.state(id), 'running');
+  assert.equal(cluster.task(id).startedAt, cluster.at.wallMs);
+  cluster.nowMs += 500;
+  const stdout = { size_bytes: 2, tail_base64: 'aGk=' };
+  cluster.end(id, 'completed', { ...success, execution_ms: 500, stdout });
+  assert.deepEqual(cluster.sent(), [`a: ack ${id}/1/result`]);
+  const task = cluster.task(id);
+  assert.deepEqual([task.state, task.nodeId, task.attempt], ['completed', 'a', 1]);
+  assert.equal(task.endedAt, cluster.at.wallMs);
+  assert.equal(task.outcome?.stdout?.tail_base64, 'aGk=');
+  assert.equal(cluster.dispatcher.activeCount, 0);
+  assert.equal(cluster.reserved('a'), 0);
+});
+
+test('history keeps the facts of the last attempt and leaves its output to the task', () => {
+  const cluster = new TestCluster();
+  cluster.join('a');
+  const id = cluster.add({ max_retries: 1 });
+  const outputs = [{ path: 'out', sha256: 'a'.repeat(64), size_bytes: 1 }];
+  const outcome = { ...failure, stdout: { size_bytes: 2, tail_base64: 'aGk=' }, outputs };
+  cluster.end(id, 'failed', outcome);
+  // Hundreds of thousands may wait to run again, and all of them are in memory.
+  assert.deepEqual([cluster.state(id), cluster.task(id).outcome], ['pending', failure]);
+  cluster.advance(1000);
+  cluster.end(id, 'failed', outcome);
+  const [first, last] = cluster.attempts;
+  assert.equal(first?.outcome?.stdout?.tail_base64, 'aGk=');
+  assert.equal(last?.outcome?.exit_code, 1);
+  assert.equal(last?.outcome?.stdout, undefined);
+  assert.equal(cluster.task(id).outcome?.stdout?.tail_base64, 'aGk=');
+});
+
+test('the result may come before the news of the start', () => {
+  const cluster = new TestCluster();
+  cluster.join('a');
+  const id = cluster.add();
+  cluster.nowMs += 1000;
+  cluster.end(id, 'completed', { ...success, execution_ms: 400.7 });
+  assert.equal(cluster.state(id), 'completed');
+  assert.equal(cluster.task(id).startedAt, cluster.at.wallMs - 401);
+});
+
+test('a task ended when its attempt did, not when that was heard of', () => {
+  const cluster = new TestCluster();
+  cluster.join('a');
+  const id = cluster.add();
+  cluster.start(id);
+  const startedAt = cluster.at.wallMs;
+  cluster.disconnect('a');
+  cluster.restart(20_000);
+  cluster.register('a', { attempts: [{ task_id: id, attempt: 1, state: 'ended' }] });
+  cluster.end(id, 'completed', { ...success, execution_ms: 3000 });
+  assert.equal(cluster.task(id).endedAt, startedAt + 3000);
+  assert.equal(cluster.attempts.at(-1)?.endedAt, startedAt + 3000);
+});
+
+test('an outcome stands in the task until its next attempt', () => {
+  const cluster = new TestCluster();
+  cluster.join('a');
+  const id = cluster.add({ max_retries: 1 });
+  cluster.end(id, 'failed');
+  assert.equal(cluster.task(id).outcome?.exit_code, 1);
+  cluster.advance(1000);
+  assert.deepEqual([cluster.state(id), cluster.task(id).outcome], ['assigned', null]);
+});
+
+test('while it is tried again, it is known how the attempt before ended', () => {
+  const cluster = new TestCluster();
+  cluster.join('a');
+  const id = 'web-1';
+  const task = { ...newRecord(id, { lifetime: 'service' }), group: { id: 'web', generation: 1 } };
+  cluster.handle({ type: 'submit', tasks: [task] });
+  cluster.commit();
+  const endedBefore = () => [...cluster.dispatcher.membersOf('web')][0]?.endedBefore;
+  assert.equal(endedBefore(), null);
+  const stderr = { size_bytes: 8, tail_base64: Buffer.from('a\nno db\n').toString('base64') };
+  cluster.end(id, 'failed', { ...failure, stderr });
+  cluster.advance(1000);
+  assert.deepEqual([cluster.state(id), cluster.task(id).reason], ['assigned', null]);
+  assert.equal(endedBefore(), 'it ended with status 1: no db');
+  cluster.reject(id, 'there is no such image');
+  cluster.advance(10_000);
+  assert.equal(endedBefore(), 'there is no such image');
+});
+
+test('a node that lies about its execution time cannot put the start before the assignment', () => {
+  const cluster = new TestCluster();
+  cluster.join('a');
+  const id = cluster.add();
+  const assignedAt = cluster.at.wallMs;
+  cluster.nowMs += 50;
+  cluster.end(id, 'completed', { ...success, execution_ms: 1e300 });
+  assert.equal(cluster.task(id).startedAt, assignedAt);
+});
+
+test('a result that comes again is acknowledged and changes nothing', () => {
+  const cluster = new TestCluster();
+  cluster.join('a');
+  const id = cluster.add();
+  cluster.end(id);
+  cluster.sent();
+  cluster.end(id, 'failed');
+  assert.deepEqual(cluster.sent(), [`a: ack ${id}/1/result`]);
+  assert.equal(cluster.state(id), 'completed');
+  assert.equal(cluster.attempts.length, 1);
+});
+
+test('a result of an older epoch, or from another node, is refused and acknowledged', () => {
+  const cluster = new TestCluster();
+  cluster.join('a');
+  cluster.join('b');
+  const id = cluster.add({ max_retries: 1 });
+  cluster.end(id, 'failed');
+  cluster.advance(1000);
+  assert.equal(cluster.task(id).attempt, 2);
+  const data = { task_id: id, status: 'completed', execution_time: 1, result: success } as const;
+  cluster.say('a', { message_type: 'task_result', data: { ...data, attempt: 1 } });
+  const other = cluster.task(id).nodeId === 'a' ? 'b' : 'a';
+  cluster.say(other, { message_type: 'task_result', data: { ...data, attempt: 2 } });
+  assert.equal(cluster.state(id), 'assigned');
+  cluster.say(other, {
+    message_type: 'task_progress',
+    data: { task_id: id, attempt: 2, started_at: 1 },
+  });
+  assert.equal(cluster.state(id), 'assigned');
+  assert.ok(cluster.sent().includes(`${other}: stale SIGKILL ${id}/2`));
+});
+
+test('a failed attempt is retried after a back-off that doubles, as often as allowed', () => {
+  const cluster = new TestCluster();
+  cluster.join('a');
+  const id = cluster.add({ max_retries: 3, retry_delay_ms: 2000 });
+  for (const waitMs of [2000, 4000, 8000]) {
+    cluster.end(id, 'failed');
+    assert.equal(cluster.state(id), 'pending');
+    assert.equal(cluster.task(id).notBefore, cluster.at.wallMs + waitMs);
+    assert.equal(cluster.reserved('a'), 0);
+    cluster.advance(waitMs - 1);
+    assert.equal(cluster.state(id), 'pending');
+    cluster.advance(1);
+    assert.equal(cluster.state(id), 'assigned');
+    assert.equal(cluster.task(id).notBefore, null);
+    cluster.heartbeat('a');
+  }
+  cluster.end(id, 'failed');
+  const task = cluster.task(id);
+  assert.deepEqual([task.state, task.attempt, task.retries], ['failed', 4, 3]);
+  assert.deepEqual(
+    cluster.attempts.map(({ attempt, state }) => [attempt, state]),
+    [
+      [1, 'failed'],
+      [2, 'failed'],
+      [3, 'failed'],
+      [4, 'failed'],
+    ],
+  );
+});
+
+test('a rejected attempt backs off, does not count as a retry, and is placed again', () => {
+  const cluster = new TestCluster();
+  cluster.join('a');
+  const id = cluster.add({ retry_delay_ms: 0 });
+  cluster.reject(id, 'its CPUs are in use');
+  const task = cluster.task(id);
+  assert.deepEqual([task.state, task.retries, task.losses], ['pending', 0, 1]);
+  assert.equal(task.reason, 'its CPUs are in use');
+  cluster.advance(1000);
+  assert.deepEqual([cluster.state(id), cluster.task(id).attempt], ['assigned', 2]);
+});
+
+test('an assignment that its node could not read counts as rejected', () => {
+  const cluster = new TestCluster();
+  cluster.join('a');
+  const id = cluster.add();
+  const data = {
+    original_message_id: `${id}/1/assign`,
+    code: 'BAD_MESSAGE',
+    message: 'unreadable',
+  };
+  cluster.say('a', { message_type: 'error', data: { ...data, original_message_id: 'x' } });
+  cluster.say('a', { message_type: 'error', data: { code: 'X', message: '' } });
+  assert.equal(cluster.state(id), 'assigned');
+  cluster.say('a', { message_type: 'error', data });
+  assert.equal(cluster.state(id), 'pending');
+  assert.equal(cluster.attempts[0]?.state, 'rejected');
+});
+
+test('after 20 lost or rejected attempts the next one fails the task and says so', () => {
+  const cluster = new TestCluster();
+  cluster.join('a');
+  const id = cluster.add();
+  for (let losses = 1; losses <= 20; losses++) {
+    cluster.reject(id, 'never');
+    assert.equal(cluster.task(id).losses, losses);
+    cluster.advanceWith(['a'], 3_600_000);
+  }
+  assert.equal(cluster.task(id).attempt, 21);
+  cluster.reject(id, 'never');
+  assert.equal(cluster.state(id), 'failed');
+  assert.equal(cluster.task(id).reason, 'given up after 21 lost or rejected attempts: never');
+});
+
+test('an assignment that was not accepted is sent again every ten seconds', () => {
+  const cluster = new TestCluster();
+  cluster.join('a');
+  const id = cluster.add();
+  cluster.sent();
+  cluster.advanceWith(['a'], 9000);
+  assert.ok(!cluster.sent().includes(`a: assign ${id}/1`));
+  cluster.advanceWith(['a'], 1000);
+  assert.ok(cluster.sent().includes(`a: assign ${id}/1`));
+  cluster.accept(id);
+  cluster.advanceWith(['a'], 30_000);
+  assert.ok(!cluster.sent().includes(`a: assign ${id}/1`));
+});
+
+test('heartbeats are answered at once, before anything is stored', () => {
+  const cluster = new TestCluster();
+  cluster.join('a');
+  cluster.handle({
+    type: 'message',
+    nodeId: 'a',
+    session: 1,
+    message: {
+      message_type: 'heartbeat',
+      sender_id: 'a',
+      target_id: 'c',
+      message_id: 'beat-1',
+      timestamp: '',
+      data: { system_metrics: {}, status: 'online', active_tasks: 0, last_activity: null },
+    },
+  });
+  const { promptSends, sends } = cluster.dispatcher.drain(cluster.at);
+  assert.deepEqual(sends, []);
+  assert.deepEqual(
+    promptSends.map(({ draft }) => draft.reply_to),
+    ['beat-1'],
+  );
+});
+
+test('the current record is readable while the task is active', () => {
+  const cluster = new TestCluster();
+  const id = cluster.submit({ name: 'x' });
+  assert.deepEqual(
+    [...cluster.dispatcher.activeTasks()].map((task) => task.id),
+    [id],
+  );
+  assert.equal(cluster.dispatcher.activeCount, 1);
+  assert.equal(cluster.dispatcher.wakeAt(), null);
+});

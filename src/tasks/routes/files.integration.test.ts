@@ -1,0 +1,348 @@
+import assert from 'node:assert/strict';
+import { createHash, randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { readdir, readFile } from 'node:fs/promises';
+import { PassThrough, Readable } from 'node:stream';
+import { test } from 'node:test';
+import { connect } from 'node:tls';
+import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
+import { startCluster } from '../../daemon/testing/setup.ts';
+import { TestWorker } from '../../daemon/testing/worker.ts';
+import { limits } from '../../lib/limits.ts';
+import { createSystemClock } from '../../lib/system/clock.ts';
+import type { TaskView } from '../api/tasks.ts';
+import { StdinSpool } from '../controller/stdin-spool.ts';
+import { isTerminal } from '../model/states.ts';
+
+const { cluster, client } = await startCluster();
+const key = await cluster.key('operator');
+const worker = new TestWorker(cluster, await cluster.join('nas'));
+const stranger = new TestWorker(cluster, await cluster.join('other'), { drivers: [] });
+
+const hashOf = (bytes: Buffer) => createHash('sha256').update(bytes).digest('hex');
+const disk = { isDiskLow: false, take() {}, release() {} };
+const sender = { account: 'local', isBounded: false };
+const blobPath = (sha256: string) => `/api/v1/blobs/${sha256}`;
+
+async function submit(spec: object): Promise<string> {
+  const answer = await client.call('POST', '/api/v1/tasks', {
+    key,
+    json: { command: ['x'], ...spec },
+  });
+  assert.equal(answer.status, 201, answer.text);
+  return (answer.json.data as TaskView).id;
+}
+
+test('a file goes up once and comes down the same, for people and nodes', async () => {
+  const bytes = randomBytes(300_000);
+  const path = blobPath(hashOf(bytes));
+  assert.equal((await client.call('HEAD', path, { key })).status, 404);
+  const first = await client.call('PUT', path, { key, body: bytes });
+  assert.deepEqual([first.status, first.json.data], [201, { size_bytes: 300_000 }]);
+  const again = await worker.http.call('PUT', path, { body: Readable.from([bytes]) });
+  assert.equal(again.status, 200);
+  const seen = await client.call('HEAD', path, { key });
+  assert.deepEqual([seen.status, seen.headers['content-length'], seen.text], [200, '300000', '']);
+  const response = await worker.http.open('GET', path);
+  assert.deepEqual(Buffer.from(await response.body.arrayBuffer()), bytes);
+});
+
+test('an empty file is a file', async () => {
+  const path = blobPath(hashOf(Buffer.alloc(0)));
+  assert.equal((await client.call('PUT', path, { key })).status, 201);
+  assert.equal((await client.call('GET', path, { key })).text, '');
+});
+
+test('a file whose bytes have another hash is refused', async () => {
+  const path = blobPath('0'.repeat(64));
+  const answer = await client.call('PUT', path, { key, body: randomBytes(100_000) });
+  assert.equal(answer.status, 400);
+  assert.match(answer.text, /do not have the hash/);
+  assert.equal((await client.call('GET', path, { key })).status, 404);
+});
+
+test('an upload that is cut off leaves nothing', async () => {
+  const body = new PassThrough();
+  const gone = new AbortController();
+  const upload = client.call('PUT', blobPath('1'.repeat(64)), { key, body, signal: gone.signal });
+  body.write('half');
+  gone.abort();
+  await assert.rejects(upload);
+  const incoming = () => readdir(`${cluster.home}/blobs/incoming`);
+  while ((await incoming()).length > 0) await client.call('GET', '/health');
+});
+
+test('an input must be here, with its size, before a task can name it', async () => {
+  const bytes = Buffer.from('input');
+  const sha256 = hashOf(bytes);
+  const json = { command: ['x'], inputs: [{ path: 'a/b', sha256, size_bytes: 5 }] };
+  const early = await client.call('POST', '/api/v1/tasks', { key, json });
+  assert.equal(early.status, 400);
+  await client.call('PUT', blobPath(sha256), { key, body: bytes });
+  const wrongSize = { ...json, inputs: [{ path: 'a/b', sha256, size_bytes: 6 }] };
+  const refused = await client.call('POST', '/api/v1/tasks', { key, json: wrongSize });
+  assert.match(refused.text, /it has 5 bytes, the task says 6/);
+  const id = await submit({ inputs: json.inputs });
+  worker.end(await worker.run());
+  assert.equal((await client.call('GET', `/api/v1/tasks/${id}/wait`, { key })).status, 200);
+});
+
+test('outputs are downloaded by their path, and looked at without reading them', async () => {
+  const bytes = Buffer.from('result');
+  const sha256 = hashOf(bytes);
+  const id = await submit({ outputs: ['out/*'] });
+  const running = await worker.run();
+  await worker.http.call('PUT', blobPath(sha256), { body: bytes });
+  worker.end(running, { outputs: [{ path: 'out/ä b%.txt', sha256, size_bytes: 6 }] });
+  await client.call('GET', `/api/v1/tasks/${id}/wait`, { key });
+  const path = `/api/v1/tasks/${id}/outputs/out/${encodeURIComponent('ä b%.txt')}`;
+  const answer = await client.call('GET', path, { key });
+  assert.deepEqual([answer.status, answer.text], [200, 'result']);
+  assert.equal(answer.headers['content-disposition'], 'attachment');
+  const { status, headers } = await client.call('HEAD', path, { key });
+  assert.deepEqual([status, headers['content-length']], [200, '6']);
+  for (const wrong of ['out/none', '..%2f..%2fetc%2fpasswd', '', 'out']) {
+    const missing = await client.call('GET', `/api/v1/tasks/${id}/outputs/${wrong}`, { key });
+    assert.equal(missing.status, 404, wrong);
+  }
+});
+
+function sendStdin(id: string, body: Readable | string) {
+  return client.call('PUT', `/api/v1/tasks/${id}/stdin`, { key, body });
+}
+
+function readStdin({ task_id: id, attempt }: { task_id: string; attempt: number }, by = worker) {
+  return by.http.open('GET', `/internal/tasks/${id}/stdin?attempt=${attempt}`);
+}
+
+async function stateOf(id: string): Promise<TaskView> {
+  return (await client.call('GET', `/api/v1/tasks/${id}/wait?timeout_ms=5000`, { key })).json.data;
+}
+
+test('stdin reaches the node while it is sent, and its end with it', async () => {
+  const id = await submit({ stdin: 'stream' });
+  const body = new PassThrough();
+  const sent = sendStdin(id, body);
+  const running = await worker.run();
+  const response = await readStdin(running);
+  const pieces = response.body[Symbol.asyncIterator]();
+  body.write('one ');
+  assert.equal(String((await pieces.next()).value), 'one ');
+  body.end('two');
+  assert.equal(String((await pieces.next()).value), 'two');
+  assert.equal((await pieces.next()).done, true);
+  assert.deepEqual((await sent).json.data, { size_bytes: 7 });
+  worker.end(running);
+  assert.equal((await stateOf(id)).state, 'completed');
+  while ((await readdir(`${cluster.home}/stdin`)).length > 0) await client.call('GET', '/health');
+});
+
+test('a retry reads stdin again from the start', async () => {
+  const id = await submit({ stdin: 'stream', max_retries: 1, retry_delay_ms: 0 });
+  assert.equal((await sendStdin(id, 'again')).status, 200);
+  const first = await worker.run();
+  assert.equal(await (await readStdin(first)).body.text(), 'again');
+  worker.end(first, { exit_code: 1 }, 'failed');
+  const second = await worker.run();
+  assert.equal(await (await readStdin(second)).body.text(), 'again');
+  assert.equal((await readStdin(first)).statusCode, 403);
+  worker.end(second);
+  assert.equal((await stateOf(id)).state, 'completed');
+});
+
+test('empty stdin is an end at once', async () => {
+  const id = await submit({ stdin: 'stream' });
+  assert.deepEqual((await sendStdin(id, Readable.from([]))).json.data, { size_bytes: 0 });
+  const running = await worker.run();
+  assert.equal(await (await readStdin(running)).body.text(), '');
+  worker.end(running);
+});
+
+test('a stdin that breaks off cancels the task and says so', async () => {
+  const id = await submit({ stdin: 'stream' });
+  const gone = new AbortController();
+  const body = new PassThrough();
+  const sent = client.call('PUT', `/api/v1/tasks/${id}/stdin`, { key, body, signal: gone.signal });
+  const running = await worker.run();
+  const response = await readStdin(running);
+  const pieces = response.body[Symbol.asyncIterator]();
+  body.write('half of');
+  await pieces.next();
+  gone.abort();
+  await assert.rejects(sent);
+  // The node must not take this for the end of the input.
+  await assert.rejects(pieces.next());
+  await worker.next('task_cancel');
+  worker.end(running, { exit_code: null, signal: 'SIGTERM' }, 'cancelled');
+  const task = await stateOf(id);
+  assert.equal(task.state, 'cancelled');
+  assert.match(task.reason ?? '', /its stdin was cut off/);
+});
+
+test('when the task ends first, a sender that waits is told', async () => {
+  const id = await submit({ stdin: 'stream' });
+  const body = new PassThrough();
+  const sent = sendStdin(id, body);
+  body.write('never read');
+  const running = await worker.run();
+  worker.end(running);
+  const answer = await sent;
+  assert.equal(answer.status, 409);
+  assert.match(answer.text, /ended before its stdin/);
+  body.destroy();
+});
+
+test('after an early refusal the connection takes the next request', async () => {
+  const id = await submit({ stdin: 'stream' });
+  const socket = connect({ port: cluster.door.port, host: '127.0.0.1', rejectUnauthorized: false });
+  await once(socket, 'secureConnect');
+  const head = `host: x\r\nauthorization: Bearer ${key}\r\n`;
+  socket.write(
+    `PUT /api/v1/tasks/${id}/stdin HTTP/1.1\r\n${head}transfer-encoding: chunked\r\n\r\n4\r\nsome\r\n`,
+  );
+  worker.end(await worker.run());
+  const [refusal] = (await once(socket, 'data')) as [Buffer];
+  assert.match(refusal.toString(), /^HTTP\/1.1 409 /);
+  socket.write(`4\r\nmore\r\n0\r\n\r\nGET /api/v1/status HTTP/1.1\r\n${head}\r\n`);
+  const [answer] = (await once(socket, 'data')) as [Buffer];
+  assert.match(answer.toString(), /^HTTP\/1.1 200 /);
+  socket.destroy();
+});
+
+test('a sender that is far ahead is held back until the node reads', async () => {
+  const id = await submit({ stdin: 'stream' });
+  let produced = 0;
+  const paused = Promise.withResolvers<void>();
+  let watchdog: NodeJS.Timeout | undefined;
+  const total = limits.stdinAheadBytesMax + (48 << 20);
+  const body = new Readable({
+    highWaterMark: 1 << 20,
+    read() {
+      clearTimeout(watchdog);
+      watchdog = setTimeout(() => paused.resolve(), 300);
+      const size = Math.min(1 << 20, total - produced);
+      produced += size;
+      this.push(size === 0 ? null : Buffer.alloc(size, 1));
+    },
+  });
+  const sent = sendStdin(id, body);
+  await paused.promise;
+  assert.ok(produced < total - (16 << 20), `${produced} were taken`);
+  const running = await worker.run();
+  let read = 0;
+  for await (const piece of (await readStdin(running)).body) read += piece.length;
+  assert.equal(read, total);
+  assert.deepEqual((await sent).json.data, { size_bytes: total });
+  worker.end(running);
+  await stateOf(id);
+});
+
+test('stdin can be sent once, to tasks that read it, and read by their node', async () => {
+  const plain = await submit({});
+  assert.equal((await sendStdin(plain, 'x')).status, 409);
+  worker.end(await worker.run());
+  const id = await submit({ stdin: 'stream' });
+  assert.equal((await sendStdin(id, 'x')).status, 200);
+  const twice = await sendStdin(id, 'y');
+  assert.equal(twice.status, 409);
+  assert.match(twice.text, /already sent/);
+  const running = await worker.run();
+  assert.equal((await readStdin(running, stranger)).statusCode, 403);
+  assert.equal((await readStdin({ ...running, attempt: 2 })).statusCode, 403);
+  worker.end(running);
+  await stateOf(id);
+  assert.equal((await sendStdin(id, 'z')).status, 409);
+});
+
+test('after a restart a whole stdin is there, and a broken one cancels its task', async () => {
+  const folder = `${cluster.home}/restart`;
+  const earlier = new StdinSpool(folder, cluster.queue, createSystemClock(), disk);
+  await earlier.start();
+  const parked = { stdin: 'stream', queue_if_unsatisfiable: true, requirements: { node: 'none' } };
+  const whole = await submit(parked);
+  const broken = await submit(parked);
+  await earlier.write(whole, Readable.from([Buffer.from('kept')]), sender);
+  const half = new PassThrough();
+  const writing = earlier.write(broken, half, sender);
+  half.write('lost');
+  // Of a stream of which nothing had come, nothing is broken.
+  const hasCome = () => readFile(`${folder}/${broken}`, 'utf8').catch(() => '');
+  while ((await hasCome()) === '') await new Promise(setImmediate);
+  await earlier.stop();
+  await assert.rejects(writing, { code: 'UNAVAILABLE' });
+  const later = new StdinSpool(folder, cluster.queue, createSystemClock(), disk);
+  await later.start();
+  const pieces = await Array.fromAsync(later.read(whole, new AbortController().signal));
+  assert.equal(Buffer.concat(pieces).toString(), 'kept');
+  const task = await cluster.queue.task(broken);
+  assert.ok(task && isTerminal(task.state));
+  assert.match(task.reason ?? '', /the controller restarted/);
+  await later.stop();
+});
+
+test('a stdin that was cut before its first byte may be sent again, also after a restart', async () => {
+  const folder = `${cluster.home}/unbegun`;
+  const earlier = new StdinSpool(folder, cluster.queue, createSystemClock(), disk);
+  await earlier.start();
+  const parked = { stdin: 'stream', queue_if_unsatisfiable: true, requirements: { node: 'none' } };
+  const id = await submit(parked);
+  const cut = new PassThrough();
+  const writing = earlier.write(id, cut, sender);
+  cut.destroy();
+  await assert.rejects(writing);
+  const silent = earlier.write(id, new PassThrough(), sender);
+  while (!(await readdir(folder)).includes(id)) await new Promise(setImmediate);
+  await earlier.stop();
+  await assert.rejects(silent, { code: 'UNAVAILABLE' });
+  const later = new StdinSpool(folder, cluster.queue, createSystemClock(), disk);
+  await later.start();
+  assert.equal(await later.write(id, Readable.from([Buffer.from('whole')]), sender), 5);
+  const pieces = await Array.fromAsync(later.read(id, new AbortController().signal));
+  assert.equal(Buffer.concat(pieces).toString(), 'whole');
+  await later.stop();
+});
+
+test('a stdin that nobody sends cancels its task, and one that comes in time does not', async () => {
+  const clock = new ManualClock();
+  const spool = new StdinSpool(`${cluster.home}/unsent`, cluster.queue, clock, disk);
+  await spool.start();
+  const parked = { stdin: 'stream', queue_if_unsatisfiable: true, requirements: { node: 'none' } };
+  const unsent = await submit(parked);
+  const sent = await submit(parked);
+  const cut = new PassThrough().destroy();
+  await assert.rejects(spool.write(unsent, cut, sender));
+  const never = spool.read(unsent, new AbortController().signal).next();
+  const reading = spool.read(sent, new AbortController().signal);
+  const first = reading.next();
+  const content = new PassThrough();
+  const writing = spool.write(sent, content, sender);
+  content.write('x');
+  assert.equal(String((await first).value), 'x');
+  clock.advance(limits.stdinSenderMs);
+  await assert.rejects(never);
+  const task = await stateOf(unsent);
+  assert.match(task.reason ?? '', /nobody sent it within 5 minutes/);
+  content.end();
+  assert.equal(await writing, 1);
+  await reading.return(undefined);
+  await spool.stop();
+});
+
+test('a stdin leaves the last of the disk to the controller', async () => {
+  let looks = 0;
+  const filling = {
+    ...disk,
+    get isDiskLow() {
+      looks += 1;
+      return looks > 1;
+    },
+  };
+  const spool = new StdinSpool(`${cluster.home}/low`, cluster.queue, createSystemClock(), filling);
+  await spool.start();
+  const parked = { stdin: 'stream', queue_if_unsatisfiable: true, requirements: { node: 'none' } };
+  const id = await submit(parked);
+  const content = Readable.from([Buffer.alloc(2 << 20), Buffer.alloc(2 << 20)]);
+  await assert.rejects(spool.write(id, content, sender), { code: 'STORAGE_FULL' });
+  assert.match((await stateOf(id)).reason ?? '', /the disk is full/);
+  await spool.stop();
+});

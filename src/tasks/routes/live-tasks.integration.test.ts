@@ -1,0 +1,103 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { readSse } from '../../client/sse.ts';
+import { TableMirror } from '../../client/table-mirror.ts';
+import { startCluster } from '../../daemon/testing/setup.ts';
+import { TestWorker } from '../../daemon/testing/worker.ts';
+import { limits } from '../../lib/limits.ts';
+import type { LiveTaskTotals, LiveTaskView, TaskView } from '../api/tasks.ts';
+
+const { cluster, client } = await startCluster();
+const key = await cluster.key('operator');
+
+async function submit(name: string, command: readonly string[] = ['x']): Promise<TaskView> {
+  const json = { command, name, queue_if_unsatisfiable: true };
+  return (await client.call('POST', '/api/v1/tasks', { key, json })).json.data;
+}
+
+/** A followed page, as its reader knows it after each event. */
+async function open(query: string) {
+  const gone = new AbortController();
+  const path = `/stream/tasks${query}`;
+  const answer = await client.open('GET', path, { key, signal: gone.signal });
+  answer.body.on('error', () => {});
+  const events = readSse(answer.body);
+  let tasks: TableMirror<LiveTaskView> | undefined;
+  let totals: TableMirror<LiveTaskTotals> | undefined;
+  const next = async () => {
+    const { value, done } = await events.next();
+    assert.ok(!done);
+    const { tables } = JSON.parse(value.data);
+    if (value.event === 'snapshot') {
+      tasks = new TableMirror<LiveTaskView>(tables.tasks);
+      totals = new TableMirror<LiveTaskTotals>(tables.totals);
+    } else {
+      assert.equal(value.event, 'task_update');
+      if (tables.tasks) tasks?.apply(tables.tasks);
+      if (tables.totals) totals?.apply(tables.totals);
+    }
+    const rows = tasks?.rows.toSorted((a, b) => a.position - b.position) ?? [];
+    return {
+      lines: rows.map(({ name, state }) => `${name} ${state}`),
+      rows,
+      total: totals?.rows[0]?.total_items,
+    };
+  };
+  return { next, close: () => gone.abort() };
+}
+
+test('a page of the list follows what is submitted and what becomes of it', async () => {
+  await submit('one');
+  const { next, close } = await open('?page_size=2');
+  assert.deepEqual((await next()).lines, ['one queued']);
+  await submit('two');
+  const { lines, total } = await next();
+  assert.deepEqual([lines, total], [['two queued', 'one queued'], 2]);
+  await submit('three');
+  const third = await next();
+  assert.deepEqual([third.lines, third.total], [['three queued', 'two queued'], 3]);
+  const worker = new TestWorker(cluster, await cluster.join('pi'));
+  const running = await worker.run();
+  worker.end(running);
+  for (;;) {
+    const { rows } = await next();
+    if (rows.some(({ node }) => node === 'pi')) break;
+  }
+  await worker.http.close();
+  close();
+});
+
+test('the filter is that of the list, and a wrong one is refused', async () => {
+  const { next, close } = await open('?name=two');
+  assert.equal((await next()).total, 1);
+  close();
+  const refused = await client.call('GET', '/stream/tasks?state=sleepy', { key });
+  assert.equal(refused.status, 400);
+});
+
+test('of a long command only the beginning is sent', async () => {
+  await submit('long', ['echo', 'x'.repeat(100_000), 'y']);
+  const { next, close } = await open('?name=long');
+  const { rows } = await next();
+  assert.ok(JSON.stringify(rows).length < 2000);
+  assert.equal(rows[0]?.command.at(-1), '…');
+  close();
+});
+
+test('pages nobody follows make room for others, those that are followed do not', async () => {
+  for (let at = 0; at < limits.liveTaskListsMax; at += 1) {
+    await client.call('GET', `/stream/tasks?limit=1&name=other${at}`, { key });
+  }
+  const opening = Array.from({ length: limits.liveTaskListsMax }, (_, at) => open(`?name=f${at}`));
+  const followed = await Promise.all(opening);
+  for (const { next } of followed) await next();
+  const answer = await client.call('GET', '/stream/tasks?name=more', { key });
+  assert.deepEqual([answer.status, answer.json['error_code']], [429, 'RESOURCE_EXHAUSTED']);
+  // But who follows most gives one up for somebody who follows none.
+  const other = await cluster.key('viewer');
+  const spared = await client.call('GET', '/stream/tasks?name=more&limit=1', { key: other });
+  assert.equal(spared.status, 200, spared.text);
+  const [first, ...others] = followed;
+  await assert.rejects(async () => first?.next(), 'it goes on');
+  for (const { close } of others) close();
+});

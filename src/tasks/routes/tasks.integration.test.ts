@@ -1,0 +1,389 @@
+import assert from 'node:assert/strict';
+import { after, test } from 'node:test';
+import type { StatusView } from '../../cluster/api.ts';
+import type { NodeView } from '../../cluster/nodes/api.ts';
+import { startCluster } from '../../daemon/testing/setup.ts';
+import { outputTail, TestWorker } from '../../daemon/testing/worker.ts';
+import type { ExplanationView, PlanView, TaskView } from '../api/tasks.ts';
+
+const { cluster, client } = await startCluster();
+const key = await cluster.key('admin');
+const worker = new TestWorker(cluster, await cluster.join('nas'));
+/** The controller's own worker: it can run nothing. */
+const idle = new TestWorker(cluster, cluster.member, { drivers: [] });
+after(() => idle.http.close());
+
+const get = (path: string) => client.call('GET', `/api/v1${path}`, { key });
+const post = (path: string, json: unknown = {}) =>
+  client.call('POST', `/api/v1${path}`, { key, json });
+
+async function submit(spec: object = {}): Promise<TaskView> {
+  const answer = await post('/tasks', { command: ['echo', 'hi'], ...spec });
+  assert.equal(answer.status, 201, answer.text);
+  return answer.json.data;
+}
+
+/** Waits for no node: nothing of this cluster can run it. */
+const parked = { queue_if_unsatisfiable: true, requirements: { node: 'nowhere' } };
+
+test('a task runs on a node and its whole story can be read', async () => {
+  const task = await submit({ name: 'greet', priority: 'high' });
+  assert.deepEqual(
+    [task.name, task.priority, task.driver, task.exit_code, task.command],
+    ['greet', 'high', 'exec', null, ['echo', 'hi']],
+  );
+  const waiting = get(`/tasks/${task.id}/wait?timeout_ms=20000`);
+  worker.end(await worker.run(), {
+    isolation_level: 2,
+    stdout: outputTail('hi\n'),
+    usage: { cpu_ms: 1.5 },
+  });
+  const done: TaskView = (await waiting).json.data;
+  assert.deepEqual(
+    [done.state, done.exit_code, done.node, done.attempt, done.stdout_bytes, done.isolation_level],
+    ['completed', 0, 'nas', 1, 3, 2],
+  );
+  assert.deepEqual(done.usage, { cpu_ms: 1.5 });
+  assert.deepEqual(done.spec?.command, ['echo', 'hi']);
+  assert.deepEqual(
+    done.attempts?.map(({ attempt, state, node, exit_code }) => [attempt, state, node, exit_code]),
+    [[1, 'completed', 'nas', 0]],
+  );
+});
+
+test('a wait ends after its time with the task as it is', async () => {
+  const { id } = await submit(parked);
+  const answer = await get(`/tasks/${id}/wait?timeout_ms=30`);
+  assert.equal(answer.status, 200);
+  assert.equal((answer.json.data as TaskView).state, 'queued');
+});
+
+test('a wait whose client goes away lets go of the task', async () => {
+  const { id } = await submit(parked);
+  const gone = new AbortController();
+  const waiting = client.open('GET', `/api/v1/tasks/${id}/wait`, { key, signal: gone.signal });
+  await get('/status');
+  gone.abort();
+  await assert.rejects(waiting);
+  await get('/status');
+});
+
+test('a task is found by a prefix of its id, if only one has it', async () => {
+  const { id } = await submit(parked);
+  assert.equal(((await get(`/tasks/${id.slice(0, 16)}`)).json.data as TaskView).id, id);
+  assert.equal(((await get(`/tasks/${id.toUpperCase()}`)).json.data as TaskView).id, id);
+  assert.equal(((await get(`/tasks/${id.slice(0, 6)}`)).json.data as TaskView).id, id);
+  const [task] = await cluster.store.tasksOf([id]);
+  assert.ok(task);
+  const alike = { ...task, id: id.slice(0, 6) + 'z'.repeat(14) };
+  await cluster.store.commit([{ kind: 'task.insert', task: alike }]);
+  const ambiguous = await get(`/tasks/${id.slice(0, 6)}`);
+  assert.equal(ambiguous.status, 409);
+  assert.match(ambiguous.text, /more than one task/);
+  assert.equal((await get(`/tasks/${id.slice(0, 5)}`)).status, 404);
+});
+
+test('a name means the newest task that a verb can act on, the caller’s own first', async () => {
+  const idOf = async (path: string, as = key): Promise<string | number> => {
+    const { json, status } = await client.call('GET', `/api/v1/tasks/${path}`, { key: as });
+    return status === 200 ? (json.data as TaskView).id : status;
+  };
+  const stranger = await cluster.key('submitter');
+  const answer = await client.call('POST', '/api/v1/tasks', {
+    key: stranger,
+    json: { command: ['true'], name: 'train', ...parked },
+  });
+  const theirs: TaskView = answer.json.data;
+  assert.equal(await idOf('train'), theirs.id);
+  const first = await submit({ name: 'train', ...parked });
+  assert.equal(await idOf('train'), first.id);
+  assert.equal(await idOf('@last'), first.id);
+  assert.equal(await idOf('train', stranger), theirs.id);
+  const second = await submit({ name: 'train', ...parked });
+  assert.equal(await idOf('train'), second.id);
+  await post('/tasks/train/cancel');
+  assert.equal(await idOf('train'), first.id);
+  await post('/tasks/train/cancel');
+  assert.equal(await idOf('train'), second.id, 'nobody else’s is read for one’s own');
+  const cancelled = (await post('/tasks/train/cancel')).json.data as TaskView;
+  assert.equal(cancelled.id, theirs.id, 'an admin may end those of others, too');
+  assert.equal(await idOf('train'), second.id, 'all have ended: the newest');
+  const third = await submit({ name: 'train', ...parked });
+  assert.equal(await idOf('train', stranger), theirs.id, 'whoever else has one that runs');
+  const again = await client.call('POST', '/api/v1/tasks/train/cancel', {
+    key: stranger,
+    json: {},
+  });
+  assert.match(again.text, /already cancelled/);
+  const deleted = await client.call('DELETE', '/api/v1/tasks/train', { key });
+  assert.equal((deleted.json.data as TaskView).id, second.id, 'what runs cannot be deleted');
+  assert.equal(await idOf('train'), third.id);
+  assert.equal(await idOf('nobody'), 404);
+});
+
+test('why tells node by node what is missing', async () => {
+  const { id } = await submit({ ...parked, queue_if_unsatisfiable: true });
+  const explanation: ExplanationView = (await get(`/tasks/${id}/why`)).json.data;
+  assert.deepEqual([explanation.task_id, explanation.state], [id, 'queued']);
+  const nas = explanation.nodes.find(({ node }) => node === 'nas');
+  assert.equal(nas?.fits, false);
+  assert.ok(nas?.rules.some(({ rule, pass }) => rule === 'node' && !pass));
+});
+
+test('whoever misspells how a task is to end is told how it can', async () => {
+  await submit({ ...parked, name: 'before', queue_if_unsatisfiable: true });
+  const behind = (text: string) =>
+    post('/tasks', { command: ['true'], after: { [text]: 'ok' }, queue_if_unsatisfiable: true });
+  const { status, text } = await behind('before:maybe');
+  assert.equal(status, 404);
+  assert.match(text, /if before is meant: its end can be ok, any or failed, not maybe/);
+  assert.equal((await behind('before')).status, 201);
+});
+
+test('a plan says where a task would go, and runs nothing', async () => {
+  const plan = async (node: string, more: object = {}) =>
+    await post('/tasks/plan', {
+      command: ['true'],
+      name: 'planned',
+      requirements: { node },
+      ...more,
+    });
+  const here: PlanView = (await plan('platform:linux')).json.data;
+  assert.equal(here.nodes.find(({ node }) => node === here.node)?.fits, true);
+  assert.equal((await plan('os:plan9')).status, 422);
+  assert.equal((await plan('vram>much')).status, 400);
+  const waits: PlanView = (await plan('os:plan9', { queue_if_unsatisfiable: true })).json.data;
+  assert.equal(waits.node, null);
+  assert.deepEqual((await get('/tasks?name=planned')).json.data, []);
+  const found = async (where: string) => {
+    const nodes: readonly NodeView[] = (await get(`/nodes?where=${where}`)).json.data;
+    return nodes.map(({ name }) => name);
+  };
+  assert.deepEqual(await found('os:plan9'), []);
+  assert.ok((await found('platform:linux')).includes(here.node ?? ''));
+});
+
+test('a task that can never run is refused at submission', async () => {
+  const answer = await post('/tasks', { command: ['x'], resources: { cpus: 1000 } });
+  assert.equal(answer.status, 422);
+  assert.equal(answer.json['error_code'], 'UNSATISFIABLE');
+  assert.match(answer.text, /nas: size/);
+});
+
+test('cancel ends a queued task, says who did it, and is in the audit log', async () => {
+  const { id } = await submit(parked);
+  const answer = await client.call('POST', `/api/v1/tasks/${id}/cancel`, { key });
+  assert.equal(answer.status, 200, answer.text);
+  const task: TaskView = answer.json.data;
+  assert.equal(task.state, 'cancelled');
+  assert.match(task.reason ?? '', /cancelled by key:admin-/);
+  assert.equal((await post(`/tasks/${id}/cancel`)).status, 409);
+  const { json } = await get('/audit?page_size=2');
+  const lines = json.data as { action: string; subject: string; result: string }[];
+  assert.deepEqual(
+    lines.map(({ action, subject, result }) => [action, subject, result]),
+    [
+      ['task.cancel', id, 'failed'],
+      ['task.cancel', id, 'ok'],
+    ],
+  );
+});
+
+test('a cancelled task whose node is away says that it is to be ended, and what it waits for', async () => {
+  const { id } = await submit();
+  const running = await worker.run();
+  worker.disconnect();
+  const answer = await post(`/tasks/${id}/cancel`);
+  const pattern = /to be ended \(cancelled by key:admin-.*\), but nas is away: ./;
+  assert.match((answer.json.data as TaskView).reason ?? '', pattern);
+  assert.match(((await get(`/tasks/${id}/why`)).json.data as ExplanationView).summary, pattern);
+  worker.connect([{ ...running, state: 'running' }]);
+  await worker.next('task_cancel');
+  worker.end(running, { exit_code: null, signal: 'SIGTERM' }, 'cancelled');
+  const { reason } = (await get(`/tasks/${id}/wait`)).json.data as TaskView;
+  assert.match(reason ?? '', /^cancelled by/);
+});
+
+test('cancel hands the wanted signal on', async () => {
+  const { id } = await submit();
+  const running = await worker.run();
+  const cancelling = post(`/tasks/${id}/cancel`, { signal: 'SIGINT' });
+  const { data } = await worker.next('task_cancel');
+  assert.deepEqual([data.task_id, data.signal], [id, 'SIGINT']);
+  worker.end(running, { exit_code: null, signal: 'SIGINT' }, 'cancelled');
+  assert.equal((await cancelling).status, 200);
+  assert.equal(((await get(`/tasks/${id}/wait`)).json.data as TaskView).state, 'cancelled');
+});
+
+test('retry makes a new task with the same spec, and of the same owner, whoever asks', async () => {
+  const first = await submit({ ...parked, name: 'again' });
+  const operator = await cluster.key('operator');
+  const answer = await client.call('POST', `/api/v1/tasks/${first.id}/retry`, { key: operator });
+  assert.equal(answer.status, 201);
+  const second: TaskView = answer.json.data;
+  assert.notEqual(second.id, first.id);
+  assert.equal(second.name, 'again');
+  assert.equal(second.owner, first.owner);
+  const streamed = await submit({ ...parked, stdin: 'stream' });
+  assert.equal((await post(`/tasks/${streamed.id}/retry`)).status, 409);
+});
+
+test('a retry that is repeated with its key makes one task', async () => {
+  const { id } = await submit(parked);
+  const retry = (idempotencyKey: string) =>
+    client.call('POST', `/api/v1/tasks/${id}/retry`, {
+      key,
+      headers: { 'idempotency-key': idempotencyKey },
+    });
+  const first: TaskView = (await retry('retry-1')).json.data;
+  assert.notEqual(first.id, id);
+  assert.equal(((await retry('retry-1')).json.data as TaskView).id, first.id);
+  assert.notEqual(((await retry('retry-2')).json.data as TaskView).id, first.id);
+});
+
+test('a batch answers with the ids in order', async () => {
+  const tasks = Array.from({ length: 30 }, (_, i) => ({
+    command: ['n', `${i}`],
+    name: `batch-${i}`,
+    ...parked,
+  }));
+  const answer = await post('/tasks/batch', { tasks });
+  assert.equal(answer.status, 201);
+  const { ids } = answer.json.data as { ids: string[] };
+  assert.equal(ids.length, 30);
+  const one: TaskView = (await get(`/tasks/${ids[17]}`)).json.data;
+  assert.equal(one.name, 'batch-17');
+});
+
+test('lists are filtered, sorted and cut into pages', async () => {
+  const since = new Date().toISOString();
+  const names = ['list-a', 'list-b', 'list-c', 'list-d', 'list-e'];
+  const ids: string[] = [];
+  for (const name of names) ids.push((await submit({ ...parked, name })).id);
+  const listed = async (query: string) => {
+    const { json } = await get(`/tasks?since=${since}&state=queued,running&${query}`);
+    return {
+      names: (json.data as TaskView[]).map(({ name }) => name),
+      pagination: json['pagination'],
+    };
+  };
+  assert.deepEqual((await listed('sort=oldest')).names, names);
+  const page = await listed('page=2&page_size=2');
+  assert.deepEqual(page.names, ['list-c', 'list-b']);
+  assert.deepEqual(page.pagination, {
+    page: 2,
+    page_size: 2,
+    total_items: 5,
+    total_pages: 3,
+    has_next: true,
+    has_previous: true,
+  });
+  assert.deepEqual((await listed(`after=${ids[2]}`)).names, ['list-b', 'list-a']);
+  assert.deepEqual((await listed('name=list-d')).names, ['list-d']);
+  assert.deepEqual((await listed('owner=key:nobody')).names, []);
+  assert.deepEqual((await listed('page=99')).names, []);
+  const onNas = await get('/tasks?node=nas&state=completed');
+  assert.ok((onNas.json.data as TaskView[]).every(({ node }) => node === 'nas'));
+  assert.ok((onNas.json.data as TaskView[]).length > 0);
+});
+
+test('the status counts nodes, tasks and what is reserved', async () => {
+  const status: StatusView = (await get('/status')).json.data;
+  assert.equal(status.cluster.name, 'home');
+  assert.equal(status.node.name, 'first');
+  assert.deepEqual([status.nodes.total, status.nodes.online], [2, 2]);
+  assert.equal(status.resources.cpus_total, 8);
+  assert.ok(status.tasks.completed >= 1 && status.tasks.queued >= 1);
+  assert.deepEqual(status.store, { healthy: true, message: null });
+});
+
+test('a node that is drained says so and gets no new work', async () => {
+  const drained = await post('/nodes/nas/drain', { enabled: true });
+  assert.deepEqual(
+    [(drained.json.data as { draining: boolean }).draining, drained.status],
+    [true, 200],
+  );
+  const { id } = await submit();
+  const why: ExplanationView = (await get(`/tasks/${id}/why`)).json.data;
+  const nas = why.nodes.find(({ node }) => node === 'nas');
+  assert.ok(nas?.rules.some(({ rule, pass }) => rule === 'drain' && !pass));
+  await post('/nodes/nas/drain', { enabled: false });
+  worker.end(await worker.run());
+  assert.equal(((await get(`/tasks/${id}/wait`)).json.data as TaskView).state, 'completed');
+});
+
+test('nodes are listed by name and filtered', async () => {
+  const names = async (query: string) =>
+    ((await get(`/nodes?${query}`)).json.data as { name: string }[]).map(({ name }) => name);
+  assert.deepEqual(await names(''), ['first', 'nas']);
+  assert.deepEqual(await names('state=online'), ['first', 'nas']);
+  assert.deepEqual(await names('role=controller'), ['first']);
+  assert.deepEqual(await names('page=2&page_size=1'), ['nas']);
+  assert.equal((await get('/nodes/none')).status, 404);
+});
+
+test('a submission that is repeated with its key is the same one', async () => {
+  const once = (name: string, json: object, path = '/tasks') =>
+    client.call('POST', `/api/v1${path}`, { key, json, headers: { 'idempotency-key': name } });
+  const spec = { command: ['true'], env: { B: '2', A: '1' }, ...parked };
+  // They cross, and one comes later with its fields in another order.
+  const answers = await Promise.all([once('one', spec), once('one', spec)]);
+  answers.push(await once('one', { ...parked, env: { A: '1', B: '2' }, command: ['true'] }));
+  assert.deepEqual(
+    answers.map(({ status }) => status),
+    [201, 201, 201],
+  );
+  assert.equal(new Set(answers.map(({ json }) => (json.data as TaskView).id)).size, 1);
+
+  const other = await once('one', { ...spec, command: ['false'] });
+  assert.deepEqual([other.status, other.json['error_code']], [409, 'CONFLICT']);
+  const tasks = [spec, { ...spec, command: ['false'] }];
+  assert.equal((await once('one', { tasks }, '/tasks/batch')).status, 409);
+
+  const first = await once('many', { tasks }, '/tasks/batch');
+  const again = await once('many', { tasks }, '/tasks/batch');
+  assert.equal((first.json.data as { ids: string[] }).ids.length, 2);
+  assert.deepEqual(again.json.data, first.json.data);
+  assert.equal((await once('many', { tasks: [spec] }, '/tasks/batch')).status, 409);
+});
+
+test('the keys of one person are none of another’s', async () => {
+  const spec = { command: ['true'], ...parked };
+  const headers = { 'idempotency-key': 'mine' };
+  const theirKey = await cluster.key('operator');
+  const ours = await client.call('POST', '/api/v1/tasks', { key, json: spec, headers });
+  const theirs = await client.call('POST', '/api/v1/tasks', { key: theirKey, json: spec, headers });
+  assert.notEqual((ours.json.data as TaskView).id, (theirs.json.data as TaskView).id);
+});
+
+test('an idempotency key has bounds', async () => {
+  const json = { command: ['true'], ...parked };
+  const status = async (name: string) => {
+    const headers = { 'idempotency-key': name };
+    return (await client.call('POST', '/api/v1/tasks', { key, json, headers })).status;
+  };
+  assert.equal(await status('x'.repeat(255)), 201);
+  assert.equal(await status('x'.repeat(256)), 400);
+  assert.equal(await status('a b'), 400);
+});
+
+test('values of variables are for the owner and admins: others see the names', async () => {
+  const { id } = await submit({ ...parked, env: { TOKEN: 's3cret' } });
+  const see = async (as: string) => {
+    const answer = await client.call('GET', `/api/v1/tasks/${id}`, { key: as });
+    return (answer.json.data as TaskView).spec?.env;
+  };
+  for (const role of ['viewer', 'operator'] as const) {
+    assert.deepEqual(await see(await cluster.key(role)), { TOKEN: '***' });
+  }
+  for (const one of [key, await cluster.key('admin')]) {
+    assert.deepEqual(await see(one), { TOKEN: 's3cret' });
+  }
+});
+
+test('who has no account is not the user whose name is null', async () => {
+  const [task] = await cluster.queue.submit('user:null', [{ command: ['true'], ...parked }]);
+  const guest = await cluster.key('submitter');
+  const path = `/api/v1/tasks/${task?.id}/cancel`;
+  assert.equal((await client.call('POST', path, { key: guest })).status, 403);
+});

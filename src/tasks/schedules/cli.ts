@@ -1,0 +1,106 @@
+import { Cron } from 'croner';
+import { type Cli, listing } from '../../cli/cli.ts';
+import { viewOf } from '../../cli/render/column.ts';
+import { commandText, shellWords } from '../../lib/command-text.ts';
+import { MusterError } from '../../lib/errors.ts';
+import { tell } from '../cli/notices.ts';
+import type { RunOptions } from '../cli/spec.ts';
+import type { TaskSpec } from '../model/spec.ts';
+import type { ScheduleView } from './api.ts';
+
+type Arguments = readonly string[];
+
+/** Of whoever types: a schedule goes by their clock, wherever the cluster is. */
+const ownZone = () => Intl.DateTimeFormat().resolvedOptions().timeZone;
+
+/** `muster run --every`. */
+export async function createSchedule(cli: Cli, spec: TaskSpec, options: RunOptions): Promise<void> {
+  const { every: cron = '', zone = ownZone(), overlap, missed } = options;
+  const wanted = { cron, zone, ...(overlap && { overlap }), ...(missed && { missed }) };
+  const schedule = await cli.ask('POST /schedules', { spec, ...wanted });
+  if (cli.format === 'table') await cli.out.write(`${schedule.id}\n`);
+  else await cli.showOne(scheduleView, schedule);
+  const next = schedule.next_at === null ? 'never' : localTime(schedule.next_at, schedule.zone);
+  tell(cli, `muster: it starts first on ${next}, by the clock of ${schedule.zone}`);
+}
+
+/**
+ * The moment that `--at` names, ISO 8601: `02:00`, the next time that it is two o'clock, or
+ * `2026-12-24 18:00`. Throws INVALID_ARGUMENT, also for what is past.
+ */
+export function startTime(text: string, zone = ownZone()): string {
+  const [, hour, minute] = /^(\d{1,2}):(\d{2})$/.exec(text) ?? [];
+  const isDay = /^\d{4}-\d{2}-\d{2}[ T]\d{2}:\d{2}(:\d{2})?$/.test(text);
+  const day = text.replace(' ', 'T').replace(/T\d{2}:\d{2}$/, '$&:00');
+  try {
+    const pattern = hour === undefined ? day : `${minute} ${hour} * * *`;
+    const next =
+      hour === undefined && !isDay
+        ? new Date(/\d{4}-\d{2}-\d{2}T.*(Z|[+-]\d{2}:?\d{2})$/.test(text) ? text : Number.NaN)
+        : new Cron(pattern, { paused: true, timezone: zone }).nextRun();
+    if (next !== null && next.getTime() > Date.now()) return next.toISOString();
+  } catch {
+    // It is no time.
+  }
+  throw new MusterError('INVALID_ARGUMENT', `--at: '${text.slice(0, 64)}' is no time to come`, {
+    suggestion: "write 02:00, '2026-12-24 18:00', or 2026-12-24T18:00:00Z",
+  });
+}
+
+/** Prints the id of the task, as `muster run --detach` does. */
+export async function runSchedule(cli: Cli, [id = '']: Arguments): Promise<void> {
+  const schedule = await cli.ask('POST /schedules/:id/run', { id });
+  if (cli.format === 'table') await cli.out.write(`${schedule.last_task_id ?? ''}\n`);
+  else await cli.showOne(scheduleView, schedule);
+}
+
+export const changeSchedule =
+  (how: 'pause' | 'resume') =>
+  async (cli: Cli, [id = '']: Arguments): Promise<void> => {
+    await cli.showList(scheduleView, [await cli.ask(`POST /schedules/:id/${how}`, { id })], '');
+  };
+
+export async function removeSchedule(cli: Cli, ids: Arguments): Promise<void> {
+  for (const id of ids) await cli.ask('DELETE /schedules/:id', { id });
+}
+
+const scheduleView = viewOf<ScheduleView>('id', {
+  id: {},
+  name: { mayShrink: true },
+  cron: { title: 'when' },
+  zone: {},
+  next_at: { title: 'next', text: nextText },
+  runs: { align: 'right' },
+  last_state: { title: 'last' },
+  last_task_id: { title: 'last task' },
+  command: {
+    value: ({ command }) => shellWords(command),
+    as: commandText,
+    mayShrink: true,
+  },
+  overlap: [],
+  missed: [],
+  is_paused: [],
+  skipped: [],
+  owner: [],
+  created_at: [],
+});
+
+export const listSchedules = listing(
+  scheduleView,
+  async (cli) => (await cli.client()).all('GET /schedules'),
+  "no schedules; try: muster run --every '0 3 * * *' -- ./backup.sh",
+);
+
+/** By the clock of the schedule. */
+function nextText({ next_at: nextAt, is_paused: isPaused, zone }: ScheduleView): string {
+  if (nextAt === null) return isPaused ? 'paused' : 'never';
+  return localTime(nextAt, zone);
+}
+
+/** `Thu 24 Dec 18:00`. @param time ISO 8601 */
+function localTime(time: string, zone: string | undefined): string {
+  const options = { weekday: 'short', day: 'numeric', month: 'short' } as const;
+  const clock = { hour: '2-digit', minute: '2-digit', hourCycle: 'h23', timeZone: zone } as const;
+  return new Date(time).toLocaleString('en-GB', { ...options, ...clock }).replaceAll(',', '');
+}

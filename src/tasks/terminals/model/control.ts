@@ -1,0 +1,91 @@
+import { type ErrorCode, errorMeanings, MusterError } from '../../../lib/errors.ts';
+import { limits } from '../../../lib/limits.ts';
+
+/**
+ * What is said on a terminal's channel beside its bytes, as JSON in text frames; binary frames are what is
+ * typed, and what is shown.
+ */
+export type TerminalControl =
+  /** To the terminal: its size in characters. */
+  | { readonly type: 'resize'; readonly columns: number; readonly rows: number }
+  /** From the terminal: how its command ended. Nothing comes after it. */
+  | { readonly type: 'exit'; readonly exit_code: number | null; readonly signal: string | null }
+  /** From the terminal: it could not be opened, or was closed. Nothing comes after it. */
+  | {
+      readonly type: 'error';
+      readonly error_code: ErrorCode;
+      readonly message: string;
+      readonly details: string | null;
+      readonly suggestion: string | null;
+    };
+
+const textMax = 4096;
+
+/** The last word of a terminal. */
+export type TerminalEnd = Extract<TerminalControl, { type: 'exit' | 'error' }>;
+type ErrorControl = Extract<TerminalControl, { type: 'error' }>;
+
+export function errorControl(error: MusterError): ErrorControl {
+  const { code, message, details = null, suggestion = null } = error;
+  return { type: 'error', error_code: code, message, details, suggestion };
+}
+
+export function errorOfControl(control: ErrorControl): MusterError {
+  const { error_code: code, message, details, suggestion } = control;
+  return new MusterError(code, message, {
+    details: details ?? undefined,
+    suggestion: suggestion ?? undefined,
+  });
+}
+
+/** Is it a number of columns or rows that a terminal can have? */
+export function isTerminalLength(value: unknown): value is number {
+  return Number.isInteger(value) && Number(value) >= 1 && Number(value) <= limits.terminalLengthMax;
+}
+
+/** Null: it is none. */
+export function parseControl(text: string): TerminalControl | null {
+  if (text.length > 4 * textMax) return null;
+  const value = parseObject(text);
+  if (value === null) return null;
+  const { type } = value;
+  if (type === 'resize') {
+    const { columns, rows } = value;
+    return isTerminalLength(columns) && isTerminalLength(rows) ? { type, columns, rows } : null;
+  }
+  if (type === 'exit')
+    return { type, exit_code: exitCodeOf(value['exit_code']), signal: textOf(value['signal']) };
+  if (type !== 'error') return null;
+  const code = textOf(value['error_code']) ?? '';
+  return {
+    type,
+    // An own key of the table is a code.
+    error_code: Object.hasOwn(errorMeanings, code) ? (code as ErrorCode) : 'INTERNAL',
+    message: textOf(value['message']) ?? 'the terminal was closed',
+    details: textOf(value['details']),
+    suggestion: textOf(value['suggestion']),
+  };
+}
+
+function exitCodeOf(value: unknown): number | null {
+  return Number.isInteger(value) && Number(value) >= 0 && Number(value) <= 255
+    ? Number(value)
+    : null;
+}
+
+function textOf(value: unknown): string | null {
+  return typeof value === 'string' ? value.slice(0, textMax) : null;
+}
+
+function parseObject(text: string): Readonly<Record<string, unknown>> | null {
+  try {
+    const value: unknown = JSON.parse(text);
+    // Its fields are looked at one by one.
+    return typeof value === 'object' && value !== null ? (value as Record<string, unknown>) : null;
+  } catch {
+    return null;
+  }
+}
+
+/** Said, as text, after the last byte that one side of a carried connection sends. */
+export const endOfBytes = 'end';

@@ -1,0 +1,274 @@
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import type { IncomingMessage } from 'node:http';
+import { after, before, test } from 'node:test';
+import { WebSocket } from 'ws';
+import type { AuditView } from '../../accounts/api/audit.ts';
+import {
+  type TestCluster,
+  type TestMember,
+  testCluster,
+  testForwardingDoor,
+} from '../../daemon/testing/cluster.ts';
+import { TestWorker } from '../../daemon/testing/worker.ts';
+import { HelperPtys } from '../../drivers/pty/helper-pty.ts';
+import { MusterError } from '../../lib/errors.ts';
+import { limits } from '../../lib/limits.ts';
+import { dialWebSocket } from '../../lib/net/websocket-channel.ts';
+import { createSystemClock } from '../../lib/system/clock.ts';
+import type { Door } from '../../platform/http/server.ts';
+import { TestClient } from '../../platform/http/testing/client.ts';
+import { NodeTerminals } from './node.ts';
+
+const clock = createSystemClock();
+let cluster: TestCluster;
+let member: TestMember;
+let worker: TestWorker;
+let terminals: NodeTerminals;
+let client: TestClient;
+let forwarding: Door;
+let admin: string;
+/** A running task. */
+let taskId: string;
+/** Does the owner of the node allow shells on it? */
+let isAllowed = true;
+let marks = 0;
+
+before(async () => {
+  cluster = await testCluster();
+  client = new TestClient(cluster.door);
+  admin = await cluster.key('admin');
+  member = await cluster.join('pi');
+  worker = new TestWorker(cluster, member);
+  forwarding = (await testForwardingDoor(cluster, member)).door;
+  const command = { env: { PATH: '/usr/bin:/bin' }, folder: '/' };
+  terminals = new NodeTerminals({
+    ptys: new HelperPtys({ clock, newMark: () => `terminals-test-${process.pid}-${++marks}` }),
+    driver: {
+      stdin: () => Promise.reject(new Error('no task here is for a terminal')),
+      enter: async ({ taskId: id }, words) => {
+        if (id !== taskId) throw new MusterError('NOT_FOUND', 'it does not run');
+        return { ...command, argv: ['/bin/sh', ...words] };
+      },
+    },
+    nodeCommand: (words) => (isAllowed ? { ...command, argv: ['/bin/sh', ...words] } : null),
+    dial: (id) => {
+      const url = `wss://127.0.0.1:${cluster.door.port}/internal/terminals/${id}`;
+      return dialWebSocket(url, cluster.controller.id, member.credentials, clock);
+    },
+    log: cluster.log,
+  });
+  void serveAll();
+  const json = { command: ['x'] };
+  const submitted = await client.call('POST', '/api/v1/tasks', { key: admin, json });
+  taskId = (submitted.json.data as { id: string }).id;
+  await worker.run();
+});
+after(async () => {
+  await terminals.stop();
+  await forwarding.stop();
+  for (const one of [client, worker.http]) await one.close();
+  await cluster.stop();
+});
+
+async function serveAll(): Promise<never> {
+  for (;;) terminals.serve((await worker.next('terminal_request')).data);
+}
+
+interface Call {
+  readonly query: string;
+  readonly headers?: Readonly<Record<string, string>>;
+  readonly door?: Door;
+}
+
+function open({ query, headers = {}, door = cluster.door }: Call): WebSocket {
+  const url = `wss://127.0.0.1:${door.port}/api/v1/attach?${query}`;
+  return new WebSocket(url, { headers, rejectUnauthorized: false });
+}
+
+/** The status of the answer to one that is refused before it is a WebSocket. */
+async function refusal(call: Call): Promise<number> {
+  const socket = open(call);
+  // What follows a refusal is no news.
+  socket.on('error', () => {});
+  const [, response] = (await once(socket, 'unexpected-response')) as [unknown, IncomingMessage];
+  socket.terminate();
+  return response.statusCode ?? 0;
+}
+
+/** Everything that comes until it is closed: what is shown, and the last word. */
+async function session(call: Call, typed: string) {
+  const socket = open(call);
+  let shown = '';
+  let last: Record<string, unknown> = {};
+  socket.on('message', (data: Buffer, isBinary: boolean) => {
+    if (isBinary) shown += data.toString();
+    // The server speaks JSON.
+    else last = JSON.parse(data.toString()) as Record<string, unknown>;
+  });
+  await once(socket, 'open');
+  socket.send(JSON.stringify({ type: 'resize', columns: 111, rows: 22 }));
+  socket.send(Buffer.from(typed));
+  await once(socket, 'close');
+  return { shown, last };
+}
+
+const bearer = (key: string) => ({ authorization: `Bearer ${key}` });
+
+async function cookieOf(role: string): Promise<string> {
+  const made = await client.call('POST', '/api/v1/signin-links', { key: admin, json: { role } });
+  const { pathname, search } = new URL((made.json.data as { url: string }).url);
+  const answer = await client.call('GET', pathname + search);
+  return String(answer.headers['set-cookie']).split(';')[0] ?? '';
+}
+
+async function audit(): Promise<readonly AuditView[]> {
+  const { json } = await client.call('GET', '/api/v1/audit', { key: admin });
+  return json.data;
+}
+
+const own = () => ({ origin: `https://127.0.0.1:${cluster.door.port}` });
+const look = 'stty size; echo done$((1+1)); exit 3\r';
+
+test('an operator sits at a running attempt; who, when and how long is in the audit log', async () => {
+  const headers = bearer(await cluster.key('operator'));
+  const { shown, last } = await session({ query: `task=${taskId}`, headers }, look);
+  assert.match(shown, /22 111[^]*done2/);
+  assert.deepEqual(last, { type: 'exit', exit_code: 3, signal: null });
+  const [close, begin] = await audit();
+  assert.match(`${close?.action} ${close?.details}`, /terminal.close closed, after/);
+  assert.match(
+    `${begin?.actor} ${begin?.action} ${begin?.subject}`,
+    /^key:operator-\w+ terminal.open task/,
+  );
+  assert.equal(begin?.source, '127.0.0.1');
+  assert.doesNotMatch(JSON.stringify([close, begin]), /stty/);
+});
+
+test('an admin sits at a node, where its owner allows it', async () => {
+  const headers = bearer(admin);
+  const { last } = await session({ query: 'node=pi', headers }, look);
+  assert.equal(last['exit_code'], 3);
+  isAllowed = false;
+  const refused = await session({ query: 'node=pi', headers }, look);
+  isAllowed = true;
+  assert.equal(refused.last['error_code'], 'PERMISSION_DENIED');
+  assert.match(String(refused.last['message']), /owner of this node/);
+  assert.match(String((await audit())[0]?.details), /PERMISSION_DENIED/);
+});
+
+test('a browser with its cookie sits down from the console of this very address', async () => {
+  const headers = { cookie: await cookieOf('operator'), ...own() };
+  const { last } = await session({ query: `task=${taskId}`, headers }, look);
+  assert.equal(last['exit_code'], 3);
+});
+
+test('a node that is no controller passes it on, and the controller knows for whom', async () => {
+  const headers = bearer(await cluster.key('operator'));
+  const { shown, last } = await session(
+    { query: `task=${taskId}`, headers, door: forwarding },
+    look,
+  );
+  assert.match(shown, /22 111/);
+  assert.equal(last['exit_code'], 3);
+  assert.equal((await audit())[0]?.source, '127.0.0.1 via pi');
+  assert.equal(await refusal({ query: `task=${taskId}`, door: forwarding }), 401);
+});
+
+test('another site’s page is refused, whatever cookie the browser sends, and it is in the audit log', async () => {
+  const cookie = await cookieOf('admin');
+  for (const headers of [
+    { cookie, origin: 'https://evil.example' },
+    { cookie, origin: 'null' },
+    { cookie },
+    { cookie, ...own(), 'sec-fetch-site': 'cross-site' },
+    { ...bearer(admin), origin: 'https://evil.example' },
+  ]) {
+    assert.equal(await refusal({ query: 'node=pi', headers }), 403, JSON.stringify(headers));
+    const [line] = await audit();
+    assert.deepEqual(
+      [line?.action, line?.subject, line?.result],
+      ['terminal.open', 'node pi', 'denied'],
+    );
+  }
+});
+
+test('nobody, a forged cookie, and whoever has too little a role are refused', async () => {
+  assert.equal(await refusal({ query: 'node=pi' }), 401);
+  const forged = { cookie: `__Host-muster_session=${'x'.repeat(43)}`, ...own() };
+  assert.equal(await refusal({ query: 'node=pi', headers: forged }), 401);
+  assert.equal(await refusal({ query: 'node=pi', headers: bearer('mk1_no') }), 401);
+  const viewer = bearer(await cluster.key('viewer'));
+  assert.equal(await refusal({ query: `task=${taskId}`, headers: viewer }), 403);
+  assert.match(
+    `${(await audit())[0]?.actor} ${(await audit())[0]?.result}`,
+    /^key:viewer-\w+ denied$/,
+  );
+  const operator = { cookie: await cookieOf('operator'), ...own() };
+  assert.equal(await refusal({ query: 'node=pi', headers: operator }), 403);
+});
+
+test('no stranger and no other node can bring a terminal, or take one over', async () => {
+  const other = new TestClient(cluster.door, (await cluster.join('other')).credentials);
+  const answer = await other.call('GET', '/internal/terminals/some-id');
+  assert.equal(answer.status, 404);
+  await other.close();
+  assert.equal((await client.call('GET', '/internal/terminals/x', { key: admin })).status, 403);
+});
+
+test('nonsense is refused with words', async () => {
+  const headers = bearer(admin);
+  for (const query of [
+    '',
+    'node=pi&task=x',
+    'node=pi&columns=0',
+    'node=pi&rows=1e9',
+    'node=pi&command=[1]',
+    'node=pi&command=x',
+    'node=pi&evil=1',
+  ]) {
+    assert.equal(await refusal({ query, headers }), 400, query);
+  }
+  const { last } = await session({ query: 'node=nowhere', headers }, '');
+  assert.equal(last['error_code'], 'NOT_FOUND');
+  const plain = await client.call('GET', '/api/v1/attach?node=pi', { key: admin });
+  assert.equal(plain.status, 400);
+  assert.match(plain.text, /for WebSockets only/);
+});
+
+test('one caller leaves others half of the terminals of a node', async () => {
+  const greedy = { query: 'node=pi', headers: bearer(admin) };
+  const sockets = Array.from({ length: limits.terminalsPerNodeMax / 2 }, () => open(greedy));
+  await Promise.all(sockets.map((socket) => once(socket, 'message')));
+  const { last } = await session(greedy, look);
+  assert.equal(last['error_code'], 'RESOURCE_EXHAUSTED');
+  const headers = bearer(await cluster.key('admin'));
+  assert.equal((await session({ query: 'node=pi', headers }, look)).last['exit_code'], 3);
+  const closed = Promise.all(sockets.map((socket) => once(socket, 'close')));
+  for (const socket of sockets) socket.close();
+  await closed;
+});
+
+test('a message that is too large ends the connection, and what ran on the terminal', async () => {
+  const socket = open({ query: 'node=pi', headers: bearer(admin) });
+  await once(socket, 'open');
+  socket.send(Buffer.alloc((1 << 20) + 1));
+  const [code] = (await once(socket, 'close')) as [number];
+  assert.equal(code, 1009);
+});
+
+test('a task that does not run has no terminal', async () => {
+  const json = { command: ['y'], queue_if_unsatisfiable: true, requirements: { node: 'none' } };
+  const made = await client.call('POST', '/api/v1/tasks', { key: admin, json });
+  const { id } = made.json.data as { id: string };
+  const { last } = await session({ query: `task=${id}`, headers: bearer(admin) }, '');
+  assert.equal(last['error_code'], 'CONFLICT');
+});
+
+test('a door that stops ends its terminals', async () => {
+  const socket = open({ query: `task=${taskId}`, headers: bearer(admin), door: forwarding });
+  await once(socket, 'message');
+  const closed = once(socket, 'close');
+  await forwarding.stop();
+  await closed;
+});

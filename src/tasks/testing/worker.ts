@@ -1,0 +1,150 @@
+import type { Draft } from '../../platform/link/model/messages.ts';
+import {
+  type Assignment,
+  Executor,
+  type ExecutorCommand,
+  type ExecutorInput,
+  type LentNow,
+} from '../model/executor.ts';
+import type { AttemptOutcome } from '../model/outcome.ts';
+import { assignDraft, cancelDraft, type Signal } from '../model/scheduler/outbox.ts';
+import type { TaskSpec } from '../model/spec.ts';
+import { failure, message, newRecord, success } from './cluster.ts';
+
+/** An executor with its clock, and shorthand for what its controller and its driver say. */
+export class TestWorker {
+  executor: Executor;
+  nowMs = 1000;
+  #done: string[] = [];
+
+  constructor(cpus = 4, graceMsMax = Number.POSITIVE_INFINITY) {
+    this.executor = new Executor({
+      capacity: { milliCpus: cpus * 1000, memoryBytes: 2 ** 32 },
+      closedBecause: null,
+      whenClosed: 'finish',
+      drivers: new Set(['exec']),
+      isolationLevels: new Set([0, 1]),
+      graceMsMax,
+    });
+  }
+
+  handle(input: ExecutorInput): void {
+    this.executor.handle(this.nowMs, input);
+    for (const command of this.executor.drain()) this.#done.push(shown(command));
+  }
+
+  /** What was to be done since this was asked last. */
+  done(): readonly string[] {
+    const done = this.#done;
+    this.#done = [];
+    return done;
+  }
+
+  /** Lets time pass, with every tick that is due. */
+  advance(ms: number): void {
+    const untilMs = this.nowMs + ms;
+    for (let rounds = 0; rounds < 1000; rounds++) {
+      const wakeAt = this.executor.wakeAt();
+      if (wakeAt === null || wakeAt > untilMs) break;
+      this.nowMs = Math.max(this.nowMs, wakeAt);
+      this.handle({ type: 'tick' });
+    }
+    this.nowMs = untilMs;
+  }
+
+  assign(
+    taskId: string,
+    attempt = 1,
+    spec: Partial<TaskSpec> = {},
+    gpus: readonly string[] = [],
+  ): void {
+    const draft = assignDraft(
+      { ...newRecord(taskId, spec), attempt },
+      { leaseMs: 30_000, account: 'ada', gpus },
+    );
+    this.handle({ type: 'message', message: message(draft) });
+  }
+
+  cancel(taskId: string, attempt = 1, signal: Signal = 'SIGTERM', stale = false): void {
+    const draft = cancelDraft({ task_id: taskId, attempt }, signal, stale);
+    this.handle({ type: 'message', message: message(draft) });
+  }
+
+  ack(messageId: string): void {
+    const data = { original_message_id: messageId };
+    this.handle({ type: 'message', message: message({ message_type: 'ack', data }) });
+  }
+
+  /** The owner of the machine wants it so. @param closedBecause null: it is lent */
+  lend(closedBecause: string | null, whenClosed: LentNow['whenClosed'] = 'finish', cpus = 4): void {
+    const capacity = { milliCpus: cpus * 1000, memoryBytes: 2 ** 32 };
+    this.handle({ type: 'lent', lent: { capacity, closedBecause, whenClosed } });
+  }
+
+  /** The controller has answered a heartbeat that left this long ago. */
+  lease(agoMs = 0): void {
+    this.handle({ type: 'lease', sentMs: this.nowMs - agoMs });
+  }
+
+  start(taskId: string, attempt = 1, runningForMs = 0): void {
+    this.handle({ type: 'started', taskId, attempt, startedAtWallMs: 5, runningForMs });
+  }
+
+  exit(taskId: string, attempt = 1): void {
+    this.handle({ type: 'exited', taskId, attempt });
+  }
+
+  end(taskId: string, attempt = 1, outcome: AttemptOutcome = success, interrupted = false): void {
+    this.handle({ type: 'ended', taskId, attempt, outcome, interrupted });
+  }
+
+  fail(taskId: string, attempt = 1): void {
+    this.end(taskId, attempt, failure);
+  }
+
+  unprepared(taskId: string, lost: boolean, attempt = 1): void {
+    this.handle({ type: 'unprepared', taskId, attempt, reason: 'no input', lost });
+  }
+
+  adopt(taskId: string, attempt = 1, spec: Partial<TaskSpec> = {}): void {
+    const whole = { command: ['true'], ...spec };
+    const assignment: Assignment = { taskId, attempt, spec: whole, leaseMs: 30_000 };
+    this.handle({ type: 'adopted', assignment });
+  }
+
+  /** As registered, e.g. `t/1 running`. */
+  attempts(): readonly string[] {
+    return this.executor
+      .attempts()
+      .map(({ task_id, attempt, state }) => `${task_id}/${attempt} ${state}`);
+  }
+}
+
+function shown(command: ExecutorCommand): string {
+  if (command.type === 'send') return shownDraft(command.draft);
+  if (command.type === 'launch') {
+    return `launch ${command.assignment.taskId}/${command.assignment.attempt}`;
+  }
+  const key = `${command.taskId}/${command.attempt}`;
+  if (command.type === 'signal') return `${command.signal} ${key}`;
+  return command.type === 'renew'
+    ? `renew ${key} ${command.remainingMs}`
+    : `${command.type} ${key}`;
+}
+
+function shownDraft({ message_type, data }: Draft): string {
+  switch (message_type) {
+    case 'task_accepted':
+      return `accepted ${data.task_id}/${data.attempt}`;
+    case 'task_rejected':
+      return `rejected ${data.task_id}/${data.attempt}: ${data.reason}`;
+    case 'task_progress':
+      return `started ${data.task_id}/${data.attempt} at ${data.started_at}`;
+    case 'task_result': {
+      const reason = data.result.reason === undefined ? '' : `: ${data.result.reason}`;
+      return `${data.status} ${data.task_id}/${data.attempt}${reason}`;
+    }
+    default:
+      return message_type;
+  }
+}

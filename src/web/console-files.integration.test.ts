@@ -1,0 +1,50 @@
+import assert from 'node:assert/strict';
+import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, before, test } from 'node:test';
+import { consoleFolder } from './console-files.ts';
+
+let folder: string;
+before(async () => {
+  folder = await mkdtemp(join(tmpdir(), 'console-folder-'));
+});
+after(() => rm(folder, { recursive: true }));
+
+test('a folder where nothing was built has no page and no files', async () => {
+  const files = consoleFolder(join(folder, 'missing'));
+  assert.equal(await files.page(), null);
+  assert.equal(await files.asset('a.js'), null);
+});
+
+test('files come with their type, and only those that the build put there', async () => {
+  await mkdir(join(folder, 'console'));
+  await writeFile(join(folder, 'index.html'), '<p>');
+  await writeFile(join(folder, 'secret.js'), 'secret');
+  await writeFile(join(folder, 'console', 'a-1.js'), 'plain');
+  await writeFile(join(folder, 'console', 'a-1.js.br'), 'small');
+  const files = consoleFolder(folder);
+  const page = await files.page();
+  assert.equal(page?.type, 'text/html; charset=utf-8');
+  const asset = await files.asset('a-1.js');
+  assert.equal(asset?.type, 'text/javascript; charset=utf-8');
+  assert.equal(String(await asset.read('identity')), 'plain');
+  assert.equal(String(await asset.read('br')), 'small');
+  for (const name of [
+    '../secret.js',
+    '..',
+    '.',
+    '',
+    'a-1.js.br',
+    '%2e%2e/secret.js',
+    '/etc/passwd',
+  ]) {
+    assert.equal(await files.asset(name), null, name);
+  }
+});
+
+test('the page has another tag when it was built anew', async () => {
+  const old = (await consoleFolder(folder).page())?.etag;
+  await writeFile(join(folder, 'index.html'), '<p>new');
+  assert.notEqual((await consoleFolder(folder).page())?.etag, old);
+});

@@ -1,0 +1,51 @@
+import { createHash } from 'node:crypto';
+import { readdir, readFile } from 'node:fs/promises';
+import { extname, join } from 'node:path';
+import { isOneFile } from '../lib/executable.ts';
+import type { ConsoleEncoding, ConsoleFile, ConsoleFiles } from '../lib/ports/process.ts';
+
+/** Where the build puts it: into dist of the clone or package, or into the one file. */
+export const builtConsoleFolder = isOneFile(import.meta.url)
+  ? join(import.meta.dirname, 'console')
+  : join(import.meta.dirname, '..', '..', 'dist', 'console');
+
+const types: Readonly<Record<string, string>> = {
+  '.css': 'text/css; charset=utf-8',
+  '.html': 'text/html; charset=utf-8',
+  '.js': 'text/javascript; charset=utf-8',
+  '.png': 'image/png',
+  '.svg': 'image/svg+xml',
+  '.webmanifest': 'application/manifest+json',
+};
+const suffixes: Readonly<Record<ConsoleEncoding, string>> = {
+  br: '.br',
+  gzip: '.gz',
+  identity: '',
+};
+
+/**
+ * Files of a folder made by `tools/console`: `index.html`, and beside it `console/` with what it loads,
+ * whose names change with the content. Nothing is kept in memory: few look, and the system caches files.
+ */
+export function consoleFolder(folder: string = builtConsoleFolder): ConsoleFiles {
+  const fileAt = (path: string, etag: string): ConsoleFile => ({
+    type: types[extname(path)] ?? 'application/octet-stream',
+    etag,
+    read: (encoding) => readFile(`${path}${suffixes[encoding]}`),
+  });
+  return {
+    async page() {
+      const path = join(folder, 'index.html');
+      const bytes = await readFile(path).catch(() => null);
+      if (bytes === null) return null;
+      const digest = createHash('sha256').update(bytes).digest('base64url');
+      return fileAt(path, `"${digest.slice(0, 16)}"`);
+    },
+    async asset(name) {
+      // Only what the folder lists is ever opened, so no name leads out of it.
+      const names = await readdir(join(folder, 'console')).catch((): string[] => []);
+      if (!names.includes(name) || types[extname(name)] === undefined) return null;
+      return fileAt(join(folder, 'console', name), `"${name}"`);
+    },
+  };
+}

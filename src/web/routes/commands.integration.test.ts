@@ -1,0 +1,236 @@
+import assert from 'node:assert/strict';
+import { after, before, test } from 'node:test';
+import type { AuditView } from '../../accounts/api/audit.ts';
+import type { KeyView } from '../../accounts/api/keys.ts';
+import { readSse } from '../../client/sse.ts';
+import { type TestCluster, testCluster, testForwardingDoor } from '../../daemon/testing/cluster.ts';
+import { TestWorker } from '../../daemon/testing/worker.ts';
+import type { Door } from '../../platform/http/server.ts';
+import { TestClient } from '../../platform/http/testing/client.ts';
+import type { TaskView } from '../../tasks/api/tasks.ts';
+
+let cluster: TestCluster;
+let client: TestClient;
+let worker: TestWorker;
+let forwarding: Door;
+let admin: string;
+let operator: string;
+let viewer: string;
+
+before(async () => {
+  cluster = await testCluster();
+  client = new TestClient(cluster.door);
+  const member = await cluster.join('pi');
+  worker = new TestWorker(cluster, member);
+  forwarding = (await testForwardingDoor(cluster, member)).door;
+  admin = await cluster.key('admin');
+  operator = await cluster.key('operator');
+  viewer = await cluster.key('viewer');
+});
+after(async () => {
+  for (const one of [client, worker.http]) await one.close();
+  await forwarding.stop();
+  await cluster.stop();
+});
+
+interface Result {
+  readonly exit_code: number;
+  readonly stdout: string;
+  readonly stderr: string;
+}
+
+async function muster(key: string, ...argv: readonly string[]): Promise<Result> {
+  const { status, json, text } = await client.call('POST', '/api/v1/command', {
+    key,
+    json: { argv },
+  });
+  assert.equal(status, 200, text);
+  return json.data;
+}
+
+test('a command line does what the API does, and prints the same', async () => {
+  const { stdout, exit_code: exitCode } = await muster(viewer, 'nodes', 'list', '--format', 'json');
+  assert.equal(exitCode, 0);
+  const { json } = await client.call('GET', '/api/v1/nodes', { key: viewer });
+  assert.deepEqual(JSON.parse(stdout), json.data);
+  const table = await muster(viewer, 'nodes', 'list');
+  assert.match(table.stdout, /NAME[^]*first[^]*pi/);
+});
+
+test('with the rights of the caller, and as the caller', async () => {
+  const refused = await muster(viewer, 'keys', 'create', '--role', 'admin', '--name', 'mine');
+  assert.equal(refused.exit_code, 7);
+  assert.match(refused.stderr, /needs the role admin/);
+  const { exit_code: exitCode } = await muster(
+    admin,
+    'keys',
+    'create',
+    '--role',
+    'viewer',
+    '--name',
+    'made-here',
+  );
+  assert.equal(exitCode, 0);
+  const { json } = await client.call('GET', '/api/v1/audit', { key: admin });
+  const lines: readonly AuditView[] = json.data;
+  const made = lines.find(({ action, result }) => action === 'key.create' && result === 'ok');
+  const denied = lines.find(({ action, result }) => action === 'key.create' && result === 'denied');
+  assert.match(made?.actor ?? '', /^key:admin-/);
+  assert.match(denied?.actor ?? '', /^key:viewer-/);
+  assert.equal(made?.source, '127.0.0.1');
+  const keys: readonly KeyView[] = (await client.call('GET', '/api/v1/keys', { key: admin })).json
+    .data;
+  assert.ok(keys.some(({ name }) => name === 'made-here'));
+  assert.ok(!keys.some(({ name }) => name === 'mine'));
+});
+
+test('what concerns the machine, its files or its keyboard does not exist for guests', async () => {
+  for (const argv of [
+    ['up'],
+    ['down'],
+    ['join'],
+    ['leave'],
+    ['lab'],
+    ['service', 'install'],
+    ['backup', '/tmp/x'],
+    ['restore', '/tmp/x'],
+    ['config', 'show'],
+    ['doctor'],
+    ['completion', 'bash'],
+    ['mcp'],
+    ['ca', 'trust'],
+    ['users', 'create', 'eve', '--role', 'admin'],
+    ['tasks', 'submit', '/etc/shadow'],
+    ['tasks', 'outputs', 'x'],
+    ['attach', 'x'],
+    ['shell', 'first'],
+    ['run', '--input', '/etc/shadow', '--', 'x'],
+    ['run', '--env-from', '/etc/shadow', '--', 'x'],
+    ['run', '--output', '*', '--output-dir', '/etc', '--', 'x'],
+    ['run', '--stdin', '--', 'x'],
+  ]) {
+    const { exit_code: exitCode, stdout } = await muster(admin, ...argv);
+    assert.equal(exitCode, 2, `${argv.join(' ')}: ${stdout}`);
+    assert.equal(stdout, '', argv.join(' '));
+  }
+  for (const argv of [
+    ['run', '--detach', '--image', '/etc/shadow'],
+    ['map', '--image', '/etc/shadow', 'x {}', ':::', '1'],
+    ['deploy', 'x', '--detach', '--image', '/etc/shadow'],
+    ['services', 'update', 'x', '--image', './package.json'],
+  ]) {
+    const { stderr } = await muster(admin, ...argv);
+    assert.match(stderr, /no files of yours|no such service/, argv.join(' '));
+  }
+  assert.match((await muster(admin, 'shell', 'first')).stderr, /unknown command 'shell'/);
+  assert.doesNotMatch((await muster(admin, '--help')).stdout, /\bdown\b|backup|^  service /m);
+  assert.doesNotMatch(
+    (await muster(admin, 'run', '--help')).stdout,
+    /^  (-., )?--(input|env-from)/m,
+  );
+});
+
+test('the log of a node comes from the API, never from a file of this machine', async () => {
+  const { stderr, exit_code: exitCode } = await muster(viewer, 'logs', '--node', 'nowhere');
+  assert.notEqual(exitCode, 0);
+  assert.match(stderr, /no such node|needs the role/);
+});
+
+test('a guest has no variables: those of the daemon are not passed on', async () => {
+  process.env['MUSTER_SECRET_TEST'] = 'hush';
+  const argv = ['run', '--detach', '--env', 'MUSTER_SECRET_TEST', '--', 'x'];
+  const { exit_code: exitCode, stderr } = await muster(operator, ...argv);
+  assert.equal(exitCode, 2);
+  assert.match(stderr, /MUSTER_SECRET_TEST/);
+  assert.doesNotMatch(stderr, /hush/);
+});
+
+test('nobody and nodes run nothing; nonsense is refused', async () => {
+  const json = { argv: ['status'] };
+  assert.equal((await client.call('POST', '/api/v1/command', { json })).status, 401);
+  assert.equal((await worker.http.call('POST', '/api/v1/command', { json })).status, 403);
+  for (const bad of [
+    {},
+    { argv: 'status' },
+    { argv: [1] },
+    { argv: Array(300).fill('x') },
+    { argv: [], evil: 1 },
+  ]) {
+    assert.equal(
+      (await client.call('POST', '/api/v1/command', { key: viewer, json: bad })).status,
+      400,
+    );
+  }
+});
+
+test('a node that is no controller passes it on', async () => {
+  const other = new TestClient(forwarding);
+  const json = { argv: ['status', '-q'] };
+  const answer = await other.call('POST', '/api/v1/command', { key: viewer, json });
+  assert.equal(answer.status, 200);
+  await other.close();
+});
+
+test('completion offers what guests can type, and names that the cluster knows', async () => {
+  const { stdout } = await muster(viewer, '__complete', '--', 'nodes', 'show', '');
+  assert.match(stdout, /^pi\t/m);
+  const top = await muster(viewer, '__complete', '--', '');
+  assert.match(top.stdout, /^nodes\t/m);
+  assert.doesNotMatch(top.stdout, /^down\t/m);
+});
+
+/** Starts one that is followed. */
+async function follow(key: string, argv: readonly string[], signal?: AbortSignal) {
+  const { body, statusCode } = await client.open('POST', '/api/v1/command', {
+    key,
+    json: { argv, columns: 100 },
+    headers: { accept: 'text/event-stream' },
+    ...(signal && { signal }),
+  });
+  assert.equal(statusCode, 200);
+  return readSse(body);
+}
+
+test('what is printed comes as it is printed, with the exit code at the end', async () => {
+  const events = await follow(operator, ['run', '--', 'x']);
+  const key = await worker.run();
+  worker.end(key, { exit_code: 3 }, 'failed');
+  const seen: string[] = [];
+  for await (const { event, data } of events) seen.push(`${event} ${data}`);
+  assert.equal(seen.at(-1), 'exit {"exit_code":3}');
+});
+
+test('who hangs up presses Ctrl-C: a task that is followed is cancelled', async () => {
+  const gone = new AbortController();
+  await follow(operator, ['run', '--name', 'long', '--', 'x'], gone.signal);
+  await worker.run();
+  gone.abort();
+  await worker.next('task_cancel');
+  const { json } = await client.call('GET', '/api/v1/tasks?name=long', { key: operator });
+  const tasks: readonly TaskView[] = json.data;
+  assert.equal(tasks.length, 1);
+});
+
+test('one caller runs so many at once and no more', async () => {
+  const gone = new AbortController();
+  const open = await Promise.all(
+    Array.from({ length: 8 }, () => follow(viewer, ['events', '--follow'], gone.signal)),
+  );
+  const json = { argv: ['status'] };
+  const answer = await client.call('POST', '/api/v1/command', { key: viewer, json });
+  assert.equal(answer.status, 429);
+  assert.equal((await muster(operator, 'status')).exit_code, 0);
+  gone.abort();
+  for (const events of open) await events.next().catch(() => undefined);
+});
+
+test('a door that stops leaves a task alone that is followed, and says so', async () => {
+  const events = await follow(operator, ['run', '--name', 'goes-on', '--', 'x']);
+  const { task_id: id } = await worker.run();
+  const stopped = cluster.door.stop();
+  let printed = '';
+  for await (const { data } of events) printed += data;
+  await stopped;
+  assert.match(printed, /this node is stopping.*a task that was followed goes on/);
+  assert.equal((await cluster.store.task(id))?.cancelReason, null);
+});

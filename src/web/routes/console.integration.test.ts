@@ -1,0 +1,148 @@
+import assert from 'node:assert/strict';
+import { X509Certificate } from 'node:crypto';
+import { mkdir, rm, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { after, before, test } from 'node:test';
+import { brotliCompressSync, gzipSync } from 'node:zlib';
+import { type TestCluster, testCluster, testForwardingDoor } from '../../daemon/testing/cluster.ts';
+import { TestClient } from '../../platform/http/testing/client.ts';
+import { consoleFolder } from '../console-files.ts';
+
+const html = '<!doctype html><title>Muster</title>';
+const script = 'export {};';
+
+let cluster: TestCluster;
+let folder: string;
+const clients: { readonly name: string; readonly client: TestClient }[] = [];
+let stopForwarding: () => Promise<void>;
+
+before(async () => {
+  let built = '';
+  cluster = await testCluster({
+    console: {
+      page: () => consoleFolder(built).page(),
+      asset: (name) => consoleFolder(built).asset(name),
+    },
+  });
+  folder = join(cluster.home, 'console');
+  built = folder;
+  const member = await cluster.join('second');
+  const { door } = await testForwardingDoor(cluster, member);
+  stopForwarding = () => door.stop();
+  clients.push({ name: 'a controller', client: new TestClient(cluster.door) });
+  clients.push({ name: 'another node', client: new TestClient(door) });
+});
+after(async () => {
+  for (const { client } of clients) await client.close();
+  await stopForwarding();
+  await cluster.stop();
+});
+
+test('a node whose console is not built says what to do', async () => {
+  for (const { name, client } of clients) {
+    const { status, text } = await client.call('GET', '/');
+    assert.equal(status, 503, name);
+    assert.match(text, /npm run build/);
+  }
+});
+
+test('every node serves the console, at every address of it, under a strict policy', async () => {
+  await mkdir(join(folder, 'console'), { recursive: true });
+  for (const [file, text] of [
+    ['index.html', html],
+    ['console/main-1.js', script],
+  ] as const) {
+    await writeFile(join(folder, file), text);
+    await writeFile(join(folder, `${file}.br`), brotliCompressSync(text));
+    await writeFile(join(folder, `${file}.gz`), gzipSync(text));
+  }
+  for (const { name, client } of clients) {
+    for (const path of [
+      '/',
+      '/fleet',
+      '/nodes/abc',
+      '/tasks/new',
+      '/tasks?q=state:bad',
+      '/settings/keys',
+      '/trust',
+    ]) {
+      const { status, text, headers } = await client.call('GET', path);
+      assert.deepEqual([status, text], [200, html], `${name} ${path}`);
+      const policy = String(headers['content-security-policy']);
+      assert.match(policy, /default-src 'none'/);
+      assert.match(policy, /script-src 'self'/);
+      assert.doesNotMatch(policy, /unsafe|\*|https?:/);
+      assert.equal(headers['cache-control'], 'no-cache');
+      const etag = String(headers.etag);
+      const again = await client.call('GET', path, { headers: { 'if-none-match': etag } });
+      assert.deepEqual([again.status, again.text], [304, '']);
+    }
+  }
+});
+
+test('a mistyped address is a page for a browser, with the way back, and an error for programs', async () => {
+  for (const { name, client } of clients) {
+    const headers = { accept: 'text/html,application/xhtml+xml,*/*;q=0.8' };
+    const page = await client.call('GET', '/nowhere', { headers });
+    assert.equal(page.status, 404, name);
+    assert.match(String(page.headers['content-type']), /^text\/html/);
+    assert.match(page.text, /nothing at this path[^]*href="\/"/);
+    assert.equal((await client.call('GET', '/nowhere')).json['error_code'], 'NOT_FOUND');
+    const former = await client.call('GET', '/api/v1/cluster/status');
+    assert.equal(former.json['suggestion'], 'GET /api/v1/status', name);
+  }
+});
+
+test('what the page loads is kept forever, and comes compressed as the browser wishes', async () => {
+  for (const { name, client } of clients) {
+    const path = '/console/main-1.js';
+    const plain = await client.call('GET', path);
+    assert.deepEqual([plain.status, plain.text], [200, script], name);
+    assert.equal(plain.headers['cache-control'], 'public, max-age=31536000, immutable');
+    assert.equal(plain.headers['content-type'], 'text/javascript; charset=utf-8');
+    assert.equal(plain.headers.vary, 'accept-encoding');
+    const encodings = [
+      ['gzip, deflate, br', 'br'],
+      ['gzip', 'gzip'],
+      ['br;q=0, gzip', 'gzip'],
+      ['identity', undefined],
+    ] as const;
+    for (const [accepted, encoding] of encodings) {
+      const answer = await client.call('GET', path, { headers: { 'accept-encoding': accepted } });
+      assert.equal(answer.headers['content-encoding'], encoding, accepted);
+    }
+  }
+});
+
+test('every node gives the certificate of the CA to everybody, as text and as phones install it', async () => {
+  const wanted = new X509Certificate(cluster.caPem);
+  for (const { name, client } of clients) {
+    assert.equal((await client.call('GET', '/ca.pem')).text, cluster.caPem, name);
+    const { statusCode, headers, body } = await client.open('GET', '/ca.crt');
+    assert.equal(statusCode, 200);
+    assert.equal(headers['content-type'], 'application/x-x509-ca-cert');
+    assert.equal(
+      new X509Certificate(Buffer.from(await body.arrayBuffer())).fingerprint256,
+      wanted.fingerprint256,
+      name,
+    );
+  }
+});
+
+test('no name leads out of the folder', async () => {
+  await writeFile(join(cluster.home, 'secret.js'), 'secret');
+  for (const { client } of clients) {
+    for (const path of [
+      '/console/..%2f..%2fsecret.js',
+      '/console/main-1.js.br',
+      '/console/..%5csecret.js',
+      '/console/main-1.js%00',
+      '/console/',
+    ]) {
+      const { status, text } = await client.call('GET', path);
+      assert.equal(status, 404, path);
+      assert.doesNotMatch(text, /secret\b(?!\.js)/);
+    }
+  }
+  await rm(join(cluster.home, 'secret.js'));
+});

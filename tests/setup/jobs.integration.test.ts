@@ -1,0 +1,213 @@
+import assert from 'node:assert/strict';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, beforeEach, describe, test } from 'node:test';
+import { jobsOf, runJob } from './jobs.js';
+
+const root = mkdtempSync(join(tmpdir(), 'muster-jobs-'));
+const folder = join(root, 'tests');
+const context = { root, runtime: process.execPath };
+const head = "import { test } from 'node:test';\n";
+const stage = { name: 'x', about: '', tests: ['tests'] };
+
+beforeEach(() => {
+  rmSync(folder, { recursive: true, force: true });
+  mkdirSync(folder);
+});
+after(() => rmSync(root, { recursive: true }));
+
+const runTests = async (...codes: readonly string[]) => {
+  for (const [index, code] of codes.entries()) {
+    writeFileSync(join(folder, `${index}.test.ts`), head + code);
+  }
+  const [job, ...others] = jobsOf({ ...stage, filesPerJob: 10 }, root);
+  assert.ok(job && others.length === 0);
+  return runJob(job, context);
+};
+const runCheck = async (script: string, minutesMax = 1) => {
+  const command = [process.execPath, '-e', script];
+  const check = { name: 'x', about: '', command, minutesMax };
+  const { outcomes, output } = await runJob({ stage: check, files: [] }, context);
+  return { ...outcomes[0], output };
+};
+
+describe('tests', () => {
+  test('are counted for each file, with the reason of what was skipped', async () => {
+    const { outcomes } = await runTests(
+      `test('a', () => {});
+       test('b', { skip: 'no bubblewrap' }, () => {});
+       test('c', { todo: true }, () => {});
+       test('d', (t) => t.skip('needs root'));`,
+      "test('d', () => {});",
+    );
+    const counts = outcomes.map(({ name, passed, failed }) => [name, passed, failed]);
+    assert.deepEqual(counts, [
+      ['tests/0.test.ts', 1, 0],
+      ['tests/1.test.ts', 1, 0],
+    ]);
+    assert.deepEqual(outcomes[0]?.skips, [
+      'b: no bubblewrap',
+      'c: no reason given',
+      'd: needs root',
+    ]);
+  });
+
+  test('that are skipped as a group are counted, and a file without any fails', async () => {
+    const { outcomes, output } = await runTests(
+      `import { describe } from 'node:test';
+       describe('all of it', { skip: 'no serf' }, () => test('a', () => {}));`,
+      '',
+    );
+    assert.deepEqual(outcomes[0]?.skips, ['all of it: no serf']);
+    assert.match(output, /tests\/1\.test\.ts (has no test|ended without a result)/);
+  });
+
+  test('end when something that they have left holds on to their output', async () => {
+    const { output } = await runTests(
+      `import { spawn } from 'node:child_process';
+       test('a', () => {
+         spawn('sleep', ['60'], { detached: true, stdio: 'inherit', env: { PATH: '/bin' } }).unref();
+       });`,
+    );
+    assert.match(output, /left running: something that holds on to its output/);
+  });
+
+  test('fail with a reason when one fails, and when a file does not load', async () => {
+    const { outcomes, output } = await runTests(
+      "test('a', () => { throw new Error('the reason\\nand more'); });",
+      "import './nowhere.ts';",
+    );
+    assert.deepEqual(
+      outcomes.map(({ failed, files, failure }) => [failed, files, failure]),
+      [
+        [1, ['tests/0.test.ts'], 'a: the reason'],
+        [
+          1,
+          ['tests/1.test.ts'],
+          `(unhandled error): Cannot find module './nowhere.ts' from '${folder}/1.test.ts'`,
+        ],
+      ],
+    );
+    assert.match(output, /the reason/);
+    assert.match(output, /nowhere\.ts/);
+  });
+
+  test('of a sequence are left out after one that failed, and what cleans up still runs', async () => {
+    const code = `
+      import { after } from 'node:test';
+      after(() => console.log('cleaned up'));
+      test('a', async () => { await null; throw new Error('the reason'); });
+      test('b', () => { throw new Error('it waits in vain'); });`;
+    writeFileSync(join(folder, '0.test.ts'), head + code);
+    const [job] = jobsOf({ ...stage, isSequence: true }, root);
+    assert.ok(job);
+    const { outcomes, output } = await runJob(job, context);
+    assert.deepEqual(
+      outcomes.map(({ failed, failure, skips }) => [failed, failure, skips]),
+      [[1, 'a: the reason', ['b: a test before it has failed']]],
+    );
+    assert.match(output, /cleaned up/);
+  });
+
+  test('fail when they set the exit code, also beside others that fail', async () => {
+    const { outcomes } = await runTests(
+      "test('a', () => { throw new Error('the reason'); });",
+      "test('b', () => { process.exitCode = 3; });",
+    );
+    assert.deepEqual(
+      outcomes.map(({ failure }) => failure),
+      ['a: the reason', 'b: the exit code was set to 3'],
+    );
+  });
+
+  test('fail when their process dies', async () => {
+    const { outcomes } = await runTests(
+      "test('a', () => {}); test('b', () => { process.exit(3); });",
+    );
+    assert.deepEqual(
+      outcomes.map(({ name, failed, failure }) => [name, failed, failure]),
+      [['tests/0.test.ts', 1, 'tests/0.test.ts ended without a result']],
+    );
+  });
+
+  test('fail when they leave a process behind, and it is ended', async () => {
+    const { outcomes } = await runTests(`
+      import { spawn } from 'node:child_process';
+      test('a', () => {
+        const script = "console.log('still here'); setInterval(() => {}, 1000)";
+        spawn(process.execPath, ['-e', script], { detached: true, stdio: 'ignore' }).unref();
+      });
+    `);
+    assert.equal(outcomes.length, 1);
+    assert.equal(outcomes[0]?.failed, 1);
+    assert.match(outcomes[0]?.failure ?? '', /left running: .*still here/);
+  });
+
+  test('fail when they are gone', async () => {
+    const [job] = jobsOf(stage, root);
+    assert.ok(job);
+    assert.equal((await runJob(job, context)).outcomes[0]?.failed, 1);
+  });
+
+  test('are shared out over jobs, without the folders of other stages', () => {
+    mkdirSync(join(folder, 'other'));
+    for (const name of ['a', 'b', 'c', 'other/d'])
+      writeFileSync(join(folder, `${name}.test.ts`), '');
+    const files = jobsOf(
+      { ...stage, filter: (file) => !file.startsWith('tests/other/'), filesPerJob: 2 },
+      root,
+    ).map((job) => job.files);
+    assert.deepEqual(files, [['tests/a.test.ts', 'tests/c.test.ts'], ['tests/b.test.ts']]);
+  });
+
+  test('are soaked where their inputs are random, all with one fresh seed', async () => {
+    const code = `${head}import {} from '../support/soak.ts';
+      const { MUSTER_TEST_SOAK: soak, MUSTER_TEST_SEED: seed } = process.env;
+      test('a', () => { throw new Error(soak + seed); });`;
+    writeFileSync(join(folder, 'a.test.ts'), `${head}test('a', () => {});`);
+    for (const name of ['b', 'c']) writeFileSync(join(folder, `${name}.test.ts`), code);
+    mkdirSync(join(root, 'support'), { recursive: true });
+    writeFileSync(join(root, 'support', 'soak.ts'), '');
+    const jobs = jobsOf({ name: 'x', about: '', soak: ['tests'] }, root);
+    const failures = [];
+    for (const job of jobs) failures.push((await runJob(job, context)).outcomes[0]?.failure);
+    assert.equal(failures.length, 2);
+    assert.match(failures[0] ?? '', /^a: yes\d+$/);
+    assert.equal(failures[0], failures[1]);
+  });
+});
+
+describe('a check', () => {
+  test('counts as one', async () => {
+    assert.equal((await runCheck('0')).passed, 1);
+    const failed = await runCheck("console.error('the reason'); process.exit(3)");
+    assert.deepEqual([failed.passed, failed.failed], [0, 1]);
+    assert.equal(failed.output, 'the reason\n');
+  });
+
+  test('is stopped when it takes too long', async () => {
+    const result = await runCheck('setInterval(() => {}, 1000)', 0.002);
+    assert.equal(result.failed, 1);
+    assert.match(result.output, /it ran longer than/);
+  });
+
+  test('of several commands fails with the first one that does, and runs no more', async () => {
+    const say = (text: string, status: number) => [
+      ...[process.execPath, '-e', `console.log('${text}'); process.exit(${status})`],
+    ];
+    const commands = { command: say('one', 0), moreCommands: [say('two', 3), say('three', 0)] };
+    const check = { name: 'x', about: '', ...commands };
+    const { outcomes, output } = await runJob({ stage: check, files: [] }, context);
+    assert.deepEqual([outcomes[0]?.passed, outcomes[0]?.failed], [0, 1]);
+    assert.match(outcomes[0]?.failure ?? '', /ended with 3$/);
+    assert.equal(output, 'one\ntwo\n');
+  });
+
+  test('fails when its program is missing', async () => {
+    const check = { name: 'x', about: '', command: ['no-such-program'] };
+    const { outcomes, output } = await runJob({ stage: check, files: [] }, context);
+    assert.equal(outcomes[0]?.failed, 1);
+    assert.match(output, /cannot start no-such-program/);
+  });
+});

@@ -1,0 +1,137 @@
+/**
+ * Checks the imports of product code against the layer rules in ARCHITECTURE.md.
+ *
+ * Every feature directory uses the same names for its layers, so a file's layer follows from its
+ * path. Type-only and dynamic imports are subject to the same rules as static ones.
+ */
+import { posix } from 'node:path';
+import { parseSync, Visitor } from 'oxc-parser';
+import { type Finding, isTest, lineAt, type SourceFile } from './source.ts';
+
+export type Layer =
+  | 'model'
+  | 'api'
+  | 'ports'
+  | 'controller'
+  | 'node'
+  | 'adapter'
+  | 'routes'
+  | 'client'
+  | 'cli'
+  | 'console'
+  | 'wiring';
+
+/** The directories of `src`. A new feature must be added here and to ARCHITECTURE.md. */
+const directories = new Set([
+  'accounts',
+  'cli',
+  'client',
+  'cluster',
+  'compat',
+  'daemon',
+  'drivers',
+  'gateway',
+  'install',
+  'lib',
+  'mcp',
+  'memory',
+  'observability',
+  'platform',
+  'services',
+  'tasks',
+  'web',
+]);
+
+/** The first matching pattern gives a file's layer. Any other file in `src` is an adapter. */
+const layerPatterns: readonly (readonly [RegExp, Layer])[] = [
+  [/^console\//, 'console'],
+  [/^src\/client\//, 'client'],
+  [/\/cli(\/|\.ts$)/, 'cli'],
+  [/\/api(\/|\.ts$)/, 'api'],
+  [/\/model\/|^src\/lib\/[^/]+$/, 'model'],
+  [/\/ports(\/|\.ts$)/, 'ports'],
+  [/\/controller(\/|\.ts$)/, 'controller'],
+  [/\/node(\/|\.ts$)/, 'node'],
+  [/\/routes(\/|\.ts$)/, 'routes'],
+  [/^src\/(platform\/http|gateway\/proxy|memory\/server|cluster\/gossip\/agent-rpc)\//, 'routes'],
+  [/^src\/daemon\/|\/(main|memberlist)\.ts$/, 'wiring'],
+];
+
+/** The other layers that each layer may import. */
+const allowedLayers: Readonly<Record<Layer, readonly Layer[]>> = {
+  model: [],
+  api: ['model'],
+  ports: ['model'],
+  controller: ['api', 'ports', 'model'],
+  node: ['api', 'ports', 'model'],
+  adapter: ['ports', 'model'],
+  routes: ['adapter', 'api', 'client', 'controller', 'node', 'ports', 'model'],
+  client: ['api', 'model'],
+  cli: ['api', 'client', 'model'],
+  console: ['client', 'model'],
+  wiring: ['adapter', 'api', 'cli', 'client', 'controller', 'node', 'routes', 'ports', 'model'],
+};
+
+/** The only packages that the model layer may import. None of them performs I/O. */
+const purePackages = /^(typebox(\/.*)?|smol-toml|croner)$/;
+
+/** Finds imports that break the layer rules. Tests may import anything. */
+export function importRules(files: readonly SourceFile[]): readonly Finding[] {
+  return files.flatMap(({ path, text }) => {
+    const layer = layerOf(path);
+    if (layer === undefined || isTest(path)) return [];
+    const directory = /^src\/([^/]+)\//.exec(path)?.[1];
+    if (directory !== undefined && !directories.has(directory)) {
+      const message = `src/${directory} is not a known feature: add it to import-rules.ts, or move the file`;
+      return [{ path, line: 1, message }];
+    }
+    return importsOf(path, text).flatMap(({ specifier, line }) => {
+      const message = checkImport(path, layer, specifier);
+      return message === undefined ? [] : [{ path, line, message }];
+    });
+  });
+}
+
+/** Returns the layer of a TypeScript file in `src` or `console`, and undefined for other files. */
+export function layerOf(path: string): Layer | undefined {
+  if (!/^(src|console)\/.*\.tsx?$/.test(path)) return undefined;
+  return layerPatterns.find(([pattern]) => pattern.test(path))?.[1] ?? 'adapter';
+}
+
+/** Returns a message if the import is not allowed. */
+function checkImport(path: string, layer: Layer, specifier: string): string | undefined {
+  // Embedded assets contain no code.
+  if (/^\..*\.(?:css|json|proto|sh|sql|txt)$/.test(specifier)) return undefined;
+  if (!specifier.startsWith('.')) {
+    if (layer !== 'model' || purePackages.test(specifier)) return undefined;
+    return `model code does no I/O and may not import ${specifier}: pass in the values that it needs`;
+  }
+  const target = posix.join(posix.dirname(path), specifier);
+  if (isTest(target)) return `${specifier} is for tests only`;
+  const allowed = [layer, ...allowedLayers[layer]];
+  const targetLayer = layerOf(target);
+  if (targetLayer !== undefined && allowed.includes(targetLayer)) return undefined;
+  return `${layer} code may import only ${allowed.join(', ')}, not ${specifier}: depend on an interface in ports, or move the code`;
+}
+
+interface Import {
+  readonly specifier: string;
+  readonly line: number;
+}
+
+/** Lists static imports, re-exports, dynamic imports and `import()` types. */
+export function importsOf(path: string, text: string): readonly Import[] {
+  const found: Import[] = [];
+  const add = (node: { readonly value: unknown; readonly start: number } | null) => {
+    if (typeof node?.value !== 'string') return;
+    found.push({ specifier: node.value, line: lineAt(text, node.start) });
+  };
+  new Visitor({
+    ImportDeclaration: ({ source }) => add(source),
+    ExportAllDeclaration: ({ source }) => add(source),
+    ExportNamedDeclaration: ({ source }) => add(source),
+    ImportExpression: ({ source }) => add(source.type === 'Literal' ? source : null),
+    TSImportType: ({ source }) => add(source),
+  }).visit(parseSync(path, text).program);
+  return found;
+}
