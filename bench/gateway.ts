@@ -8,7 +8,7 @@ import { freePort, isPortTaken } from '../src/drivers/network/free-port.ts';
 import type { ServiceReplica } from '../src/gateway/model/routes.ts';
 import type { FromGateway, ToGateway } from '../src/gateway/ports.ts';
 import { testCertificates } from '../src/gateway/testing/gateways.ts';
-import { lastingProcesses } from '../src/lib/system/detached-processes.ts';
+import { detachedProcesses } from '../src/lib/system/detached-processes.ts';
 import { readProcessStat, readProcessTable } from '../src/lib/system/process-table.ts';
 import { installPackages, missingPackages } from '../tests/setup/system-packages.js';
 
@@ -38,27 +38,27 @@ export async function run(): Promise<void> {
   const missing = missingPackages(packages);
   const problem = missing.length > 0 ? await installPackages(missing) : undefined;
   if (problem !== undefined) throw new Error(problem);
-  const folder = mkdtempSync(join(tmpdir(), 'muster-bench-'));
+  const directory = mkdtempSync(join(tmpdir(), 'muster-bench-'));
   const stops: (() => void)[] = [];
   try {
     const { certificateFor } = await testCertificates();
     const web = await certificateFor('web');
-    writeFileSync(join(folder, 'key.pem'), web.keyPem);
-    writeFileSync(join(folder, 'cert.pem'), web.certificatePem);
-    writeFileSync(join(folder, 'both.pem'), `${web.certificatePem}\n${web.keyPem}`);
-    const server = await startServer(folder);
+    writeFileSync(join(directory, 'key.pem'), web.keyPem);
+    writeFileSync(join(directory, 'cert.pem'), web.certificatePem);
+    writeFileSync(join(directory, 'both.pem'), `${web.certificatePem}\n${web.keyPem}`);
+    const server = await startServer(directory);
     stops.push(server.stop);
     const starts = [startHaproxy, startCaddy, startNginx];
-    const peers = await Promise.all(starts.map((startOne) => startOne(folder, server.port)));
-    const gateways = await startGateways(folder, server.port);
+    const peers = await Promise.all(starts.map((startOne) => startOne(directory, server.port)));
+    const gateways = await startGateways(directory, server.port);
     const proxies = [...peers, ...gateways];
     stops.push(...proxies.map(({ stop }) => stop));
     await compare(proxies);
-    await compareLatency(proxies, server, folder);
+    await compareLatency(proxies, server, directory);
     for (const proxy of proxies) await download(proxy);
   } finally {
     for (const stop of stops) stop();
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   }
 }
 
@@ -78,8 +78,8 @@ async function compare(proxies: readonly Proxy[]): Promise<void> {
 }
 
 /** What each of them adds to the time that the server itself takes, at a rate that keeps none busy. */
-async function compareLatency(proxies: readonly Proxy[], server: Proxy, folder: string) {
-  const program = join(folder, 'visits');
+async function compareLatency(proxies: readonly Proxy[], server: Proxy, directory: string) {
+  const program = join(directory, 'visits');
   const source = fileURLToPath(import.meta.resolve('./support/visits.c'));
   await execute('gcc', ['-O2', '-o', program, source, '-l:libssl.so.3', '-lm']);
   const all = [server, ...proxies].map((proxy) => ({ proxy, rounds: [] as Latency[] }));
@@ -193,22 +193,22 @@ async function start(
 }
 
 /** What all of them pass requests on to. */
-async function startServer(folder: string): Promise<Proxy> {
+async function startServer(directory: string): Promise<Proxy> {
   const port = await freePort('127.0.0.1');
-  writeFileSync(join(folder, 'large'), '');
+  writeFileSync(join(directory, 'large'), '');
   // Without a block on the disk.
-  truncateSync(join(folder, 'large'), downloadBytes);
+  truncateSync(join(directory, 'large'), downloadBytes);
   const page = `location = / { return 200 "${'hello '.repeat(40)}"; }`;
-  const site = `listen 127.0.0.1:${port}; root ${folder}; ${page}`;
-  return await startNginxWith(folder, 'server', port, `server { ${site} }`);
+  const site = `listen 127.0.0.1:${port}; root ${directory}; ${page}`;
+  return await startNginxWith(directory, 'server', port, `server { ${site} }`);
 }
 
-function startNginx(folder: string, server: number): Promise<Proxy> {
+function startNginx(directory: string, server: number): Promise<Proxy> {
   return freePort('127.0.0.1').then((port) => {
-    const tls = `ssl_certificate ${folder}/cert.pem; ssl_certificate_key ${folder}/key.pem;`;
+    const tls = `ssl_certificate ${directory}/cert.pem; ssl_certificate_key ${directory}/key.pem;`;
     const pass = `proxy_pass http://servers; proxy_http_version 1.1; proxy_set_header Connection "";`;
     return startNginxWith(
-      folder,
+      directory,
       'nginx',
       port,
       `upstream servers { server 127.0.0.1:${server}; keepalive ${connections}; keepalive_requests 1000000; }
@@ -218,28 +218,28 @@ function startNginx(folder: string, server: number): Promise<Proxy> {
 }
 
 async function startNginxWith(
-  folder: string,
+  directory: string,
   name: string,
   port: number,
   http: string,
 ): Promise<Proxy> {
-  const file = join(folder, `${name}.conf`);
+  const file = join(directory, `${name}.conf`);
   const temporary = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi']
-    .map((kind) => `${kind}_temp_path ${folder}/${name}-${kind};`)
+    .map((kind) => `${kind}_temp_path ${directory}/${name}-${kind};`)
     .join(' ');
   writeFileSync(
     file,
-    `user root; daemon off; worker_processes 2; pid ${folder}/${name}.pid; error_log stderr crit;
+    `user root; daemon off; worker_processes 2; pid ${directory}/${name}.pid; error_log stderr crit;
     events { worker_connections 4096; }
     http { access_log off; keepalive_requests 1000000; ${temporary} ${http} }`,
   );
-  return await start(name, port, ['nginx', '-p', folder, '-c', file, '-e', 'stderr']);
+  return await start(name, port, ['nginx', '-p', directory, '-c', file, '-e', 'stderr']);
 }
 
-async function startHaproxy(folder: string, server: number): Promise<Proxy> {
+async function startHaproxy(directory: string, server: number): Promise<Proxy> {
   const port = await freePort('127.0.0.1');
   writeFileSync(
-    join(folder, 'haproxy.cfg'),
+    join(directory, 'haproxy.cfg'),
     `global
   maxconn 4096
 defaults
@@ -249,20 +249,26 @@ defaults
   timeout server 1m
   option forwardfor
 frontend web
-  bind 127.0.0.1:${port} ssl crt ${folder}/both.pem alpn http/1.1
+  bind 127.0.0.1:${port} ssl crt ${directory}/both.pem alpn http/1.1
   default_backend servers
 backend servers
   http-reuse always
   server one 127.0.0.1:${server}
 `,
   );
-  return await start('haproxy', port, ['haproxy', '-q', '-db', '-f', join(folder, 'haproxy.cfg')]);
+  return await start('haproxy', port, [
+    'haproxy',
+    '-q',
+    '-db',
+    '-f',
+    join(directory, 'haproxy.cfg'),
+  ]);
 }
 
-async function startCaddy(folder: string, server: number): Promise<Proxy> {
+async function startCaddy(directory: string, server: number): Promise<Proxy> {
   const port = await freePort('127.0.0.1');
   writeFileSync(
-    join(folder, 'Caddyfile'),
+    join(directory, 'Caddyfile'),
     `{
   admin off
   auto_https off
@@ -272,18 +278,18 @@ async function startCaddy(folder: string, server: number): Promise<Proxy> {
 }
 https://:${port} {
   bind 127.0.0.1
-  tls ${folder}/cert.pem ${folder}/key.pem
+  tls ${directory}/cert.pem ${directory}/key.pem
   reverse_proxy 127.0.0.1:${server}
 }
 `,
   );
-  return await start('caddy', port, ['caddy', 'run', '--config', join(folder, 'Caddyfile')]);
+  return await start('caddy', port, ['caddy', 'run', '--config', join(directory, 'Caddyfile')]);
 }
 
 /** That of the node with the replica, and that of another node, which gets there through the first. */
-async function startGateways(folder: string, server: number): Promise<readonly Proxy[]> {
+async function startGateways(directory: string, server: number): Promise<readonly Proxy[]> {
   const certificates = await testCertificates();
-  const processes = lastingProcesses<ToGateway, FromGateway>(folder, 'gw');
+  const processes = detachedProcesses<ToGateway, FromGateway>(directory, 'gw');
   const [near, far] = await Promise.all([certificates.node(), certificates.node()]);
   const replica: ServiceReplica = { id: 'task/1', node_id: near.nodeId, port: server };
   const begin = async (

@@ -24,7 +24,7 @@ const historyTasks = 10_000;
 export async function run(): Promise<void> {
   const bare = await startBare();
   const controller = await startNode('127.0.0.72');
-  const { code } = await controller.client.ask('POST /join/codes');
+  const { code } = await controller.client.request('POST /join/codes');
   const joinMs = performance.now();
   const worker = await startNode('127.0.0.73', { MUSTER_JOIN: code, MUSTER_NAME: 'second' });
   const { id } = await controller.client.submitTask({
@@ -60,7 +60,7 @@ async function fillHistory({ client }: BenchNode): Promise<void> {
   const spec = { command: ['true'], requirements: { node: 'x' }, queue_if_unsatisfiable: true };
   for (let done = 0; done < historyTasks; done += 100) {
     const ids = await client.submitTasks(Array.from({ length: 100 }, () => spec));
-    await Promise.all(ids.map((id) => client.ask('POST /tasks/:id/cancel', { id })));
+    await Promise.all(ids.map((id) => client.request('POST /tasks/:id/cancel', { id })));
   }
 }
 

@@ -16,7 +16,7 @@ const host = '127.0.0.76';
  */
 export async function run(): Promise<void> {
   let controller = await startNode(host);
-  const { code } = await controller.client.ask('POST /join/codes');
+  const { code } = await controller.client.request('POST /join/codes');
   const member = await startNode('127.0.0.77', { MUSTER_JOIN: code, MUSTER_NAME: 'noop' });
   const identity = identityOf(member);
   await member.stop();
@@ -39,7 +39,7 @@ export async function run(): Promise<void> {
     await ended;
     controller = await startNode(host, { MUSTER_HOME: home });
   }
-  const { done, failed, cancelled } = await controller.client.ask('GET /groups/:id', { id });
+  const { done, failed, cancelled } = await controller.client.request('GET /groups/:id', { id });
   worker.send('how many?');
   const [given] = await once(worker, 'message');
   const seconds = ((performance.now() - startMs) / 1000).toFixed(0);
@@ -53,7 +53,7 @@ export async function run(): Promise<void> {
 
 async function until({ client }: BenchNode, id: string, count: number): Promise<void> {
   for (;;) {
-    const { done, ended_at: endedAt } = await client.ask('GET /groups/:id', { id });
+    const { done, ended_at: endedAt } = await client.request('GET /groups/:id', { id });
     if (done >= count || endedAt !== null) return;
     await new Promise((resolve) => setTimeout(resolve, 100));
   }

@@ -2,7 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { partArguments } from '../src/lib/executable.ts';
+import { subprocessArguments } from '../src/lib/executable.ts';
 import { spread } from './support/median.ts';
 import { startNode } from './support/node.ts';
 
@@ -12,15 +12,20 @@ const rounds = 5;
 
 /** `muster map` over 1,000 × `true`, two at once and without sandbox, in turns with GNU parallel. */
 export async function run(): Promise<void> {
-  const folder = mkdtempSync(join(tmpdir(), 'muster-bench-'));
-  const muster = join(folder, 'muster');
+  const directory = mkdtempSync(join(tmpdir(), 'muster-bench-'));
+  const muster = join(directory, 'muster');
   const entry = import.meta.resolve('../src/main.ts');
-  spawnSync(process.execPath, [...partArguments('__program', entry), 'linux-x64', muster]);
+  spawnSync(process.execPath, [...subprocessArguments('__program', entry), 'linux-x64', muster]);
   const node = await startNode('127.0.0.75', { MUSTER_WORKER_CPUS: String(width) });
   const items = Array.from({ length: tasks }, (_, at) => `${at}\n`).join('');
   const timed = (program: string, ...args: readonly string[]) => {
     const startMs = performance.now();
-    const env = { PATH: '/usr/bin:/bin', HOME: folder, SHELL: '/bin/sh', MUSTER_HOME: node.home };
+    const env = {
+      PATH: '/usr/bin:/bin',
+      HOME: directory,
+      SHELL: '/bin/sh',
+      MUSTER_HOME: node.home,
+    };
     const { status, stderr, error } = spawnSync(program, args, { env, input: items });
     if (error) throw new Error(`${program} cannot be started: is it installed?`, { cause: error });
     if (status !== 0) throw new Error(`${program} ended with ${status}: ${String(stderr)}`);
@@ -36,7 +41,7 @@ export async function run(): Promise<void> {
     console.log(`${spread(ratios)} × as fast as GNU parallel, median of ${rounds} rounds`);
   } finally {
     await node.stop();
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   }
 }
 

@@ -13,7 +13,7 @@ const lossNodes = 254;
 const settleMs = 60_000;
 /** Gossip about so many joins at once takes minutes where nodes are many: 21 kB/s are told by each. */
 const quietMsMax = 600_000;
-const patienceMs = 120_000;
+const timeoutMs = 120_000;
 /** At each loss, for accusations of nodes that are well. */
 const calmMs = 120_000;
 /** 2,000 nodes that know 2,000 members each: 2 KB for each of them. */
@@ -65,7 +65,7 @@ function cluster(size: number, loss: number): MembershipNetwork {
     network.run(10);
   }
   const found = sightings(network, 'join', size * (size - 1), 0);
-  must(network.run(patienceMs, found), 'not all found each other');
+  must(network.run(timeoutMs, found), 'not all found each other');
   network.lossShare = loss;
   network.run(settleMs);
   network.run(quietMsMax, () => isQuiet(network));
@@ -91,11 +91,11 @@ function measure(network: MembershipNetwork, size: number): Seen {
   const joined = sightings(network, 'join', 2 * size);
   network.addNode('late');
   network.join('late', 'n1');
-  const joinMs = must(network.run(patienceMs, joined), 'a join was missed');
+  const joinMs = must(network.run(timeoutMs, joined), 'a join was missed');
   network.run(5000);
   const failed = sightings(network, 'failed', size, undefined, 'n3');
   network.crash('n3');
-  const failureMs = must(network.run(patienceMs, failed), 'a crash was missed');
+  const failureMs = must(network.run(timeoutMs, failed), 'a crash was missed');
   return { joinSeconds: joinMs / 1000, failureSeconds: failureMs / 1000, bytesPerSecond };
 }
 
@@ -120,7 +120,7 @@ function sightings(
 }
 
 function must(tookMs: number, problem: string): number {
-  if (tookMs >= patienceMs) throw new Error(`${problem} within ${patienceMs / 1000} s`);
+  if (tookMs >= timeoutMs) throw new Error(`${problem} within ${timeoutMs / 1000} s`);
   return tookMs;
 }
 

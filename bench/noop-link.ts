@@ -37,10 +37,10 @@ export async function run(): Promise<void> {
 }
 
 async function bare(): Promise<number> {
-  const folder = mkdtempSync(join(tmpdir(), 'muster-bench-'));
+  const directory = mkdtempSync(join(tmpdir(), 'muster-bench-'));
   const { credentials } = await (await createThrowawayAuthority()).certify('controller');
-  const jobsPerSecond = await bareQueue(join(folder, 'bare.sqlite'), credentials, bareJobs);
-  rmSync(folder, { recursive: true });
+  const jobsPerSecond = await bareQueue(join(directory, 'bare.sqlite'), credentials, bareJobs);
+  rmSync(directory, { recursive: true });
   return jobsPerSecond;
 }
 

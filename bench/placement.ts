@@ -1,5 +1,5 @@
 import { makeTaskId } from '../src/lib/ids.ts';
-import type { Draft } from '../src/platform/link/model/messages.ts';
+import type { OutgoingMessage } from '../src/platform/link/model/messages.ts';
 import { Dispatcher } from '../src/tasks/model/scheduler/dispatcher.ts';
 import type { TaskSpec } from '../src/tasks/model/spec.ts';
 import { defaultTiming } from '../src/tasks/model/timing.ts';
@@ -112,7 +112,12 @@ class Cluster {
     const data = { task_id: id, attempt, status: 'completed', execution_time: 1, result: success };
     const draft = { message_type: 'task_result', message_id: `${id}/${attempt}/result`, data };
     // The fields are those of a result.
-    this.#handle({ type: 'message', nodeId, session: 1, message: message(draft as Draft) });
+    this.#handle({
+      type: 'message',
+      nodeId,
+      session: 1,
+      message: message(draft as OutgoingMessage),
+    });
   }
 
   decide(): void {

@@ -66,26 +66,26 @@ export async function run(): Promise<void> {
   const missing = missingPackages(['redis-server', 'g++']);
   const problem = missing.length > 0 ? await installPackages(missing) : undefined;
   if (problem !== undefined) throw new Error(problem);
-  const folder = mkdtempSync(join(tmpdir(), 'muster-bench-'));
-  const stops: (() => unknown)[] = [() => rmSync(folder, { recursive: true, force: true })];
+  const directory = mkdtempSync(join(tmpdir(), 'muster-bench-'));
+  const stops: (() => unknown)[] = [() => rmSync(directory, { recursive: true, force: true })];
   try {
-    const program = join(folder, 'load');
+    const program = join(directory, 'load');
     const source = fileURLToPath(import.meta.resolve('./support/load.c'));
     const libraries = ['-l:libssl.so.3', '-l:libcrypto.so.3'];
     await execute('gcc', ['-O2', '-o', program, source, ...libraries]);
-    const redis = await startRedis(folder);
+    const redis = await startRedis(directory);
     stops.unshift(redis.stop);
     const port = await freePort('127.0.0.1');
     const env = { MUSTER_MEMORY_PORT: String(port), MUSTER_MEMORY_LEND: '1g' };
     // There it lets in by TLS alone, and without at 127.0.0.1.
     const node = await startNode('::1', env);
     stops.unshift(() => node.stop());
-    const { code } = await node.client.ask('POST /join/codes');
+    const { code } = await node.client.request('POST /join/codes');
     const other = await startNode('127.0.0.2', {
       ...{ MUSTER_JOIN: code, MUSTER_NAME: 'second', MUSTER_MEMORY_LEND: '1g' },
     });
     stops.unshift(() => other.stop());
-    const { key } = await node.client.ask('POST /keys', { name: 'bench', role: 'operator' });
+    const { key } = await node.client.request('POST /keys', { name: 'bench', role: 'operator' });
     const muster = { port, pid: await memoryProcess(node), isTls: false };
     const prepare = async (bytes: number) => await prepareMuster(port, key, bytes, 1);
     const groups: readonly (readonly Server[])[] = [
@@ -149,11 +149,11 @@ async function compare(
   }
 }
 
-async function startRedis(folder: string) {
+async function startRedis(directory: string) {
   const [port, tlsPort] = [await freePort('127.0.0.1'), await freePort('127.0.0.1')];
   const { certificateFor } = await testCertificates();
   const { keyPem, certificatePem } = await certificateFor('redis');
-  const [key, certificate] = [join(folder, 'key.pem'), join(folder, 'cert.pem')];
+  const [key, certificate] = [join(directory, 'key.pem'), join(directory, 'cert.pem')];
   writeFileSync(key, keyPem);
   writeFileSync(certificate, certificatePem);
   const options = {

@@ -21,17 +21,17 @@ const warmUpRounds = 50;
  * a Node program that starts the same processes under a shell that writes their status.
  */
 export async function run(): Promise<void> {
-  const folder = mkdtempSync(join(tmpdir(), 'muster-bench-'));
-  chmodSync(folder, 0o711);
+  const directory = mkdtempSync(join(tmpdir(), 'muster-bench-'));
+  chmodSync(directory, 0o711);
   const node = await startNode(bind, { MUSTER_WORKER_CPUS: String(width) });
   try {
     for (const isolation of ['none', 'sandbox'] as const) {
       await latency(node.client, { command: ['/bin/date', '+%s%N'], isolation });
-      await compare(node.client, isolation, folder);
+      await compare(node.client, isolation, directory);
     }
   } finally {
     await node.stop();
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   }
 }
 
@@ -70,13 +70,13 @@ const peers = {
 async function compare(
   client: MusterClient,
   isolation: keyof typeof peers,
-  folder: string,
+  directory: string,
 ): Promise<void> {
   const { name, command } = peers[isolation];
   const count = isolation === 'none' ? 1000 : 400;
   const ratios: number[] = [];
   for (let round = 1; round <= rounds; round++) {
-    const peer = await spawnRate(count, command, folder);
+    const peer = await spawnRate(count, command, directory);
     const rate = await throughput(client, { command: ['/bin/true'], isolation }, count);
     ratios.push(rate / peer);
     console.log(`/bin/true, ${isolation}: ${rate.toFixed(0)}/s; ${name}: ${peer.toFixed(0)}/s`);
@@ -118,7 +118,7 @@ async function inBatches(client: MusterClient, spec: TaskSpec, count: number): P
 
 async function allDone(client: MusterClient): Promise<void> {
   for (;;) {
-    const { tasks } = await client.ask('GET /status');
+    const { tasks } = await client.request('GET /status');
     if (tasks.pending + tasks.queued + tasks.assigned + tasks.running === 0) {
       if (tasks.failed > 0) throw new Error(`${tasks.failed} tasks failed`);
       return;

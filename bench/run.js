@@ -8,7 +8,7 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 const self = fileURLToPath(import.meta.url);
-const folder = dirname(self);
+const directory = dirname(self);
 
 process.exitCode = await main(process.argv.slice(2));
 
@@ -37,9 +37,9 @@ async function main(wanted) {
 /** @returns {ReadonlyMap<string, string>} name and what it measures; nothing is run to find out */
 function list() {
   const benches = new Map();
-  for (const file of readdirSync(folder).sort()) {
+  for (const file of readdirSync(directory).sort()) {
     if (!file.endsWith('.ts')) continue;
-    const code = readFileSync(join(folder, file), 'utf8');
+    const code = readFileSync(join(directory, file), 'utf8');
     const run = /(?:\/\*\*((?:(?!\*\/)[^])*)\*\/\s*)?^export (?:async )?function run\b/m.exec(code);
     if (run === null) continue;
     const about = (run[1] ?? '').replaceAll(/\s*\*\s+/g, ' ').trim();

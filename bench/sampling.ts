@@ -31,7 +31,7 @@ export async function run(): Promise<void> {
   };
   await later(pauseMs);
   const idle = await share('controller and worker, nobody looks');
-  const { id } = await node.client.ask('GET /nodes/:id', {
+  const { id } = await node.client.request('GET /nodes/:id', {
     id: (await node.client.all('GET /nodes'))[0]?.id ?? '',
   });
   // Another process looks, as a browser or a terminal would; it is not counted.
@@ -58,7 +58,7 @@ setInterval(ask, 10000);`;
 async function oneLook(): Promise<void> {
   const clock = createSystemClock();
   const files = new KernelFiles();
-  const probe = new HostProbe({ folder: '/tmp', clock, env: process.env, files });
+  const probe = new HostProbe({ directory: '/tmp', clock, env: process.env, files });
   const gpus = new MachineGpus({ files, clock, intervalMs: 1000 });
   await Promise.all([probe.start(), gpus.start()]);
   for (let count = 0; count < looks / 10; count++) await probe.metrics();

@@ -22,9 +22,9 @@ export async function run(): Promise<void> {
     const command = ['python3', '-m', 'http.server', '$PORT'];
     const begunMs = performance.now();
     const spec = { command, ports: { http: {} } };
-    await Promise.all(names.map((name) => client.ask('POST /services', { name, spec })));
+    await Promise.all(names.map((name) => client.request('POST /services', { name, spec })));
     let url: string | null = null;
-    while (url === null) ({ url } = await client.ask('GET /services/:id', { id: 's0' }));
+    while (url === null) ({ url } = await client.request('GET /services/:id', { id: 's0' }));
     const port = Number(new URL(url).port || 443);
     await Promise.all(names.map((name) => untilItAnswers(port, name)));
     const seconds = ((performance.now() - begunMs) / 1000).toFixed(1);

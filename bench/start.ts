@@ -2,7 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { partArguments } from '../src/lib/executable.ts';
+import { subprocessArguments } from '../src/lib/executable.ts';
 import { median } from './support/median.ts';
 import { startNode } from './support/node.ts';
 import { nodePeer } from './support/peers.ts';
@@ -14,12 +14,12 @@ const rounds = 25;
  * empty program of Node 24.
  */
 export async function run(): Promise<void> {
-  const folder = mkdtempSync(join(tmpdir(), 'muster-bench-'));
-  const muster = join(folder, 'muster');
-  const empty = join(folder, 'empty.js');
+  const directory = mkdtempSync(join(tmpdir(), 'muster-bench-'));
+  const muster = join(directory, 'muster');
+  const empty = join(directory, 'empty.js');
   writeFileSync(empty, '');
   const entry = import.meta.resolve('../src/main.ts');
-  spawnSync(process.execPath, [...partArguments('__program', entry), 'linux-x64', muster]);
+  spawnSync(process.execPath, [...subprocessArguments('__program', entry), 'linux-x64', muster]);
   const node = await startNode('127.0.0.74');
   try {
     const commands = {
@@ -42,7 +42,7 @@ export async function run(): Promise<void> {
     }
   } finally {
     await node.stop();
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   }
 }
 

@@ -28,15 +28,15 @@ interface Figures {
  */
 export async function run(): Promise<void> {
   // Not the temporary folder: that is often in memory.
-  const folder = mkdtempSync('/var/tmp/bench-store-');
+  const directory = mkdtempSync('/var/tmp/bench-store-');
   try {
-    const disk = measureDisk(join(folder, 'raw'));
+    const disk = measureDisk(join(directory, 'raw'));
     print('raw append of 4 KiB + fdatasync', disk, '');
     for (const writes of writesPerCall) {
-      const bare = measureBare(join(folder, `bare-${writes}.db`), writes);
+      const bare = measureBare(join(directory, `bare-${writes}.db`), writes);
       print(`bare SQLite, ${writes} writes per commit`, bare, '');
       for (const concurrency of concurrencies) {
-        const path = join(folder, `store-${writes}-${concurrency}.db`);
+        const path = join(directory, `store-${writes}-${concurrency}.db`);
         const store = await measureStore(path, writes, concurrency);
         const ratio = store.writesPerSecond / bare.writesPerSecond;
         const latency = store.p50Ms / disk.p50Ms;
@@ -48,7 +48,7 @@ export async function run(): Promise<void> {
       }
     }
   } finally {
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   }
 }
 

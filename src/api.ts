@@ -24,7 +24,7 @@ import { groups } from './tasks/arrays/api.ts';
 import { schedules } from './tasks/schedules/api.ts';
 
 /** Every noun of the API with its verbs. */
-export const nouns = {
+export const apiResources = {
   alerts,
   audit,
   ca,
@@ -51,17 +51,19 @@ export const nouns = {
   volumes,
 };
 
-type Nouns = typeof nouns;
-type Every = { [Noun in keyof Nouns]: Nouns[Noun][keyof Nouns[Noun]] }[keyof Nouns];
+type Resources = typeof apiResources;
+type Every = {
+  [Resource in keyof Resources]: Resources[Resource][keyof Resources[Resource]];
+}[keyof Resources];
 // As tables, so that the compiler works each of them out once, and not at every call.
-type Table = { readonly [It in Every as It['at']]: It };
+type Table = { readonly [It in Every as It['route']]: It };
 type Inputs = { readonly [Where in keyof Table]: Input<Table[Where]> };
 type Outputs = { readonly [Where in keyof Table]: Output<Table[Where]> };
 
 /** Where a verb is: `POST /nodes/:id/drain`. It stands for the verb wherever one is called. */
-export type At = keyof Table;
+export type Route = keyof Table;
 /** Of those, the lists that come in pages. */
-export type ListAt = Extract<Every, { readonly isPaged: true }>['at'];
-export type InputAt<Where extends At> = Inputs[Where];
-export type OutputAt<Where extends At> = Outputs[Where];
-export type ItemAt<Where extends ListAt> = Outputs[Where]['items'][number];
+export type ListRoute = Extract<Every, { readonly isPaged: true }>['route'];
+export type InputOf<Where extends Route> = Inputs[Where];
+export type OutputOf<Where extends Route> = Outputs[Where];
+export type ItemOf<Where extends ListRoute> = Outputs[Where]['items'][number];

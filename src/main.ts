@@ -1,10 +1,10 @@
-import type { Part } from './lib/executable.ts';
+import type { Subprocess } from './lib/executable.ts';
 
 /**
  * The program: the command line of a person, and each part of Muster that is a process of its own. All is
  * loaded by its literal name, so that it can be built into one file, and only when it is needed.
  */
-const parts: Readonly<Record<Part, () => Promise<unknown>>> = {
+const parts: Readonly<Record<Subprocess, () => Promise<unknown>>> = {
   __daemon: async () => (await import('./daemon/main.ts')).runAsProcess(process.argv.slice(3)),
   __certificates: () => import('./cluster/pki/x509/helper.ts'),
   __terminal: () => import('./drivers/pty/helper.ts'),
@@ -36,6 +36,6 @@ else {
   process.exit(exitCode);
 }
 
-function isPart(text: string): text is Part {
+function isPart(text: string): text is Subprocess {
   return Object.hasOwn(parts, text);
 }

@@ -81,9 +81,9 @@ async function main() {
  * @returns {Promise<string | undefined>} none where this system has none: tests start the sources then
  */
 async function makeProgram(runtime) {
-  const folder = mkdtempSync(join(tmpdir(), 'muster-tests-'));
-  process.once('exit', () => rmSync(folder, { recursive: true, force: true }));
-  const program = join(folder, 'muster');
+  const directory = mkdtempSync(join(tmpdir(), 'muster-tests-'));
+  process.once('exit', () => rmSync(directory, { recursive: true, force: true }));
+  const program = join(directory, 'muster');
   const options = { cwd: root, env: process.env, minutesMax: 5 };
   const platform = `${process.platform}-${process.arch}`;
   const built = await run(runtime, [join('tools', 'console.ts')], options);

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
 import { connect, type MusterClient } from '../../src/client/client.ts';
-import { lastingEnvironment, partArguments } from '../../src/lib/executable.ts';
+import { longRunningEnvironment, subprocessArguments } from '../../src/lib/executable.ts';
 
 /** A real daemon on loopback, in a folder that goes with it. */
 export interface BenchNode {
@@ -26,13 +26,13 @@ export async function startNode(
   const child = spawn(
     process.execPath,
     [
-      ...partArguments('__daemon', import.meta.resolve('../../src/main.ts')),
+      ...subprocessArguments('__daemon', import.meta.resolve('../../src/main.ts')),
       ...['--bind', bind, ...(env['MUSTER_JOIN'] ? ['--join'] : [])],
     ],
     {
       stdio: ['ignore', 'ignore', 'inherit', 'pipe'],
       env: {
-        ...lastingEnvironment,
+        ...longRunningEnvironment,
         ...process.env,
         MUSTER_READY_FD: '3',
         ...env,

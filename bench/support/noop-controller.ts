@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
-import { lastingEnvironment } from '../../src/lib/executable.ts';
+import { longRunningEnvironment } from '../../src/lib/executable.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { createSystemRandom } from '../../src/lib/system/random.ts';
 import { LinkServer } from '../../src/platform/link/controller/server.ts';
@@ -31,7 +31,7 @@ export interface NoopFigures {
  * is a process of its own, in which the engine is set as in a daemon.
  */
 export async function measureNoop(warmUpCount: number, count: number): Promise<NoopFigures> {
-  const env = { ...lastingEnvironment, ...process.env };
+  const env = { ...longRunningEnvironment, ...process.env };
   const child = fork(import.meta.filename, [String(warmUpCount), String(count)], { env });
   let figures: NoopFigures | undefined;
   child.on('message', (told: NoopFigures) => {
@@ -43,12 +43,12 @@ export async function measureNoop(warmUpCount: number, count: number): Promise<N
 }
 
 async function measure(warmUpCount: number, count: number): Promise<NoopFigures> {
-  const folder = mkdtempSync(join(tmpdir(), 'muster-bench-'));
+  const directory = mkdtempSync(join(tmpdir(), 'muster-bench-'));
   const authority = await createThrowawayAuthority();
   const controller = await authority.certify('controller');
   const node = await authority.certify('worker');
   const clock = createSystemClock();
-  const store = createSqliteStore({ path: join(folder, 'store.sqlite') });
+  const store = createSqliteStore({ path: join(directory, 'store.sqlite') });
   await store.open();
   await store.commit([
     {
@@ -88,7 +88,7 @@ async function measure(warmUpCount: number, count: number): Promise<NoopFigures>
   await links.stop();
   await queue.stop();
   await store.close();
-  rmSync(folder, { recursive: true });
+  rmSync(directory, { recursive: true });
   return figures;
 }
 

@@ -17,11 +17,11 @@ const become = ['setpriv', '--reuid=postgres', '--regid=postgres', '--clear-grou
 export async function startPostgres(): Promise<BenchPostgres> {
   const [programs = ''] = globSync('/usr/lib/postgresql/*/bin');
   if (programs === '') throw new Error('there is no PostgreSQL: apt install postgresql');
-  const folder = mkdtempSync(join(tmpdir(), 'muster-postgres-'));
+  const directory = mkdtempSync(join(tmpdir(), 'muster-postgres-'));
   const user = process.getuid?.() === 0 ? [...become, '--'] : [];
-  if (user.length > 0) spawnSync('chown', ['postgres', folder]);
-  chmodSync(folder, 0o700);
-  const data = join(folder, 'data');
+  if (user.length > 0) spawnSync('chown', ['postgres', directory]);
+  chmodSync(directory, 0o700);
+  const data = join(directory, 'data');
   const call = (name: string, ...args: readonly string[]): [string, string[]] => {
     const [program = '', ...rest] = [...user, join(programs, name), ...args];
     return [program, rest];
@@ -30,19 +30,19 @@ export async function startPostgres(): Promise<BenchPostgres> {
   const made = spawnSync(...call('initdb', '--pgdata', data, ...trust));
   if (made.status !== 0) throw new Error(`initdb failed: ${String(made.stderr)}`);
   const settings = ['-c', 'listen_addresses=', '-c', 'shared_buffers=256MB'];
-  const server = spawn(...call('postgres', '-D', data, '-k', folder, ...settings), {
+  const server = spawn(...call('postgres', '-D', data, '-k', directory, ...settings), {
     stdio: 'ignore',
   });
-  while (spawnSync(...call('pg_isready', '--host', folder)).status !== 0) {
+  while (spawnSync(...call('pg_isready', '--host', directory)).status !== 0) {
     if (server.exitCode !== null) throw new Error('PostgreSQL did not start');
   }
   return {
-    address: `postgresql://postgres@/postgres?host=${encodeURIComponent(folder)}`,
+    address: `postgresql://postgres@/postgres?host=${encodeURIComponent(directory)}`,
     async stop() {
       // A fast shutdown.
       server.kill('SIGINT');
       if (server.exitCode === null) await once(server, 'exit');
-      rmSync(folder, { recursive: true, force: true });
+      rmSync(directory, { recursive: true, force: true });
     },
   };
 }

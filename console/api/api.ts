@@ -49,7 +49,7 @@ interface CallOptions {
 }
 
 /** Asks this node for a verb of the API. Throws ApiError, and AbortError when `signal` says so. */
-export async function ask<Where extends At>(
+export async function request<Where extends At>(
   at: Where,
   input: Arguments<Where>[0] | undefined,
   options: Omit<CallOptions, 'body' | 'file' | 'idempotencyKey'> = {},

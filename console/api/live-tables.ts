@@ -13,7 +13,7 @@ import type {
   TrendView,
 } from '../../src/client/client.ts';
 import { TableMirror } from '../../src/client/table-mirror.ts';
-import { type ApiError, ask, isSignedOut, lostSince, whyRefused } from './api.ts';
+import { type ApiError, isSignedOut, lostSince, request, whyRefused } from './api.ts';
 import { useLive } from './live.ts';
 
 /** Lists that the server keeps sending: their rows by the name of the list. */
@@ -246,7 +246,7 @@ export const status = signal<StatusView | null>(null);
 /** Keeps `status` up to date: called once, by what is above every page. */
 export function useStatus(): void {
   useLive('status', async (abort) => {
-    status.value = await ask('GET /status', {}, { signal: abort });
+    status.value = await request('GET /status', {}, { signal: abort });
   });
 }
 
@@ -264,7 +264,7 @@ export function useTrends(): void {
   useLive(
     'trends',
     async (abort) => {
-      const views = await ask('GET /trends', {}, { signal: abort });
+      const views = await request('GET /trends', {}, { signal: abort });
       trends.value = new Map(views.map((view) => [view.node_id, view]));
     },
     isKnown ? everyMs : firstEveryMs,

@@ -2,7 +2,7 @@ import { type Signal, useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import type { At, OutputAt } from '../../src/client/client.ts';
 import type { Arguments } from '../../src/client/request-builder.ts';
-import { type ApiError, ask, isSignedOut, toApiError } from './api.ts';
+import { type ApiError, isSignedOut, request, toApiError } from './api.ts';
 
 /** Something that is read again and again while somebody looks. */
 export interface Live<Data> {
@@ -85,11 +85,11 @@ export function useLive<Data>(
 }
 
 /** The same for what one verb of the API gives. */
-export function useVerb<Where extends At>(
+export function callEndpoint<Where extends At>(
   at: Where,
   input?: Arguments<Where>[0],
   intervalMs?: number,
 ): Live<OutputAt<Where>> {
   const key = `${at} ${JSON.stringify(input)}`;
-  return useLive(key, (signal) => ask(at, input, { signal }), intervalMs);
+  return useLive(key, (signal) => request(at, input, { signal }), intervalMs);
 }

@@ -1,6 +1,6 @@
 import { signal } from '@preact/signals';
 import type { EventView } from '../../src/client/client.ts';
-import { ask } from './api.ts';
+import { request } from './api.ts';
 import { followStream } from './follow-stream.ts';
 import { readSaved, save } from './saved.ts';
 
@@ -25,7 +25,7 @@ export function tellNotices(): () => void {
   let since: string | undefined;
   return followStream({
     address: async (abort) => {
-      since ??= (await ask('GET /events', { limit: 1 }, { signal: abort }))[0]?.id;
+      since ??= (await request('GET /events', { limit: 1 }, { signal: abort }))[0]?.id;
       return `/stream/events?${new URLSearchParams({ kind: 'cluster', ...(since && { since }) })}`;
     },
     probe: '/stream/events?limit=0',

@@ -103,8 +103,8 @@ export function count(value: number): string {
 }
 
 /** `1 node`, `2 nodes` */
-export function plural(value: number, noun: string): string {
-  return `${count(value)} ${noun}${value === 1 ? '' : 's'}`;
+export function plural(value: number, resource: string): string {
+  return `${count(value)} ${resource}${value === 1 ? '' : 's'}`;
 }
 
 /** `rack=2 ssd=yes` */

@@ -1,7 +1,7 @@
 import { useSignal } from '@preact/signals';
 import type { AlertRuleView } from '../../src/client/client.ts';
-import { ask, checked } from '../api/api.ts';
-import { type Live, useVerb } from '../api/live.ts';
+import { checked, request } from '../api/api.ts';
+import { callEndpoint, type Live } from '../api/live.ts';
 import { Asking, Confirm, Opener } from '../parts/dialog.tsx';
 import { Choice, TextField } from '../parts/form.tsx';
 import { type PlainColumn, PlainTable } from '../parts/plain-table.tsx';
@@ -24,7 +24,7 @@ const columns: readonly PlainColumn<AlertRuleView>[] = [
 const everyMs = 10_000;
 
 export function useAlertRules(): Live<readonly AlertRuleView[]> {
-  return useVerb('GET /alerts/rules', {}, everyMs);
+  return callEndpoint('GET /alerts/rules', {}, everyMs);
 }
 
 /** What is an alert, and after how long: as it is in force, and how to change it. */
@@ -46,7 +46,7 @@ export function AlertRules() {
                 title={`Reset ${rule.name}?`}
                 action="Reset it"
                 onClosed={refresh}
-                onConfirm={() => ask('DELETE /alerts/rules/:name', { name: rule.name })}
+                onConfirm={() => request('DELETE /alerts/rules/:name', { name: rule.name })}
               >
                 <p>It becomes what it was at first; what was set here is forgotten.</p>
               </Asking>
@@ -87,7 +87,7 @@ function ChangeRule({
           ...(threshold !== null && { threshold: Number(above.value) }),
           hold_ms: wantedMs,
         };
-        await ask('POST /alerts/rules/:name', wanted);
+        await request('POST /alerts/rules/:name', wanted);
       }}
     >
       <p>Watched: {about}.</p>

@@ -7,8 +7,8 @@ import type {
   SilenceView,
 } from '../../src/client/client.ts';
 import { useAct } from '../api/act.ts';
-import { ask } from '../api/api.ts';
-import { type Live, useVerb } from '../api/live.ts';
+import { request } from '../api/api.ts';
+import { callEndpoint, type Live } from '../api/live.ts';
 import { Confirm, Opener } from '../parts/dialog.tsx';
 import { Choice, TextField } from '../parts/form.tsx';
 import { Empty, Loading, Problem } from '../parts/notice.tsx';
@@ -22,8 +22,8 @@ const silencesEveryMs = 10_000;
 
 /** What is wrong now, what may be soon, what was; and who is told of it. */
 export function Alerts() {
-  const alerts = useVerb('GET /alerts');
-  const silences = useVerb('GET /alerts/silences', {}, silencesEveryMs);
+  const alerts = callEndpoint('GET /alerts');
+  const silences = callEndpoint('GET /alerts/silences', {}, silencesEveryMs);
   const onChanged = () => {
     alerts.refresh();
     silences.refresh();
@@ -112,7 +112,7 @@ const everyMs = 10_000;
 function Silences({ silences }: { readonly silences: Live<readonly SilenceView[]> }) {
   const { error, isBusy, run } = useAct();
   const end = (id: string) =>
-    run(() => ask('DELETE /alerts/silences/:id', { id })).then(silences.refresh);
+    run(() => request('DELETE /alerts/silences/:id', { id })).then(silences.refresh);
   const all = silences.data.value ?? [];
   return (
     <section aria-label="Silences">
@@ -144,7 +144,7 @@ function Silences({ silences }: { readonly silences: Live<readonly SilenceView[]
 
 /** The ways by which people are told, and how they do. */
 function AlertChannels() {
-  const channels = useVerb('GET /alerts/channels', {}, everyMs);
+  const channels = callEndpoint('GET /alerts/channels', {}, everyMs);
   const all = channels.data.value ?? [];
   const isFailing = all.some(({ state }) => state === 'failing');
   return (
@@ -186,7 +186,7 @@ function Trial({ onDone }: { readonly onDone: () => void }) {
   const { error, isBusy, run } = useAct();
   const send = () =>
     run(async () => {
-      trials.value = await ask('POST /alerts/test', {});
+      trials.value = await request('POST /alerts/test', {});
     }).then(onDone);
   return (
     <>
@@ -244,7 +244,7 @@ function Acknowledge({
       onClose={onClose}
       onConfirm={async () => {
         const about = note.value === '' ? {} : { note: note.value };
-        await ask('POST /alerts/:id/acknowledge', { id: alert.id, ...about });
+        await request('POST /alerts/:id/acknowledge', { id: alert.id, ...about });
       }}
     >
       <p>{visible(alert.text)}</p>
@@ -300,7 +300,7 @@ function SilenceForm({
           for_ms: Number(forMs.value),
           ...(note.value !== '' && { note: note.value }),
         };
-        await ask('POST /alerts/silences', wanted);
+        await request('POST /alerts/silences', wanted);
       }}
     >
       <p>Nobody is told of them meanwhile. What still fires then is told then.</p>

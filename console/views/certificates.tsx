@@ -1,6 +1,6 @@
 import { type Signal, useSignal } from '@preact/signals';
-import { ask } from '../api/api.ts';
-import { useVerb } from '../api/live.ts';
+import { request } from '../api/api.ts';
+import { callEndpoint } from '../api/live.ts';
 import { Confirm, Opener, Remove } from '../parts/dialog.tsx';
 import { Field, TextField } from '../parts/form.tsx';
 import { PlainTable } from '../parts/plain-table.tsx';
@@ -8,7 +8,7 @@ import { until, visible } from '../pure/format.ts';
 
 /** What gateways show for names of one's own domain, as `muster certificates` has it. */
 export function Certificates() {
-  const { data, refresh } = useVerb('GET /certificates');
+  const { data, refresh } = callEndpoint('GET /certificates');
   if (data.value === null) return null;
   return (
     <>
@@ -31,7 +31,7 @@ export function Certificates() {
         actions={({ name }) => (
           <Remove
             name={name}
-            remove={() => ask('DELETE /certificates/:id', { id: name }).then(refresh)}
+            remove={() => request('DELETE /certificates/:id', { id: name }).then(refresh)}
           >
             <p>
               From the next connection on, its names are opened with a certificate of the cluster.
@@ -65,7 +65,7 @@ function NewCertificate({ onClose }: { readonly onClose: () => void }) {
           await key.value?.text(),
         ];
         const wanted = { name: name.value, certificate_pem: certificatePem, key_pem: keyPem };
-        await ask('POST /certificates', wanted);
+        await request('POST /certificates', wanted);
       }}
     >
       <TextField label="Name" name="name" value={name} hint="What it is called here, e.g. home" />

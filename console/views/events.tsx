@@ -2,7 +2,7 @@ import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import type { EventView } from '../../src/client/client.ts';
 import { foldedEvents } from '../../src/observability/events/model/notable-events.ts';
-import { type ApiError, ask } from '../api/api.ts';
+import { type ApiError, request } from '../api/api.ts';
 import { followStream } from '../api/follow-stream.ts';
 import { Empty, Loading, Problem } from '../parts/notice.tsx';
 import { State } from '../parts/state.tsx';
@@ -79,7 +79,9 @@ export function Events() {
 /** Of each kind on its own: many tasks do not push out what happened to machines. */
 async function newest(kind: Kind, signal: AbortSignal): Promise<readonly EventView[]> {
   const wanted = kind === '' ? kinds.filter((one) => one !== '') : [kind];
-  const asked = wanted.map((one) => ask('GET /events', { kind: one, limit: keptMax }, { signal }));
+  const asked = wanted.map((one) =>
+    request('GET /events', { kind: one, limit: keptMax }, { signal }),
+  );
   const found = (await Promise.all(asked)).flat();
   return found.toSorted((a, b) => numberOf(b) - numberOf(a));
 }
@@ -115,7 +117,7 @@ function useEvents(kind: Kind) {
     return followStream({
       address: async (abort) => {
         if (events.value === null) {
-          const [last] = await ask('GET /events', { ...ofKind, limit: 1 }, { signal: abort });
+          const [last] = await request('GET /events', { ...ofKind, limit: 1 }, { signal: abort });
           since = last?.id;
           events.value = await newest(kind, abort);
         }

@@ -1,4 +1,4 @@
-import { ask } from '../api/api.ts';
+import { request } from '../api/api.ts';
 import { useLive } from '../api/live.ts';
 import { useFleet, useTaskPage, useTrends } from '../api/live-tables.ts';
 import { search } from '../api/location.ts';
@@ -109,7 +109,7 @@ function isOf(nodeId: string): (row: FleetRow) => boolean {
 /** What runs now: groups with how far they are, then the newest tasks. */
 function RunsNow({ rowsMax }: { readonly rowsMax: number }) {
   const groups = useLive('running groups', async (abort) => {
-    const { items } = await ask('GET /groups', { page_size: 20 }, { signal: abort });
+    const { items } = await request('GET /groups', { page_size: 20 }, { signal: abort });
     return items.filter(({ running }) => running > 0);
   }).data.value;
   const { data } = useTaskPage(

@@ -3,7 +3,7 @@ import { useEffect } from 'preact/hooks';
 import type { GroupResultView, GroupView } from '../../src/client/client.ts';
 import { commandText } from '../../src/lib/command-text.ts';
 import { useAct } from '../api/act.ts';
-import { ask } from '../api/api.ts';
+import { request } from '../api/api.ts';
 import { decoded } from '../api/follow-stream.ts';
 import { useLive } from '../api/live.ts';
 import { search } from '../api/location.ts';
@@ -27,8 +27,8 @@ export function Groups({
 }) {
   const { data, refresh } = useLive(`groups ${only}`, async (abort) =>
     only === undefined
-      ? (await ask('GET /groups', { page_size: newestMax }, { signal: abort })).items
-      : [await ask('GET /groups/:id', { id: only }, { signal: abort })],
+      ? (await request('GET /groups', { page_size: newestMax }, { signal: abort })).items
+      : [await request('GET /groups/:id', { id: only }, { signal: abort })],
   );
   const { error, run } = useAct();
   const areAll = useSignal(false);
@@ -38,8 +38,8 @@ export function Groups({
     .toSorted((a, b) => Number(a.ended_at !== null) - Number(b.ended_at !== null));
   if (groups.length === 0) return null;
   const hidden = areAll.value ? 0 : Math.max(0, groups.length - shownMax);
-  const act = (verb: 'cancel' | 'retry', id: string) =>
-    run(() => ask(`POST /groups/:id/${verb}`, { id })).then(refresh);
+  const act = (endpoint: 'cancel' | 'retry', id: string) =>
+    run(() => request(`POST /groups/:id/${endpoint}`, { id })).then(refresh);
   return (
     <section class="rows groups" aria-label="Groups of tasks">
       <Problem error={error} />
@@ -73,10 +73,10 @@ function GroupLine({
   act,
 }: {
   readonly group: GroupView;
-  readonly act: (verb: 'cancel' | 'retry', id: string) => Promise<void>;
+  readonly act: (endpoint: 'cancel' | 'retry', id: string) => Promise<void>;
 }) {
   const { id, name, command, state, failed, left_ms: leftMs } = group;
-  const [verb, label] =
+  const [endpoint, label] =
     group.ended_at === null
       ? (['cancel', 'Cancel'] as const)
       : (['retry', 'Run the rest again'] as const);
@@ -97,7 +97,7 @@ function GroupLine({
         )}
       </span>
       {state === 'completed' ? null : (
-        <button type="button" class="small" onClick={() => void act(verb, id)}>
+        <button type="button" class="small" onClick={() => void act(endpoint, id)}>
           {label}
         </button>
       )}
@@ -128,7 +128,7 @@ function GroupResults({ id, ended }: { readonly id: string; readonly ended: numb
     run(async () => {
       const last = results.value.at(-1);
       const after = last === undefined ? {} : { after: last.rank };
-      const { results: next } = await ask('GET /groups/:id/results', { id, ...after });
+      const { results: next } = await request('GET /groups/:id/results', { id, ...after });
       results.value = [...results.value, ...next];
     });
   useEffect(() => {

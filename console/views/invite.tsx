@@ -2,7 +2,7 @@ import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import type { JoinCodeView } from '../../src/client/client.ts';
 import { useAct } from '../api/act.ts';
-import { ask } from '../api/api.ts';
+import { request } from '../api/api.ts';
 import { Dialog, Opener } from '../parts/dialog.tsx';
 import { Loading, Problem } from '../parts/notice.tsx';
 import { CopyText } from '../parts/take-along.tsx';
@@ -22,7 +22,7 @@ function Invitation({ onClose }: { readonly onClose: () => void }) {
   const { error, run } = useAct();
   useEffect(() => {
     void run(async () => {
-      code.value = await ask('POST /join/codes', {});
+      code.value = await request('POST /join/codes', {});
     });
   }, []);
   return (

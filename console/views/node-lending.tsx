@@ -1,6 +1,6 @@
 import { useSignal } from '@preact/signals';
 import type { LendingChange, LendingView, NodeView } from '../../src/client/client.ts';
-import { ask, checked } from '../api/api.ts';
+import { checked, request } from '../api/api.ts';
 import { Asking, Confirm, Opener } from '../parts/dialog.tsx';
 import { Check, Choice, partOf, TextField } from '../parts/form.tsx';
 import { until, visible } from '../pure/format.ts';
@@ -153,5 +153,5 @@ function LendingRules({ node, lending: { rules }, onClose }: Lent & Asked) {
 }
 
 async function change({ id }: NodeView, wanted: LendingChange): Promise<void> {
-  await ask('POST /nodes/:id/lending', { id, ...wanted });
+  await request('POST /nodes/:id/lending', { id, ...wanted });
 }

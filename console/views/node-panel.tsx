@@ -6,9 +6,9 @@ import type {
   NodeView,
   TaskView,
 } from '../../src/client/client.ts';
-import { ask } from '../api/api.ts';
+import { request } from '../api/api.ts';
 import { closePanel } from '../api/keyboard.ts';
-import { useLive, useVerb } from '../api/live.ts';
+import { callEndpoint, useLive } from '../api/live.ts';
 import { useFleet } from '../api/live-tables.ts';
 import { Chart } from '../parts/chart.tsx';
 import { Asking, Confirm, Opener } from '../parts/dialog.tsx';
@@ -33,7 +33,7 @@ import { titleOf } from './task-columns.tsx';
 
 /** All about one machine, and what can be done with it. */
 export function NodePanel({ nodeId }: { readonly nodeId: string }) {
-  const { data, error, refresh } = useVerb('GET /nodes/:id', { id: nodeId });
+  const { data, error, refresh } = callEndpoint('GET /nodes/:id', { id: nodeId });
   const node = data.value;
   if (node === null) {
     return (
@@ -128,7 +128,7 @@ function NodeTasks({
 }) {
   const { data } = useLive(`tasks of ${nodeId}`, async (abort) => {
     const wanted = { node: nodeId, state: 'running,assigned', page_size: 50 };
-    return (await ask('GET /tasks', wanted, { signal: abort })).items;
+    return (await request('GET /tasks', wanted, { signal: abort })).items;
   });
   const tasks = data.value ?? [];
   return (
@@ -235,7 +235,7 @@ function NodeActions({
         title={draining ? `Give ${name} work again?` : `Drain ${name}?`}
         action={draining ? 'Give it work' : 'Drain it'}
         onClosed={onChanged}
-        onConfirm={() => ask('POST /nodes/:id/drain', { id, enabled: !draining })}
+        onConfirm={() => request('POST /nodes/:id/drain', { id, enabled: !draining })}
       >
         <p>
           {draining
@@ -254,7 +254,7 @@ function NodeActions({
         name={name}
         onClosed={onChanged}
         onConfirm={async () => {
-          await ask('DELETE /nodes/:id', { id });
+          await request('DELETE /nodes/:id', { id });
           closePanel();
         }}
       >
@@ -277,7 +277,7 @@ function Rename({ node, onClose }: { readonly node: NodeView; readonly onClose: 
       title={`Call ${visible(node.name)} something else?`}
       action="Rename it"
       onClose={onClose}
-      onConfirm={() => ask('POST /nodes/:id/name', { id: node.id, name: name.value })}
+      onConfirm={() => request('POST /nodes/:id/name', { id: node.id, name: name.value })}
     >
       <TextField
         label="Name"
@@ -341,7 +341,7 @@ const charts: readonly ChartOf[] = [
 
 /** How the node was doing in the last 15 minutes. */
 function NodeCharts({ nodeId }: { readonly nodeId: string }) {
-  const { data, error } = useVerb('GET /nodes/:id/metrics', { id: nodeId });
+  const { data, error } = callEndpoint('GET /nodes/:id/metrics', { id: nodeId });
   if (data.value === null) return <Problem error={error.value} />;
   const { at_ms: atMs, series } = data.value.recent;
   const shown = charts.filter(({ lines }) => lines.some(([name]) => series[name] !== undefined));

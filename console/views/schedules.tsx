@@ -1,7 +1,7 @@
 import type { ScheduleView } from '../../src/client/client.ts';
 import { commandText } from '../../src/lib/command-text.ts';
 import { useAct } from '../api/act.ts';
-import { ask } from '../api/api.ts';
+import { request } from '../api/api.ts';
 import { useLive } from '../api/live.ts';
 import { Problem } from '../parts/notice.tsx';
 import { PlainTable } from '../parts/plain-table.tsx';
@@ -12,12 +12,12 @@ import { plural, until, visible } from '../pure/format.ts';
 export function Schedules() {
   const { data, refresh } = useLive(
     'schedules',
-    async (abort) => (await ask('GET /schedules', {}, { signal: abort })).items,
+    async (abort) => (await request('GET /schedules', {}, { signal: abort })).items,
   );
   const { error, isBusy, run } = useAct();
   if (data.value === null || data.value.length === 0) return null;
   const change: Change = (how, { id }) =>
-    void run(() => ask(`POST /schedules/:id/${how}`, { id })).then(refresh);
+    void run(() => request(`POST /schedules/:id/${how}`, { id })).then(refresh);
   const [next] = data.value
     .filter(({ next_at: nextAt }) => nextAt !== null)
     .toSorted((a, b) => Date.parse(a.next_at ?? '') - Date.parse(b.next_at ?? ''));

@@ -1,6 +1,6 @@
 import { useSignal } from '@preact/signals';
 import type { SecretView, VolumeView } from '../../src/client/client.ts';
-import { ask } from '../api/api.ts';
+import { request } from '../api/api.ts';
 import { useLive } from '../api/live.ts';
 import { Confirm, Opener, Remove } from '../parts/dialog.tsx';
 import { TextField } from '../parts/form.tsx';
@@ -15,8 +15,8 @@ const usedBy = {
 /** What services get besides their files: passwords and keys, and folders that stay. */
 export function SecretsAndVolumes() {
   const { data, refresh } = useLive('secrets and volumes', async (abort) => ({
-    secrets: await ask('GET /secrets', {}, { signal: abort }),
-    volumes: await ask('GET /volumes', {}, { signal: abort }),
+    secrets: await request('GET /secrets', {}, { signal: abort }),
+    volumes: await request('GET /volumes', {}, { signal: abort }),
   }));
   if (data.value === null) return null;
   const { secrets, volumes } = data.value;
@@ -38,7 +38,10 @@ export function SecretsAndVolumes() {
           { title: 'Owner', cell: ({ owner }) => visible(owner) },
         ]}
         actions={({ name }) => (
-          <Remove name={name} remove={() => ask('DELETE /secrets/:id', { id: name }).then(refresh)}>
+          <Remove
+            name={name}
+            remove={() => request('DELETE /secrets/:id', { id: name }).then(refresh)}
+          >
             <p>Its value is gone for good.</p>
           </Remove>
         )}
@@ -58,7 +61,10 @@ export function SecretsAndVolumes() {
           usedBy,
         ]}
         actions={({ name }) => (
-          <Remove name={name} remove={() => ask('DELETE /volumes/:id', { id: name }).then(refresh)}>
+          <Remove
+            name={name}
+            remove={() => request('DELETE /volumes/:id', { id: name }).then(refresh)}
+          >
             <p>All files in it are deleted. This cannot be undone.</p>
           </Remove>
         )}
@@ -79,7 +85,7 @@ function NewSecret({ onClose }: { readonly onClose: () => void }) {
       action="Set it"
       cancel="Cancel"
       onClose={onClose}
-      onConfirm={() => ask('POST /secrets', { name: name.value, value: value.value })}
+      onConfirm={() => request('POST /secrets', { name: name.value, value: value.value })}
     >
       <TextField label="Name" name="name" value={name} hint="e.g. DB_PASSWORD" />
       <TextField

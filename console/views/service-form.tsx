@@ -1,5 +1,5 @@
 import { signal } from '@preact/signals';
-import { ask, checked } from '../api/api.ts';
+import { checked, request } from '../api/api.ts';
 import { closePanel } from '../api/keyboard.ts';
 import { navigate } from '../api/location.ts';
 import { Form, partOf, TextField } from '../parts/form.tsx';
@@ -45,7 +45,7 @@ async function deploy(): Promise<void> {
     ...(volume !== '' && { volumes: { [name]: volume } }),
     ...(health !== '' && { health: { http: health } }),
   };
-  await ask('POST /services', { name, replicas: Number(replicas), spec });
+  await request('POST /services', { name, replicas: Number(replicas), spec });
   draft.value = emptyService;
   taken.value = null;
   navigate(`/services/${name}`);

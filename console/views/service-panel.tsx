@@ -1,9 +1,9 @@
 import { useSignal } from '@preact/signals';
 import type { ServiceView } from '../../src/client/client.ts';
 import { useAct } from '../api/act.ts';
-import { ask, checked } from '../api/api.ts';
+import { checked, request } from '../api/api.ts';
 import { closePanel } from '../api/keyboard.ts';
-import { useLive, useVerb } from '../api/live.ts';
+import { callEndpoint, useLive } from '../api/live.ts';
 import { navigate, query, search } from '../api/location.ts';
 import { Remove } from '../parts/dialog.tsx';
 import { Form, TextField } from '../parts/form.tsx';
@@ -17,7 +17,7 @@ import { TaskLog } from './task-log.tsx';
 
 /** All about one service, and what can be done with it. */
 export function ServicePanel({ name }: { readonly name: string }) {
-  const { data, error, refresh } = useVerb('GET /services/:id', { id: name });
+  const { data, error, refresh } = callEndpoint('GET /services/:id', { id: name });
   const service = data.value;
   if (service === null) {
     return (
@@ -160,7 +160,7 @@ function ChangeService({ service: { name, image } }: { readonly service: Service
     });
     const { command, ...others } = checked(wanted).spec;
     const change = { ...others, ...(typed !== '' && { command }) };
-    await ask('POST /services/:id/update', { id: name, change });
+    await request('POST /services/:id/update', { id: name, change });
     toReplicas();
   };
   return (
@@ -200,7 +200,7 @@ function EarlierVersions({
 }) {
   const { error, isBusy, run } = useAct();
   const goBack = (version: number) =>
-    run(() => ask('POST /services/:id/rollback', { id: name, version })).then(onChanged);
+    run(() => request('POST /services/:id/rollback', { id: name, version })).then(onChanged);
   if (versions.length === 0) return null;
   return (
     <>
@@ -241,7 +241,7 @@ const visitsMax = 50;
 /** The last requests through all nodes, as `muster services logs --access` has them. */
 function AccessLog({ service }: { readonly service: string }) {
   const { data, error } = useLive(`visits ${service}`, async (abort) => {
-    const visits = await ask('GET /visits', { service, limit: visitsMax }, { signal: abort });
+    const visits = await request('GET /visits', { service, limit: visitsMax }, { signal: abort });
     return visits.toReversed();
   });
   if (data.value === null) return <Meanwhile error={error.value} />;
@@ -279,16 +279,17 @@ function ServiceActions({
   const { error, isBusy, run } = useAct();
   const act = (change: () => Promise<unknown>) => () => run(change).then(onChanged);
   const scale = (count: number) =>
-    act(() => ask('POST /services/:id/scale', { id: name, replicas: count }));
+    act(() => request('POST /services/:id/scale', { id: name, replicas: count }));
   const isStopped = state === 'stopped';
   const turn = isStopped ? 'start' : 'stop';
   const buttons: readonly (readonly [string, () => Promise<void>])[] = [
     ...(isStopped ? [] : [['One more', scale(replicas + 1)] as const]),
     ...(replicas > 1 ? [['One less', scale(replicas - 1)] as const] : []),
     ...changes.map(
-      ([how, label]) => [label, act(() => ask(`POST /services/:id/${how}`, { id: name }))] as const,
+      ([how, label]) =>
+        [label, act(() => request(`POST /services/:id/${how}`, { id: name }))] as const,
     ),
-    [isStopped ? 'Start' : 'Stop', act(() => ask(`POST /services/:id/${turn}`, { id: name }))],
+    [isStopped ? 'Start' : 'Stop', act(() => request(`POST /services/:id/${turn}`, { id: name }))],
   ];
   return (
     <>
@@ -300,7 +301,7 @@ function ServiceActions({
         ))}
         <Remove
           name={name}
-          remove={() => ask('DELETE /services/:id', { id: name }).then(closePanel)}
+          remove={() => request('DELETE /services/:id', { id: name }).then(closePanel)}
         >
           <p>Its replicas end, and its name is free again. This cannot be undone.</p>
         </Remove>

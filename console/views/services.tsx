@@ -1,5 +1,5 @@
 import type { ServiceView } from '../../src/client/client.ts';
-import { ask } from '../api/api.ts';
+import { request } from '../api/api.ts';
 import { useLive } from '../api/live.ts';
 import { ListBar } from '../parts/list-bar.tsx';
 import { Empty, Meanwhile } from '../parts/notice.tsx';
@@ -93,7 +93,7 @@ export function Services({ name }: { readonly name: string | undefined }) {
 
 function ServiceList({ name }: { readonly name: string | undefined }) {
   const { data, error } = useLive('services', async (abort) => {
-    return (await ask('GET /services', {}, { signal: abort })).items;
+    return (await request('GET /services', {}, { signal: abort })).items;
   });
   const view = viewState('services', columns);
   if (data.value === null) return <Meanwhile error={error.value} />;

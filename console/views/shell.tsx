@@ -2,7 +2,7 @@ import { signal, useSignal } from '@preact/signals';
 import type { ComponentType } from 'preact';
 import { useEffect } from 'preact/hooks';
 import type { LiveGpuView, StatusView } from '../../src/client/client.ts';
-import { ApiError, ask, call, isSignedOut, lostSince } from '../api/api.ts';
+import { ApiError, call, isSignedOut, lostSince, request } from '../api/api.ts';
 import { isDrawerOpen, listenToKeys, shortcuts } from '../api/keyboard.ts';
 import { type LiveFleet, status as liveStatus, useFleet, useStatus } from '../api/live-tables.ts';
 import { segments } from '../api/location.ts';
@@ -182,7 +182,7 @@ function Lost() {
 function SignedOut() {
   useEffect(() => {
     // Whoever signs in does so in another tab, as often as not. An answer ends this page by itself.
-    const look = () => void (document.hidden || ask('GET /session', {}).catch(() => undefined));
+    const look = () => void (document.hidden || request('GET /session', {}).catch(() => undefined));
     document.addEventListener('visibilitychange', look);
     return () => document.removeEventListener('visibilitychange', look);
   }, []);
@@ -295,7 +295,7 @@ function Account() {
   const who = useSignal<Who | null>(null);
   useEffect(() => {
     const life = new AbortController();
-    ask('GET /session', {}, { signal: life.signal })
+    request('GET /session', {}, { signal: life.signal })
       .then((answer) => {
         who.value = answer;
       })

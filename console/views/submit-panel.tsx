@@ -1,7 +1,7 @@
 import { signal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
 import type { TaskSpec, TaskView } from '../../src/client/client.ts';
-import { ask, call, checked } from '../api/api.ts';
+import { call, checked, request } from '../api/api.ts';
 import { type InputFile, upload } from '../api/files.ts';
 import { closePanel } from '../api/keyboard.ts';
 import { useFleet } from '../api/live-tables.ts';
@@ -85,7 +85,7 @@ async function submit(): Promise<void> {
   } else {
     const array = { first: 1, last: times };
     const group = { spec: whole, array, idempotency_key: idempotencyKey };
-    address = groupHref((await ask('POST /groups', group)).id);
+    address = groupHref((await request('POST /groups', group)).id);
   }
   draft.value = draftOf(emptyForm);
   navigate(address);

@@ -1,5 +1,5 @@
 import type { TaskView } from '../../src/client/client.ts';
-import { ask } from '../api/api.ts';
+import { request } from '../api/api.ts';
 import { useLive } from '../api/live.ts';
 import { Meanwhile } from '../parts/notice.tsx';
 import { plural, size, visible } from '../pure/format.ts';
@@ -28,7 +28,7 @@ export function TaskFiles({ task }: { readonly task: TaskView }) {
 
 /** What only its node has, because files that were asked for could not be stored. */
 function KeptFiles({ taskId }: { readonly taskId: string }) {
-  const load = (signal: AbortSignal) => ask('GET /tasks/:id/kept', { id: taskId }, { signal });
+  const load = (signal: AbortSignal) => request('GET /tasks/:id/kept', { id: taskId }, { signal });
   const { data, error } = useLive(`kept ${taskId}`, load, lookMs);
   if (data.value === null) return <Meanwhile error={error.value} />;
   const { node, files, files_total: total } = data.value;

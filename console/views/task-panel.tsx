@@ -2,8 +2,8 @@ import { useMemo } from 'preact/hooks';
 import type { TaskView } from '../../src/client/client.ts';
 import { shellWords } from '../../src/lib/command-text.ts';
 import { useAct } from '../api/act.ts';
-import { ask, call } from '../api/api.ts';
-import { useVerb } from '../api/live.ts';
+import { call, request } from '../api/api.ts';
+import { callEndpoint } from '../api/live.ts';
 import { navigate, query, search } from '../api/location.ts';
 import { Asking } from '../parts/dialog.tsx';
 import { Meanwhile, Problem } from '../parts/notice.tsx';
@@ -25,7 +25,7 @@ const tabs = [
 
 /** All about one task, and what can be done with it. */
 export function TaskPanel({ taskId }: { readonly taskId: string }) {
-  const { data, error, refresh } = useVerb('GET /tasks/:id', { id: taskId });
+  const { data, error, refresh } = callEndpoint('GET /tasks/:id', { id: taskId });
   const task = data.value;
   if (task === null) {
     return (
@@ -123,7 +123,7 @@ function deletionOf(task: TaskView) {
     action: 'Delete it',
     children: <p>Its output and its files go with it.</p>,
     onConfirm: async () => {
-      await ask('DELETE /tasks/:id', { id: task.id });
+      await request('DELETE /tasks/:id', { id: task.id });
       navigate(`/tasks${search({ tab: null, attempt: null })}`);
     },
   };
@@ -139,13 +139,13 @@ function cancellationOf(task: TaskView) {
     title: `Cancel ${titleOf(task)}?`,
     action: 'Cancel it',
     children: <p>{meaning}</p>,
-    onConfirm: () => ask('POST /tasks/:id/cancel', { id: task.id }),
+    onConfirm: () => request('POST /tasks/:id/cancel', { id: task.id }),
   };
 }
 
 /** Why a task waits: each node, and what each rule said of it. */
 function TaskWhy({ taskId }: { readonly taskId: string }) {
-  const { data, error } = useVerb('GET /tasks/:id/why', { id: taskId });
+  const { data, error } = callEndpoint('GET /tasks/:id/why', { id: taskId });
   if (data.value === null) return <Meanwhile error={error.value} />;
   return (
     <>

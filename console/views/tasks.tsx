@@ -1,7 +1,7 @@
 import { type Signal, useSignal } from '@preact/signals';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import type { GroupView, LiveTaskView, PaginationView, TaskView } from '../../src/client/client.ts';
-import { type ApiError, ask, call, toApiError } from '../api/api.ts';
+import { type ApiError, call, request, toApiError } from '../api/api.ts';
 import { status, useTaskPage } from '../api/live-tables.ts';
 import { query, search, setQuery } from '../api/location.ts';
 import { Confirm } from '../parts/dialog.tsx';
@@ -216,7 +216,7 @@ const actions: readonly Action[] = [
     meaning:
       'What waits is taken out of the queue. What runs gets SIGTERM, and what it has printed stays.',
     isForEnded: false,
-    run: (id) => ask('POST /tasks/:id/cancel', { id }),
+    run: (id) => request('POST /tasks/:id/cancel', { id }),
   },
   {
     label: 'Run again',
@@ -228,7 +228,7 @@ const actions: readonly Action[] = [
     label: 'Delete',
     meaning: 'Their output and their files go with them.',
     isForEnded: true,
-    run: (id) => ask('DELETE /tasks/:id', { id }),
+    run: (id) => request('DELETE /tasks/:id', { id }),
   },
 ];
 

@@ -1,4 +1,4 @@
-import type { ApiRole, Maker, Scope, StoredPassword } from './model/roles.ts';
+import type { ApiRole, Creator, Scope, StoredPassword } from './model/roles.ts';
 
 /** Whom credentials belong to, and what they may do now. */
 export interface Identity {
@@ -18,7 +18,7 @@ export interface KeyIdentity extends Identity {
 export interface SessionIdentity extends Identity {
   readonly sessionId: string;
   /** With what it was made; null: at the machine of a controller. */
-  readonly maker: Maker | null;
+  readonly maker: Creator | null;
 }
 
 /** Finds who shows a key or a session; undefined: it is not good. */

@@ -1,12 +1,12 @@
 import { join, resolve } from 'node:path';
-import type { At, OutputAt } from '../api.ts';
+import type { OutputOf, Route } from '../api.ts';
 import type { ConnectOptions } from '../client/connect.ts';
 import type { MusterClient } from '../client/muster-client.ts';
 import type { Arguments } from '../client/request-builder.ts';
 import type { DaemonCode } from '../daemon/cli/launch.ts';
 import { musterHome, nodeSocketPath } from '../lib/data-directory.ts';
 import { MusterError } from '../lib/errors.ts';
-import type { Environment, Guest, Surroundings } from './environment.ts';
+import type { CliContext, Environment, Guest } from './environment.ts';
 import { Output, type Paint, painter } from './output.ts';
 import type { View } from './render/column.ts';
 
@@ -37,7 +37,7 @@ export class Cli {
   #remote: MusterClient | undefined;
   #local: MusterClient | undefined;
 
-  constructor({ env, stdout, stderr, guest, daemonCode }: Surroundings, options: GlobalOptions) {
+  constructor({ env, stdout, stderr, guest, daemonCode }: CliContext, options: GlobalOptions) {
     this.env = env;
     this.#daemonCode = daemonCode;
     this.guest = guest;
@@ -86,8 +86,11 @@ export class Cli {
   }
 
   /** One verb of the API: see `MusterClient.ask`. */
-  async ask<Where extends At>(at: Where, ...input: Arguments<Where>): Promise<OutputAt<Where>> {
-    return await (await this.client()).ask(at, ...input);
+  async request<Where extends Route>(
+    at: Where,
+    ...input: Arguments<Where>
+  ): Promise<OutputOf<Where>> {
+    return await (await this.client()).request(at, ...input);
   }
 
   async #guestClient({ connect: open }: Guest): Promise<MusterClient> {

@@ -2,7 +2,7 @@ import { type Command, CommanderError } from 'commander';
 import { toMusterError } from '../lib/errors.ts';
 import { Cli, type GlobalOptions } from './cli.ts';
 import { globalOptions, keepGuestCommands, type Run } from './command.ts';
-import type { Surroundings } from './environment.ts';
+import type { CliContext } from './environment.ts';
 import { OutputClosed, painter } from './output.ts';
 import { buildProgram } from './program.ts';
 
@@ -12,7 +12,7 @@ import { buildProgram } from './program.ts';
  */
 export async function runCommandLine(
   argv: readonly string[],
-  surroundings: Surroundings,
+  surroundings: CliContext,
 ): Promise<number> {
   let cli = new Cli(surroundings, guessOptions(argv));
   let exitCode = 0;

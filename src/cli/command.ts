@@ -34,7 +34,7 @@ export function addGlobalOptions(program: Command): void {
   program.enablePositionalOptions();
   const commands: Command[] = [program];
   for (const command of commands) {
-    const isNoun = command !== program && command.commands.length > 0;
+    const isResource = command !== program && command.commands.length > 0;
     // One command has another use for the letter.
     const isTaken = command.options.some(({ short }) => short === '-f');
     const options = [
@@ -46,10 +46,10 @@ export function addGlobalOptions(program: Command): void {
     for (const option of options) {
       // One of them prints no data.
       if (command.options.some(({ long }) => long === option.long)) continue;
-      command.addOption(option.helpGroup(globalHeading).hideHelp(isNoun));
+      command.addOption(option.helpGroup(globalHeading).hideHelp(isResource));
     }
     command.addHelpOption(
-      new Option('-h, --help', 'show this help').helpGroup(globalHeading).hideHelp(isNoun),
+      new Option('-h, --help', 'show this help').helpGroup(globalHeading).hideHelp(isResource),
     );
     commands.push(...command.commands);
   }

@@ -25,7 +25,7 @@ export interface Guest {
 }
 
 /** What a command line runs in. */
-export interface Surroundings {
+export interface CliContext {
   readonly env: Environment;
   readonly stdout: OutputStream;
   readonly stderr: OutputStream;
@@ -41,7 +41,7 @@ const signals = ['SIGINT', 'SIGTERM'] as const;
 const cleanUpMsMax = 2000;
 
 /** The process that was started for one command line. */
-export function ownProcess(daemonCode: DaemonCode): Surroundings {
+export function ownProcess(daemonCode: DaemonCode): CliContext {
   const [stdout, stderr] = [ownOutput('stdout', 1), ownOutput('stderr', 2)];
   return { env: process.env, stdout, stderr, guest: null, daemonCode };
 }

@@ -7,7 +7,7 @@ export async function groupMeant(client: MusterClient, text: string): Promise<st
   if (isGroupId(text)) return text;
   if (isTaskId(text) || elementOf(text) !== null) return null;
   try {
-    const { group, name } = await client.ask('GET /tasks/:id', { id: text });
+    const { group, name } = await client.request('GET /tasks/:id', { id: text });
     return text === '@last' || text === name ? group : null;
   } catch (error) {
     // Whoever asks for the task says so better.

@@ -28,7 +28,7 @@ import { askCli, type CliOptions, cliEnvironment, runCli, startCli } from './tes
 
 /** The command line against a real daemon, started and stopped by the command line itself. */
 
-let folder = '';
+let directory = '';
 let home = '';
 /** An address of this machine that no other test uses, so that the ports can be the usual ones. */
 const bind = `127.21.${(process.pid >> 8) % 256}.${process.pid % 256}`;
@@ -36,7 +36,7 @@ const upFlags = ['--detach', '--bind', bind, '--name', 'real'];
 const muster = (line: string, options: CliOptions = {}) => {
   const isTypedAnywhere = options.cwd === undefined && options.stdin === undefined;
   const run = isTypedAnywhere ? askCli : runCli;
-  return run(line.split(' '), { home, cwd: folder, ...options });
+  return run(line.split(' '), { home, cwd: directory, ...options });
 };
 const command = (flags: string, script: string) => [
   'run',
@@ -59,8 +59,8 @@ async function startNode(): Promise<string> {
 }
 
 before(async () => {
-  folder = await mkdtemp(join(tmpdir(), 'cli-real-'));
-  home = join(folder, 'home');
+  directory = await mkdtemp(join(tmpdir(), 'cli-real-'));
+  home = join(directory, 'home');
   const stdout = await startNode();
   const head = `Node real of cluster home is up.\n\n  Console  https://${bind}:7443/`;
   assert.equal(stdout.slice(0, head.length), head);
@@ -70,7 +70,7 @@ before(async () => {
 after(async () => {
   await muster('down --kill-tasks');
   await Promise.all(started.map(killLeftover));
-  await rm(folder, { recursive: true, force: true });
+  await rm(directory, { recursive: true, force: true });
 });
 
 /** No test leaves a daemon behind, whatever went wrong in it. */
@@ -107,7 +107,7 @@ test('a second node in the same home is refused, and who only wants one there is
 });
 
 test('a node ends when it is told to, with hardly any file descriptors and strangers at every port', async () => {
-  const few = { home: join(folder, 'few') };
+  const few = { home: join(directory, 'few') };
   const host = bind.replace('127.21.', '127.20.');
   const up = ['up', '--detach', '--bind', host, '--name', 'few'];
   // One that is beyond the limit, as shells and service managers leave them.
@@ -129,7 +129,7 @@ test('a node ends when it is told to, with hardly any file descriptors and stran
 });
 
 test('a wrong flag of the daemon ends with 2, in the background too', async () => {
-  const other = { home: join(folder, 'other') };
+  const other = { home: join(directory, 'other') };
   for (const detach of [[], ['--detach']]) {
     const { code, stderr } = await runCli(['up', '--http-port', '99999', ...detach], other);
     assert.equal(code, 2);
@@ -162,7 +162,7 @@ test('a reader that is slower than the output gets all of it', async () => {
   // The shell reads a byte at a time.
   const reader = 'n=0; while read -r line; do n=$((n + 1)); done; echo $n';
   const piped = ['-c', `${line} | { ${reader}; }`];
-  const options = { env: cliEnvironment({ home }), encoding: 'utf8', cwd: folder } as const;
+  const options = { env: cliEnvironment({ home }), encoding: 'utf8', cwd: directory } as const;
   assert.equal(execFileSync('sh', piped, options), '30000\n');
 });
 
@@ -189,7 +189,7 @@ test('a writer that never closes does not hold up a task that ended', async () =
 });
 
 test('inputs are there, outputs come back, and only those asked for', async () => {
-  const cwd = join(folder, 'work');
+  const cwd = join(directory, 'work');
   await mkdir(cwd);
   await writeFile(join(cwd, 'data.csv'), 'b\na\n');
   const script = 'mkdir out; sort data.csv > out/sorted; echo x > other';
@@ -201,7 +201,7 @@ test('inputs are there, outputs come back, and only those asked for', async () =
 });
 
 test('outputs of a detached task are listed, and fetched later', async () => {
-  const cwd = join(folder, 'later');
+  const cwd = join(directory, 'later');
   await mkdir(cwd);
   const id = (
     await runCli(command('-d -o out/', 'mkdir out; echo a >out/a; echo b >out/b'), { home })
@@ -218,7 +218,7 @@ test('outputs of a detached task are listed, and fetched later', async () => {
 });
 
 test('files of somebody else come into no folder that was not named for them', async () => {
-  const cwd = join(folder, 'careful');
+  const cwd = join(directory, 'careful');
   await mkdir(cwd);
   await writeFile(join(cwd, '.bashrc'), 'mine\n');
   const made = await muster('keys create --role submitter --name other -q');
@@ -243,7 +243,7 @@ test('files of somebody else come into no folder that was not named for them', a
 });
 
 test('nothing is pruned unasked, and outputs of just now only when that is said', async () => {
-  const cwd = join(folder, 'pruned');
+  const cwd = join(directory, 'pruned');
   await mkdir(cwd);
   const begin = async (line: string) =>
     (await runCli(command('-d -o a', line), { home })).stdout.trim();
@@ -264,7 +264,7 @@ test('nothing is pruned unasked, and outputs of just now only when that is said'
 });
 
 test('what a task left under another name than it was to have is fetched from its node, and deleted with it', async () => {
-  const cwd = join(folder, 'left');
+  const cwd = join(directory, 'left');
   await mkdir(join(cwd, 'in'), { recursive: true });
   await writeFile(join(cwd, 'in/data'), 'sent along');
   const make = [
@@ -486,16 +486,16 @@ test('the configuration is shown with where it comes from', async () => {
   const find = (wanted: string) => settings.find(({ key }) => key === wanted);
   assert.deepEqual(find('name'), { key: 'name', value: 'other', origin: 'MUSTER_NAME' });
   assert.equal(find('home')?.value, home);
-  await writeFile(join(folder, 'bad.toml'), 'name = "x"\n\n[ports]\nhttps = "many"\n');
+  await writeFile(join(directory, 'bad.toml'), 'name = "x"\n\n[ports]\nhttps = "many"\n');
   const bad = await muster('config show --config bad.toml');
   assert.equal(bad.code, 3);
   assert.match(bad.stderr, /bad\.toml line 4/);
 });
 
 test('a backup is restored into an empty home, and nowhere else', async () => {
-  const backup = join(folder, 'backup');
+  const backup = join(directory, 'backup');
   assert.equal((await muster(`backup ${backup}`)).code, 0);
-  const empty = { home: join(folder, 'restored') };
+  const empty = { home: join(directory, 'restored') };
   const restored = await muster(`restore ${backup}`, empty);
   assert.equal(restored.code, 0);
   assert.match(restored.stderr, /as it was at 20.* removed since are back\n.*muster up\n$/s);

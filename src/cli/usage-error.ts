@@ -22,10 +22,10 @@ function helpCommand(program: Command, argv: readonly string[]): string {
 
 function missingCommand(program: Command, argv: readonly string[]): MusterError {
   const help = helpCommand(program, argv);
-  const noun = help.split(' ').at(-2) ?? '';
-  const group = program.commands.find((one) => one.name() === noun) ?? program;
+  const resource = help.split(' ').at(-2) ?? '';
+  const group = program.commands.find((one) => one.name() === resource) ?? program;
   const names = group.commands.map((one) => one.name());
-  return new MusterError('INVALID_ARGUMENT', `${noun}: say what to do`, {
+  return new MusterError('INVALID_ARGUMENT', `${resource}: say what to do`, {
     details: `one of ${names.join(', ')}`,
     suggestion: `see: ${help}`,
   });
@@ -34,9 +34,9 @@ function missingCommand(program: Command, argv: readonly string[]): MusterError 
 /** For commander, what follows a noun that does something by itself is an argument too many. */
 function unknownCommand(program: Command, argv: readonly string[]): MusterError | undefined {
   const at = argv.findIndex((word) => program.commands.some((one) => one.name() === word));
-  const noun = program.commands.find((one) => one.name() === argv[at]);
+  const resource = program.commands.find((one) => one.name() === argv[at]);
   const word = argv[at + 1];
-  const names = noun?.commands.map((one) => one.name()) ?? [];
+  const names = resource?.commands.map((one) => one.name()) ?? [];
   if (names.length === 0 || word === undefined || word.startsWith('-') || names.includes(word)) {
     return undefined;
   }
@@ -62,11 +62,11 @@ function unknownWord(message: string): string {
 }
 
 /** Of `wait`, which tasks have: `tasks wait`. */
-function verbOfNoun(program: Command, verb: string): string | undefined {
-  const noun = program.commands.find((one) =>
-    one.commands.some((verbOf) => verbOf.name() === verb),
+function endpointOfResource(program: Command, endpoint: string): string | undefined {
+  const resource = program.commands.find((one) =>
+    one.commands.some((endpointOf) => endpointOf.name() === endpoint),
   );
-  return noun && `${noun.name()} ${verb}`;
+  return resource && `${resource.name()} ${endpoint}`;
 }
 
 /** commander's complaint about a command line, in Muster's form. */
@@ -82,7 +82,7 @@ export function usageError(
   }
   const [first = '', ...rest] = error.message.replace(/^error: /, '').split('\n');
   const word = error.code === 'commander.unknownCommand' ? unknownWord(first) : '';
-  const former = word === '' ? undefined : (commandFor(word) ?? verbOfNoun(program, word));
+  const former = word === '' ? undefined : (commandFor(word) ?? endpointOfResource(program, word));
   const meant = former ?? /Did you mean (.*)\?/.exec(rest.join(' '))?.[1];
   const [message = '', ...details] = first.split(/(?<=\.) (?=[A-Z])/);
   const help = `see: ${helpCommand(program, argv)}`;

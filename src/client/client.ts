@@ -11,7 +11,13 @@ export type { CreatedKeyView, KeyView } from '../accounts/api/keys.ts';
 export type { SessionView, SigninLinkView, WhoView } from '../accounts/api/sessions.ts';
 export type { UserView } from '../accounts/api/users.ts';
 export type { ApiRole } from '../accounts/model/roles.ts';
-export type { At, InputAt, ItemAt, ListAt, OutputAt } from '../api.ts';
+export type {
+  InputOf as InputAt,
+  ItemOf as ItemAt,
+  ListRoute as ListAt,
+  OutputOf as OutputAt,
+  Route as At,
+} from '../api.ts';
 export type { ClusterView, ControllerView, StatusView } from '../cluster/api.ts';
 export type {
   DiscoveryView,

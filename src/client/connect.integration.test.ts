@@ -99,7 +99,7 @@ test('an address and a key are enough: the CA is fetched and compared with the k
   const { server, authorizations } = await startServer(t, own, own.pem, 'nas.lab');
   const client = await connect({ server, apiKey: own.apiKey });
   t.after(() => client.close());
-  assert.deepEqual(await client.ask('GET /cluster'), { id: 'c1' });
+  assert.deepEqual(await client.request('GET /cluster'), { id: 'c1' });
   assert.deepEqual(authorizations, [undefined, `Bearer ${own.apiKey}`]);
 });
 
@@ -115,7 +115,7 @@ test('a key still finds its cluster when each CA since has vouched for the next'
   const { server } = await startServer(t, third, third.pem, 'nas.lab', history.join('\n'));
   const client = await connect({ server, apiKey: own.apiKey });
   t.after(() => client.close());
-  assert.deepEqual(await client.ask('GET /cluster'), { id: 'c1' });
+  assert.deepEqual(await client.request('GET /cluster'), { id: 'c1' });
 });
 
 test('a history that does not lead from the CA of the key to the one of now convinces nobody', async (t) => {
@@ -143,26 +143,26 @@ test('a server that shows our CA but has a certificate of another never sees the
   const { server, authorizations } = await startServer(t, foreign, own.pem, 'nas.lab');
   const client = await connect({ server, apiKey: own.apiKey });
   t.after(() => client.close());
-  await assert.rejects(client.ask('GET /cluster'), refused);
+  await assert.rejects(client.request('GET /cluster'), refused);
   assert.deepEqual(authorizations, [undefined]);
 });
 
 test('MUSTER_CA_FILE is trusted, with host names compared unless it is the cluster CA', async (t) => {
-  const folder = await mkdtemp(join(tmpdir(), 'cli-ca-'));
-  t.after(() => rm(folder, { recursive: true }));
-  const caFile = join(folder, 'ca.pem');
+  const directory = await mkdtemp(join(tmpdir(), 'cli-ca-'));
+  t.after(() => rm(directory, { recursive: true }));
+  const caFile = join(directory, 'ca.pem');
 
   await writeFile(caFile, own.pem);
   const cluster = await startServer(t, own, '', 'nas.lab');
   const client = await connect({ server: cluster.server, apiKey: own.apiKey, caFile });
   t.after(() => client.close());
-  assert.deepEqual(await client.ask('GET /cluster'), { id: 'c1' });
+  assert.deepEqual(await client.request('GET /cluster'), { id: 'c1' });
 
   await writeFile(caFile, foreign.pem);
   const proxy = await startServer(t, foreign, '', 'proxy.lab');
   const misnamed = await connect({ server: proxy.server, apiKey: own.apiKey, caFile });
   t.after(() => misnamed.close());
-  await assert.rejects(misnamed.ask('GET /cluster'), refused);
+  await assert.rejects(misnamed.request('GET /cluster'), refused);
   const local = await startServer(t, foreign, '', 'localhost');
   const named = await connect({
     server: local.server.replace('127.0.0.1', 'localhost'),
@@ -170,14 +170,14 @@ test('MUSTER_CA_FILE is trusted, with host names compared unless it is the clust
     caFile,
   });
   t.after(() => named.close());
-  assert.deepEqual(await named.ask('GET /cluster'), { id: 'c1' });
+  assert.deepEqual(await named.request('GET /cluster'), { id: 'c1' });
 });
 
 test('a CA file that is missing or holds no certificate is a configuration error', async (t) => {
-  const folder = await mkdtemp(join(tmpdir(), 'cli-ca-'));
-  t.after(() => rm(folder, { recursive: true }));
-  await writeFile(join(folder, 'bad.pem'), 'hello');
-  for (const caFile of [join(folder, 'none.pem'), join(folder, 'bad.pem'), folder]) {
+  const directory = await mkdtemp(join(tmpdir(), 'cli-ca-'));
+  t.after(() => rm(directory, { recursive: true }));
+  await writeFile(join(directory, 'bad.pem'), 'hello');
+  for (const caFile of [join(directory, 'none.pem'), join(directory, 'bad.pem'), directory]) {
     await assert.rejects(connect({ server: 'https://127.0.0.1:1', apiKey: own.apiKey, caFile }), {
       code: 'INVALID_CONFIG',
     });

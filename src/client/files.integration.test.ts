@@ -23,10 +23,10 @@ const ref = (path: string, text: string) => ({
   size_bytes: text.length,
 });
 
-async function makeFolder(t: Pick<TestContext, 'after'>): Promise<string> {
-  const folder = await mkdtemp(join(tmpdir(), 'cli-files-'));
-  t.after(() => rm(folder, { recursive: true, force: true }));
-  return folder;
+async function makeDirectory(t: Pick<TestContext, 'after'>): Promise<string> {
+  const directory = await mkdtemp(join(tmpdir(), 'cli-files-'));
+  t.after(() => rm(directory, { recursive: true, force: true }));
+  return directory;
 }
 
 async function setup(t: TestContext) {
@@ -43,12 +43,12 @@ async function setup(t: TestContext) {
     await client.close();
     await node.close();
   });
-  return { client, node, stored, folder: await makeFolder(t) };
+  return { client, node, stored, directory: await makeDirectory(t) };
 }
 
 test('a file is described, sent once, and not sent again', async (t) => {
-  const { client, node, stored, folder } = await setup(t);
-  const path = join(folder, 'data.csv');
+  const { client, node, stored, directory } = await setup(t);
+  const path = join(directory, 'data.csv');
   const text = 'x'.repeat(3 << 20);
   await writeFile(path, text, { mode: 0o750 });
   const file = await describeFile(path, 'in/data.csv');
@@ -65,8 +65,8 @@ test('a file is described, sent once, and not sent again', async (t) => {
 });
 
 test('an empty file is a file', async (t) => {
-  const { client, stored, folder } = await setup(t);
-  const path = join(folder, 'empty');
+  const { client, stored, directory } = await setup(t);
+  const path = join(directory, 'empty');
   await writeFile(path, '');
   const file = await describeFile(path, 'empty');
   await uploadFile(client, path, file);
@@ -74,8 +74,8 @@ test('an empty file is a file', async (t) => {
 });
 
 test('a file that grew or shrank since it was hashed is a CONFLICT', async (t) => {
-  const { client, folder } = await setup(t);
-  const path = join(folder, 'log');
+  const { client, directory } = await setup(t);
+  const path = join(directory, 'log');
   for (const [before, after] of [
     ['short', 'now longer'],
     ['quite long', 'short'],
@@ -89,18 +89,18 @@ test('a file that grew or shrank since it was hashed is a CONFLICT', async (t) =
 });
 
 test('what is no readable file is refused by name', async (t) => {
-  const folder = await makeFolder(t);
-  await assert.rejects(describeFile(join(folder, 'none'), 'x'), { code: 'NOT_FOUND' });
-  await assert.rejects(describeFile(folder, 'x'), { code: 'INVALID_ARGUMENT' });
+  const directory = await makeDirectory(t);
+  await assert.rejects(describeFile(join(directory, 'none'), 'x'), { code: 'NOT_FOUND' });
+  await assert.rejects(describeFile(directory, 'x'), { code: 'INVALID_ARGUMENT' });
   await assert.rejects(describeFile('/dev/zero', 'x'), { code: 'INVALID_ARGUMENT' });
 });
 
 test('an output is written with its mode, over an older file of that name', async (t) => {
-  const folder = await makeFolder(t);
-  await mkdir(join(folder, 'out'));
-  await writeFile(join(folder, 'out/a.sh'), 'old');
+  const directory = await makeDirectory(t);
+  await mkdir(join(directory, 'out'));
+  await writeFile(join(directory, 'out/a.sh'), 'old');
   const file = { ...ref('out/a.sh', 'new'), mode: 0o4755 & 0o777 };
-  const target = await saveOutput(opens('new'), file, folder);
+  const target = await saveOutput(opens('new'), file, directory);
   assert.equal(await readFile(target, 'utf8'), 'new');
   assert.equal((await stat(target)).mode & 0o7777, 0o755);
 });
@@ -111,21 +111,21 @@ test('a full disk is named by the folder that was to hold the file', {
   const disk = createSmallDisk(1);
   t.after(disk.remove);
   const text = 'x'.repeat(2 ** 21);
-  await assert.rejects(saveOutput(opens(text), ref('a', text), disk.folder), {
+  await assert.rejects(saveOutput(opens(text), ref('a', text), disk.directory), {
     code: 'STORAGE_FULL',
-    suggestion: `free some space on the disk that holds ${disk.folder}`,
+    suggestion: `free some space on the disk that holds ${disk.directory}`,
   });
 });
 
 test('an output has the name that its task gave it, byte by byte', async (t) => {
-  const folder = await makeFolder(t);
-  await saveOutput(opens('x'), ref('d\\xE9/a\\x5Cb\\xFF', 'x'), folder);
-  const path = Buffer.from(`${folder}/d\xe9/a\\b\xff`, 'latin1');
+  const directory = await makeDirectory(t);
+  await saveOutput(opens('x'), ref('d\\xE9/a\\x5Cb\\xFF', 'x'), directory);
+  const path = Buffer.from(`${directory}/d\xe9/a\\b\xff`, 'latin1');
   assert.equal(await readFile(path, 'utf8'), 'x');
 });
 
 test('an archive of outputs is taken apart, and only what is wanted of it is written', async (t) => {
-  const [from, to] = [await makeFolder(t), await makeFolder(t)];
+  const [from, to] = [await makeDirectory(t), await makeDirectory(t)];
   const produced = [];
   for (const [path, sizeBytes] of [
     ['frames/1', 0],
@@ -156,7 +156,7 @@ test('an archive of outputs is taken apart, and only what is wanted of it is wri
 });
 
 test('what is nothing but zeros takes no room', async (t) => {
-  const folder = await makeFolder(t);
+  const directory = await makeDirectory(t);
   const text = `begin${'\0'.repeat(8 << 20)}end`;
   const pieces = async () =>
     Readable.from(
@@ -165,54 +165,56 @@ test('what is nothing but zeros takes no room', async (t) => {
         .match(/.{1,65536}/gs) ?? [],
       { objectMode: false },
     );
-  const target = await saveOutput(pieces, ref('image', text), folder);
+  const target = await saveOutput(pieces, ref('image', text), directory);
   assert.equal(await readFile(target, 'latin1'), text);
   assert.ok((await stat(target)).blocks * 512 < 1 << 20);
 });
 
 test('damaged, short and endless outputs leave the older file as it was', async (t) => {
-  const folder = await makeFolder(t);
-  await writeFile(join(folder, 'a'), 'old');
+  const directory = await makeDirectory(t);
+  await writeFile(join(directory, 'a'), 'old');
   for (const bytes of ['nEw', 'ne', 'new and more', '']) {
-    await assert.rejects(saveOutput(opens(bytes), ref('a', 'new'), folder), { code: 'INTERNAL' });
+    await assert.rejects(saveOutput(opens(bytes), ref('a', 'new'), directory), {
+      code: 'INTERNAL',
+    });
   }
-  assert.deepEqual(await readdir(folder), ['a']);
-  assert.equal(await readFile(join(folder, 'a'), 'utf8'), 'old');
+  assert.deepEqual(await readdir(directory), ['a']);
+  assert.equal(await readFile(join(directory, 'a'), 'utf8'), 'old');
 });
 
 test('a server that falls silent in the middle of a file is no defect of Muster', async (t) => {
-  const folder = await makeFolder(t);
+  const directory = await makeDirectory(t);
   const content = Readable.from(
     (async function* () {
       yield Buffer.from('ab');
       throw new HttpFailure('PAUSE_TIMEOUT', 'the rest of the answer did not come');
     })(),
   );
-  const saved = saveOutput(async () => content, ref('a', 'abcd'), folder);
+  const saved = saveOutput(async () => content, ref('a', 'abcd'), directory);
   await assert.rejects(saved, { code: 'TIMEOUT', message: 'the server stopped sending' });
-  assert.deepEqual(await readdir(folder), []);
+  assert.deepEqual(await readdir(directory), []);
 });
 
 test('an output that is no longer wanted leaves nothing', async (t) => {
-  const folder = await makeFolder(t);
+  const directory = await makeDirectory(t);
   const ending = new AbortController();
   const endless = new Readable({ read() {} });
   endless.push('part');
   const onBytes = () => ending.abort();
-  const saving = saveOutput(async () => endless, ref('a', 'whole'), folder, {
+  const saving = saveOutput(async () => endless, ref('a', 'whole'), directory, {
     onBytes,
     signal: ending.signal,
   });
   await assert.rejects(saving);
-  assert.deepEqual(await readdir(folder), []);
+  assert.deepEqual(await readdir(directory), []);
 });
 
 test('no path leads out of the folder', async (t) => {
-  const outside = await makeFolder(t);
-  const folder = await makeFolder(t);
-  await symlink(outside, join(folder, 'link'));
-  await symlink(join(outside, 'planted'), join(folder, 'file'));
-  await mkdir(join(folder, 'sub'));
+  const outside = await makeDirectory(t);
+  const directory = await makeDirectory(t);
+  await symlink(outside, join(directory, 'link'));
+  await symlink(join(outside, 'planted'), join(directory, 'file'));
+  await mkdir(join(directory, 'sub'));
   const bad = [
     '../x',
     'a/../../x',
@@ -231,27 +233,27 @@ test('no path leads out of the folder', async (t) => {
   ];
   for (const path of bad) {
     await assert.rejects(
-      saveOutput(opens('x'), ref(path, 'x'), folder),
+      saveOutput(opens('x'), ref(path, 'x'), directory),
       (error) => error instanceof MusterError && error.code === 'PERMISSION_DENIED',
       path,
     );
   }
   // A link in the file's own place is replaced, not followed.
-  await saveOutput(opens('x'), ref('file', 'x'), folder);
-  assert.equal(await readFile(join(folder, 'file'), 'utf8'), 'x');
+  await saveOutput(opens('x'), ref('file', 'x'), directory);
+  assert.equal(await readFile(join(directory, 'file'), 'utf8'), 'x');
   assert.deepEqual(await readdir(outside), []);
 });
 
 test('whatever the path, a file is written inside or refused', async (t) => {
-  const outer = await makeFolder(t);
-  const folder = join(outer, 'inner');
-  await mkdir(folder);
+  const outer = await makeDirectory(t);
+  const directory = join(outer, 'inner');
+  await mkdir(directory);
   const segment = fc.constantFrom('..', '.', '', 'a', 'b', '...', ' ', '..a', '\\', 'a\0');
   await fc.assert(
     fc.asyncProperty(fc.array(segment, { maxLength: 5 }), async (segments) => {
-      const saving = saveOutput(opens('x'), ref(segments.join('/'), 'x'), folder);
+      const saving = saveOutput(opens('x'), ref(segments.join('/'), 'x'), directory);
       const target = await saving.catch(() => undefined);
-      if (target !== undefined) assert.ok(target.startsWith(`${folder}/`), target);
+      if (target !== undefined) assert.ok(target.startsWith(`${directory}/`), target);
       assert.deepEqual(await readdir(outer), ['inner']);
     }),
   );

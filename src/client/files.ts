@@ -110,13 +110,13 @@ function refused(path: string, details: string): MusterError {
  * The folder for a file below `top` and relative to it, made where it is missing. Every step is checked, so
  * that neither a path of a hostile node nor a symbolic link leads out of `top`.
  */
-async function folderFor(top: string, path: string): Promise<string> {
+async function directoryFor(top: string, path: string): Promise<string> {
   const segments = path.split('/');
   if (!segments.every(isPlainName)) throw refused(path, 'its path leads out of the folder');
   const inside = Buffer.from(top.endsWith('/') ? top : `${top}/`);
-  let folder = '';
+  let directory = '';
   for (const segment of segments.slice(0, -1)) {
-    const next = localPath(top, join(folder, segment));
+    const next = localPath(top, join(directory, segment));
     await mkdir(next).catch((error: unknown) => {
       const exists = error instanceof Error && 'code' in error && error.code === 'EEXIST';
       if (!exists) throw toMusterError(error);
@@ -125,9 +125,9 @@ async function folderFor(top: string, path: string): Promise<string> {
     if (!real.subarray(0, inside.length).equals(inside)) {
       throw refused(path, `${next} is a symbolic link that leads out of the folder`);
     }
-    folder = textOfName(real.subarray(inside.length));
+    directory = textOfName(real.subarray(inside.length));
   }
-  return folder;
+  return directory;
 }
 
 /** No backslash but in bytes that are written out: see `core/base/byte-names.ts`. */
@@ -135,7 +135,7 @@ function isPlainName(name: string): boolean {
   return /^(?!\.{1,2}$)([^\0\\]|\\x(5C|[89A-F][0-9A-F]))+$/.test(name);
 }
 
-async function isFolder(path: string | Buffer): Promise<boolean> {
+async function isDirectory(path: string | Buffer): Promise<boolean> {
   return (await lstat(path).catch(() => undefined))?.isDirectory() ?? false;
 }
 
@@ -159,11 +159,11 @@ export async function saveOutput(
   let content: Readable | undefined;
   try {
     const top = await realpath(root);
-    const folder = await folderFor(top, file.path);
-    const target = localPath(top, join(folder, basename(file.path)));
-    if (await isFolder(target)) throw refused(file.path, `${target} is a folder`);
+    const directory = await directoryFor(top, file.path);
+    const target = localPath(top, join(directory, basename(file.path)));
+    if (await isDirectory(target)) throw refused(file.path, `${target} is a folder`);
     content = await fetchContent();
-    temporary = localPath(top, join(folder, `.muster-${randomBytes(8).toString('hex')}.tmp`));
+    temporary = localPath(top, join(directory, `.muster-${randomBytes(8).toString('hex')}.tmp`));
     // Opened before the bytes flow, so that what fails early cannot be created after it was removed.
     const handle = await open(temporary, 'wx', 0o600);
     const write = (pieces: AsyncIterable<Buffer>) => writeWithHoles(handle, pieces);
@@ -189,12 +189,12 @@ function whyCut(error: unknown, root: string): unknown {
 }
 
 /** Of a full disk: that of this folder, which need not be the one of MUSTER_HOME. */
-export function onDiskOf(folder: string, error: unknown): MusterError {
+export function onDiskOf(directory: string, error: unknown): MusterError {
   const known = toMusterError(error);
   const { cause = error } = known;
   const isFull = cause instanceof Error && 'code' in cause && cause.code === 'ENOSPC';
   if (!isFull) return known;
-  const suggestion = `free some space on the disk that holds ${folder}`;
+  const suggestion = `free some space on the disk that holds ${directory}`;
   return new MusterError(known.code, known.message, { suggestion, cause });
 }
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
-import { type TestCluster, testCluster, testForwardingDoor } from '../daemon/testing/cluster.ts';
+import { type TestCluster, testCluster, testForwardingServer } from '../daemon/testing/cluster.ts';
 import { connect } from './connect.ts';
 import type { FollowedDevices } from './follow-devices.ts';
 import type { MusterClient } from './muster-client.ts';
@@ -41,13 +41,13 @@ test('the fleet comes at once and again when a machine joins, with the same obje
 test('a connection that is cut is taken up where it broke', async () => {
   const https = () => [{ id: cluster.controller.id, https: cluster.controller.https }];
   const member = await cluster.join('box');
-  const one = await testForwardingDoor(cluster, member, https);
+  const one = await testForwardingServer(cluster, member, https);
   const through = await connect({ socketPath: one.socketPath });
   const devices = through.followDevices();
   await next(devices);
   await one.door.stop();
   await cluster.join('later');
-  const other = await testForwardingDoor(cluster, member, https);
+  const other = await testForwardingServer(cluster, member, https);
   const { nodes } = await next(devices);
   assert.ok(nodes.some(({ name }) => name === 'later'));
   await devices.return(undefined);

@@ -5,7 +5,7 @@ import { Script } from 'node:vm';
 import type { WebSocket } from 'ws';
 import type { StatusView } from '../cluster/api.ts';
 import { MusterError } from '../lib/errors.ts';
-import { Changes } from '../lib/notifier.ts';
+import { Notifier } from '../lib/notifier.ts';
 import type { TaskView } from '../tasks/api/tasks.ts';
 import type { TaskSpec } from '../tasks/model/spec.ts';
 import { isTerminal } from '../tasks/model/states.ts';
@@ -337,7 +337,7 @@ class Calls {
   readonly #workers: number;
   readonly #progress: (done: number) => void;
   readonly #stopped = new AbortController();
-  readonly #changes = new Changes();
+  readonly #changes = new Notifier();
   #slots: Promise<void>[] = [];
   #slotsLeft = 0;
   /** Read, and dealt to nobody yet; the first has this index. */

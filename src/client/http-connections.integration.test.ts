@@ -33,8 +33,8 @@ async function serveSocket(
   t: TestContext,
   listener: RequestListener,
 ): Promise<{ connections: HttpConnections; server: Server }> {
-  const folder = await mkdtemp(join(tmpdir(), 'http-'));
-  const socketPath = join(folder, 'socket');
+  const directory = await mkdtemp(join(tmpdir(), 'http-'));
+  const socketPath = join(directory, 'socket');
   const server = createServer(listener).listen(socketPath);
   await once(server, 'listening');
   const connections = new HttpConnections({ origin: 'http://localhost', socketPath });
@@ -42,7 +42,7 @@ async function serveSocket(
     connections.close();
     server.closeAllConnections();
     server.close();
-    await rm(folder, { recursive: true });
+    await rm(directory, { recursive: true });
   });
   return { connections, server };
 }

@@ -99,13 +99,13 @@ export class MemoryClient {
     // Who says a little now and then would never be given up.
     const late = setTimeout(() => socket.destroy(), answerMs);
     await client
-      .ask(commands.AUTH, noHandle, Buffer.from(ticket))
+      .request(commands.AUTH, noHandle, Buffer.from(ticket))
       .finally(() => clearTimeout(late));
     return client;
   }
 
   /** Rejects with what the node says. */
-  async ask(
+  async request(
     command: number,
     handle: Handle = noHandle,
     payload?: Uint8Array,

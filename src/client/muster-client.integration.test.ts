@@ -33,7 +33,9 @@ const rejectsWith = (code: string, pattern: RegExp) => (error: unknown) =>
 
 test('an operation is one request, and its data comes out of the envelope', async (t) => {
   const { client, node } = await setup(t, (_, response) => sendData(response, { id: 'k1' }));
-  assert.deepEqual(await client.ask('POST /keys', { name: 'ci', role: 'operator' }), { id: 'k1' });
+  assert.deepEqual(await client.request('POST /keys', { name: 'ci', role: 'operator' }), {
+    id: 'k1',
+  });
   assert.equal(node.seen[0]?.method, 'POST');
   assert.equal(node.seen[0]?.url.pathname, '/api/v1/keys');
   assert.deepEqual(JSON.parse(String(node.seen[0]?.body)), { name: 'ci', role: 'operator' });
@@ -41,7 +43,7 @@ test('an operation is one request, and its data comes out of the envelope', asyn
 
 test('names in a path cannot reach another path', async (t) => {
   const { client, node } = await setup(t, (_, response) => sendData(response, {}));
-  await client.ask('GET /nodes/:id', { id: '../keys?x=1#y' });
+  await client.request('GET /nodes/:id', { id: '../keys?x=1#y' });
   assert.equal(node.seen[0]?.url.pathname, '/api/v1/nodes/..%2Fkeys%3Fx%3D1%23y');
   assert.equal(node.seen[0]?.url.search, '');
 });
@@ -60,19 +62,22 @@ test('an answer that is no envelope gets its code from the status, and is shown 
     response.end('<html>\x1b[31mproxy</html>');
   });
   await assert.rejects(
-    client.ask('GET /status'),
+    client.request('GET /status'),
     rejectsWith('UNAVAILABLE', /503: <html>\\x1b\[31mproxy/),
   );
 });
 
 test('a success that is not JSON is an error that names the request', async (t) => {
   const { client } = await setup(t, (_, response) => void response.end('hello'));
-  await assert.rejects(client.ask('GET /status'), rejectsWith('INTERNAL', /GET \/api\/v1\/status/));
+  await assert.rejects(
+    client.request('GET /status'),
+    rejectsWith('INTERNAL', /GET \/api\/v1\/status/),
+  );
 });
 
 test('where no node runs, the error says how to start one', async () => {
   const client = await connect({ socketPath: '/tmp/cli-nobody-here/muster.sock' });
-  await assert.rejects(client.ask('GET /status'), rejectsWith('UNAVAILABLE', /muster up/));
+  await assert.rejects(client.request('GET /status'), rejectsWith('UNAVAILABLE', /muster up/));
 });
 
 test('a connection cut in the middle of an answer is UNAVAILABLE', async (t) => {
@@ -80,7 +85,7 @@ test('a connection cut in the middle of an answer is UNAVAILABLE', async (t) => 
     response.writeHead(200, { 'content-length': '100' });
     response.write('{"status":', () => node.cut());
   });
-  await assert.rejects(client.ask('GET /status'), rejectsWith('UNAVAILABLE', /cut/));
+  await assert.rejects(client.request('GET /status'), rejectsWith('UNAVAILABLE', /cut/));
 });
 
 test('lists of tasks are fetched up to the limit, each page behind the one before', async (t) => {

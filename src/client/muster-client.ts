@@ -1,6 +1,6 @@
 import type { IncomingMessage } from 'node:http';
 import type { Duplex, Readable } from 'node:stream';
-import type { At, InputAt, ItemAt, ListAt, OutputAt } from '../api.ts';
+import type { InputOf, ItemOf, ListRoute, OutputOf, Route } from '../api.ts';
 import type { BackupView } from '../daemon/api.ts';
 import { MusterError } from '../lib/errors.ts';
 import type { Platform } from '../lib/executable.ts';
@@ -97,11 +97,14 @@ export class MusterClient {
    * Which there are, what they take and what they give is in `/docs` of every node, and in the types. Of a
    * list that comes in pages this is one of them.
    */
-  async ask<Where extends At>(at: Where, ...[input]: Arguments<Where>): Promise<OutputAt<Where>> {
+  async request<Where extends Route>(
+    at: Where,
+    ...[input]: Arguments<Where>
+  ): Promise<OutputOf<Where>> {
     const { data, pagination } = await this.#transport.json<unknown>(addressed(at, input));
     const answer = pagination === undefined ? data : { items: data, total: pagination.total_items };
     // The server's answers follow the schema of the verb.
-    return answer as OutputAt<Where>;
+    return answer as OutputOf<Where>;
   }
 
   /**
@@ -142,24 +145,24 @@ export class MusterClient {
   }
 
   /** The first `limit` items of a long list, however many calls that takes, and how many there are in all. */
-  async first<Where extends ListAt>(
+  async first<Where extends ListRoute>(
     at: Where,
-    input: Loose<InputAt<Where>> | undefined,
+    input: Loose<InputOf<Where>> | undefined,
     limit: number,
-  ): Promise<ListPage<ItemAt<Where>>> {
+  ): Promise<ListPage<ItemOf<Where>>> {
     const { path, query = {} } = addressed(at, input);
     // Tasks come and go: their pages go on behind an item.
     const idOf = (item: unknown) =>
       typeof item === 'object' && item !== null && 'id' in item ? String(item.id) : '';
     const behind = at === 'GET /tasks' ? idOf : undefined;
-    return await this.#transport.list<ItemAt<Where>>(path, query, limit, behind);
+    return await this.#transport.list<ItemOf<Where>>(path, query, limit, behind);
   }
 
   /** All items of a long list. */
-  async all<Where extends ListAt>(
+  async all<Where extends ListRoute>(
     at: Where,
-    input?: Loose<InputAt<Where>>,
-  ): Promise<readonly ItemAt<Where>[]> {
+    input?: Loose<InputOf<Where>>,
+  ): Promise<readonly ItemOf<Where>[]> {
     return (await this.first(at, input, Number.POSITIVE_INFINITY)).items;
   }
 
@@ -193,7 +196,7 @@ export class MusterClient {
   }
 
   /** Many tasks under one id. Resolves once that is on stable storage. */
-  submitGroup(group: InputAt<'POST /groups'>): Promise<GroupView> {
+  submitGroup(group: InputOf<'POST /groups'>): Promise<GroupView> {
     return this.#submit(apiPath('groups'), { idempotency_key: crypto.randomUUID(), ...group }, {});
   }
 
@@ -308,11 +311,11 @@ export class MusterClient {
   }
 
   /** Writes a consistent copy into a folder of the node's machine; local socket only. */
-  async backup(folder: string): Promise<BackupView> {
+  async backup(directory: string): Promise<BackupView> {
     const call = {
       method: 'POST',
       path: apiPath('backup'),
-      json: { folder },
+      json: { directory },
       answerMs: backupMs,
     } as const;
     return (await this.#transport.json<BackupView>(call)).data;

@@ -12,7 +12,7 @@ const keptSeconds = 24 * 3600;
 
 /** Where a region becomes a file. */
 interface RegionPlace {
-  readonly folder: string;
+  readonly directory: string;
   readonly signal: AbortSignal;
   /** What may be written there now; below 0: too much is. */
   roomBytes(): number;
@@ -23,10 +23,10 @@ export const regionFiles = {
   async fetch(
     way: MemoryAccessView,
     handle: string,
-    { folder, signal, roomBytes }: RegionPlace,
+    { directory, signal, roomBytes }: RegionPlace,
     use: (path: string) => Promise<void>,
   ): Promise<void> {
-    const path = join(folder, `region-${handle}`);
+    const path = join(directory, `region-${handle}`);
     await withMemory(way, signal, async (memory) => {
       const { size } = await memory.stat(handle);
       if (size > roomBytes()) throw noRoom(way, size);

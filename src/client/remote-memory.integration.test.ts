@@ -193,59 +193,59 @@ async function hostileMemory(context: TestContext, size: number, answerBytes: nu
     });
   }).listen(0, '127.0.0.1');
   await once(server, 'listening');
-  const folder = await mkdtemp(join(tmpdir(), 'region-'));
+  const directory = await mkdtemp(join(tmpdir(), 'region-'));
   context.after(async () => {
     for (const socket of sockets) socket.destroy();
     server.close();
-    await rm(folder, { recursive: true });
+    await rm(directory, { recursive: true });
   });
   // Of a TCP server it is an object.
   const { port } = server.address() as AddressInfo;
   const about = { node: 'liar', node_id: nodeId, host: '127.0.0.1', port, ca_pem: caPem };
-  return { way: { ...about, ticket: 'mk1_a_b_c' }, asked, sockets, folder };
+  return { way: { ...about, ticket: 'mk1_a_b_c' }, asked, sockets, directory };
 }
 
 const region = '0102030405060708';
 const unused = () => Promise.reject(new Error('nobody uses half a region'));
 
 test('a region takes no more of the disk of a task than there is room for, whatever its machine says', async (context) => {
-  const { way, asked, folder } = await hostileMemory(context, 2 ** 50, 1 << 20);
+  const { way, asked, directory } = await hostileMemory(context, 2 ** 50, 1 << 20);
   const { signal } = new AbortController();
-  const large = { folder, signal, roomBytes: () => 2 ** 40 };
+  const large = { directory, signal, roomBytes: () => 2 ** 40 };
   await assert.rejects(regionFiles.fetch(way, region, large, unused), { code: 'STORAGE_FULL' });
   assert.ok(!asked.includes(commands.READ));
   let left = 5;
-  const shrinking = { folder, signal, roomBytes: () => (left-- > 0 ? 2 ** 51 : -1) };
+  const shrinking = { directory, signal, roomBytes: () => (left-- > 0 ? 2 ** 51 : -1) };
   await assert.rejects(regionFiles.fetch(way, region, shrinking, unused), { code: 'STORAGE_FULL' });
-  assert.deepEqual(await readdir(folder), []);
+  assert.deepEqual(await readdir(directory), []);
 });
 
 test('who sends more or less of a region than was asked for is not believed', async (context) => {
   for (const bytes of [0, 4 << 20]) {
-    const { way, folder } = await hostileMemory(context, 1 << 20, bytes);
-    const place = { folder, signal: new AbortController().signal, roomBytes: () => 2 ** 40 };
+    const { way, directory } = await hostileMemory(context, 1 << 20, bytes);
+    const place = { directory, signal: new AbortController().signal, roomBytes: () => 2 ** 40 };
     await assert.rejects(regionFiles.fetch(way, region, place, unused), { code: 'UNAVAILABLE' });
-    assert.deepEqual(await readdir(folder), []);
+    assert.deepEqual(await readdir(directory), []);
   }
 });
 
 test('a region that comes without end ends with the task that wants it', async (context) => {
-  const { way, sockets, folder } = await hostileMemory(context, 2 ** 50, 1 << 20);
+  const { way, sockets, directory } = await hostileMemory(context, 2 ** 50, 1 << 20);
   const end = new AbortController();
-  const place = { folder, signal: end.signal, roomBytes: () => 2 ** 51 };
+  const place = { directory, signal: end.signal, roomBytes: () => 2 ** 51 };
   const coming = regionFiles.fetch(way, region, place, unused);
   coming.catch(() => {});
-  const file = join(folder, `region-${region}`);
+  const file = join(directory, `region-${region}`);
   await until('it comes', async () => (await stat(file).catch(() => null))?.size ?? 0);
   end.abort();
   await assert.rejects(coming, { code: 'CONFLICT' });
   await until('nothing comes any more', () => sockets.size === 0);
-  await until('nothing stays', async () => (await readdir(folder)).length === 0);
+  await until('nothing stays', async () => (await readdir(directory)).length === 0);
 });
 
 test('a machine that takes a file of a task without end is left when nobody waits for it', async (context) => {
-  const { way, asked, sockets, folder } = await hostileMemory(context, 5, null);
-  const path = join(folder, 'out');
+  const { way, asked, sockets, directory } = await hostileMemory(context, 5, null);
+  const path = join(directory, 'out');
   await writeFile(path, 'hello');
   const end = new AbortController();
   const storing = regionFiles.store(way, { path, sizeBytes: 5 }, 'out', end.signal);

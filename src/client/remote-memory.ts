@@ -99,7 +99,7 @@ export class RemoteMemory {
       ...{ isPersistent: persist, replicas },
     });
     const client = await this.#open(access);
-    const handle = handleText((await client.ask(commands.ALLOC, undefined, asked)).handle);
+    const handle = handleText((await client.request(commands.ALLOC, undefined, asked)).handle);
     this.#homes.set(handle, placeOf(access));
     return { handle, node: access.node };
   }
@@ -203,7 +203,7 @@ export class RemoteMemory {
     if (command !== commands.ALLOC) return await this.#ask(command, handleText(handle), payload);
     const { size = 0, isOnGpu = false } = decodeAllocation(payload) ?? {};
     const access = await this.#find({ size_bytes: size, gpu: isOnGpu });
-    const answer = await (await this.#open(access)).ask(command, undefined, payload);
+    const answer = await (await this.#open(access)).request(command, undefined, payload);
     this.#homes.set(handleText(answer.handle), placeOf(access));
     return answer;
   }
@@ -212,7 +212,7 @@ export class RemoteMemory {
     const handle = parsedHandle(text);
     const client = await this.#at(text);
     try {
-      return await client.ask(command, handle, payload);
+      return await client.request(command, handle, payload);
     } catch (error) {
       // Who has waited in vain is not to wait again.
       const isCut = !client.isOpen && error instanceof MusterError && error.code !== 'TIMEOUT';
@@ -221,7 +221,7 @@ export class RemoteMemory {
       if (!isCut || !repeatable.includes(command)) throw error;
     }
     try {
-      return await (await this.#at(text)).ask(command, handle, payload);
+      return await (await this.#at(text)).request(command, handle, payload);
     } catch (error) {
       const isGone = error instanceof MusterError && error.code === 'NOT_FOUND';
       if (command !== commands.FREE || !isGone) throw error;

@@ -1,4 +1,4 @@
-import type { At, InputAt } from '../api.ts';
+import type { InputOf, Route } from '../api.ts';
 
 /** What may be left out may also be undefined. */
 export type Loose<Input> = {
@@ -7,10 +7,10 @@ export type Loose<Input> = {
     : Input[Name];
 };
 /** What a verb is asked with; nothing, where all of it may be left out. */
-export type Arguments<Where extends At> =
-  Partial<InputAt<Where>> extends InputAt<Where>
-    ? [input?: Loose<InputAt<Where>>]
-    : [input: Loose<InputAt<Where>>];
+export type Arguments<Where extends Route> =
+  Partial<InputOf<Where>> extends InputOf<Where>
+    ? [input?: Loose<InputOf<Where>>]
+    : [input: Loose<InputOf<Where>>];
 
 /** A verb with its input as a call of HTTP: names in the path are filled in, the others follow. */
 export interface Addressed {
@@ -20,7 +20,7 @@ export interface Addressed {
   readonly json?: object;
 }
 
-export function addressed(at: At, input: object = {}): Addressed {
+export function addressed(at: Route, input: object = {}): Addressed {
   const [method, pattern = ''] = at.split(' ');
   const others = new Map(Object.entries(input).filter(([, value]) => value !== undefined));
   const path = pattern.replace(/:(\w+)/g, (_, name: string) => {

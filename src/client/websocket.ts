@@ -1,7 +1,7 @@
 import type { ClientRequest, IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import type { WebSocket } from 'ws';
-import { SessionHider } from '../gateway/model/cookie-redactor.ts';
+import { CookieRedactor } from '../gateway/model/cookie-redactor.ts';
 import { MusterError } from '../lib/errors.ts';
 import { endOfBytes } from '../tasks/terminals/model/control.ts';
 import { wholeText } from './http-connections.ts';
@@ -56,7 +56,7 @@ export async function carryTo(
       socket.send(message, { binary: typeof message !== 'string' }, () => sent());
     });
   // A browser may be at the other end.
-  const hider = new SessionHider();
+  const hider = new CookieRedactor();
   try {
     // A socket without an encoding yields buffers.
     for await (const bytes of connection as AsyncIterable<Buffer>) {

@@ -1,5 +1,5 @@
 import { Count, nullable, Texts, Time, Type, type Wire } from '../lib/schema.ts';
-import { namedObject, refTo, verb, verbsOf } from '../platform/http/api/endpoint.ts';
+import { defineEndpoints, endpoint, namedObject, refTo } from '../platform/http/api/endpoint.ts';
 
 export const Status = namedObject('Status', {
   cluster: Type.Object({ id: Type.String(), name: Type.String() }),
@@ -77,17 +77,17 @@ export const Cluster = namedObject('Cluster', {
 });
 export type ClusterView = Wire<typeof Cluster>;
 
-export const cluster = verbsOf('cluster', {
-  status: verb({
-    at: 'GET /status',
-    does: 'How the cluster is',
-    needs: 'viewer',
-    gives: refTo(Status),
+export const cluster = defineEndpoints('cluster', {
+  status: endpoint({
+    route: 'GET /status',
+    summary: 'How the cluster is',
+    role: 'viewer',
+    output: refTo(Status),
   }),
-  show: verb({
-    at: 'GET /cluster',
-    does: 'What the cluster is, and where its controllers are',
-    needs: 'viewer',
-    gives: refTo(Cluster),
+  show: endpoint({
+    route: 'GET /cluster',
+    summary: 'What the cluster is, and where its controllers are',
+    role: 'viewer',
+    output: refTo(Cluster),
   }),
 });

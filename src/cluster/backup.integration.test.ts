@@ -7,26 +7,26 @@ import { restoreBackup } from '../daemon/commands.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { verifyBackup } from '../platform/store/sqlite/backup.ts';
 import { insert, newTask } from '../platform/store/testing/records.ts';
-import { storeAt, temporaryFolder } from '../platform/store/testing/sqlite-store.ts';
+import { storeAt, temporaryDirectory } from '../platform/store/testing/sqlite-store.ts';
 import { createBackup, refuseHalfRestored } from './backup.ts';
 import { openIdentity } from './identity/identity-directory.ts';
 import { readMachineMarks } from './identity/local-identity.ts';
 
 /** A backup of a controller with one task, and a home that is not there yet. */
 async function setUp(context: TestContext, { settings = '', isFromHere = true } = {}) {
-  const folder = temporaryFolder(context);
-  const [old, backup, home] = ['old', 'backup', 'new'].map((name) => join(folder, name));
+  const directory = temporaryDirectory(context);
+  const [old, backup, home] = ['old', 'backup', 'new'].map((name) => join(directory, name));
   assert.ok(old && backup && home);
   const here = await readMachineMarks(process.env);
   const elsewhere = Object.fromEntries(Object.keys(here).map((mark) => [mark, ['another']]));
   await openIdentity(old, isFromHere ? here : elsewhere);
-  await writeFile(join(old, 'muster.toml'), settings.replace('FOLDER', folder));
+  await writeFile(join(old, 'muster.toml'), settings.replace('FOLDER', directory));
   await writeFile(join(old, 'lending.json'), '{"is_on":false}');
   const store = storeAt(context, join(old, 'store.sqlite'));
   await store.open();
   await store.commit([insert(newTask(1))]);
   await createBackup(old, store, backup, createSystemClock());
-  return { folder, backup, home };
+  return { directory, backup, home };
 }
 
 test('all that a controller needs comes back, with the rules for lending its machine', async (context) => {
@@ -51,9 +51,9 @@ test('that a backup is of another machine is told', async (context) => {
 
 test('the store goes where the settings say, and never over another one', async (context) => {
   const settings = 'store = "sqlite:FOLDER/elsewhere/x.db"';
-  const { folder, backup, home } = await setUp(context, { settings });
-  const path = join(folder, 'elsewhere', 'x.db');
-  await mkdir(join(folder, 'elsewhere'));
+  const { directory, backup, home } = await setUp(context, { settings });
+  const path = join(directory, 'elsewhere', 'x.db');
+  await mkdir(join(directory, 'elsewhere'));
   await writeFile(path, 'of somebody else');
   await assert.rejects(restoreBackup(backup, home), { code: 'CONFLICT', details: /x\.db/ });
   assert.equal(await readFile(path, 'utf8'), 'of somebody else');
@@ -65,11 +65,11 @@ test('the store goes where the settings say, and never over another one', async 
 
 test('a restore that fails halfway leaves nothing behind, and can be done again', async (context) => {
   const settings = 'store = "sqlite:FOLDER/file/below/x.db"';
-  const { folder, backup, home } = await setUp(context, { settings });
-  await writeFile(join(folder, 'file'), 'where a folder is needed');
+  const { directory, backup, home } = await setUp(context, { settings });
+  await writeFile(join(directory, 'file'), 'where a folder is needed');
   await assert.rejects(restoreBackup(backup, home), { code: 'INVALID_CONFIG' });
   assert.deepEqual(await readdir(home), []);
-  await rm(join(folder, 'file'));
+  await rm(join(directory, 'file'));
   await restoreBackup(backup, home);
 });
 

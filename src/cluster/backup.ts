@@ -23,15 +23,15 @@ import { matches } from '../lib/validate.ts';
 import { storeFileName } from '../platform/store/data-directory.ts';
 import type { Store } from '../platform/store/ports.ts';
 import { verifyBackup } from '../platform/store/sqlite/backup.ts';
-import { identityFolder, openIdentity } from './identity/identity-directory.ts';
+import { identityDirectory, openIdentity } from './identity/identity-directory.ts';
 import type { MachineMarks } from './identity/model/machine-ids.ts';
 
 const manifestName = 'manifest.json';
-const authorityFolder = 'ca';
+const authorityDirectory = 'ca';
 /** What the secrets in the store are encrypted with. */
-export const secretsFolder = 'secrets';
+export const secretsDirectory = 'secrets';
 /** What a controller needs beside its store: keys, inputs and standard input of waiting tasks. */
-const copiedFolders = ['identity', authorityFolder, secretsFolder, 'blobs', 'stdin'];
+const copiedDirectories = ['identity', authorityDirectory, secretsDirectory, 'blobs', 'stdin'];
 const copiedFiles = ['muster.toml', 'lending.json'];
 
 const Manifest = Type.Object({
@@ -50,28 +50,28 @@ type Manifest = Static<typeof Manifest>;
 export async function createBackup(
   home: string,
   store: Store,
-  folder: string,
+  directory: string,
   clock: Clock,
 ): Promise<readonly string[]> {
-  refuseNames(folder, await readdir(folder).catch(() => []));
-  const partial = `${folder}.partial`;
+  refuseNames(directory, await readdir(directory).catch(() => []));
+  const partial = `${directory}.partial`;
   await rm(partial, { recursive: true, force: true });
   try {
     await mkdir(dirname(partial), { recursive: true });
     // Must be new: in a folder that others may write to, one of theirs would get the keys.
     await mkdir(partial, { mode: 0o700 });
     // The CA may be replaced meanwhile: of the keys before and after, the store says which one counts.
-    await copyIfThere(join(home, authorityFolder), join(partial, authorityFolder));
+    await copyIfThere(join(home, authorityDirectory), join(partial, authorityDirectory));
     await store.backup(join(partial, storeFileName));
     verifyBackup(join(partial, storeFileName));
-    for (const name of [...copiedFolders, ...copiedFiles])
+    for (const name of [...copiedDirectories, ...copiedFiles])
       await copyIfThere(join(home, name), join(partial, name));
     const manifest = await describe(partial, clock.wallNow());
     await writeFile(join(partial, manifestName), JSON.stringify(manifest, null, 1), {
       mode: 0o600,
     });
-    await rm(folder, { recursive: true, force: true });
-    await rename(partial, folder);
+    await rm(directory, { recursive: true, force: true });
+    await rename(partial, directory);
     return manifest.files.map(({ path }) => path);
   } catch (error) {
     await rm(partial, { recursive: true, force: true });
@@ -80,10 +80,10 @@ export async function createBackup(
 }
 
 /** Throws CONFLICT when there are any: nothing that is in a folder is written over. */
-function refuseNames(folder: string, names: readonly string[]): void {
+function refuseNames(directory: string, names: readonly string[]): void {
   if (names.length === 0) return;
   throw new MusterError('CONFLICT', 'the folder is not empty', {
-    details: `${folder} holds ${names.slice(0, 5).join(', ')}`,
+    details: `${directory} holds ${names.slice(0, 5).join(', ')}`,
     suggestion: 'name a new folder, or move what is there away first',
   });
 }
@@ -95,13 +95,13 @@ async function copyIfThere(from: string, to: string): Promise<void> {
   await cp(from, to, { recursive: true, preserveTimestamps: true });
 }
 
-async function describe(folder: string, wallNow: number): Promise<Manifest> {
-  const found = await readdir(folder, { recursive: true, withFileTypes: true });
+async function describe(directory: string, wallNow: number): Promise<Manifest> {
+  const found = await readdir(directory, { recursive: true, withFileTypes: true });
   const described = [];
   for (const entry of found) {
     if (!entry.isFile()) continue;
     const absolute = join(entry.parentPath, entry.name);
-    const path = relative(folder, absolute);
+    const path = relative(directory, absolute);
     const { size } = await stat(absolute);
     described.push({ path, size_bytes: size, sha256: await hashOf(absolute) });
   }
@@ -135,10 +135,10 @@ export interface RestoredBackup {
  * @param findStore where the settings of the backup want the store to be
  */
 export async function restoreBackup(
-  { folder, home, marks }: { folder: string; home: string; marks: MachineMarks },
+  { directory, home, marks }: { directory: string; home: string; marks: MachineMarks },
   findStore: () => Promise<string>,
 ): Promise<RestoredBackup> {
-  const manifest = await checkedManifest(folder);
+  const manifest = await checkedManifest(directory);
   const store = await findStore();
   const files = manifest.files.map(({ path }) => path);
   await mkdir(home, { recursive: true, mode: 0o700 });
@@ -148,7 +148,7 @@ export async function restoreBackup(
     refuseNames(home, await namesIn(home));
     if (await succeeds(access(store))) refuseNames(dirname(store), [basename(store)]);
     await chmod(home, 0o700);
-    await bringBack({ folder, files, home, store });
+    await bringBack({ directory, files, home, store });
     const { kind } = await openIdentity(home, marks);
     return { files, createdAt: manifest.created_at, isMoved: kind === 'moved' };
   } catch (error) {
@@ -168,13 +168,13 @@ export async function refuseHalfRestored(home: string): Promise<void> {
 }
 
 interface Restore {
-  readonly folder: string;
+  readonly directory: string;
   readonly files: readonly string[];
   readonly home: string;
   readonly store: string;
 }
 
-async function bringBack({ folder, files, home, store }: Restore): Promise<void> {
+async function bringBack({ directory, files, home, store }: Restore): Promise<void> {
   const partial = join(home, partialName);
   const inHome = relative(home, store);
   const isInHome = !inHome.startsWith('..');
@@ -183,7 +183,7 @@ async function bringBack({ folder, files, home, store }: Restore): Promise<void>
     await mkdir(partial, { mode: 0o700 });
     for (const path of files) {
       await copyIfThere(
-        join(folder, path),
+        join(directory, path),
         path === storeFileName ? newStore : join(partial, path),
       );
     }
@@ -216,31 +216,31 @@ async function namesIn(home: string): Promise<readonly string[]> {
   return (await readdir(home)).filter((name) => name !== lockFileName);
 }
 
-async function syncAll(folder: string): Promise<void> {
-  for (const entry of await readdir(folder, { recursive: true, withFileTypes: true })) {
+async function syncAll(directory: string): Promise<void> {
+  for (const entry of await readdir(directory, { recursive: true, withFileTypes: true })) {
     await syncPath(join(entry.parentPath, entry.name));
   }
-  await syncPath(folder);
+  await syncPath(directory);
 }
 
-async function checkedManifest(folder: string): Promise<Manifest> {
-  const manifest = await readManifest(folder);
+async function checkedManifest(directory: string): Promise<Manifest> {
+  const manifest = await readManifest(directory);
   for (const file of manifest.files) {
-    const path = join(folder, file.path);
-    if (relative(folder, path).startsWith('..'))
+    const path = join(directory, file.path);
+    if (relative(directory, path).startsWith('..'))
       throw damaged(file.path, 'leads out of the backup');
     const hash = await hashOf(path).catch((error: unknown) => {
       throw damaged(file.path, error instanceof Error ? error.message : String(error));
     });
     if (hash !== file.sha256) throw damaged(file.path, 'was changed since');
   }
-  verifyBackup(join(folder, storeFileName));
+  verifyBackup(join(directory, storeFileName));
   return manifest;
 }
 
-async function readManifest(folder: string): Promise<Manifest> {
+async function readManifest(directory: string): Promise<Manifest> {
   try {
-    const manifest: unknown = JSON.parse(await readFile(join(folder, manifestName), 'utf8'));
+    const manifest: unknown = JSON.parse(await readFile(join(directory, manifestName), 'utf8'));
     if (matches(Manifest, manifest)) return manifest;
   } catch (error) {
     throw damaged(manifestName, error instanceof Error ? error.message : String(error));
@@ -270,8 +270,8 @@ export async function stateProblem(
     const hasAuthority = (await readAuthorityFiles(home)).length > 0;
     if (roles === null) {
       // A first start that was cut short has an identity, and goes on with the next.
-      const isLost = hasAuthority && !existsSync(identityFolder(home));
-      return isLost ? lost('its identity', `${identityFolder(home)} is missing`) : null;
+      const isLost = hasAuthority && !existsSync(identityDirectory(home));
+      return isLost ? lost('its identity', `${identityDirectory(home)} is missing`) : null;
     }
     if (!roles.includes('controller')) return null;
     if (!hasAuthority) return lost('the key of its cluster', `${home}/ca is incomplete`);

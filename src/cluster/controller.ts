@@ -8,7 +8,7 @@ import type { Uploads } from '../tasks/controller/uploads.ts';
 import type { NodeStatus } from '../tasks/model/scheduler/fleet-node.ts';
 import type { TaskState } from '../tasks/model/states.ts';
 import type { Blobs } from '../tasks/ports/blobs.ts';
-import type { ClusterView, ControllerView, StatusView, cluster as verbs } from './api.ts';
+import type { ClusterView, ControllerView, cluster as endpoints, StatusView } from './api.ts';
 import type { ClusterRecord } from './identity/model/node-record.ts';
 import type { Authority } from './identity/ports.ts';
 
@@ -16,7 +16,7 @@ import type { Authority } from './identity/ports.ts';
 export type ThisNode = StatusView['node'];
 
 /** What the operations on the cluster are made of. */
-export interface ClusterOperationsParts {
+export interface ClusterOperationsDeps {
   readonly queue: Queue;
   readonly clock: Clock;
   readonly alerts: Alerts;
@@ -31,9 +31,9 @@ export interface ClusterOperationsParts {
 
 /** The cluster as a whole. */
 export function clusterOperations(
-  parts: ClusterOperationsParts,
-): Operations<typeof verbs, unknown> {
-  const { queue, clock, alerts, blobs, retention, uploads, cluster, node, ca, controllers } = parts;
+  deps: ClusterOperationsDeps,
+): Operations<typeof endpoints, unknown> {
+  const { queue, clock, alerts, blobs, retention, uploads, cluster, node, ca, controllers } = deps;
   const startedMs = clock.now();
   return {
     async status() {

@@ -1,9 +1,15 @@
 import { LendingChange } from '../cluster/lending/model/rules.ts';
 import { Lending } from '../cluster/nodes/api.ts';
 import { Count, Texts, Type, type Wire } from '../lib/schema.ts';
-import { named, namedObject, refTo, verb, verbsOf } from '../platform/http/api/endpoint.ts';
+import {
+  defineEndpoints,
+  endpoint,
+  named,
+  namedObject,
+  refTo,
+} from '../platform/http/api/endpoint.ts';
 
-export const Backup = named('Backup', Type.Object({ folder: Type.String(), files: Texts }));
+export const Backup = named('Backup', Type.Object({ directory: Type.String(), files: Texts }));
 export type BackupView = Wire<typeof Backup>;
 
 export const Shutdown = namedObject('Shutdown', {
@@ -28,44 +34,44 @@ export const Leave = namedObject('Leave', {
 export type LeaveView = Wire<typeof Leave>;
 
 /** What only the person at the machine may do, with the node that answers. */
-export const host = verbsOf('node', {
-  shutdown: verb({
-    at: 'POST /node/shutdown',
-    does: 'End the daemon',
-    more: 'Running tasks go on unless told otherwise.',
-    needs: 'local',
-    takes: { kill_tasks: Type.Optional(Type.Boolean({ description: 'default false' })) },
-    gives: refTo(Shutdown),
+export const host = defineEndpoints('node', {
+  shutdown: endpoint({
+    route: 'POST /node/shutdown',
+    summary: 'End the daemon',
+    description: 'Running tasks go on unless told otherwise.',
+    role: 'local',
+    input: { kill_tasks: Type.Optional(Type.Boolean({ description: 'default false' })) },
+    output: refTo(Shutdown),
     audit: ({ kill_tasks: isWhole = false }) => ({
       action: 'node.shutdown',
       subject: isWhole ? 'with its tasks' : 'daemon',
     }),
   }),
-  leave: verb({
-    at: 'POST /node/leave',
-    does: 'Leave the cluster for good',
-    more: 'The daemon ends.',
-    needs: 'local',
-    takes: {
+  leave: endpoint({
+    route: 'POST /node/leave',
+    summary: 'Leave the cluster for good',
+    description: 'The daemon ends.',
+    role: 'local',
+    input: {
       force: Type.Optional(
         Type.Boolean({ description: 'also when tasks run here, or no controller can be told' }),
       ),
     },
-    gives: refTo(Leave),
+    output: refTo(Leave),
   }),
-  lending: verb({
-    at: 'GET /node/lending',
-    does: 'Show how this machine is lent',
-    needs: 'local',
-    gives: refTo(Lending),
+  lending: endpoint({
+    route: 'GET /node/lending',
+    summary: 'Show how this machine is lent',
+    role: 'local',
+    output: refTo(Lending),
   }),
-  lend: verb({
-    at: 'POST /node/lending',
-    does: 'Change how this machine is lent',
-    more: 'What is not named stays.',
-    needs: 'local',
-    takes: LendingChange.properties,
-    gives: refTo(Lending),
+  lend: endpoint({
+    route: 'POST /node/lending',
+    summary: 'Change how this machine is lent',
+    description: 'What is not named stays.',
+    role: 'local',
+    input: LendingChange.properties,
+    output: refTo(Lending),
     audit: (change) => ({
       action: 'node.lend',
       subject: 'this node',
@@ -75,19 +81,19 @@ export const host = verbsOf('node', {
 });
 
 /** The same, of a node that keeps the state of the cluster. */
-export const state = verbsOf('node', {
-  backup: verb({
-    at: 'POST /backup',
-    does: 'Write a copy of the state of the cluster into a folder',
-    needs: 'local',
-    takes: {
-      folder: Type.String({
+export const state = defineEndpoints('node', {
+  backup: endpoint({
+    route: 'POST /backup',
+    summary: 'Write a copy of the state of the cluster into a folder',
+    role: 'local',
+    input: {
+      directory: Type.String({
         maxLength: 4096,
         pattern: '^/[^\\u0000]*$',
         description: 'absolute path of a folder on the machine of the node',
       }),
     },
-    gives: refTo(Backup),
-    audit: ({ folder }) => ({ action: 'backup', subject: folder }),
+    output: refTo(Backup),
+    audit: ({ directory }) => ({ action: 'backup', subject: directory }),
   }),
 });

@@ -4,7 +4,7 @@ import { type RestoredBackup, restoreBackup as restore, stateProblem } from '../
 import type { DiscoveryView, RunningNodeView } from '../cluster/discovery/api.ts';
 import { whyUnreachable } from '../cluster/discovery/interface-files.ts';
 import { discover as listen } from '../cluster/discovery/node/discover.ts';
-import { openDoors, readMachineFacts } from '../cluster/doctor/machine-facts.ts';
+import { openPorts, readMachineFacts } from '../cluster/doctor/machine-facts.ts';
 import type { DoctorReport } from '../cluster/doctor/model/diagnose.ts';
 import { type DoctorTools, examine as examineMachine } from '../cluster/doctor/node.ts';
 import { readMachineMarks } from '../cluster/identity/local-identity.ts';
@@ -17,15 +17,15 @@ import { KernelFiles } from '../lib/linux/kernel-files.ts';
 import { textOf } from '../platform/config/model/config.ts';
 import { storePath } from '../platform/store/data-directory.ts';
 import { ownHome, readArguments, readConfig } from './config.ts';
-import { machineOf } from './node-deps.ts';
+import { createNodeDeps } from './node-deps.ts';
 
 export { removeState } from '../platform/store/data-directory.ts';
 
 /** Brings a backup back into an empty data folder; see `restoreBackup` of the stores. */
-export async function restoreBackup(folder: string, home: string): Promise<RestoredBackup> {
+export async function restoreBackup(directory: string, home: string): Promise<RestoredBackup> {
   const marks = await readMachineMarks(process.env);
-  const findStore = async () => storePath(textOf(await readConfig(folder), 'store'), home);
-  return await restore({ folder, home, marks }, findStore);
+  const findStore = async () => storePath(textOf(await readConfig(directory), 'store'), home);
+  return await restore({ directory, home, marks }, findStore);
 }
 
 /**
@@ -39,7 +39,7 @@ export async function discover(
   const given = readArguments(argv);
   const home = ownHome();
   if (!given.isNewIdentity) await refuseMember(home);
-  return await listen(machineOf(home, await readConfig(home, given)), onHeard);
+  return await listen(createNodeDeps(home, await readConfig(home, given)), onHeard);
 }
 
 /**
@@ -51,7 +51,7 @@ export async function examine(running: RunningNodeView | null): Promise<DoctorRe
   // Who has no node of his own uses that of root.
   const isOwn = process.env['MUSTER_HOME'] || existsSync(membershipPath(own));
   const home = isOwn || !existsSync(rootHome) ? own : rootHome;
-  const machine = machineOf(home, await readConfig(home));
+  const machine = createNodeDeps(home, await readConfig(home));
   const { config, clock, random } = machine;
   const findStore = () => storePath(textOf(config, 'store'), home);
   const tools: DoctorTools = {
@@ -65,7 +65,7 @@ export async function examine(running: RunningNodeView | null): Promise<DoctorRe
     askTimeServer: (host) => askTimeServer({ host }, { clock, random }),
     isContainerNetwork: () => hasContainerNetwork(new KernelFiles()),
     whyUnreachable,
-    openDoors: (peer, credentials) => openDoors(peer, credentials, clock),
+    openPorts: (peer, credentials) => openPorts(peer, credentials, clock),
   };
   return await examineMachine(machine, tools, running);
 }

@@ -2,7 +2,7 @@ import { join } from 'node:path';
 import { hostRoles } from '../accounts/controller/host-signins.ts';
 import { PamAccounts } from '../accounts/pam/pam-accounts.ts';
 import { ScryptPasswords } from '../accounts/scrypt-passwords.ts';
-import { secretsFolder } from '../cluster/backup.ts';
+import { secretsDirectory } from '../cluster/backup.ts';
 import { addressText } from '../cluster/gossip/model/swim/address.ts';
 import { KeptAuthorities } from '../cluster/pki/x509/authority-store.ts';
 import { isPermittedAddress } from '../cluster/pki/x509/name-constraints.ts';
@@ -19,29 +19,29 @@ import { TlsListener } from '../platform/link/tls/listener.ts';
 import { openSecretBox } from '../services/secrets/secret-box.ts';
 import { filesToKeep } from '../tasks/controller/retention.ts';
 import { FileBlobs } from '../tasks/files/blob-store.ts';
-import type { Seat } from './controller/controller.ts';
+import type { ControllerDeps } from './controller/controller.ts';
 import type { NodeContext } from './node/context.ts';
 
 /** What of this node its controller needs. */
 type Surroundings = Pick<
-  Seat,
+  ControllerDeps,
   'gossipCounts' | 'useGossipKeys' | 'prune' | 'followCa' | 'requested'
 >;
 
 /** This machine, as a controller sits on it. */
-export interface OpenSeat {
-  readonly seat: Seat;
+export interface OpenControllerDeps {
+  readonly controllerDeps: ControllerDeps;
   /** For links; the port is known once the controller is open. */
   listener(): TlsListener | null;
   release(): Promise<void>;
 }
 
 /** Rejects with INVALID_CONFIG. */
-export async function openSeat(
+export async function openControllerDeps(
   home: string,
   context: NodeContext,
   around: Surroundings,
-): Promise<OpenSeat> {
+): Promise<OpenControllerDeps> {
   const { config, clock, random, log, boot, nodeLog, membership, ports, place } = context;
   const { env } = process;
   const blobs = new FileBlobs(join(home, 'blobs'), clock, limits.blobsKeepFreeBytes);
@@ -51,15 +51,15 @@ export async function openSeat(
   const accounts = new PamAccounts({ service: textOf(config, 'pam.service') }, clock, log);
   const roles = hostRoles(config);
   let listener: TlsListener | null = null;
-  const seat: Seat = {
+  const controllerDeps: ControllerDeps = {
     ...around,
     ...{ clock, random, log, boot, nodeLog, blobs, programs, ownProcess, commandLine },
     node: () => ({ ...membership().node, version }),
     passwords: new ScryptPasswords(),
-    secretBox: await openSecretBox(join(home, secretsFolder)),
+    secretBox: await openSecretBox(join(home, secretsDirectory)),
     hostAccounts: textOf(config, 'pam.enabled') === 'on' ? { accounts, roles } : null,
     filesKept: filesToKeep(config),
-    stdinFolder: join(home, 'stdin'),
+    stdinDirectory: join(home, 'stdin'),
     alertChannels: await alertChannels(config, clock, env),
     imageByDigest: async (name) =>
       (await import('../drivers/images/registry.ts')).nameByDigest(name, clock),
@@ -92,7 +92,7 @@ export async function openSeat(
   await blobs.start();
   await programs.start();
   return {
-    seat,
+    controllerDeps,
     listener: () => listener,
     async release() {
       ownProcess.stop();

@@ -12,11 +12,11 @@ import { UdpSocket } from '../lib/net/udp-socket.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { createSystemRandom } from '../lib/system/random.ts';
 import { type Config, listOf, textOf } from '../platform/config/model/config.ts';
-import { HttpsJoinDoor } from '../platform/link/controller-client.ts';
-import type { Machine } from './node/context.ts';
+import { HttpsJoinClient } from '../platform/link/controller-client.ts';
+import type { NodeDeps } from './node/context.ts';
 
 /** This machine, as a member of a cluster uses it. */
-export function machineOf(home: string, config: Config): Machine {
+export function createNodeDeps(home: string, config: Config): NodeDeps {
   const clock = createSystemClock();
   return {
     config,
@@ -38,7 +38,7 @@ export function machineOf(home: string, config: Config): Machine {
     freePort,
     resolve: resolveEndpoints,
     makeRequest: createCertificateRequest,
-    joinDoor: (address) => new HttpsJoinDoor(address),
+    joinClient: (address) => new HttpsJoinClient(address),
     controllerAt,
     startTime: () => nextStartTime(home, clock.wallNow()),
   };

@@ -1,5 +1,5 @@
 import { join, resolve } from 'node:path';
-import type { AgentDoor } from '../cluster/gossip/agent-rpc/server.ts';
+import type { AgentRpcServer } from '../cluster/gossip/agent-rpc/server.ts';
 import { forgetMembership } from '../cluster/identity/membership-file.ts';
 import { keepOwnAddress } from '../cluster/identity/node/membership.ts';
 import { nodeSocketPath } from '../lib/data-directory.ts';
@@ -8,18 +8,18 @@ import { WebSocketAcceptor } from '../lib/net/websocket-channel.ts';
 import { ownSecret } from '../lib/system/private-files.ts';
 import { groupSocketOf } from '../lib/system/unix-accounts.ts';
 import { textOf } from '../platform/config/model/config.ts';
-import type { Door } from '../platform/http/server.ts';
+import type { ApiServer } from '../platform/http/server.ts';
 import type { Store } from '../platform/store/ports.ts';
-import { consoleFolder } from '../web/console-files.ts';
+import { consoleDirectory } from '../web/console-files.ts';
 import type { Controller } from './controller/controller.ts';
-import type { OpenSeat } from './controller-deps.ts';
+import type { OpenControllerDeps } from './controller-deps.ts';
 import type { DaemonReport } from './model/start-report.ts';
 import type { NodeContext } from './node/context.ts';
-import { addNodeVerbs } from './node/host.ts';
+import { addNodeEndpoints } from './node/host.ts';
 import { letGo, Node } from './node/node.ts';
 
 /** What is behind `RunningNode`. */
-interface RunningNodeParts {
+interface RunningNodeDeps {
   readonly home: string;
   readonly context: NodeContext;
   /** Open on a controller, null elsewhere; closed with the node. */
@@ -31,27 +31,27 @@ interface RunningNodeParts {
 
 /** A node with its doors, and the controller that may sit on it. Started once, stopped once. */
 export class RunningNode {
-  readonly #parts: RunningNodeParts;
+  readonly #parts: RunningNodeDeps;
   readonly #node: Node;
   readonly #stopped = Promise.withResolvers<void>();
-  #seat: OpenSeat | null = null;
+  #controllerDeps: OpenControllerDeps | null = null;
   #controller: Controller | null = null;
-  #door: Door | null = null;
-  #agentDoor: AgentDoor | null = null;
+  #door: ApiServer | null = null;
+  #agentServer: AgentRpcServer | null = null;
   #stopping: Promise<void> | null = null;
 
-  constructor(parts: RunningNodeParts) {
+  constructor(parts: RunningNodeDeps) {
     const { home, context, store } = parts;
     this.#parts = parts;
     this.#node = new Node(context, {
       controller: () => this.#controller,
-      workshop: async () => (await import('./worker-deps.ts')).workshopOf(home, context),
+      workerDeps: async () => (await import('./worker-deps.ts')).createWorkerDeps(home, context),
       credentialsChanged: () => this.#credentialsChanged(),
-      async backup(folder) {
+      async backup(directory) {
         if (!store) throw new Error('only the operations of a controller call this');
         const { createBackup } = await import('../cluster/backup.ts');
-        const target = resolve(folder);
-        return { folder: target, files: await createBackup(home, store, target, context.clock) };
+        const target = resolve(directory);
+        return { directory: target, files: await createBackup(home, store, target, context.clock) };
       },
       stop: () => void this.stop(),
     });
@@ -76,13 +76,14 @@ export class RunningNode {
     const { membership, ports, log, identity } = context;
     try {
       if (store) await this.#openController(store);
-      this.#door = await this.#createDoor();
+      this.#door = await this.#createServer();
       await this.#door.start();
       ports.https = this.#door.port;
-      if (this.#seat) await keepOwnAddress(this.#parts.context, this.#seat.seat.address());
+      if (this.#controllerDeps)
+        await keepOwnAddress(this.#parts.context, this.#controllerDeps.controllerDeps.address());
       await this.#node.start();
       // Last: its clients may stop the node.
-      await this.#openAgentDoor();
+      await this.#openAgentServer();
       this.#node.certificate.start();
       log.info('the node is up', { node: membership().node.name, id: identity.nodeId, version });
     } catch (error) {
@@ -103,7 +104,7 @@ export class RunningNode {
     certificate.stop();
     // Others hear of it while the rest is let go.
     const saidGoodbye = (async () => {
-      await this.#agentDoor?.stop();
+      await this.#agentServer?.stop();
       await gossip.stop();
     })();
     saidGoodbye.catch(() => {});
@@ -112,7 +113,7 @@ export class RunningNode {
       worker: () => this.#node.stopWorker(),
       door: () => this.#door?.stop(),
       controller: () => this.#controller?.close(),
-      seat: () => this.#seat?.release(),
+      controllerDeps: () => this.#controllerDeps?.release(),
       gossip: () => saidGoodbye,
       store: () => store?.close(),
       membership: () => (this.#node.hasLeft ? forgetMembership(home) : undefined),
@@ -127,9 +128,9 @@ export class RunningNode {
   async #openController(store: Store): Promise<void> {
     const { home, context, report } = this.#parts;
     const { gossip, certificate } = this.#node;
-    const { openSeat } = await import('./controller-deps.ts');
+    const { openControllerDeps } = await import('./controller-deps.ts');
     const { openController } = await import('./controller/controller.ts');
-    this.#seat = await openSeat(home, context, {
+    this.#controllerDeps = await openControllerDeps(home, context, {
       gossipCounts: () => gossip.serf?.stats() ?? {},
       requested({ name, source: address, digits }) {
         context.log.info('a machine asks to be let in', { name, address });
@@ -144,14 +145,14 @@ export class RunningNode {
       },
       prune: (name) => gossip.prune(name),
     });
-    this.#controller = await openController(store, this.#seat.seat);
-    context.ports.link = this.#seat.listener()?.port ?? 0;
+    this.#controller = await openController(store, this.#controllerDeps.controllerDeps);
+    context.ports.link = this.#controllerDeps.listener()?.port ?? 0;
     const members = () => gossip.views();
     const network = () => this.#node.network();
-    addNodeVerbs(this.#controller.operations.answers, this.#node, { members, network });
+    addNodeEndpoints(this.#controller.operations.answers, this.#node, { members, network });
   }
 
-  async #createDoor(): Promise<Door> {
+  async #createServer(): Promise<ApiServer> {
     const { home, context } = this.#parts;
     const { config, clock, log, credentials, membership, nodeLog } = context;
     const node = this.#node;
@@ -161,13 +162,13 @@ export class RunningNode {
       port: Number(textOf(config, 'ports.https')),
       socketPath: nodeSocketPath(home),
       group: await groupSocketOf(config, membership().node.id),
-      console: consoleFolder(),
+      console: consoleDirectory(),
       channels: new WebSocketAcceptor(clock),
     };
     const controller = this.#controller;
     if (!controller) {
-      const { createForwardingDoor } = await import('./routes/forwarding-server.ts');
-      return createForwardingDoor({
+      const { createForwardingServer } = await import('./routes/forwarding-server.ts');
+      return createForwardingServer({
         ...options,
         daemon: node,
         nodeLog,
@@ -178,9 +179,9 @@ export class RunningNode {
         controllers: () => node.controllers().map(({ node_id: id, https }) => ({ id, https })),
       });
     }
-    const { createControllerDoor } = await import('./routes/controller-app.ts');
+    const { createControllerServer } = await import('./routes/controller-app.ts');
     const { operations, queue, enrolment, identities } = controller;
-    return createControllerDoor({
+    return createControllerServer({
       ...{ ...options, operations, version, identities },
       storeHealth: () => queue.storeHealth(),
       memberOf: (certificate) => enrolment.memberOf(certificate),
@@ -188,19 +189,19 @@ export class RunningNode {
   }
 
   /** Serf's agent RPC, where the owner of the node wants it. Rejects when the port is taken. */
-  async #openAgentDoor(): Promise<void> {
+  async #openAgentServer(): Promise<void> {
     const { home, context } = this.#parts;
     const port = context.config['ports.agent_rpc'].text;
     if (port === null) return;
-    const { openAgentDoor } = await import('../cluster/gossip/agent-rpc/server.ts');
+    const { openAgentServer } = await import('../cluster/gossip/agent-rpc/server.ts');
     const authKey = await ownSecret(join(home, 'agent-rpc.key'), context.random);
     const { agent } = this.#node;
-    this.#agentDoor = await openAgentDoor({ ...context, agent, port: Number(port), authKey });
+    this.#agentServer = await openAgentServer({ ...context, agent, port: Number(port), authKey });
   }
 
   #credentialsChanged(): void {
     const { isTrusted } = this.#node.certificate;
     this.#door?.replaceCredentials(this.#parts.context.credentials(), isTrusted);
-    this.#seat?.listener()?.credentialsChanged(isTrusted);
+    this.#controllerDeps?.listener()?.credentialsChanged(isTrusted);
   }
 }

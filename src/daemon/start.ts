@@ -27,8 +27,8 @@ import {
 import type { Store } from '../platform/store/ports.ts';
 import type { DaemonArguments } from './config.ts';
 import type { DaemonReport } from './model/start-report.ts';
-import type { Machine, NodeContext } from './node/context.ts';
-import { machineOf } from './node-deps.ts';
+import type { NodeContext, NodeDeps } from './node/context.ts';
+import { createNodeDeps } from './node-deps.ts';
 import { RunningNode } from './running-node.ts';
 
 interface StartOptions extends DaemonArguments {
@@ -52,7 +52,7 @@ export async function startNode(options: StartOptions): Promise<RunningNode> {
   const unlock = await lockHome(home);
   try {
     await refuseHalfRestored(home);
-    const machine = machineOf(home, config);
+    const machine = createNodeDeps(home, config);
     const marks = await readMachineMarks(process.env);
     const wallNow = machine.clock.wallNow();
     const identity = await ownIdentity({ home, log, marks, wallNow }, options);
@@ -68,7 +68,11 @@ export async function startNode(options: StartOptions): Promise<RunningNode> {
     const { https, gossip, link } = context.ports;
     // 0 means any that is free.
     const ports = [https, gossip, ...(store ? [link] : [])].filter((port) => port > 0);
-    const place = { host: textOf(config, 'bind'), ports, attemptsFolder: await attemptsRoot(home) };
+    const place = {
+      host: textOf(config, 'bind'),
+      ports,
+      attemptsDirectory: await attemptsRoot(home),
+    };
     for (const attempt of await takeBackPorts(place, machine.clock)) {
       log.warn('a task was ended: it had taken a port of this node', { attempt });
     }
@@ -95,7 +99,7 @@ export async function startNode(options: StartOptions): Promise<RunningNode> {
 /** The first of a new cluster, or one more of another. */
 async function becomeMember(
   { home, config, join, log, report }: StartOptions,
-  machine: Machine,
+  machine: NodeDeps,
   identity: NodeIdentity,
   store: Store | null,
 ): Promise<JoinAnswer> {
@@ -134,7 +138,7 @@ function portsOf(config: Config): NodeContext['ports'] {
 
 function contextOf(
   { home, config, log, logPath }: StartOptions,
-  machine: Machine,
+  machine: NodeDeps,
   identity: NodeIdentity,
   joined: JoinAnswer,
 ): NodeContext {

@@ -4,7 +4,7 @@ import { isTermux } from '../cluster/inventory/model/platform-detection.ts';
 import { HostProbe } from '../cluster/inventory/probes/host-probe.ts';
 import { MachineGpus } from '../cluster/inventory/probes/machine-gpus.ts';
 import { JsonLendingFile } from '../cluster/lending/rules-file.ts';
-import { HostFolders } from '../cluster/lending/shared-directories.ts';
+import { HostDirectories } from '../cluster/lending/shared-directories.ts';
 import { InputPresence } from '../cluster/lending/user-activity.ts';
 import { highestLevel } from '../cluster/nodes/node/registration.ts';
 import { ContainerDriver, containerLevel } from '../drivers/container/container-driver.ts';
@@ -12,53 +12,62 @@ import { routedDriver } from '../drivers/container/routed-driver.ts';
 import { LoopbackPorts } from '../drivers/network/loopback-ports.ts';
 import { OwnNetworks } from '../drivers/network/network-namespaces.ts';
 import { ExecDriver } from '../drivers/process/exec-driver.ts';
-import { VolumeFolders } from '../drivers/process/volumes.ts';
+import { VolumeDirectories } from '../drivers/process/volumes.ts';
 import { HelperPtys, loginCommand } from '../drivers/pty/helper-pty.ts';
 import { KernelFiles } from '../lib/linux/kernel-files.ts';
 import { usableCpus, usableMemoryBytes } from '../lib/linux/process-limits.ts';
-import { lastingProcesses } from '../lib/system/detached-processes.ts';
+import { detachedProcesses } from '../lib/system/detached-processes.ts';
 import { serviceKeysIn } from '../lib/system/private-files.ts';
 import { HttpsControllerFiles } from '../platform/link/controller-client.ts';
 import { createTlsDialer } from '../platform/link/tls/connection.ts';
 import { attemptsRoot, pathOfTasks } from '../platform/store/data-directory.ts';
-import { FileAttemptFolders } from '../tasks/files/attempt-directories.ts';
+import { FileAttemptDirectories } from '../tasks/files/attempt-directories.ts';
 import { FileBlobs } from '../tasks/files/blob-store.ts';
 import { defaultTiming } from '../tasks/model/timing.ts';
-import type { NodeContext, Workshop } from './node/context.ts';
+import type { NodeContext, NodeWorkerDeps } from './node/context.ts';
 
 /** This machine, as a worker uses it. */
-export async function workshopOf(home: string, context: NodeContext): Promise<Workshop> {
+export async function createWorkerDeps(
+  home: string,
+  context: NodeContext,
+): Promise<NodeWorkerDeps> {
   const { clock, random, log, config, credentials } = context;
   const { env } = process;
-  const attemptsFolder = await attemptsRoot(home);
+  const attemptsDirectory = await attemptsRoot(home);
   const files = new KernelFiles();
   const cache = new FileBlobs(join(home, 'cache'), clock);
   const ptys = new HelperPtys({ clock, newMark: randomUUID });
   const levelMax = highestLevel(config);
   const networks = new OwnNetworks(home);
-  const volumes = new VolumeFolders(attemptsFolder);
+  const volumes = new VolumeDirectories(attemptsDirectory);
   const shared = { clock, log, volumes };
-  const hiddenFolders = [home];
-  const exec = new ExecDriver({ ...shared, attemptsFolder, levelMax, hiddenFolders, networks });
-  const containers = { ...shared, folder: join(home, 'containers'), env, networks };
+  const hiddenDirectories = [home];
+  const exec = new ExecDriver({
+    ...shared,
+    attemptsDirectory,
+    levelMax,
+    hiddenDirectories,
+    networks,
+  });
+  const containers = { ...shared, directory: join(home, 'containers'), env, networks };
   return {
-    probe: new HostProbe({ folder: attemptsFolder, clock, env, files }),
+    probe: new HostProbe({ directory: attemptsDirectory, clock, env, files }),
     gpus: new MachineGpus({ files, clock, intervalMs: defaultTiming.heartbeatMs }),
     driver: levelMax < containerLevel ? exec : routedDriver(exec, new ContainerDriver(containers)),
-    folders: new FileAttemptFolders({ root: attemptsFolder, clock }),
+    directories: new FileAttemptDirectories({ root: attemptsDirectory, clock }),
     ownPorts: new LoopbackPorts(random, networks),
     cache,
     ptys,
     presence: new InputPresence({ files, clock, ownTerminals: () => ptys.names }),
     lendingFile: new JsonLendingFile(home),
-    sharedFolders: new HostFolders([home, attemptsFolder]),
-    gateways: lastingProcesses(home, 'gw'),
-    memories: lastingProcesses(home, 'mem'),
-    gpuMemories: lastingProcesses(home, 'gpu', env['LD_LIBRARY_PATH']),
+    sharedDirectories: new HostDirectories([home, attemptsDirectory]),
+    gateways: detachedProcesses(home, 'gw'),
+    memories: detachedProcesses(home, 'mem'),
+    gpuMemories: detachedProcesses(home, 'gpu', env['LD_LIBRARY_PATH']),
     regionFiles: async () => (await import('../client/region-files.ts')).regionFiles,
     serviceKeys: serviceKeysIn(join(home, 'services')),
     dial: createTlsDialer(credentials),
-    controllerDoor: (target) => new HttpsControllerFiles({ clock, credentials, target, cache }),
+    controllerServer: (target) => new HttpsControllerFiles({ clock, credentials, target, cache }),
     loginCommand,
     async askTimeServer(host, signal) {
       const { askTimeServer } = await import('../cluster/inventory/probes/sntp-client.ts');

@@ -69,7 +69,7 @@ export interface Launch {
    * inputs and is the working directory. The driver creates stdin (FIFO), stdout, stderr and its own
    * notes; the attempt can replace none of them where it has a uid of its own.
    */
-  readonly folder: string;
+  readonly directory: string;
   /** Whose it is; absent: nobody knows. What ran one attempt below the sandbox runs none of somebody else. */
   readonly account?: string;
   /** With an image it may be empty: then the image's own. */
@@ -181,7 +181,7 @@ export interface Driver {
    * Takes up an attempt launched by an earlier daemon, from its folder. `running`: events follow as
    * if launched here (also `exited` if it ended meanwhile). `unknown`: nothing of it was ever started.
    */
-  adopt(key: AttemptKey, folder: string): Promise<'running' | 'unknown'>;
+  adopt(key: AttemptKey, directory: string): Promise<'running' | 'unknown'>;
   /**
    * Has the image ready for a launch, which may take minutes. Resolves with how `Launch.image` calls it;
    * rejects when it cannot be used.

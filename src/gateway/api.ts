@@ -1,6 +1,12 @@
 import { limits } from '../lib/limits.ts';
 import { Time, Type, type Wire } from '../lib/schema.ts';
-import { Id, namedObject, refTo, verb, verbsOf } from '../platform/http/api/endpoint.ts';
+import {
+  defineEndpoints,
+  endpoint,
+  Id,
+  namedObject,
+  refTo,
+} from '../platform/http/api/endpoint.ts';
 import { SecretName } from '../tasks/model/spec.ts';
 
 /** Never with its key: that is for gateways. */
@@ -18,34 +24,34 @@ export type CertificateView = Wire<typeof Certificate>;
 const pem = (description: string) =>
   Type.String({ minLength: 1, maxLength: limits.ownCertificateBytesMax, description });
 
-export const certificates = verbsOf('services', {
-  list: verb({
-    at: 'GET /certificates',
-    does: 'List the certificates that somebody brought for services',
-    needs: 'viewer',
-    gives: Type.Array(refTo(Certificate)),
+export const certificates = defineEndpoints('services', {
+  list: endpoint({
+    route: 'GET /certificates',
+    summary: 'List the certificates that somebody brought for services',
+    role: 'viewer',
+    output: Type.Array(refTo(Certificate)),
   }),
-  set: verb({
-    at: 'POST /certificates',
-    does: 'Have gateways show a certificate of one’s own, or its next one',
-    more:
+  set: endpoint({
+    route: 'POST /certificates',
+    summary: 'Have gateways show a certificate of one’s own, or its next one',
+    description:
       'From then on new connections to the names that it covers get it, on every node; those that are open go on. ' +
       'Nothing shows its key again.',
-    needs: 'admin',
-    takes: {
+    role: 'admin',
+    input: {
       name: SecretName,
       certificate_pem: pem('the certificate, followed by those of its issuers'),
       key_pem: pem('its private key, without a passphrase'),
     },
-    gives: refTo(Certificate),
+    output: refTo(Certificate),
     audit: ({ name: subject }) => ({ action: 'certificate.set', subject }),
   }),
-  remove: verb({
-    at: 'DELETE /certificates/:id',
-    does: 'Show a certificate no more, by its name',
-    needs: 'admin',
-    takes: { id: Id },
-    gives: refTo(Certificate),
+  remove: endpoint({
+    route: 'DELETE /certificates/:id',
+    summary: 'Show a certificate no more, by its name',
+    role: 'admin',
+    input: { id: Id },
+    output: refTo(Certificate),
     audit: ({ id }) => ({ action: 'certificate.remove', subject: id }),
   }),
 });

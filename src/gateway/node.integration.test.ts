@@ -13,7 +13,7 @@ import { freePort } from '../drivers/network/free-port.ts';
 import { version as ownVersion } from '../lib/executable.ts';
 import type { Log } from '../lib/ports/log.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
-import { lastingProcesses } from '../lib/system/detached-processes.ts';
+import { detachedProcesses } from '../lib/system/detached-processes.ts';
 import { readProcessStat } from '../lib/system/process-table.ts';
 import { NodeGateway } from './node.ts';
 import { replica, testCertificates, testServer } from './testing/gateways.ts';
@@ -42,7 +42,7 @@ async function testHome(context: TestContext) {
     async daemon(version = ownVersion) {
       last?.stop();
       const gateway = new NodeGateway({
-        processes: lastingProcesses(home, 'gw'),
+        processes: detachedProcesses(home, 'gw'),
         clock: createSystemClock(),
         log,
         ...{ nodeId, version, place: { host: '127.0.0.1', port, ownPorts: [] } },

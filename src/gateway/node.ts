@@ -25,7 +25,7 @@ const reportMs = 1000;
 /** What one may take to say anything: one that hangs must not hold up the node. */
 const answerMs = 10_000;
 
-export interface NodeGatewayParts {
+export interface NodeGatewayDeps {
   readonly processes: GatewayProcesses;
   readonly clock: Clock;
   readonly log: Log;
@@ -46,7 +46,7 @@ type Hello = Extract<FromGateway, { kind: 'here' }>;
  * service, and another version takes its place without a connection being cut.
  */
 export class NodeGateway {
-  readonly #parts: NodeGatewayParts;
+  readonly #deps: NodeGatewayDeps;
   #routes: ServiceRoutes | null = null;
   #own: OwnCertificates | null = null;
   #current: GatewayProcess | null = null;
@@ -59,8 +59,8 @@ export class NodeGateway {
   /** One change of the process after the other. */
   #work: Promise<void> = Promise.resolve();
 
-  constructor(parts: NodeGatewayParts) {
-    this.#parts = parts;
+  constructor(deps: NodeGatewayDeps) {
+    this.#deps = deps;
   }
 
   /** 0: there is none. */
@@ -71,11 +71,11 @@ export class NodeGateway {
   /** Takes up what an earlier daemon has left. Never rejects. */
   start(): Promise<void> {
     return this.#inTurn(async () => {
-      for (const gateway of await this.#parts.processes.find()) {
+      for (const gateway of await this.#deps.processes.find()) {
         const hello = await this.#attend(gateway);
         // One that hangs is to leave the port when it comes to itself.
         if (hello === null) gateway.tell({ kind: 'retire', isReplaced: false });
-        gateway.tell({ kind: 'credentials', credentials: this.#parts.credentials() });
+        gateway.tell({ kind: 'credentials', credentials: this.#deps.credentials() });
         if (hello === null || hello.isRetired) continue;
         this.#routes ??= hello.routes;
         this.#own ??= hello.own;
@@ -122,7 +122,7 @@ export class NodeGateway {
   }
 
   credentialsChanged(): void {
-    const credentials = this.#parts.credentials();
+    const credentials = this.#deps.credentials();
     // Also those that only wait for their last connection: it may be that of a removed node.
     for (const gateway of this.#all) gateway.tell({ kind: 'credentials', credentials });
   }
@@ -131,7 +131,7 @@ export class NodeGateway {
   async report(): Promise<GatewayReport | null> {
     if (this.#current === null) return null;
     const { promise, resolve } = Promise.withResolvers<GatewayReport | null>();
-    const cancel = this.#parts.clock.after(reportMs, () => resolve(null));
+    const cancel = this.#deps.clock.after(reportMs, () => resolve(null));
     this.#reports.push(resolve);
     this.#current.tell({ kind: 'report' });
     const report = await promise;
@@ -140,7 +140,7 @@ export class NodeGateway {
   }
 
   #isOurs({ version, place }: Hello): boolean {
-    const { version: ownVersion, place: own } = this.#parts;
+    const { version: ownVersion, place: own } = this.#deps;
     return version === ownVersion && place?.host === own.host && place.port === own.port;
   }
 
@@ -152,7 +152,7 @@ export class NodeGateway {
   }
 
   async #replace(old: GatewayProcess, hello: Hello): Promise<void> {
-    const { host, port: wanted } = this.#parts.place;
+    const { host, port: wanted } = this.#deps.place;
     const isSamePlace = hello.place?.host === host && hello.place.port === wanted;
     await this.#begin(isSamePlace ? hello : null);
     if (this.#current !== old) old.tell({ kind: 'retire', isReplaced: true });
@@ -161,7 +161,7 @@ export class NodeGateway {
   /** @param old the one whose place it takes, with its ports */
   async #begin(old: Hello | null): Promise<void> {
     if (this.#isStopped) return;
-    const { processes, clock, log, nodeId, place, credentials } = this.#parts;
+    const { processes, clock, log, nodeId, place, credentials } = this.#deps;
     try {
       const gateway = await processes.start();
       if (this.#isTooLate(gateway)) return;
@@ -189,7 +189,7 @@ export class NodeGateway {
       log.info('services are opened here', { port });
       if (port === this.#port) return;
       this.#port = port;
-      this.#parts.portChanged();
+      this.#deps.portChanged();
     } catch (error) {
       log.warn('the gateway of this node could not start', {
         problem: toMusterError(error).message,
@@ -206,7 +206,7 @@ export class NodeGateway {
 
   #retryLater(): void {
     this.#cancelRetry();
-    this.#cancelRetry = this.#parts.clock.after(retryMs, () => {
+    this.#cancelRetry = this.#deps.clock.after(retryMs, () => {
       if (this.#routes !== null && !this.#isStopped) this.follow(this.#routes);
     });
   }
@@ -222,12 +222,12 @@ export class NodeGateway {
       (message) => {
         if (message.kind === 'here') resolve(message);
         else if (message.kind === 'uncaught_error') {
-          this.#parts.log.error('uncaught exception in the gateway process', {
+          this.#deps.log.error('uncaught exception in the gateway process', {
             error: message.error,
           });
         } else if (message.kind === 'port_taken') {
           const { port, problem } = message;
-          this.#parts.log.warn('a published port cannot be had here', { port, problem });
+          this.#deps.log.warn('a published port cannot be had here', { port, problem });
         } else if (message.kind === 'certificate_wanted')
           void this.#certify(gateway, message.service);
         else if (message.kind === 'report') {
@@ -240,23 +240,23 @@ export class NodeGateway {
         resolve(null);
         also({ kind: 'failed', problem: 'it ended', details: '' });
         if (this.#current !== gateway || this.#isStopped) return;
-        this.#parts.log.warn('the gateway of this node ended: another one is started');
+        this.#deps.log.warn('the gateway of this node ended: another one is started');
         this.#current = null;
         if (this.#routes !== null) this.follow(this.#routes);
       },
     );
-    const cancel = this.#parts.clock.after(answerMs, () => resolve(null));
+    const cancel = this.#deps.clock.after(answerMs, () => resolve(null));
     return await promise.finally(cancel);
   }
 
   /** Never rejects. */
   async #certify(gateway: GatewayProcess, service: string): Promise<void> {
     try {
-      const certificate = await this.#parts.certify(service);
+      const certificate = await this.#deps.certify(service);
       gateway.tell({ kind: 'certificate', service, certificate });
     } catch (error) {
       const { message: problem, details } = toMusterError(error);
-      this.#parts.log.warn('a service has no certificate', { service, problem, details });
+      this.#deps.log.warn('a service has no certificate', { service, problem, details });
       gateway.tell({ kind: 'certificate', service, certificate: null });
     }
   }
@@ -265,7 +265,7 @@ export class NodeGateway {
   #inTurn(work: () => Promise<void>): Promise<void> {
     this.#work = this.#work.then(work).catch((error: unknown) => {
       const { message: problem, details } = toMusterError(error);
-      this.#parts.log.warn('the gateway of this node does not follow', { problem, details });
+      this.#deps.log.warn('the gateway of this node does not follow', { problem, details });
     });
     return this.#work;
   }

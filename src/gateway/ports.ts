@@ -1,7 +1,7 @@
 import type { TlsCredentials } from '../cluster/identity/ports.ts';
 import type {
-  LastingProcess,
-  LastingProcesses,
+  DetachedProcess,
+  DetachedProcesses,
   UncaughtErrorReport,
 } from '../lib/ports/process.ts';
 import type { GatewayReport } from './model/access-log.ts';
@@ -80,8 +80,8 @@ export type FromGateway =
   | { readonly kind: 'certificate_wanted'; readonly service: string }
   | { readonly kind: 'report'; readonly report: GatewayReport };
 
-export type GatewayProcess = LastingProcess<ToGateway, FromGateway>;
-export type GatewayProcesses = LastingProcesses<ToGateway, FromGateway>;
+export type GatewayProcess = DetachedProcess<ToGateway, FromGateway>;
+export type GatewayProcesses = DetachedProcesses<ToGateway, FromGateway>;
 
 /** Keys and certificates of services, as PEM in files that only this daemon's user can read. */
 export interface ServiceKeys {

@@ -1,6 +1,6 @@
 import { platforms } from '../lib/executable.ts';
 import { nullable, Type, type Wire } from '../lib/schema.ts';
-import { namedObject, refTo, verb, verbsOf } from '../platform/http/api/endpoint.ts';
+import { defineEndpoints, endpoint, namedObject, refTo } from '../platform/http/api/endpoint.ts';
 
 /** Muster as one file. */
 export const Program = namedObject('Program', {
@@ -13,12 +13,12 @@ export type ProgramView = Wire<typeof Program>;
 
 export const PlatformField = Type.Enum([...platforms]);
 
-export const programs = verbsOf('nodes', {
-  show: verb({
-    at: 'GET /programs/:platform',
-    does: 'Muster as one file for a kind of machine',
-    needs: 'viewer',
-    takes: { platform: PlatformField },
-    gives: refTo(Program),
+export const programs = defineEndpoints('nodes', {
+  show: endpoint({
+    route: 'GET /programs/:platform',
+    summary: 'Muster as one file for a kind of machine',
+    role: 'viewer',
+    input: { platform: PlatformField },
+    output: refTo(Program),
   }),
 });

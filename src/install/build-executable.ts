@@ -19,13 +19,13 @@ import { pipeline } from 'node:stream/promises';
 import { fileURLToPath } from 'node:url';
 import { MusterError, toErrorData, toMusterError } from '../lib/errors.ts';
 import {
-  isOneFile,
+  isSingleExecutable,
   moduleAddress,
   type Platform,
   programSeal,
   programSealBytes,
 } from '../lib/executable.ts';
-import { builtConsoleFolder } from '../web/console-files.ts';
+import { builtConsoleDirectory } from '../web/console-files.ts';
 
 /** What is started by its address; everything else is found from there. */
 const entries = ['main', 'platform/store/sqlite/thread', 'memory/persistence/thread'] as const;
@@ -51,24 +51,25 @@ const targets: Readonly<Record<Platform, string>> = {
  * @throws MusterError UNAVAILABLE when the runtime for that machine cannot be had
  */
 export async function buildProgram(platform: Platform, path: string): Promise<void> {
-  const folder = await mkdtemp(join(dirname(path), '.build-'));
+  const directory = await mkdtemp(join(dirname(path), '.build-'));
   try {
-    const program = join(folder, 'program');
-    if (isOneFile(import.meta.url)) await copyOut(join(import.meta.dirname, 'program'), program);
+    const program = join(directory, 'program');
+    if (isSingleExecutable(import.meta.url))
+      await copyOut(join(import.meta.dirname, 'program'), program);
     else await bundle(program);
     // Copied, so that both have the names inside that the code looks for.
-    const console = join(folder, 'console');
-    await copyOut(builtConsoleFolder, console);
-    const made = join(folder, 'muster');
+    const console = join(directory, 'console');
+    await copyOut(builtConsoleDirectory, console);
+    const made = join(directory, 'muster');
     // What this Muster says when it asks for a newer one.
-    const name = join(folder, 'platform');
+    const name = join(directory, 'platform');
     await writeFile(name, platform);
     await compile(platform, program, [program, console, name], made);
     await seal(made);
     await chmod(made, 0o755);
     await rename(made, path);
   } finally {
-    await rm(folder, { recursive: true, force: true });
+    await rm(directory, { recursive: true, force: true });
   }
 }
 
@@ -107,13 +108,13 @@ const leanCommander: Bun.BundlerPlugin = {
 };
 
 /** Makes JavaScript of the sources, in pieces that are loaded when they are needed. */
-async function bundle(folder: string): Promise<void> {
+async function bundle(directory: string): Promise<void> {
   const sources = dirname(fileURLToPath(moduleAddress('main', import.meta.url)));
   process.chdir(sources);
   await Bun.build({
     entrypoints: entries.map((name) => join(sources, `${name}.ts`)),
     root: sources,
-    outdir: folder,
+    outdir: directory,
     target: 'bun',
     format: 'esm',
     splitting: true,

@@ -3,7 +3,7 @@ import { type Platform, programName, version } from '../lib/executable.ts';
 import type { Clock } from '../lib/ports/clock.ts';
 import type { ProgramFile, ProgramFiles } from '../lib/ports/process.ts';
 import type { Operations } from '../platform/http/api/endpoint.ts';
-import type { programs as verbs } from './api.ts';
+import type { programs as endpoints } from './api.ts';
 import script from './install.sh' with { type: 'text' };
 
 /** A request that waits longer may be taken for a dead one by what is between. */
@@ -19,7 +19,7 @@ export class ProgramOperations {
     this.#clock = clock;
   }
 
-  readonly verbs: Operations<typeof verbs, unknown> = {
+  readonly endpoints: Operations<typeof endpoints, unknown> = {
     /** Its hash is null while it is being made: ask again. */
     show: async ({ platform }) => {
       const file = await this.within(platform);

@@ -7,7 +7,12 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { pipeline } from 'node:stream/promises';
 import { type ErrorData, fromErrorData, MusterError } from '../lib/errors.ts';
-import { isOneFile, type Platform, partArguments, programName } from '../lib/executable.ts';
+import {
+  isSingleExecutable,
+  type Platform,
+  programName,
+  subprocessArguments,
+} from '../lib/executable.ts';
 import { limits } from '../lib/limits.ts';
 import type { Clock } from '../lib/ports/clock.ts';
 import type { ProgramFile, ProgramFiles } from '../lib/ports/process.ts';
@@ -28,7 +33,7 @@ const networkVariables = /^(?:https?_proxy|no_proxy)$/i;
 
 /** Builds each file in a process that ends, in a folder of its own, and keeps it while it is used. */
 export class BuiltProgramFiles implements ProgramFiles {
-  readonly #folder: string;
+  readonly #directory: string;
   readonly #clock: Clock;
   readonly #network: readonly (readonly [string, string | undefined])[];
   readonly #kept = new Map<Platform, Kept>();
@@ -38,16 +43,16 @@ export class BuiltProgramFiles implements ProgramFiles {
   #turn: Promise<unknown> = Promise.resolve();
 
   /**
-   * @param folder its content is this object's alone, and goes with `stop`
+   * @param directory its content is this object's alone, and goes with `stop`
    * @param env what it says of proxies is passed on
    */
   constructor(
-    folder: string,
+    directory: string,
     clock: Clock,
     env: Environment,
     freeBytesMin: number = limits.programFreeBytesMin,
   ) {
-    this.#folder = folder;
+    this.#directory = directory;
     this.#freeBytesMin = freeBytesMin;
     this.#clock = clock;
     this.#network = Object.entries(env).filter(([name]) => networkVariables.test(name));
@@ -69,7 +74,7 @@ export class BuiltProgramFiles implements ProgramFiles {
 
   /** Removes what one that was killed has left. */
   async start(): Promise<void> {
-    await rm(this.#folder, { recursive: true, force: true });
+    await rm(this.#directory, { recursive: true, force: true });
   }
 
   /** Ends what is being made, and removes all. */
@@ -78,11 +83,11 @@ export class BuiltProgramFiles implements ProgramFiles {
     for (const { cancelRemoval } of this.#kept.values()) cancelRemoval();
     await Promise.allSettled([...this.#kept.values()].map(({ file }) => file));
     this.#kept.clear();
-    await rm(this.#folder, { recursive: true, force: true });
+    await rm(this.#directory, { recursive: true, force: true });
   }
 
   async #make(platform: Platform): Promise<ProgramFile> {
-    await mkdir(this.#folder, { recursive: true, mode: 0o700 });
+    await mkdir(this.#directory, { recursive: true, mode: 0o700 });
     const path = this.#pathOf(platform);
     const built = this.#turn.then(() => this.#build(platform, path));
     this.#turn = built.catch(() => {});
@@ -102,25 +107,25 @@ export class BuiltProgramFiles implements ProgramFiles {
   }
 
   #pathOf(platform: Platform): string {
-    return join(this.#folder, programName(platform));
+    return join(this.#directory, programName(platform));
   }
 
   /** The bundler takes some hundred MB, which a daemon would not give back. */
   async #build(platform: Platform, path: string): Promise<void> {
     this.#stopping.signal.throwIfAborted();
-    const { bavail, frsize } = await statfs(this.#folder);
+    const { bavail, frsize } = await statfs(this.#directory);
     if (bavail * frsize < this.#freeBytesMin) throw noRoom(platform, this.#freeBytesMin);
     // What it would make of itself is itself; where it was started from there may be a newer one by now.
     if (platform === (await ownPlatform())) return copyFile('/proc/self/exe', path);
     const child = spawn(
       process.execPath,
-      [...partArguments('__program', import.meta.url), platform, path],
+      [...subprocessArguments('__program', import.meta.url), platform, path],
       {
-        cwd: this.#folder,
+        cwd: this.#directory,
         env: {
           ...Object.fromEntries(this.#network),
-          TMPDIR: this.#folder,
-          BUN_INSTALL_CACHE_DIR: join(this.#folder, 'runtimes'),
+          TMPDIR: this.#directory,
+          BUN_INSTALL_CACHE_DIR: join(this.#directory, 'runtimes'),
         },
         stdio: ['ignore', 'pipe', 'ignore'],
         signal: this.#stopping.signal,
@@ -140,7 +145,7 @@ export class BuiltProgramFiles implements ProgramFiles {
 
 /** For which machines this program was made; undefined: it is no single file. */
 async function ownPlatform(): Promise<string | undefined> {
-  if (!isOneFile(import.meta.url)) return undefined;
+  if (!isSingleExecutable(import.meta.url)) return undefined;
   return await readFile(join(import.meta.dirname, 'platform'), 'utf8');
 }
 

@@ -27,11 +27,11 @@ const honest = `${hash(program)} ${hash(hash(code) + hash(program))}\n`;
 let answers: { script: string; offers: string[]; file: string };
 let server: Server;
 let node = '';
-let folder = '';
+let directory = '';
 
 /** Pastes the line; resolves with what it said, and how it ended when it did not work. */
 async function paste(line: string): Promise<string> {
-  const env = { ...process.env, MUSTER_INSTALL_FOLDER: folder };
+  const env = { ...process.env, MUSTER_INSTALL_FOLDER: directory };
   const pasted = promisify(execFile)('sh', { env });
   pasted.child.stdin?.end(`{ ${line}; } 2>&1 || echo "exit code $?"\n`);
   return (await pasted).stdout;
@@ -51,21 +51,21 @@ describe('the line that installs Muster on a machine without it', () => {
   });
   after(() => server.close());
   beforeEach(() => {
-    folder = mkdtempSync(join(tmpdir(), 'muster-install-'));
+    directory = mkdtempSync(join(tmpdir(), 'muster-install-'));
     answers = { script: installScript, offers: [honest], file: program };
   });
-  afterEach(() => rmSync(folder, { recursive: true, force: true }));
+  afterEach(() => rmSync(directory, { recursive: true, force: true }));
 
   test('waits until the file is made, installs it and joins with the code', async () => {
     answers.offers = ['making\n', 'making\n', honest];
     const said = await paste(installLine(node, invitation, code));
     assert.match(said, /installed as/);
-    assert.equal(readFileSync(join(folder, 'muster'), 'utf8'), program);
+    assert.equal(readFileSync(join(directory, 'muster'), 'utf8'), program);
     assert.match(
-      readFileSync(join(folder, 'started'), 'utf8'),
+      readFileSync(join(directory, 'started'), 'utf8'),
       new RegExp(`^${code} join --detach`),
     );
-    assert.equal(readFileSync(join(folder, 'seen'), 'utf8'), '');
+    assert.equal(readFileSync(join(directory, 'seen'), 'utf8'), '');
   });
 
   const lies: Readonly<Record<string, () => void>> = {
@@ -99,7 +99,7 @@ describe('the line that installs Muster on a machine without it', () => {
         await paste(installLine(node, invitation, code)),
         /not installed.*\nexit code 1\n$/,
       );
-      assert.deepEqual(readdirSync(folder), []);
+      assert.deepEqual(readdirSync(directory), []);
     });
   }
 
@@ -125,7 +125,7 @@ describe('the line that installs Muster on a machine without it', () => {
       await paste(installLine(node, invitation, code)),
       /not installed: it does not start/,
     );
-    assert.deepEqual(readdirSync(folder), []);
+    assert.deepEqual(readdirSync(directory), []);
   });
 
   test('blames no tool for a script that is not the right one', async () => {
@@ -139,10 +139,10 @@ describe('the line that installs Muster on a machine without it', () => {
 
   test('leaves another Muster as it is, and can be pasted again where its own is', async () => {
     answers.offers = [honest, honest];
-    writeFileSync(join(folder, 'muster'), 'newer');
+    writeFileSync(join(directory, 'muster'), 'newer');
     assert.match(await paste(installLine(node, invitation, code)), /there is another .* already/);
-    assert.equal(readFileSync(join(folder, 'muster'), 'utf8'), 'newer');
-    writeFileSync(join(folder, 'muster'), program);
+    assert.equal(readFileSync(join(directory, 'muster'), 'utf8'), 'newer');
+    writeFileSync(join(directory, 'muster'), program);
     assert.match(await paste(installLine(node, invitation, code)), /installed as/);
   });
 
@@ -152,6 +152,6 @@ describe('the line that installs Muster on a machine without it', () => {
       said,
       /not installed: this needs curl or wget, and a way to http:\/\/127\.0\.0\.1:9.*\nexit code 1\n$/,
     );
-    assert.ok(!existsSync(join(folder, 'muster')));
+    assert.ok(!existsSync(join(directory, 'muster')));
   });
 });

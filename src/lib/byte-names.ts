@@ -29,8 +29,8 @@ export function bytesOfPath(path: string): Uint8Array {
 }
 
 /** For functions of the file system: `path` below `folder`, which is a path as the system has it. */
-export function localPath(folder: string, path: string): string | Buffer {
-  if (path === '') return folder;
-  if (!path.includes('\\')) return `${folder}/${path}`;
-  return Buffer.concat([Buffer.from(`${folder}/`), bytesOfPath(path)]);
+export function localPath(directory: string, path: string): string | Buffer {
+  if (path === '') return directory;
+  if (!path.includes('\\')) return `${directory}/${path}`;
+  return Buffer.concat([Buffer.from(`${directory}/`), bytesOfPath(path)]);
 }

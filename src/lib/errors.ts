@@ -164,7 +164,7 @@ export function fromErrorData({ code, message, details, suggestion }: ErrorData)
 }
 
 /** What went wrong, in one line. */
-export function problemText(error: unknown): string {
+export function errorText(error: unknown): string {
   const { message, details } = toMusterError(error);
   return details === undefined ? message : `${message}: ${details}`;
 }

@@ -30,7 +30,7 @@ export function programName(platform: Platform): string {
  * Parts of Muster that run as processes of their own. The program starts itself again for each, with this
  * word as the first argument: `src/main.ts` knows what it stands for.
  */
-export type Part =
+export type Subprocess =
   | '__daemon'
   | '__certificates'
   | '__terminal'
@@ -41,11 +41,11 @@ export type Part =
   | '__memory';
 
 /** Where the modules are while the program runs as one file (`npm run build`): a folder within that file. */
-const insideOneFile = 'file:///$bunfs/root/';
+const embeddedModuleRoot = 'file:///$bunfs/root/';
 
 /** @param moduleUrl `import.meta.url` of any module below src/ */
-export function isOneFile(moduleUrl: string): boolean {
-  return moduleUrl.startsWith(insideOneFile);
+export function isSingleExecutable(moduleUrl: string): boolean {
+  return moduleUrl.startsWith(embeddedModuleRoot);
 }
 
 /**
@@ -55,7 +55,7 @@ export function isOneFile(moduleUrl: string): boolean {
  * @param moduleUrl `import.meta.url` of any module below src/
  */
 export function moduleAddress(name: string, moduleUrl: string): URL {
-  if (isOneFile(moduleUrl)) return new URL(`${name}.js`, insideOneFile);
+  if (isSingleExecutable(moduleUrl)) return new URL(`${name}.js`, embeddedModuleRoot);
   const [sources] = /^file:.*\/src\//.exec(moduleUrl) ?? [];
   return new URL(`${name}.ts`, sources);
 }
@@ -77,8 +77,8 @@ export const runtimeFlags: readonly string[] = [
  * @param moduleUrl `import.meta.url` of any module below src/: run from the sources, the runtime wants the
  *   path of the entry; as one file, there is none
  */
-export function partArguments(part: Part, moduleUrl: string): readonly string[] {
-  if (isOneFile(moduleUrl)) return [part];
+export function subprocessArguments(part: Subprocess, moduleUrl: string): readonly string[] {
+  if (isSingleExecutable(moduleUrl)) return [part];
   return [...runtimeFlags, decodeURIComponent(moduleAddress('main', moduleUrl).pathname), part];
 }
 
@@ -92,7 +92,7 @@ export function partArguments(part: Part, moduleUrl: string): readonly string[] 
  * The engine's last compiler (FTL) comes sooner instead: an idle node hardly reaches it, and a busy
  * controller takes a tenth more submissions by it, for 4 to 9 MB.
  */
-export const lastingEnvironment: Readonly<Record<string, string>> = {
+export const longRunningEnvironment: Readonly<Record<string, string>> = {
   BUN_JSC_thresholdForJITAfterWarmUp: '5000',
   BUN_JSC_thresholdForJITSoon: '1000',
   BUN_JSC_thresholdForOptimizeAfterWarmUp: '10000',

@@ -100,7 +100,7 @@ export const limits = {
    */
   outputSearchStepsMax: 100_000_000,
   /** Length of a folder's list of names (some 600,000 files) in which outputs are looked for by pattern. */
-  outputFolderBytesMax: 32 << 20,
+  outputDirectoryBytesMax: 32 << 20,
   /** Bytes of stdout or stderr kept by the node for one attempt. Past it the attempt is ended and says so. */
   outputBytesMax: 16 * 2 ** 30,
   /** The same bound when the task names none. */
@@ -242,7 +242,7 @@ export const limits = {
   /** Caches that the scheduler knows of each node. Past it: it forgets the oldest. */
   cachesKnownMax: 1000,
   /** Folders that the owner of a machine shares with tasks. Past it: 400. */
-  sharedFoldersMax: 64,
+  sharedDirectoriesMax: 64,
   /** Volumes of one task. */
   volumesPerTaskMax: 16,
   /** Secrets of one task. */
@@ -294,7 +294,7 @@ export const limits = {
   /** The same of one address. */
   http2BodyBytesPerAddressMax: 64 << 20,
   /** How long output files wait for space at a controller whose disk is full. Past it they are given up. */
-  fullDiskPatienceMs: 3_600_000,
+  fullDiskTimeoutMs: 3_600_000,
   /** How far a streamed stdin may be ahead of what the task's node has taken. Past it the sender waits. */
   stdinAheadBytesMax: 64 << 20,
   /** How long a process that reads a streamed stdin waits for its sender. Past it the task is cancelled. */

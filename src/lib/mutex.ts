@@ -1,7 +1,7 @@
 import { MusterError } from './errors.ts';
 
 /** Runs one piece of work at a time, in the order they came. */
-export class Exclusive {
+export class Mutex {
   readonly #waitingMax: number;
   #waiting = 0;
   #last: Promise<unknown> = Promise.resolve();

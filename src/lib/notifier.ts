@@ -1,5 +1,5 @@
 /** Something that changes now and then; whoever waits for the next change is woken by it. */
-export class Changes {
+export class Notifier {
   #next = Promise.withResolvers<void>();
 
   /** Resolves at the next `notify`. Ask for it before looking at what may change. */

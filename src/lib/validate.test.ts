@@ -2,18 +2,18 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Ajv } from 'ajv';
 import * as fc from '../../tests/support/properties.ts';
-import { nouns } from '../api.ts';
+import { apiResources } from '../api.ts';
 import { closed, namedSchemas } from '../platform/http/api/endpoint.ts';
 import { linkMessages } from '../platform/link/model/messages.ts';
 import { type JsonSchema, type TSchema, Type, target } from './schema.ts';
-import { faultOf } from './validate.ts';
-import { demandOf } from './validation-message.ts';
+import { findViolation } from './validate.ts';
+import { describeViolation } from './validation-message.ts';
 
 /** Everything that is checked when it comes over a link or to the API. */
 const schemas: readonly (readonly [string, TSchema])[] = [
   ...Object.entries(linkMessages),
-  ...Object.values(nouns).flatMap((verbs) =>
-    Object.values(verbs).map(({ at, takes }) => [at, Type.Object(takes, closed)] as const),
+  ...Object.values(apiResources).flatMap((endpoints) =>
+    Object.values(endpoints).map(({ at, takes }) => [at, Type.Object(takes, closed)] as const),
   ),
 ];
 
@@ -73,9 +73,9 @@ test('the same values are accepted as by another implementation of JSON Schema',
   for (const [name, schema] of fc.sample(fc.constantFrom(...schemas), 15)) {
     const isValid = ajv.compile(schema);
     const agree = (value: unknown) => {
-      const fault = faultOf(schema, value);
+      const fault = findViolation(schema, value);
       seen[fault ? 'refused' : 'accepted'] += 1;
-      const found = fault && `${fault.path} ${demandOf(fault)}`;
+      const found = fault && `${fault.path} ${describeViolation(fault)}`;
       assert.equal(
         found === null,
         isValid(value),
@@ -94,8 +94,8 @@ test('the same values are accepted as by another implementation of JSON Schema',
 
 test('a number that JSON cannot say again is none', () => {
   for (const schema of [Type.Number(), Type.Integer(), Type.Union([Type.Integer(), Type.Null()])]) {
-    assert.equal(faultOf(schema, 1), null);
-    for (const text of ['1e999', '-1e999']) assert.ok(faultOf(schema, JSON.parse(text)));
+    assert.equal(findViolation(schema, 1), null);
+    for (const text of ['1e999', '-1e999']) assert.ok(findViolation(schema, JSON.parse(text)));
   }
 });
 

@@ -1,7 +1,7 @@
 import { type JsonSchema, type Static, type TSchema, target } from './schema.ts';
 
 /** The first thing in a value that its schema does not allow. */
-export interface Fault {
+export interface Violation {
   /** The word of the schema that refuses it. */
   readonly keyword: keyof JsonSchema;
   /** Where in the value, as a JSON Pointer (RFC 6901); empty: the value itself. */
@@ -52,7 +52,7 @@ class Check {
     this.#isClosed = schema.additionalProperties === false;
   }
 
-  faultOf(value: unknown): Fault | null {
+  faultOf(value: unknown): Violation | null {
     if ((this.#types & typesOf(value)) === 0) return this.#fault('type', value);
     if (typeof value === 'string') return this.#faultOfText(value) ?? this.#faultOfChoice(value);
     if (typeof value === 'number') return this.#faultOfNumber(value) ?? this.#faultOfChoice(value);
@@ -62,11 +62,11 @@ class Check {
     return Array.isArray(value) ? this.#faultOfList(value) : this.#faultOfObject(value as Fields);
   }
 
-  #fault(keyword: Fault['keyword'], value: unknown, name?: string): Fault {
+  #fault(keyword: Violation['keyword'], value: unknown, name?: string): Violation {
     return { keyword, path: '', schema: this.#schema, value, ...(name !== undefined && { name }) };
   }
 
-  #faultOfText(text: string): Fault | null {
+  #faultOfText(text: string): Violation | null {
     const { maxLength, minLength } = this.#bounds;
     if (maxLength !== undefined && isLonger(text, maxLength)) return this.#fault('maxLength', text);
     if (minLength !== undefined && !isLonger(text, minLength - 1)) {
@@ -75,7 +75,7 @@ class Check {
     return this.#pattern?.test(text) === false ? this.#fault('pattern', text) : null;
   }
 
-  #faultOfNumber(number: number): Fault | null {
+  #faultOfNumber(number: number): Violation | null {
     const { maximum, minimum, exclusiveMinimum } = this.#bounds;
     if (maximum !== undefined && number > maximum) return this.#fault('maximum', number);
     if (minimum !== undefined && number < minimum) return this.#fault('minimum', number);
@@ -83,7 +83,7 @@ class Check {
     return isOut ? this.#fault('exclusiveMinimum', number) : null;
   }
 
-  #faultOfChoice(value: unknown): Fault | null {
+  #faultOfChoice(value: unknown): Violation | null {
     const { only, choice } = this.#bounds;
     if (only !== undefined && value !== only) return this.#fault('const', value);
     if (choice && !choice.includes(value)) return this.#fault('enum', value);
@@ -96,7 +96,7 @@ class Check {
     return this.#anyOf[0]?.faultOf(value) ?? null;
   }
 
-  #faultOfList(list: readonly unknown[]): Fault | null {
+  #faultOfList(list: readonly unknown[]): Violation | null {
     const { maxItems, minItems, uniqueItems } = this.#bounds;
     if (maxItems !== undefined && list.length > maxItems) return this.#fault('maxItems', list);
     if (minItems !== undefined && list.length < minItems) return this.#fault('minItems', list);
@@ -108,7 +108,7 @@ class Check {
     return isRepeated ? this.#fault('uniqueItems', list) : null;
   }
 
-  #faultOfObject(object: Fields): Fault | null {
+  #faultOfObject(object: Fields): Violation | null {
     const { maxProperties } = this.#bounds;
     if (maxProperties !== undefined && Object.keys(object).length > maxProperties) {
       return this.#fault('maxProperties', object);
@@ -131,13 +131,13 @@ class Check {
     return requiredCount < this.#required.length ? this.#missing(object) : null;
   }
 
-  #missing(object: Fields): Fault | null {
+  #missing(object: Fields): Violation | null {
     const name = this.#required.find((one) => object[one] === undefined);
     return name === undefined ? null : this.#fault('required', object, name);
   }
 
   /** By the patterns that the name fits; or that nothing knows it. */
-  #faultOfName(object: Fields, name: string): Fault | null {
+  #faultOfName(object: Fields, name: string): Violation | null {
     let isKnown = this.#fields.has(name);
     for (const [names, check] of this.#patterns) {
       if (!names.test(name)) continue;
@@ -182,7 +182,7 @@ function checkOf(schema: JsonSchema): Check {
 }
 
 /** What the schema does not allow in a value that came from outside; null: it is as described. */
-export function faultOf(schema: TSchema, value: unknown): Fault | null {
+export function findViolation(schema: TSchema, value: unknown): Violation | null {
   return checkOf(schema).faultOf(value);
 }
 
@@ -191,7 +191,7 @@ export function matches<Schema extends TSchema>(
   schema: Schema,
   value: unknown,
 ): value is Static<Schema> {
-  return faultOf(schema, value) === null;
+  return findViolation(schema, value) === null;
 }
 
 /**
@@ -209,7 +209,7 @@ export function dropInvalidEntries(
   const dropped: string[] = [];
   for (const [name, schema] of Object.entries(properties)) {
     const entries = value[name];
-    const keep = (fault: Fault | null) => {
+    const keep = (fault: Violation | null) => {
       if (fault) dropped.push(inside(name, fault).path);
       return fault === null;
     };
@@ -233,7 +233,7 @@ function isObject(value: unknown): value is Fields {
   return typesOf(value) === typeBits.object;
 }
 
-function inside(name: string, fault: Fault): Fault {
+function inside(name: string, fault: Violation): Violation {
   const step = name.replaceAll('~', '~0').replaceAll('/', '~1');
   return { ...fault, path: `/${step}${fault.path}` };
 }

@@ -1,9 +1,9 @@
 import { formatDuration } from './duration.ts';
 import { formatSize } from './size.ts';
-import type { Fault } from './validate.ts';
+import type { Violation } from './validate.ts';
 
 /** What the schema wants where the fault is, in words: `must be an integer`. */
-export function demandOf({ keyword, schema, path, name }: Fault): string {
+export function describeViolation({ keyword, schema, path, name }: Violation): string {
   const limit = schema[keyword];
   switch (keyword) {
     case 'type':

@@ -43,11 +43,11 @@ test('whatever the names are, they lie inside, and no two in the same place', ()
     fc.property(fc.array(path, { maxLength: 30 }), (paths) => {
       const files = placed(...paths).map((name) => name.toUpperCase());
       assert.equal(new Set(files).size, files.length);
-      const folders = new Set(
+      const directories = new Set(
         files.flatMap((file) => file.split('/').map((_, at, all) => all.slice(0, at).join('/'))),
       );
       assert.deepEqual(
-        files.filter((file) => folders.has(file) || /(^|\/)\.{0,2}(\/|$)/.test(file)),
+        files.filter((file) => directories.has(file) || /(^|\/)\.{0,2}(\/|$)/.test(file)),
         [],
       );
     }),

@@ -148,7 +148,7 @@ interface Taken {
   /** Tried next for what has the same name. */
   next: number;
   /** The folder that should have had this name, which a file has. */
-  folder?: string;
+  directory?: string;
 }
 
 /**
@@ -162,22 +162,22 @@ export class PortableNames {
   /** The path for a file that was called so elsewhere. */
   place(path: string): string {
     const steps = path.split('/').filter((step) => step !== '' && step !== '.');
-    let folder = '';
-    for (const step of steps.slice(0, -1)) folder = `${this.#name(folder, step, 'folder')}/`;
-    return this.#name(folder, steps.at(-1) ?? '', 'file');
+    let directory = '';
+    for (const step of steps.slice(0, -1)) directory = `${this.#name(directory, step, 'folder')}/`;
+    return this.#name(directory, steps.at(-1) ?? '', 'file');
   }
 
-  #name(folder: string, wanted: string, kind: Taken['kind']): string {
+  #name(directory: string, wanted: string, kind: Taken['kind']): string {
     const plain = portable(wanted);
-    const first = this.#taken.get(keyOf(folder + plain));
-    if (first === undefined) return this.#take(folder + plain, kind);
-    if (kind === 'folder' && first.kind === 'folder') return folder + plain;
-    if (kind === 'folder' && first.folder !== undefined) return first.folder;
+    const first = this.#taken.get(keyOf(directory + plain));
+    if (first === undefined) return this.#take(directory + plain, kind);
+    if (kind === 'folder' && first.kind === 'folder') return directory + plain;
+    if (kind === 'folder' && first.directory !== undefined) return first.directory;
     const [, stem = '', ending = ''] = /^(.+?)((?:\.[^.]*)?)$/s.exec(plain) ?? [];
     let name: string;
-    do name = `${folder}${stem} (${first.next++})${ending}`;
+    do name = `${directory}${stem} (${first.next++})${ending}`;
     while (this.#taken.has(keyOf(name)));
-    if (kind === 'folder') first.folder = name;
+    if (kind === 'folder') first.directory = name;
     return this.#take(name, kind);
   }
 

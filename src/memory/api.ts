@@ -1,5 +1,5 @@
 import { Count, nullable, optional, Type, type Wire } from '../lib/schema.ts';
-import { namedObject, refTo, verb, verbsOf } from '../platform/http/api/endpoint.ts';
+import { defineEndpoints, endpoint, namedObject, refTo } from '../platform/http/api/endpoint.ts';
 
 const handle = Type.String({ pattern: '^[0-9a-fA-F]{16}$', description: '16 hexadecimal digits' });
 
@@ -38,19 +38,20 @@ export const MemoryAccess = namedObject('MemoryAccess', {
 });
 export type MemoryAccessView = Wire<typeof MemoryAccess>;
 
-export const memory = verbsOf('memory', {
-  list: verb({
-    at: 'GET /memory',
-    does: 'Show which nodes lend memory to programs, and who has it',
-    needs: 'viewer',
-    gives: Type.Array(refTo(NodeMemory)),
+export const memory = defineEndpoints('memory', {
+  list: endpoint({
+    route: 'GET /memory',
+    summary: 'Show which nodes lend memory to programs, and who has it',
+    role: 'viewer',
+    output: Type.Array(refTo(NodeMemory)),
   }),
-  open: verb({
-    at: 'POST /memory/access',
-    does: 'Find the memory of a node: that of a handle, or one with room',
-    more: 'What is done there travels in frames of its own, straight to that node: see docs/memory.md.',
-    needs: 'submitter',
-    takes: {
+  open: endpoint({
+    route: 'POST /memory/access',
+    summary: 'Find the memory of a node: that of a handle, or one with room',
+    description:
+      'What is done there travels in frames of its own, straight to that node: see docs/memory.md.',
+    role: 'submitter',
+    input: {
       ...optional({
         handle: handle,
         size_bytes: Type.Integer({
@@ -64,7 +65,7 @@ export const memory = verbsOf('memory', {
         }),
       }),
     },
-    gives: refTo(MemoryAccess),
+    output: refTo(MemoryAccess),
     audit: ({ handle: region = '', node = '' }) => ({
       action: 'memory.open',
       // Who knows a handle and is its owner can use it: the log must not give it away whole.

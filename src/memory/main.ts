@@ -18,7 +18,7 @@ import {
   type BackedRegion,
   type BackupEvents,
   type BackupWire,
-  Replicas,
+  Replication,
 } from './model/replication.ts';
 import type { GuideAnswer } from './model/session.ts';
 import { RegionStore } from './persistence/region-store.ts';
@@ -34,7 +34,7 @@ import {
 } from './ports.ts';
 import { connectBackup } from './server/backup-connection.ts';
 import type { RemoteProcesses } from './server/remote-processes.ts';
-import { MemoryDoor } from './server/server.ts';
+import { MemoryServer } from './server/server.ts';
 
 /** What always stays free for the owner of the machine: this share of it. */
 const keptFreeShare = 0.05;
@@ -72,7 +72,7 @@ class RunningMemory {
   /** Who was let in lately, by the hash of what they showed. */
   readonly #known = new Map<string, { readonly name: string; readonly untilMs: number }>();
   #regions: Regions | null = null;
-  #door: MemoryDoor | null = null;
+  #door: MemoryServer | null = null;
   #store: RegionStore | null = null;
   #gpu: CudaMemory | null = null;
   /** For how many seconds nobody has had or wanted memory of the GPU. */
@@ -186,7 +186,7 @@ class RunningMemory {
     }
     regions.lentBytes = message.lentBytes;
     if (message.hasLost) regions.unknown = memoryErrors.CORRUPT;
-    const door = new MemoryDoor({
+    const door = new MemoryServer({
       regions,
       clock: this.#clock,
       socketsMax: openFilesMax() - otherFilesMax,
@@ -241,8 +241,8 @@ class RunningMemory {
     return regions;
   }
 
-  #replicasOf(regions: Regions, nodeId: string): Replicas {
-    return new Replicas({
+  #replicasOf(regions: Regions, nodeId: string): Replication {
+    return new Replication({
       ...{ regions, nodeId, nowMs: () => this.#clock.now() },
       after: (delayMs, run) => this.#clock.after(delayMs, run),
       claim: (handle, claim, done) =>

@@ -13,7 +13,7 @@ import { MusterError } from '../lib/errors.ts';
 import { version as ownVersion } from '../lib/executable.ts';
 import type { Log } from '../lib/ports/log.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
-import { lastingProcesses } from '../lib/system/detached-processes.ts';
+import { detachedProcesses } from '../lib/system/detached-processes.ts';
 import {
   commands,
   encodeAllocation,
@@ -57,7 +57,7 @@ async function testHome(context: TestContext) {
     async daemon(version = ownVersion, lentBytes = 64 * megabyte, isForGpu = false) {
       last?.stop();
       const memory = new NodeMemory({
-        processes: lastingProcesses(home, isForGpu ? 'gpu' : 'mem', home),
+        processes: detachedProcesses(home, isForGpu ? 'gpu' : 'mem', home),
         ...(isForGpu && { gpu: () => ({ bus: '0000:01:00.0', lentBytes }) }),
         clock: createSystemClock(),
         ...{ log, nodeId, version, lentBytes, place: { host: '127.0.0.1', port: 0 } },
@@ -106,11 +106,11 @@ test('regions and connections go on without a daemon, and with the next one of a
   const home = await testHome(context);
   const memory = await home.daemon('1.0.0');
   const client = await home.client(memory);
-  const { handle } = await client.ask(commands.ALLOC, undefined, region(megabyte));
-  await client.ask(commands.WRITE, handle, encodeWrite(0, Buffer.from('hello')));
+  const { handle } = await client.request(commands.ALLOC, undefined, region(megabyte));
+  await client.request(commands.WRITE, handle, encodeWrite(0, Buffer.from('hello')));
   memory.stop();
   const read = async (from: MemoryClient) =>
-    String((await from.ask(commands.READ, handle, encodeRead(0, 5))).payload);
+    String((await from.request(commands.READ, handle, encodeRead(0, 5))).payload);
   assert.equal(await read(client), 'hello');
   const next = await home.daemon('2.0.0');
   assert.equal(next.port, memory.port);
@@ -122,7 +122,7 @@ test('regions and connections go on without a daemon, and with the next one of a
   await assert.rejects(home.client(next, 'bad'), { code: 'PERMISSION_DENIED' });
   const [found] = await next.list();
   assert.deepEqual([found?.owner, found?.sizeBytes], ['user:anna', megabyte]);
-  await client.ask(commands.FREE, handle);
+  await client.request(commands.FREE, handle);
   for (const each of [client, other, stranger]) each.close();
   await until('the next daemon knows', () => next.use.regions === 0);
 });
@@ -144,17 +144,17 @@ test('it goes on when somebody stops it, also for a daemon that starts meanwhile
   const home = await testHome(context);
   const memory = await home.daemon();
   const client = await home.client(memory);
-  const { handle } = await client.ask(commands.ALLOC, undefined, region(5));
+  const { handle } = await client.request(commands.ALLOC, undefined, region(5));
   const stop = async () => {
     const [name = ''] = await running(home.home);
     process.kill(Number(name.slice('mem-'.length)), 'SIGSTOP');
   };
   await stop();
-  await client.ask(commands.WRITE, handle, encodeWrite(0, Buffer.from('hello')));
+  await client.request(commands.WRITE, handle, encodeWrite(0, Buffer.from('hello')));
   await stop();
   const next = await home.daemon();
   assert.equal(next.port, memory.port);
-  const { payload } = await client.ask(commands.READ, handle, encodeRead(0, 5));
+  const { payload } = await client.request(commands.READ, handle, encodeRead(0, 5));
   assert.equal(String(payload), 'hello');
   client.close();
 });
@@ -165,12 +165,12 @@ test('who is removed loses the connections that are open', async (context) => {
   const [stays, goes] = [await home.client(memory), await home.client(memory, 'good')];
   home.removed.add('key:good');
   const isCut = () =>
-    goes.ask(commands.PING).then(
+    goes.request(commands.PING).then(
       () => false,
       () => true,
     );
   await until('it is cut off', isCut);
-  await stays.ask(commands.ALLOC, undefined, region(megabyte, leases.connection));
+  await stays.request(commands.ALLOC, undefined, region(megabyte, leases.connection));
   stays.close();
 });
 
@@ -213,7 +213,7 @@ test('what was acknowledged of a region that survives reboots is there after a k
   const home = await testHome(context);
   const client = await home.client(await home.daemon());
   const asked = region(4 * megabyte, leases.untilFreed, true);
-  const { handle } = await client.ask(commands.ALLOC, undefined, asked);
+  const { handle } = await client.request(commands.ALLOC, undefined, asked);
   const number = (round: number) => Buffer.alloc(40_000, String.fromCharCode(65 + (round % 26)));
   const offsetOf = (round: number) => (round % 100) * 40_000;
   const [name = ''] = await running(home.home);
@@ -221,7 +221,7 @@ test('what was acknowledged of a region that survives reboots is there after a k
   const writeOn = async () => {
     for (let round = 0; round < 1000; round++) {
       const data = encodeWrite(offsetOf(round), number(round));
-      const written = client.ask(commands.WRITE, handle, data);
+      const written = client.request(commands.WRITE, handle, data);
       if (round === 150) process.kill(Number(name.slice('mem-'.length)), 'SIGKILL');
       await written;
       acknowledged += 1;
@@ -232,10 +232,10 @@ test('what was acknowledged of a region that survives reboots is there after a k
   assert.equal((await stat(join(home.home, 'memory'))).mode & 0o777, 0o700);
   const later = await home.client(await home.daemon());
   const read = async (round: number) =>
-    (await later.ask(commands.READ, handle, encodeRead(offsetOf(round), 40_000))).payload;
+    (await later.request(commands.READ, handle, encodeRead(offsetOf(round), 40_000))).payload;
   for (let round = acknowledged - 99; round < acknowledged; round++)
     assert.ok(number(round).equals(await read(round)), `round ${round} of ${acknowledged}`);
-  await later.ask(commands.FREE, handle);
+  await later.request(commands.FREE, handle);
   later.close();
 });
 
@@ -247,7 +247,7 @@ for (const kind of ['mem', 'gpu'] as const) {
     const memory = await home.daemon(ownVersion, 64 * megabyte, isForGpu);
     await memory.ready();
     const client = await home.client(memory);
-    const { handle } = await client.ask(commands.ALLOC, undefined, region(megabyte));
+    const { handle } = await client.request(commands.ALLOC, undefined, region(megabyte));
     await until('the daemon knows', () => memory.use.regions === 1);
     const [name = ''] = await running(home.home);
     process.kill(Number(name.slice(`${kind}-`.length)), 'SIGKILL');
@@ -257,8 +257,8 @@ for (const kind of ['mem', 'gpu'] as const) {
     await until('there is another one', () => memory.port > 0);
     const later = await home.client(memory);
     const lost = { code: 'NOT_FOUND', message: /what this node had is lost/ };
-    await assert.rejects(later.ask(commands.READ, handle, encodeRead(0, 1)), lost);
-    await assert.rejects(later.ask(commands.FREE, handle), lost);
+    await assert.rejects(later.request(commands.READ, handle, encodeRead(0, 1)), lost);
+    await assert.rejects(later.request(commands.FREE, handle), lost);
     later.close();
     // The next daemon clears away what the killed one has left.
     await home.daemon(ownVersion, 64 * megabyte, isForGpu);
@@ -278,8 +278,8 @@ test('memory of a GPU is as any other, is there only while somebody wants it, an
   assert.equal(memory.use.lentBytes, 64 * megabyte);
   const client = await home.client(memory);
   const done = async (command: number, payload?: Uint8Array) =>
-    (await client.ask(command, handle, payload)).payload;
-  const { handle } = await client.ask(commands.ALLOC, undefined, region(5 * megabyte));
+    (await client.request(command, handle, payload)).payload;
+  const { handle } = await client.request(commands.ALLOC, undefined, region(5 * megabyte));
   assert.ok(handle.key >= gpuKeyMin);
   assert.deepEqual(await done(commands.READ, encodeRead(7, 3)), Buffer.alloc(3));
   const data = Buffer.from(Array.from({ length: 3 * megabyte }, (_, at) => at * 7 + (at >> 9)));
@@ -294,20 +294,20 @@ test('memory of a GPU is as any other, is there only while somebody wants it, an
     code: 'INVALID_ARGUMENT',
   });
   const ben = await home.client(memory, memory.ticketFor('user:ben'));
-  await assert.rejects(ben.ask(commands.READ, handle, encodeRead(0, 1)), {
+  await assert.rejects(ben.request(commands.READ, handle, encodeRead(0, 1)), {
     code: 'PERMISSION_DENIED',
   });
   ben.close();
   // What a batch has no room for is not asked of the card: that could take as long as somebody likes.
   await writeFile(fails, 'cuMemcpyDtoH_v2 719');
   const large = encodeFrame({ command: commands.READ, handle }, encodeRead(0, 4 * megabyte));
-  const { payload } = await client.ask(commands.BATCH, undefined, large);
+  const { payload } = await client.request(commands.BATCH, undefined, large);
   assert.match(String(payload), /at most 1 MiB/);
   await rm(fails);
   assert.equal(String(await done(commands.READ, encodeRead(8, 5))), 'hello');
-  const tooMuch = client.ask(commands.ALLOC, undefined, region(60 * megabyte));
+  const tooMuch = client.request(commands.ALLOC, undefined, region(60 * megabyte));
   await assert.rejects(tooMuch, { code: 'RESOURCE_EXHAUSTED' });
-  const lasting = client.ask(commands.ALLOC, undefined, region(1, leases.untilFreed, true));
+  const lasting = client.request(commands.ALLOC, undefined, region(1, leases.untilFreed, true));
   await assert.rejects(lasting, { code: 'INVALID_ARGUMENT' });
 
   await writeFile(fails, 'cuMemcpyHtoD_v2 700');

@@ -26,7 +26,7 @@ const foundMs = 60_000;
 /** Who was told the way has to come within this time. */
 const ticketMs = 60_000;
 
-export interface NodeMemoryParts {
+export interface NodeMemoryDeps {
   readonly processes: MemoryProcesses;
   readonly clock: Clock;
   readonly log: Log;
@@ -61,7 +61,7 @@ const unused: MemoryUse = { lentBytes: 0, usedBytes: 0, regions: 0, connections:
  * has regions or connections is never replaced, whatever version it is of.
  */
 export class NodeMemory {
-  readonly #parts: NodeMemoryParts;
+  readonly #deps: NodeMemoryDeps;
   #current: MemoryProcess | null = null;
   #port = 0;
   #use = unused;
@@ -77,8 +77,8 @@ export class NodeMemory {
   /** Who may say who they are by a ticket. */
   readonly #tickets = new Map<string, { readonly name: string; readonly untilMs: number }>();
 
-  constructor(parts: NodeMemoryParts) {
-    this.#parts = parts;
+  constructor(deps: NodeMemoryDeps) {
+    this.#deps = deps;
   }
 
   /** 0: it lends none. */
@@ -92,12 +92,12 @@ export class NodeMemory {
 
   /** Takes up what an earlier daemon has left. Never rejects. */
   async start(): Promise<void> {
-    const { processes, version, place, server, log, credentials, gpu } = this.#parts;
+    const { processes, version, place, server, log, credentials, gpu } = this.#deps;
     const found = await processes.find().catch(() => []);
     for (const memory of found) {
       const hello = await this.#attend(memory, () => {}, foundMs);
       const isEmpty = hello?.use.regions === 0 && hello.use.connections === 0;
-      const lentBytes = gpu ? (hello?.use.lentBytes ?? 0) : this.#parts.lentBytes;
+      const lentBytes = gpu ? (hello?.use.lentBytes ?? 0) : this.#deps.lentBytes;
       const isSame =
         hello?.version === version &&
         hello.place?.host === place.host &&
@@ -149,12 +149,12 @@ export class NodeMemory {
   }
 
   credentialsChanged(): void {
-    this.#current?.tell({ kind: 'credentials', credentials: this.#parts.credentials() });
+    this.#current?.tell({ kind: 'credentials', credentials: this.#deps.credentials() });
   }
 
   /** What shows that somebody is who they are, to the memory of this node, for a minute. */
   ticketFor(name: string): string {
-    const { clock, newTicket } = this.#parts;
+    const { clock, newTicket } = this.#deps;
     const nowMs = clock.now();
     for (const [ticket, { untilMs }] of this.#tickets) {
       if (untilMs > nowMs && this.#tickets.size < limits.memoryTicketsMax) break;
@@ -193,7 +193,7 @@ export class NodeMemory {
     this.#requestCount += 1;
     const id = this.#requestCount;
     this.#requests.set(id, resolve);
-    const cancel = this.#parts.clock.after(answerMs, () => resolve(null));
+    const cancel = this.#deps.clock.after(answerMs, () => resolve(null));
     this.#current.tell(question(id));
     return await promise.finally(() => {
       cancel();
@@ -203,7 +203,7 @@ export class NodeMemory {
 
   /** Never rejects. */
   async #begin(): Promise<void> {
-    const { processes, clock, log, credentials, ...told } = this.#parts;
+    const { processes, clock, log, credentials, ...told } = this.#deps;
     const { nodeId, place, server, gpu } = told;
     const card = gpu?.();
     const lentBytes = card?.lentBytes ?? (gpu ? 0 : told.lentBytes);
@@ -231,7 +231,7 @@ export class NodeMemory {
       // It says so itself a moment later; who has waited for it asks now.
       this.#use = { ...this.#use, lentBytes };
       this.#current = memory;
-      this.#parts.changed();
+      this.#deps.changed();
     } catch (error) {
       const { message, details = '' } = toMusterError(error);
       this.#problem = details === '' ? message : `${message}: ${details}`;
@@ -248,34 +248,34 @@ export class NodeMemory {
 
   #retryLater(): void {
     this.#cancelRetry();
-    this.#cancelRetry = this.#parts.clock.after(retryMs, () => void this.#begin());
+    this.#cancelRetry = this.#deps.clock.after(retryMs, () => void this.#begin());
   }
 
   /** Listens to it. Resolves with its first word; null: it has gone. */
   async #attend(
     memory: MemoryProcess,
     also: (message: FromMemory) => void,
-    patienceMs = answerMs,
+    timeoutMs = answerMs,
   ): Promise<Hello | null> {
     const { promise, resolve } = Promise.withResolvers<Hello | null>();
     memory.listen(
       (message) => {
         if (message.kind === 'here') resolve(message);
         else if (message.kind === 'uncaught_error') {
-          this.#parts.log.error('uncaught exception in the memory process', {
+          this.#deps.log.error('uncaught exception in the memory process', {
             error: message.error,
           });
         } else if (message.kind === 'asked') void this.#answer(memory, message);
         else if (message.kind === 'problem') {
           const { problem, details } = message;
-          this.#parts.log.warn('remote memory that survives a reboot has a problem', {
+          this.#deps.log.warn('remote memory that survives a reboot has a problem', {
             ...{ problem, details },
           });
         } else if (message.kind === 'regions' || message.kind === 'holding')
           this.#requests.get(message.id)?.(message);
         else if (message.kind === 'use') {
           this.#use = message.use;
-          this.#parts.changed();
+          this.#deps.changed();
         }
         also(message);
       },
@@ -283,21 +283,21 @@ export class NodeMemory {
         resolve(null);
         also({ kind: 'failed', problem: 'it ended', details: '' });
         if (this.#current !== memory || this.#isStopped) return;
-        const isGpu = this.#parts.gpu !== undefined;
+        const isGpu = this.#deps.gpu !== undefined;
         this.#hasLost ||= this.#use.regions > 0;
         if (!isGpu || this.#use.regions > 0) {
-          this.#parts.log.warn(
+          this.#deps.log.warn(
             'the process with remote memory ended: its regions are lost, but for those on the disk',
           );
         }
         this.#current = null;
         this.#port = 0;
         this.#use = unused;
-        this.#parts.changed();
+        this.#deps.changed();
         if (!isGpu) this.#retryLater();
       },
     );
-    const cancel = this.#parts.clock.after(patienceMs, () => resolve(null));
+    const cancel = this.#deps.clock.after(timeoutMs, () => resolve(null));
     return await promise.finally(cancel);
   }
 
@@ -312,11 +312,11 @@ export class NodeMemory {
   async #answerTo(question: MemoryQuestion): Promise<string | number> {
     if (question.kind === 'key' && question.key.startsWith(ticketMark)) {
       const ticket = this.#tickets.get(question.key);
-      const isGood = ticket !== undefined && this.#parts.clock.now() < ticket.untilMs;
+      const isGood = ticket !== undefined && this.#deps.clock.now() < ticket.untilMs;
       return isGood ? ticket.name : memoryErrors.DENIED;
     }
     try {
-      return await this.#parts.ask(question);
+      return await this.#deps.ask(question);
     } catch (error) {
       return codes[toMusterError(error).code] ?? memoryErrors.TIMEOUT;
     }

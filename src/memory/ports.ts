@@ -1,7 +1,7 @@
 import type { TlsCredentials } from '../cluster/identity/ports.ts';
 import type {
-  LastingProcess,
-  LastingProcesses,
+  DetachedProcess,
+  DetachedProcesses,
   UncaughtErrorReport,
 } from '../lib/ports/process.ts';
 import type { RegionFacts } from './model/frames.ts';
@@ -73,7 +73,7 @@ export interface RegionWay {
 
 /** Where a region is to be a file. */
 export interface RegionPlace {
-  readonly folder: string;
+  readonly directory: string;
   readonly signal: AbortSignal;
   /** What may be written there now; below 0: too much is. */
   roomBytes(): number;
@@ -165,5 +165,5 @@ export type FromMemory =
       readonly next: number;
     };
 
-export type MemoryProcess = LastingProcess<ToMemory, FromMemory>;
-export type MemoryProcesses = LastingProcesses<ToMemory, FromMemory>;
+export type MemoryProcess = DetachedProcess<ToMemory, FromMemory>;
+export type MemoryProcesses = DetachedProcesses<ToMemory, FromMemory>;

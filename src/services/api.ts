@@ -3,12 +3,12 @@ import { Count, nullable, optional, Texts, Time, Type, type Wire } from '../lib/
 import {
   changesOf,
   closed,
+  defineEndpoints,
+  endpoint,
   Id,
-  list,
+  listEndpoint,
   namedObject,
   refTo,
-  verb,
-  verbsOf,
 } from '../platform/http/api/endpoint.ts';
 import { Spec, State } from '../tasks/api/tasks.ts';
 import { TaskSpec } from '../tasks/model/spec.ts';
@@ -96,43 +96,44 @@ const SpecChange = Type.Object({ ...optionalFields, command: Type.Optional(comma
 
 const change = changesOf('service', refTo(Service));
 
-export const services = verbsOf('services', {
-  list: list({
-    at: 'GET /services',
-    does: 'List services',
-    needs: 'viewer',
-    gives: refTo(Service),
+export const services = defineEndpoints('services', {
+  list: listEndpoint({
+    route: 'GET /services',
+    summary: 'List services',
+    role: 'viewer',
+    output: refTo(Service),
   }),
-  visits: verb({
-    at: 'GET /visits',
-    does: 'Read the access log: the last requests to services through all nodes, the oldest first',
-    more:
+  visits: endpoint({
+    route: 'GET /visits',
+    summary:
+      'Read the access log: the last requests to services through all nodes, the oldest first',
+    description:
       'What follows the question mark of a path is left out, and so are headers, cookies and bodies. Without ' +
       'a service it needs the role `operator`. A node remembers its last 1000 requests.',
-    needs: 'submitter of it',
-    takes: {
+    role: 'submitter of it',
+    input: {
       service: Type.Optional(name),
       limit: Type.Optional(
         Type.Integer({ minimum: 1, maximum: limits.accessLinesMax, default: 100 }),
       ),
     },
-    gives: Type.Array(refTo(VisitLine)),
+    output: Type.Array(refTo(VisitLine)),
   }),
-  show: verb({
-    at: 'GET /services/:id',
-    does: 'Show a service, by its name',
-    needs: 'viewer',
-    takes: { id: Id },
-    gives: refTo(Service),
+  show: endpoint({
+    route: 'GET /services/:id',
+    summary: 'Show a service, by its name',
+    role: 'viewer',
+    input: { id: Id },
+    output: refTo(Service),
   }),
-  deploy: verb({
-    at: 'POST /services',
-    does: 'Start a service, or change it',
-    more:
+  deploy: endpoint({
+    route: 'POST /services',
+    summary: 'Start a service, or change it',
+    description:
       'With the name of one that is there, its replicas are replaced one after the other; if the new ones do not ' +
       'get ready, the old come back. Nothing happens when nothing is different.',
-    needs: 'submitter of it',
-    takes: {
+    role: 'submitter of it',
+    input: {
       name,
       replicas: Type.Optional(replicas),
       each_node: Type.Optional(eachNode),
@@ -145,21 +146,21 @@ export const services = verbsOf('services', {
         }),
       ),
     },
-    gives: refTo(Service),
+    output: refTo(Service),
     audit: ({ name: subject, dry_run: dryRun }) => ({
       action: 'service.deploy',
       subject,
       ...(dryRun && { details: 'a dry run' }),
     }),
   }),
-  checkProject: verb({
-    at: 'POST /services/check-project',
-    does: 'Check all services of a Compose project for conflicts before deploying any of them',
-    more:
+  checkProject: endpoint({
+    route: 'POST /services/check-project',
+    summary: 'Check all services of a Compose project for conflicts before deploying any of them',
+    description:
       'Returns 409 if a service, a volume or a secret belongs to another project or to none. ' +
       'The request changes nothing.',
-    needs: 'submitter of it',
-    takes: {
+    role: 'submitter of it',
+    input: {
       project: ComposeProject,
       services: Type.Array(
         Type.Object(
@@ -181,28 +182,29 @@ export const services = verbsOf('services', {
       ),
       adopt: Type.Optional(adopt),
     },
-    gives: Type.Object({
+    output: Type.Object({
       adopt: Type.Array(Type.String(), {
         description:
           'services to deploy with `adopt`: those without a project, if the file matches what is already deployed',
       }),
     }),
   }),
-  update: verb({
-    at: 'POST /services/:id/update',
-    does: 'Change something about a service',
-    more: 'What is not named stays. Of variables, resources and requirements each counts by itself.',
-    needs: 'submitter of it',
-    takes: { id: Id, change: SpecChange },
-    gives: refTo(Service),
+  update: endpoint({
+    route: 'POST /services/:id/update',
+    summary: 'Change something about a service',
+    description:
+      'What is not named stays. Of variables, resources and requirements each counts by itself.',
+    role: 'submitter of it',
+    input: { id: Id, change: SpecChange },
+    output: refTo(Service),
     audit: ({ id }) => ({ action: 'service.update', subject: id }),
   }),
-  scale: verb({
-    at: 'POST /services/:id/scale',
-    does: 'Say how many replicas of a service there should be',
-    needs: 'submitter of it',
-    takes: { id: Id, replicas: Type.Optional(replicas), each_node: Type.Optional(eachNode) },
-    gives: refTo(Service),
+  scale: endpoint({
+    route: 'POST /services/:id/scale',
+    summary: 'Say how many replicas of a service there should be',
+    role: 'submitter of it',
+    input: { id: Id, replicas: Type.Optional(replicas), each_node: Type.Optional(eachNode) },
+    output: refTo(Service),
     audit: ({ id, replicas: count, each_node: isEach }) => ({
       action: 'service.scale',
       subject: id,
@@ -210,15 +212,15 @@ export const services = verbsOf('services', {
     }),
   }),
   restart: change('POST /services/:id/restart', 'Replace the replicas of a service by fresh ones'),
-  rollback: verb({
-    at: 'POST /services/:id/rollback',
-    does: 'Go back to what a service was before',
-    more:
+  rollback: endpoint({
+    route: 'POST /services/:id/rollback',
+    summary: 'Go back to what a service was before',
+    description:
       'To the newest earlier version that worked, or to the one that is named. It gets a new number, and what was ' +
       'left becomes an earlier version: to roll back twice leads forth again.',
-    needs: 'submitter of it',
-    takes: { id: Id, version: Type.Optional(Version) },
-    gives: refTo(Service),
+    role: 'submitter of it',
+    input: { id: Id, version: Type.Optional(Version) },
+    output: refTo(Service),
     audit: ({ id, version }) => ({
       action: 'service.rollback',
       subject: id,
@@ -227,12 +229,12 @@ export const services = verbsOf('services', {
   }),
   stop: change('POST /services/:id/stop', 'End the replicas of a service, and keep what it is'),
   start: change('POST /services/:id/start', 'Start a stopped service'),
-  remove: verb({
-    at: 'DELETE /services/:id',
-    does: 'End a service for good',
-    needs: 'submitter of it',
-    takes: { id: Id },
-    gives: refTo(Service),
+  remove: endpoint({
+    route: 'DELETE /services/:id',
+    summary: 'End a service for good',
+    role: 'submitter of it',
+    input: { id: Id },
+    output: refTo(Service),
     audit: ({ id }) => ({ action: 'service.remove', subject: id }),
   }),
 });

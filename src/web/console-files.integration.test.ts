@@ -3,27 +3,27 @@ import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { consoleFolder } from './console-files.ts';
+import { consoleDirectory } from './console-files.ts';
 
-let folder: string;
+let directory: string;
 before(async () => {
-  folder = await mkdtemp(join(tmpdir(), 'console-folder-'));
+  directory = await mkdtemp(join(tmpdir(), 'console-folder-'));
 });
-after(() => rm(folder, { recursive: true }));
+after(() => rm(directory, { recursive: true }));
 
 test('a folder where nothing was built has no page and no files', async () => {
-  const files = consoleFolder(join(folder, 'missing'));
+  const files = consoleDirectory(join(directory, 'missing'));
   assert.equal(await files.page(), null);
   assert.equal(await files.asset('a.js'), null);
 });
 
 test('files come with their type, and only those that the build put there', async () => {
-  await mkdir(join(folder, 'console'));
-  await writeFile(join(folder, 'index.html'), '<p>');
-  await writeFile(join(folder, 'secret.js'), 'secret');
-  await writeFile(join(folder, 'console', 'a-1.js'), 'plain');
-  await writeFile(join(folder, 'console', 'a-1.js.br'), 'small');
-  const files = consoleFolder(folder);
+  await mkdir(join(directory, 'console'));
+  await writeFile(join(directory, 'index.html'), '<p>');
+  await writeFile(join(directory, 'secret.js'), 'secret');
+  await writeFile(join(directory, 'console', 'a-1.js'), 'plain');
+  await writeFile(join(directory, 'console', 'a-1.js.br'), 'small');
+  const files = consoleDirectory(directory);
   const page = await files.page();
   assert.equal(page?.type, 'text/html; charset=utf-8');
   const asset = await files.asset('a-1.js');
@@ -44,7 +44,7 @@ test('files come with their type, and only those that the build put there', asyn
 });
 
 test('the page has another tag when it was built anew', async () => {
-  const old = (await consoleFolder(folder).page())?.etag;
-  await writeFile(join(folder, 'index.html'), '<p>new');
-  assert.notEqual((await consoleFolder(folder).page())?.etag, old);
+  const old = (await consoleDirectory(directory).page())?.etag;
+  await writeFile(join(directory, 'index.html'), '<p>new');
+  assert.notEqual((await consoleDirectory(directory).page())?.etag, old);
 });

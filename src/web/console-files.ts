@@ -1,11 +1,11 @@
 import { createHash } from 'node:crypto';
 import { readdir, readFile } from 'node:fs/promises';
 import { extname, join } from 'node:path';
-import { isOneFile } from '../lib/executable.ts';
+import { isSingleExecutable } from '../lib/executable.ts';
 import type { ConsoleEncoding, ConsoleFile, ConsoleFiles } from '../lib/ports/process.ts';
 
 /** Where the build puts it: into dist of the clone or package, or into the one file. */
-export const builtConsoleFolder = isOneFile(import.meta.url)
+export const builtConsoleDirectory = isSingleExecutable(import.meta.url)
   ? join(import.meta.dirname, 'console')
   : join(import.meta.dirname, '..', '..', 'dist', 'console');
 
@@ -27,7 +27,7 @@ const suffixes: Readonly<Record<ConsoleEncoding, string>> = {
  * Files of a folder made by `tools/console`: `index.html`, and beside it `console/` with what it loads,
  * whose names change with the content. Nothing is kept in memory: few look, and the system caches files.
  */
-export function consoleFolder(folder: string = builtConsoleFolder): ConsoleFiles {
+export function consoleDirectory(directory: string = builtConsoleDirectory): ConsoleFiles {
   const fileAt = (path: string, etag: string): ConsoleFile => ({
     type: types[extname(path)] ?? 'application/octet-stream',
     etag,
@@ -35,7 +35,7 @@ export function consoleFolder(folder: string = builtConsoleFolder): ConsoleFiles
   });
   return {
     async page() {
-      const path = join(folder, 'index.html');
+      const path = join(directory, 'index.html');
       const bytes = await readFile(path).catch(() => null);
       if (bytes === null) return null;
       const digest = createHash('sha256').update(bytes).digest('base64url');
@@ -43,9 +43,9 @@ export function consoleFolder(folder: string = builtConsoleFolder): ConsoleFiles
     },
     async asset(name) {
       // Only what the folder lists is ever opened, so no name leads out of it.
-      const names = await readdir(join(folder, 'console')).catch((): string[] => []);
+      const names = await readdir(join(directory, 'console')).catch((): string[] => []);
       if (!names.includes(name) || types[extname(name)] === undefined) return null;
-      return fileAt(join(folder, 'console', name), `"${name}"`);
+      return fileAt(join(directory, 'console', name), `"${name}"`);
     },
   };
 }

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
-import { patienceMs } from '../support/until.ts';
+import { timeoutMs } from '../support/until.ts';
 import { type MusterHome, startMuster } from './muster-home.ts';
 import { launchBrowser } from './test-browser.ts';
 
@@ -19,7 +19,7 @@ before(async () => {
   second = await startMuster('127.0.11.3', bind);
   browser = await launchBrowser();
   const context = await browser.newContext({ ignoreHTTPSErrors: true });
-  context.setDefaultTimeout(patienceMs);
+  context.setDefaultTimeout(timeoutMs);
   page = await context.newPage();
   page.on('request', (request) => read.push(new URL(request.url()).pathname));
   await page.goto(await controller.signinLink());

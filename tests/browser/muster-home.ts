@@ -6,7 +6,7 @@ import { promisify } from 'node:util';
 import type { TerminalCommand } from '../../src/drivers/pty/ports.ts';
 import { onlyAsks, typeHere } from '../support/command-line.ts';
 import { musterProgram } from '../support/muster-program.ts';
-import { patienceMs } from '../support/until.ts';
+import { timeoutMs } from '../support/until.ts';
 
 const [program, ...entry] = musterProgram;
 const execute = promisify(execFile);
@@ -41,7 +41,7 @@ export async function startMuster(bind: string, controller?: string): Promise<Mu
       if (exitCode === 0) return stdout;
       throw new Error(`muster ${args.join(' ')} ended with ${exitCode}: ${stderr}`);
     }
-    const running = execute(program, [...entry, ...args], { env, timeout: patienceMs });
+    const running = execute(program, [...entry, ...args], { env, timeout: timeoutMs });
     // Otherwise what it runs waits for input.
     running.child.stdin?.end();
     return (await running).stdout;
@@ -58,7 +58,7 @@ export async function startMuster(bind: string, controller?: string): Promise<Mu
     atTerminal: (...args) => ({
       argv: [...musterProgram, ...args],
       env: { ...env, TERM: 'xterm' },
-      folder: home,
+      directory: home,
     }),
     signinLink: async () => String(JSON.parse(await muster('signin-link', '--format', 'json')).url),
     stop: async () => {

@@ -125,11 +125,11 @@ test('a service goes back to what worked before, by its button and by the list',
 });
 
 test('a certificate for a domain of one’s own is brought, and removed', async (t) => {
-  const folder = await mkdtemp(join(tmpdir(), 'muster-certificate-'));
-  t.after(() => rm(folder, { recursive: true, force: true }));
+  const directory = await mkdtemp(join(tmpdir(), 'muster-certificate-'));
+  t.after(() => rm(directory, { recursive: true, force: true }));
   const { certificateFor } = await testCertificates();
   const { certificatePem, keyPem } = await certificateFor('home');
-  const [certificate, key] = [join(folder, 'fullchain.pem'), join(folder, 'privkey.pem')];
+  const [certificate, key] = [join(directory, 'fullchain.pem'), join(directory, 'privkey.pem')];
   await writeFile(certificate, certificatePem);
   await writeFile(key, keyPem);
   await page.goto(`${muster.origin}/services`);

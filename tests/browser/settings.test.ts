@@ -238,11 +238,11 @@ test('who is not signed in sees the certificate, and that the browser does not t
 test('a browser that has learned to trust it, as the page says, opens it without a warning, says so, and can install it', async (t) => {
   const home = await mkdtemp(join(tmpdir(), 'muster-trusting-'));
   t.after(() => rm(home, { recursive: true, force: true }));
-  const folder = join(home, '.pki', 'nssdb');
-  await mkdir(folder, { recursive: true });
+  const directory = join(home, '.pki', 'nssdb');
+  await mkdir(directory, { recursive: true });
   const { pem } = JSON.parse(await muster.muster('ca', 'show', '--format', 'json'));
   await writeFile(join(home, 'ca.pem'), pem);
-  const database = ['-d', `sql:${folder}`];
+  const database = ['-d', `sql:${directory}`];
   await execute('certutil', [...database, '-N', '--empty-password']);
   const add = ['-A', '-t', 'C,,', '-n', 'muster-ca', '-i', join(home, 'ca.pem')];
   await execute('certutil', [...database, ...add]);

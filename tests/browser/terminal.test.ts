@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
-import { patienceMs, until } from '../support/until.ts';
+import { timeoutMs, until } from '../support/until.ts';
 import { type MusterHome, startMuster } from './muster-home.ts';
 import { launchBrowser } from './test-browser.ts';
 
@@ -24,7 +24,7 @@ before(async () => {
     ignoreHTTPSErrors: true,
     viewport: { width: 1200, height: 800 },
   });
-  context.setDefaultTimeout(patienceMs);
+  context.setDefaultTimeout(timeoutMs);
   page = await context.newPage();
   page.on('pageerror', (error) => troubles.push(error.message));
   page.on('console', (message) => {

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { after } from 'node:test';
 import { type Browser, type BrowserContextOptions, chromium, type Page } from 'playwright-core';
 import { builtProgram } from '../support/muster-program.ts';
-import { patienceMs } from '../support/until.ts';
+import { timeoutMs } from '../support/until.ts';
 import { type MusterHome, startMuster } from './muster-home.ts';
 
 /** A node, and its console with an admin signed in. */
@@ -66,7 +66,7 @@ export async function openPage(
     viewport: { width: 1440, height: 900 },
     ...options,
   });
-  context.setDefaultTimeout(patienceMs);
+  context.setDefaultTimeout(timeoutMs);
   const page = await context.newPage();
   page.on('pageerror', (error) => troubles.push(error.message));
   page.on('console', (message) => {

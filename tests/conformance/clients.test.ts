@@ -18,9 +18,9 @@ test('the client in Python', async () => {
 });
 
 test('the client in C', async (context) => {
-  const folder = await mkdtemp(join(tmpdir(), 'client-c-'));
-  context.after(() => rm(folder, { recursive: true }));
-  const program = join(folder, 'frames');
+  const directory = await mkdtemp(join(tmpdir(), 'client-c-'));
+  context.after(() => rm(directory, { recursive: true }));
+  const program = join(directory, 'frames');
   const flags = ['-D_GNU_SOURCE', '-Wall', '-Wextra', '-Werror', '-o', program];
   await execute('gcc', [...flags, join(clients, 'c/frames_test.c')]);
   await execute(program, [frames]);

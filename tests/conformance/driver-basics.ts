@@ -107,15 +107,15 @@ export function commandTests(subject: DriverSubject, level: number): void {
     async (t) => {
       const world = await sharedWorld(t, subject);
       if (!needsLevel(t, world, level)) return;
-      const { key, folder } = await world.makeFolder();
-      await writeFile(join(folder, 'work', 'input'), 'from outside', { mode: 0o600 });
-      await chmod(join(folder, 'work', 'input'), 0o600);
+      const { key, directory } = await world.makeDirectory();
+      await writeFile(join(directory, 'work', 'input'), 'from outside', { mode: 0o600 });
+      await chmod(join(directory, 'work', 'input'), 0o600);
       const script = 'cat input; echo more >>input; mkdir -p out/deep; pwd >out/deep/pwd; cd; pwd';
-      const attempt = await world.launchIn(key, folder, ['sh', '-c', script], at);
+      const attempt = await world.launchIn(key, directory, ['sh', '-c', script], at);
       assert.equal((await attempt.exited).exitCode, 0);
       assert.match(await attempt.stdout(), /^from outside\/.*work\n$/);
-      assert.equal(await readFile(join(folder, 'work', 'input'), 'utf8'), 'from outsidemore\n');
-      assert.match(await readFile(join(folder, 'work', 'out/deep/pwd'), 'utf8'), /\/work\n$/);
+      assert.equal(await readFile(join(directory, 'work', 'input'), 'utf8'), 'from outsidemore\n');
+      assert.match(await readFile(join(directory, 'work', 'out/deep/pwd'), 'utf8'), /\/work\n$/);
     },
   );
 
@@ -190,7 +190,7 @@ export function stdinTests(subject: DriverSubject, level: number): void {
       const launch = { ...at, stdin: true };
       const attempt = await world.launch(['sh', '-c', script + command], launch);
       (await world.driver.stdin(attempt.key)).end('one\ntwo\n');
-      const complete = join(attempt.folder, stdinCompleteFile);
+      const complete = join(attempt.directory, stdinCompleteFile);
       await until('all of it was sent', async () => existsSync(complete));
       await until('it waits', async () => (await attempt.stdout()) === 'up\n');
       await world.driver.signal(attempt.key, 'SIGTERM');
@@ -243,19 +243,19 @@ export function callTests(subject: DriverSubject): void {
     await refused([], {}, 'INVALID_ARGUMENT');
     await refused(['true'], { env: { 'A B': '1' } }, 'INVALID_ARGUMENT');
     await refused(['true'], { env: { A: '\0' } }, 'INVALID_ARGUMENT');
-    await refused(['true'], { folder: '/tmp' }, 'INVALID_ARGUMENT');
-    await refused(['true'], { folder: `${world.root}/../x` }, 'INVALID_ARGUMENT');
+    await refused(['true'], { directory: '/tmp' }, 'INVALID_ARGUMENT');
+    await refused(['true'], { directory: `${world.root}/../x` }, 'INVALID_ARGUMENT');
     await refused(['true'], { isolationLevel: 4 }, 'UNSATISFIABLE');
     assert.equal((await world.run(['true'])).exit.exitCode, 0);
   });
 
   test(title('an attempt is launched once, and told of once'), async (t) => {
     const world = await sharedWorld(t, subject);
-    const { key, folder, exited } = await world.launch(['sleep', '30']);
-    await assert.rejects(world.launchIn(key, folder, ['true']), { code: 'CONFLICT' });
+    const { key, directory, exited } = await world.launch(['sleep', '30']);
+    await assert.rejects(world.launchIn(key, directory, ['true']), { code: 'CONFLICT' });
     await world.driver.signal(key, 'SIGKILL');
     assert.equal((await exited).signal, 'SIGKILL');
-    await assert.rejects(world.launchIn(key, folder, ['true']), { code: 'CONFLICT' });
+    await assert.rejects(world.launchIn(key, directory, ['true']), { code: 'CONFLICT' });
     await world.run(['true']);
     assert.equal(world.exitsOf(key), 1);
   });

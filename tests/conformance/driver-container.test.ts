@@ -13,7 +13,7 @@ import { ImageStore } from '../../src/drivers/images/image-store.ts';
 import { LoopbackPorts } from '../../src/drivers/network/loopback-ports.ts';
 import { OwnNetworks } from '../../src/drivers/network/network-namespaces.ts';
 import type { DriverCapabilities, Launch } from '../../src/drivers/ports.ts';
-import { VolumeFolders } from '../../src/drivers/process/volumes.ts';
+import { VolumeDirectories } from '../../src/drivers/process/volumes.ts';
 import { limits } from '../../src/lib/limits.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { createSystemRandom } from '../../src/lib/system/random.ts';
@@ -21,7 +21,7 @@ import { collectFiles } from '../../src/tasks/files/collect-files.ts';
 import { makeImage, needsBusybox, type TestImage } from '../support/images.ts';
 import { noEngineBecause, startEngine, type TestEngine } from '../support/test-engine.ts';
 import { startRegistry } from '../support/test-registry.ts';
-import { patienceMs, until } from '../support/until.ts';
+import { timeoutMs, until } from '../support/until.ts';
 import { DriverWorld, endSharedWorlds, makeWorld, sharedWorld } from './driver-world.ts';
 import { openScreen } from './screen.ts';
 
@@ -34,12 +34,12 @@ let engine: TestEngine;
 
 const subjectWith = (env: () => NodeJS.ProcessEnv, clock = createSystemClock()) => ({
   name: 'container',
-  create: (attemptsFolder: string) =>
+  create: (attemptsDirectory: string) =>
     new ContainerDriver({
-      networks: new OwnNetworks(attemptsFolder),
-      folder: join(attemptsFolder, 'containers'),
+      networks: new OwnNetworks(attemptsDirectory),
+      directory: join(attemptsDirectory, 'containers'),
       env: env(),
-      volumes: new VolumeFolders(attemptsFolder),
+      volumes: new VolumeDirectories(attemptsDirectory),
       clock,
       log,
     }),
@@ -137,9 +137,9 @@ describe('an image in a container', { skip: missing ?? false }, () => {
     const told = driver.bring({ ...source, isolationLevel: 3, fromMember: lie }, () => undefined);
     await assert.rejects(told, { code: 'UNAVAILABLE' });
 
-    const attemptsFolder = await mkdtemp(join(tmpdir(), 'muster-own-'));
-    t.after(() => rm(attemptsFolder, { recursive: true, force: true }));
-    const store = new ImageStore(attemptsFolder, createSystemClock());
+    const attemptsDirectory = await mkdtemp(join(tmpdir(), 'muster-own-'));
+    t.after(() => rm(attemptsDirectory, { recursive: true, force: true }));
+    const store = new ImageStore(attemptsDirectory, createSystemClock());
     await store.bring({ ...source, isolationLevel: 2 }, () => undefined);
     assert.equal((await store.find(`${source.name}@${at?.image}`))?.digest, at?.image);
     // What its name means, another machine has said for one account: it is passed on to nobody.
@@ -175,8 +175,8 @@ describe('an image in a container', { skip: missing ?? false }, () => {
       [7, ' a "b" $c #\n/work\nnot permitted\n', 'err\n', 3],
     );
     // The daemon would open a device there.
-    assert.deepEqual(readdirSync(join(ended.folder, 'work')), ['out']);
-    assert.equal(readFileSync(join(ended.folder, 'work', 'out'), 'utf8'), 'made\n');
+    assert.deepEqual(readdirSync(join(ended.directory, 'work')), ['out']);
+    assert.equal(readFileSync(join(ended.directory, 'work', 'out'), 'utf8'), 'made\n');
     const nothing = await world.run(['no-such-program'], at);
     assert.equal(nothing.exit.exitCode, 127);
     assert.match(nothing.exit.reason ?? '', /could not be started: .*no-such-program/);
@@ -190,7 +190,7 @@ describe('an image in a container', { skip: missing ?? false }, () => {
     const links = { db: 5432 };
     const attempt = await world.launch(['sh', '-c', script], { ...at, links, network: true });
     const ask = (command: string) =>
-      world.driver.check(attempt.key, ['sh', '-c', command], patienceMs);
+      world.driver.check(attempt.key, ['sh', '-c', command], timeoutMs);
     await attempt.started;
     assert.equal(await ask('true'), null);
     assert.match((await ask('echo no luck; exit 3')) ?? '', /status 3: no luck/);
@@ -262,7 +262,7 @@ describe('an image in a container', { skip: missing ?? false }, () => {
     const { taskId } = attempt.key;
     const names = await docker('ps', '--format', '{{.Names}}', '--filter', `name=${taskId}`);
     assert.doesNotMatch(await docker('inspect', names.trim()), /mine|of the door/);
-    await writeFile(join(attempt.folder, 'work', 'go'), '');
+    await writeFile(join(attempt.directory, 'work', 'go'), '');
     assert.equal((await attempt.exited).exitCode, 0);
     assert.equal(await attempt.stdout(), "it's\nmine\nof the door");
   });
@@ -302,10 +302,10 @@ describe('an image in a container', { skip: missing ?? false }, () => {
       'cd /m*; cat open private; echo no >made; cd; echo x >out; echo y >/data/z; cat /data/z';
     for (const place of ['/models', '/m\nodels']) {
       const placed = { ...at, mounts: { [place]: shared }, volumes: { '/data': 'shared' } };
-      const { stdout, stderr, folder } = await world.run(['sh', '-c', script], placed);
+      const { stdout, stderr, directory } = await world.run(['sh', '-c', script], placed);
       assert.equal(stdout, 'open\ny\n', stderr);
       assert.deepEqual(readdirSync(shared).toSorted(), ['open', 'private']);
-      assert.ok(existsSync(join(folder, 'work', 'out')));
+      assert.ok(existsSync(join(directory, 'work', 'out')));
     }
   });
 
@@ -316,7 +316,7 @@ describe('an image in a container', { skip: missing ?? false }, () => {
       const placed = { ...at, caches, workdir: '/work/.cache/pip' };
       const ended = await world?.run(['sh', '-c', `echo made >/work/out; ${script}`], placed);
       if (!ended) return undefined;
-      const [out] = await collectFiles(join(ended.folder, 'work'), ['out']);
+      const [out] = await collectFiles(join(ended.directory, 'work'), ['out']);
       assert.deepEqual([out?.path, out?.problem], ['out', undefined]);
       return [ended.stdout, ended.stderr];
     };
@@ -338,10 +338,10 @@ describe('an image in a container', { skip: missing ?? false }, () => {
     const script = `cd /sys/fs/cgroup; cat cpu/cpu.cfs_quota_us cpu.max 2>/dev/null
       until [ -e /work/go ]; do :; done`;
     const attempt = await world.launch(['sh', '-c', script], { ...at, cpus: 0.5 });
-    const { key, folder } = attempt;
+    const { key, directory } = attempt;
     const hasWorked = async () => ((await world.driver.usage(key)).cpu_ms ?? 0) > 100;
     await until('it has used a tenth of a second', hasWorked);
-    await writeFile(join(folder, 'work', 'go'), '');
+    await writeFile(join(directory, 'work', 'go'), '');
     const exit = await attempt.exited;
     assert.match(await attempt.stdout(), /^50000\b/);
     assert.ok((exit.usage.cpu_ms ?? 0) > 100, JSON.stringify(exit.usage));
@@ -355,7 +355,7 @@ describe('an image in a container', { skip: missing ?? false }, () => {
     const server = ['httpd', '-f', '-p', '80', '-h', '/www'];
     const attempt = await world.launch(server, { ...at, network: true, ports });
     const ownPorts = new LoopbackPorts(createSystemRandom(), new OwnNetworks(world.root));
-    await until('it answers', async () => (await ownPorts.ask(23_456, patienceMs, '/a')) === null);
+    await until('it answers', async () => (await ownPorts.ask(23_456, timeoutMs, '/a')) === null);
 
     // Neither programs of the machine nor containers of others get in.
     await assert.rejects(engine.inside('busybox', 'nc', '127.0.0.1', '23456', '-e', 'true'));
@@ -376,17 +376,17 @@ describe('an image in a container', { skip: missing ?? false }, () => {
     const { world, at } = (await start(t, usualImage, makeWorld)) ?? {};
     if (!world) return;
     const command = ['sh', '-c', 'echo 1; until [ -e go ]; do sleep 0.1; done; echo 2; exit 5'];
-    const { key, folder, started } = await world.launch(command, at);
+    const { key, directory, started } = await world.launch(command, at);
     const unknown = await world.launch(['sleep', '600'], at);
     await Promise.all([started, unknown.started]);
     await world.driver.stop();
-    await rm(unknown.folder, { recursive: true });
+    await rm(unknown.directory, { recursive: true });
     const next = await restart(t, world);
     assert.ok(!(await docker('ps', '-a')).includes(unknown.key.taskId), 'nobody knows it any more');
-    assert.equal(await next.driver.adopt(key, folder), 'running');
-    const adopted = next.attempt(key, folder);
+    assert.equal(await next.driver.adopt(key, directory), 'running');
+    const adopted = next.attempt(key, directory);
     await adopted.started;
-    await rename(join(folder, 'environment'), join(folder, 'work', 'go'));
+    await rename(join(directory, 'environment'), join(directory, 'work', 'go'));
     assert.equal((await adopted.exited).exitCode, 5);
     assert.equal(await adopted.stdout(), '1\n2\n');
   });
@@ -402,7 +402,7 @@ describe('an image in a container', { skip: missing ?? false }, () => {
     assert.equal((await fed.exited).reason, 'its standard input was cut off by a restart');
     const { length } = await attempt.stdout();
     await until('it is heard again', async () => (await attempt.stdout()).length > length);
-    await writeFile(join(attempt.folder, 'work', 'go'), '');
+    await writeFile(join(attempt.directory, 'work', 'go'), '');
     const exit = await attempt.exited;
     assert.deepEqual([exit.exitCode, exit.interrupted, exit.reason], [5, false, undefined]);
     assert.match(await attempt.stdout(), /^(on\n|.*EOF\n)+over\n$/);
@@ -452,26 +452,26 @@ describe('an image in a container', { skip: missing ?? false }, () => {
     const renewals = Array.from({ length: 50 }, () => world.driver.renewLease(attempt.key, 3000));
     await Promise.all(renewals);
     await world.driver.stop();
-    await until('it has ended', () => existsSync(join(attempt.folder, 'expired')));
+    await until('it has ended', () => existsSync(join(attempt.directory, 'expired')));
     const next = await restart(t, world);
-    await next.driver.adopt(attempt.key, attempt.folder);
-    const exit = await next.attempt(attempt.key, attempt.folder).exited;
+    await next.driver.adopt(attempt.key, attempt.directory);
+    const exit = await next.attempt(attempt.key, attempt.directory).exited;
     assert.deepEqual([exit.interrupted, exit.reason], [true, 'its lease ended']);
   });
 });
 
 /** A Podman whose images and settings are its own, and no Docker. */
 async function podmanIn(t: TestContext): Promise<NodeJS.ProcessEnv> {
-  const folder = await mkdtemp(join(tmpdir(), 'muster-podman-'));
-  const [settings, storage] = [join(folder, 'containers.conf'), join(folder, 'storage.conf')];
+  const directory = await mkdtemp(join(tmpdir(), 'muster-podman-'));
+  const [settings, storage] = [join(directory, 'containers.conf'), join(directory, 'storage.conf')];
   const ulimits = 'default_ulimits = ["nofile=1024:1024", "nproc=1024:1024"]';
   const engineSettings = 'cgroup_manager = "cgroupfs"\nevents_logger = "file"\nruntime = "runc"';
   await writeFile(settings, `[containers]\n${ulimits}\n[engine]\n${engineSettings}\n`);
-  const places = `graphroot = "${folder}/root"\nrunroot = "${folder}/run"`;
+  const places = `graphroot = "${directory}/root"\nrunroot = "${directory}/run"`;
   await writeFile(storage, `[storage]\ndriver = "vfs"\n${places}\n`);
-  t.after(() => rm(folder, { recursive: true, force: true, maxRetries: 5 }));
+  t.after(() => rm(directory, { recursive: true, force: true, maxRetries: 5 }));
   const own = { CONTAINERS_CONF: settings, CONTAINERS_STORAGE_CONF: storage };
-  return { ...process.env, ...own, DOCKER_HOST: `unix://${folder}/none` };
+  return { ...process.env, ...own, DOCKER_HOST: `unix://${directory}/none` };
 }
 
 const noPodman = existsSync('/usr/bin/podman') ? false : 'podman is not installed';
@@ -498,9 +498,9 @@ test('where there is no Docker, Podman runs images', { skip: missing ?? noPodman
   const ports = [{ host: 23_457, container: 80 }];
   const served = await world.launch(['sh', '-c', server], { ...at, network: true, ports });
   const ownPorts = new LoopbackPorts(createSystemRandom(), new OwnNetworks(world.root));
-  const answers = async () => (await ownPorts.ask(23_457, patienceMs, '/address')) === null;
+  const answers = async () => (await ownPorts.ask(23_457, timeoutMs, '/address')) === null;
   await until('it answers', answers);
-  const address = readFileSync(join(served.folder, 'work', 'address'), 'utf8').trim();
+  const address = readFileSync(join(served.directory, 'work', 'address'), 'utf8').trim();
   const ask = `busybox nc -w 2 ${address} 80 < /dev/null && echo reached || echo nobody`;
   const neighbour = await world.run(['sh', '-c', ask], { ...at, network: true });
   assert.equal(neighbour.stdout, 'nobody\n');

@@ -14,7 +14,7 @@ import { createSystemClock } from '../../src/lib/system/clock.ts';
 const tell = (event: unknown) => process.stdout.write(`${JSON.stringify(event)}\n`);
 const silent = () => undefined;
 const driver = new ExecDriver({
-  attemptsFolder: process.argv[2] ?? '',
+  attemptsDirectory: process.argv[2] ?? '',
   clock: createSystemClock(),
   log: { debug: silent, info: silent, warn: silent, error: silent },
 });

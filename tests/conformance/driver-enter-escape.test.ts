@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { after, describe, type TestContext, test } from 'node:test';
 import { runCommand } from '../../src/drivers/pty/run-command.ts';
 import { makeImage, needsBusybox, type TestImage } from '../support/images.ts';
-import { patienceMs, until } from '../support/until.ts';
+import { timeoutMs, until } from '../support/until.ts';
 import { execDriver } from './driver-exec.ts';
 import { type DriverWorld, endSharedWorlds, needsLevel, sharedWorld } from './driver-world.ts';
 import { openScreen } from './screen.ts';
@@ -81,7 +81,7 @@ describe('entering a sandbox', () => {
       const attempt = await world.launch(['sh', '-c', scan], launch);
       await until('the task scans', async () => (await attempt.stdout()) !== '');
       for (let round = 0; round < 30; round++) {
-        assert.equal(await world.driver.check(attempt.key, ['true'], patienceMs), null);
+        assert.equal(await world.driver.check(attempt.key, ['true'], timeoutMs), null);
       }
       assert.equal(await attempt.stdout(), 'scanning\n');
     });
@@ -98,10 +98,10 @@ describe('entering a sandbox', () => {
         config: { User: user },
         executables: { 'bin/sh': hostileShell(world) },
       });
-      const { key, folder, started } = await world.launch(['sleep', '600'], launch);
+      const { key, directory, started } = await world.launch(['sleep', '600'], launch);
       await started;
-      const report = () => readFile(join(folder, 'work', 'report'), 'utf8');
-      assert.equal(await world.driver.check(key, ['true'], patienceMs), null);
+      const report = () => readFile(join(directory, 'work', 'report'), 'utf8');
+      assert.equal(await world.driver.check(key, ['true'], timeoutMs), null);
       assertConfined(await report(), uid);
       await (await openScreen(t, await world.driver.enter(key, []))).ended;
       assert.match(await report(), /^fd \/dev\/pts\//m);
@@ -134,7 +134,7 @@ describe('entering a sandbox', () => {
   test("a health check does not share the daemon's session or process group", async () => {
     const isLeader =
       'read -r pid _ _ _ group session _ </proc/$$/stat; [ "$group $session" = "$pid $pid" ]';
-    const command = { argv: ['/bin/sh', '-c', isLeader], env: {}, folder: '/' } as const;
-    assert.equal(await runCommand(command, patienceMs), null);
+    const command = { argv: ['/bin/sh', '-c', isLeader], env: {}, directory: '/' } as const;
+    assert.equal(await runCommand(command, timeoutMs), null);
   });
 });

@@ -8,13 +8,13 @@ const silent = () => undefined;
 
 export const execDriver: DriverSubject = {
   name: 'exec',
-  create: (attemptsFolder) =>
+  create: (attemptsDirectory) =>
     new ExecDriver({
-      attemptsFolder,
+      attemptsDirectory,
       clock: createSystemClock(),
       log: { debug: silent, info: silent, warn: console.warn, error: console.error },
     }),
-  supervisorPid: async (folder) =>
-    Number.parseInt(await readFile(join(folder, 'runner', 'claim'), 'utf8'), 10),
+  supervisorPid: async (directory) =>
+    Number.parseInt(await readFile(join(directory, 'runner', 'claim'), 'utf8'), 10),
   daemonCommand: [process.execPath, join(import.meta.dirname, 'driver-daemon.ts')],
 };

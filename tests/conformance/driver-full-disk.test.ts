@@ -11,11 +11,11 @@ const silent = () => undefined;
 /** A driver whose attempts are on that disk. */
 function worldOn(t: TestContext, disk: ReturnType<typeof createSmallDisk>): DriverWorld {
   const driver = new ExecDriver({
-    attemptsFolder: disk.folder,
+    attemptsDirectory: disk.directory,
     clock: createSystemClock(),
     log: { debug: silent, info: silent, warn: silent, error: silent },
   });
-  const world = new DriverWorld(disk.folder, driver);
+  const world = new DriverWorld(disk.directory, driver);
   t.after(async () => {
     await world.end();
     disk.remove();
@@ -30,9 +30,9 @@ test('whatever is left of a disk, no command fails for want of room before it ru
   const world = worldOn(t, disk);
   const isolationLevel = (await world.start()).isolationLevels.at(-1) ?? 0;
   for (let kibibytes = 0; kibibytes <= 24; kibibytes += 4) {
-    const { key, folder } = await world.makeFolder();
+    const { key, directory } = await world.makeDirectory();
     disk.fill(kibibytes << 10);
-    const how = await world.launchIn(key, folder, ['true'], { isolationLevel }).then(
+    const how = await world.launchIn(key, directory, ['true'], { isolationLevel }).then(
       async ({ exited }) => {
         const { interrupted, exitCode, reason } = await exited;
         return interrupted ? 'lost' : `exit ${exitCode} ${reason ?? ''}`;
@@ -43,9 +43,9 @@ test('whatever is left of a disk, no command fails for want of room before it ru
     assert.match(how, /^(STORAGE_FULL|lost|exit 0 )$/, `with ${kibibytes} KiB`);
   }
   // What fails because it has filled the disk itself has failed, and does not run again.
-  const { key, folder } = await world.makeFolder();
+  const { key, directory } = await world.makeDirectory();
   const filler = ['sh', '-c', 'cat /dev/zero >x; echo what nobody will read; exit 1'];
-  const { exited } = await world.launchIn(key, folder, filler, { isolationLevel });
+  const { exited } = await world.launchIn(key, directory, filler, { isolationLevel });
   const { interrupted, reason = '' } = await exited;
   assert.equal(interrupted, false);
   assert.match(reason, /some of its output could not be written/);
@@ -57,9 +57,9 @@ test('who takes all the room that a disk has for files is ended', {
   const disk = createSmallDisk(64, 12_000);
   const world = worldOn(t, disk);
   const isolationLevel = (await world.start()).isolationLevels.at(-1) ?? 0;
-  const { key, folder } = await world.makeFolder();
+  const { key, directory } = await world.makeDirectory();
   const greedy = ['sh', '-c', 'i=0; while true >$i; do i=$((i + 1)); done; exec sleep 600'];
-  const { exited } = await world.launchIn(key, folder, greedy, { isolationLevel });
+  const { exited } = await world.launchIn(key, directory, greedy, { isolationLevel });
   const { interrupted, reason = '' } = await exited;
   assert.equal(interrupted, false);
   assert.match(reason, /^it made 1[0-2]\d{3} files, and the disk has room for \d+ more$/);

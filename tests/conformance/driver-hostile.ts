@@ -10,7 +10,7 @@ import test from 'node:test';
 import type { Launch } from '../../src/drivers/ports.ts';
 import { limits } from '../../src/lib/limits.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
-import { FileAttemptFolders } from '../../src/tasks/files/attempt-directories.ts';
+import { FileAttemptDirectories } from '../../src/tasks/files/attempt-directories.ts';
 import { until } from '../support/until.ts';
 import {
   type DriverSubject,
@@ -50,9 +50,9 @@ export function ownUidTests(subject: DriverSubject, level: number): void {
       env: { PATH: '/usr/bin:/bin', TOKEN: 'secret' },
     });
     await victim.started;
-    const supervisor = await subject.supervisorPid(victim.folder);
-    const script = `cd '${victim.folder}' && pwd; cat '${victim.folder}'/*; cat '${victim.folder}/work/x';
-      echo x >'${victim.folder}/work/x'; cat /proc/[0-9]*/environ | tr '\\0' '\\n' | grep TOKEN;
+    const supervisor = await subject.supervisorPid(victim.directory);
+    const script = `cd '${victim.directory}' && pwd; cat '${victim.directory}'/*; cat '${victim.directory}/work/x';
+      echo x >'${victim.directory}/work/x'; cat /proc/[0-9]*/environ | tr '\\0' '\\n' | grep TOKEN;
       kill -9 ${supervisor} && echo killed; kill -9 -1`;
     const attack = await world.run(['sh', '-c', script], at);
     assert.equal(attack.stdout, '');
@@ -69,7 +69,7 @@ export function ownUidTests(subject: DriverSubject, level: number): void {
     const script = 'umask 0; echo secret >file; chmod 777 . file; echo secret';
     const first = await world.run(['sh', '-c', script], at);
     const next = await world.run(
-      ['sh', '-c', `cat '${first.folder}'/std* '${first.folder}'/work/*`],
+      ['sh', '-c', `cat '${first.directory}'/std* '${first.directory}'/work/*`],
       at,
     );
     assert.equal(next.stdout, '');
@@ -88,14 +88,14 @@ export function ownUidTests(subject: DriverSubject, level: number): void {
     const script = `for place in /tmp /var/tmp /dev/shm; do echo x >$place/${mark}; done; ipcmk -M 4096
       mkdir -p /tmp/${mark}.d/a/b; echo x >/tmp/${mark}.d/a/b/file; ln -s '${theirs}' /tmp/${mark}.d/link
       ln -s '${theirs}' /tmp/${mark}.link; chmod 0 /tmp/${mark}.d/a/b /tmp/${mark}.d/a /tmp/${mark}.d`;
-    const { exit, folder } = await world.run(['sh', '-c', script], at);
+    const { exit, directory } = await world.run(['sh', '-c', script], at);
     assert.equal(exit.exitCode, 0);
     const left = () =>
       ['/tmp', '/var/tmp', '/dev/shm'].flatMap((place) =>
         readdirSync(place).filter((name) => name.startsWith(mark)),
       );
     await until('its files are gone', async () => left().length === 0);
-    const { uid } = await lstat(join(folder, 'work'));
+    const { uid } = await lstat(join(directory, 'work'));
     assert.ok(!readFileSync('/proc/sysvipc/shm', 'latin1').includes(` ${uid} `));
     assert.deepEqual(readdirSync(theirs), ['file']);
   });
@@ -147,7 +147,10 @@ export function nameTests(subject: DriverSubject, level: number): void {
   }, async (t) => {
     const world = await makeWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
-    const folders = new FileAttemptFolders({ root: world.root, clock: createSystemClock() });
+    const directories = new FileAttemptDirectories({
+      root: world.root,
+      clock: createSystemClock(),
+    });
     const safe = join(world.root, 'safe');
     await mkdir(safe);
     await writeFile(join(safe, 'victim'), 'precious', { mode: 0o600 });
@@ -162,23 +165,25 @@ export function nameTests(subject: DriverSubject, level: number): void {
       echo mine >mine; ln -s '${safe}' folder; ln -s '${safe}/victim' link; ln '${safe}/victim' hard
       until [ -e go ]; do sleep 0.1; done`;
     const launch = { ...at, stdin: true, leased: true, leaseMs: 600_000 };
-    const { key, folder, exited } = await world.launch(['sh', '-c', script], launch);
+    const { key, directory, exited } = await world.launch(['sh', '-c', script], launch);
     const stdin = await world.driver.stdin(key);
     const mine = () =>
-      Promise.any(['work', 'moved'].map((name) => lstat(join(folder, name, 'mine'))));
+      Promise.any(['work', 'moved'].map((name) => lstat(join(directory, name, 'mine'))));
     await until('it has done its worst', async () => (await mine()).isFile());
     const ended = exited.then(() => undefined);
-    const followers = Array.from({ length: 6 }, () => folders.read(folder, 'stdout', 0, ended));
-    await folders.savePauses(folder, { totalMs: 1, ranMs: null });
+    const followers = Array.from({ length: 6 }, () =>
+      directories.read(directory, 'stdout', 0, ended),
+    );
+    await directories.savePauses(directory, { totalMs: 1, ranMs: null });
     await world.driver.renewLease(key, 600_000);
     await new Promise<void>((done) => stdin.end('input', () => done()));
     for (const name of ['work', 'moved']) {
-      await writeFile(join(folder, name, 'go'), '').catch(() => undefined);
+      await writeFile(join(directory, name, 'go'), '').catch(() => undefined);
     }
     await exited;
     for (const follower of followers) await follower.toArray();
-    await folders.tail(folder, 'stdout');
-    const collected = await folders.collect(folder, ['*', 'victim', 'folder/victim']);
+    await directories.tail(directory, 'stdout');
+    const collected = await directories.collect(directory, ['*', 'victim', 'folder/victim']);
     const stored = collected.filter(({ problem }) => problem === undefined);
     assert.deepEqual(
       stored.map(({ path }) => path),
@@ -198,10 +203,10 @@ export function forgeryTests(subject: DriverSubject): void {
     const secret = join(world.root, 'secret');
     await writeFile(secret, 'secret', { mode: 0o600 });
     const script = `(cd ..; rm stdout stderr; ln -s '${secret}' stdout; mkfifo stderr) 2>/dev/null; exit 0`;
-    const { folder, exit } = await world.run(['sh', '-c', script], { outputBytes: 3 });
+    const { directory, exit } = await world.run(['sh', '-c', script], { outputBytes: 3 });
     assert.equal(exit.exitCode, 0);
     for (const name of ['stdout', 'stderr']) {
-      const found = await lstat(join(folder, name));
+      const found = await lstat(join(directory, name));
       assert.ok(found.isFile() && found.size === 0, name);
     }
     assert.equal(await readFile(secret, 'utf8'), 'secret');
@@ -245,14 +250,14 @@ while out >= 0:
     const seconds = uniqueSeconds();
     const times = '0m0.00s 0m0.00s\\n';
     const script = `printf '${times}${times}exit 0\\n' >../runner/status; echo done; sleep ${seconds}`;
-    const { key, folder, stdout } = await world.launch(['sh', '-c', script]);
+    const { key, directory, stdout } = await world.launch(['sh', '-c', script]);
     await until('it has written', async () => (await stdout()) === 'done\n');
     await world.driver.stop();
     const next = new DriverWorld(world.root, subject.create(world.root));
     t.after(() => next.end());
     await next.start();
-    await next.driver.adopt(key, folder);
-    assert.equal((await next.attempt(key, folder).exited).exitCode, 0);
+    await next.driver.adopt(key, directory);
+    assert.equal((await next.attempt(key, directory).exited).exitCode, 0);
     await untilNoneWith(seconds);
   });
 
@@ -335,9 +340,9 @@ print(client.recv(1))`;
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, 2)) return;
     // Where a sandbox shows nothing of its own. It is the device of /dev/full.
-    const folder = await mkdtemp('/run/muster-device-');
-    t.after(() => rm(folder, { recursive: true }));
-    const device = join(folder, 'renderD128');
+    const directory = await mkdtemp('/run/muster-device-');
+    t.after(() => rm(directory, { recursive: true }));
+    const device = join(directory, 'renderD128');
     execFileSync('mknod', ['-m', '660', device, 'c', '1', '7']);
     const write = ['sh', '-c', `echo x >${device}`];
     const reserved = await world.run(write, { ...at, devices: [device] });

@@ -29,8 +29,8 @@ const silent = () => undefined;
 const log = { debug: silent, info: silent, warn: console.warn, error: console.error };
 const subject = {
   name: 'exec',
-  create: (attemptsFolder: string): Driver =>
-    new ExecDriver({ attemptsFolder, clock: createSystemClock(), log }),
+  create: (attemptsDirectory: string): Driver =>
+    new ExecDriver({ attemptsDirectory, clock: createSystemClock(), log }),
   supervisorPid: () => Promise.reject(new Error('not needed')),
   daemonCommand: ['false'] as const,
 };
@@ -80,8 +80,8 @@ describe('an image in a sandbox', () => {
     assert.equal(exit.exitCode, 7);
     // Where busybox needs libraries, they are in the image, too.
     const seen = stdout.replace(/^lib.*\n/gm, '').split('\n');
-    const folders = ['app', 'bin', 'dev', 'etc', 'proc', 'run', 'sys', 'tmp', 'var', 'work'];
-    assert.deepEqual(seen, ['from the image', ...folders, '/work', '1000', '']);
+    const directories = ['app', 'bin', 'dev', 'etc', 'proc', 'run', 'sys', 'tmp', 'var', 'work'];
+    assert.deepEqual(seen, ['from the image', ...directories, '/work', '1000', '']);
   });
 
   test('can be entered by shells and checks, though it has none of the programs for that', async (t) => {
@@ -294,9 +294,10 @@ describe('an image in a sandbox', () => {
   test('comes from another machine when its registry is away, if that is what its digest says', async (t) => {
     const world = await start(t, makeWorld);
     if (!world) return;
-    const folder = await mkdtemp(join(tmpdir(), 'muster-images-'));
-    t.after(() => rm(folder, { recursive: true, force: true }));
-    const storeOf = (machine: string) => new ImageStore(join(folder, machine), createSystemClock());
+    const directory = await mkdtemp(join(tmpdir(), 'muster-images-'));
+    t.after(() => rm(directory, { recursive: true, force: true }));
+    const storeOf = (machine: string) =>
+      new ImageStore(join(directory, machine), createSystemClock());
     const [nas, other] = [storeOf('nas'), storeOf('other')];
     const registry = await startRegistry(t, await makeImage(t, { isOci: true }));
     const name = `${registry.name}@${registry.digest}`;
@@ -341,9 +342,9 @@ describe('an image in a sandbox', () => {
   test('that a machine gives for a name is that name for whom it was asked, and for nobody else', async (t) => {
     const world = await start(t, makeWorld);
     if (!world) return;
-    const folder = await mkdtemp(join(tmpdir(), 'muster-images-'));
-    t.after(() => rm(folder, { recursive: true, force: true }));
-    const machine = new ImageStore(folder, createSystemClock());
+    const directory = await mkdtemp(join(tmpdir(), 'muster-images-'));
+    t.after(() => rm(directory, { recursive: true, force: true }));
+    const machine = new ImageStore(directory, createSystemClock());
     const registry = await startRegistry(t, await makeImage(t, { isOci: true }));
     await machine.bring({ name: registry.name, isolationLevel: 2 }, silent);
     const held = await machine.find(registry.name);

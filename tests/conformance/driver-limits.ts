@@ -115,10 +115,10 @@ export function limitTests(subject: DriverSubject, level: number): void {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
     const limit = { ...at, fileSizeBytes: 1_000_000 };
-    const { exit, folder } = await world.run(['sh', '-c', 'exec yes >big'], limit);
+    const { exit, directory } = await world.run(['sh', '-c', 'exec yes >big'], limit);
     assert.deepEqual([exit.exitCode, exit.signal], [null, 'SIGXFSZ']);
     assert.equal(exit.reason, 'file size limit of 1000000 bytes exceeded');
-    const { size } = await stat(join(folder, 'work', 'big'));
+    const { size } = await stat(join(directory, 'work', 'big'));
     // The limit is kept in blocks of 512 bytes.
     assert.ok(size >= 1_000_000 && size < 1_000_512, `${size} bytes`);
   });

@@ -12,8 +12,8 @@ const silent = () => undefined;
 const log = { debug: silent, info: silent, warn: console.warn, error: console.error };
 const subject = {
   name: 'exec',
-  create: (attemptsFolder: string): Driver =>
-    new ExecDriver({ attemptsFolder, clock: createSystemClock(), log }),
+  create: (attemptsDirectory: string): Driver =>
+    new ExecDriver({ attemptsDirectory, clock: createSystemClock(), log }),
   supervisorPid: () => Promise.reject(new Error('not needed')),
   daemonCommand: ['false'] as const,
 };
@@ -58,9 +58,9 @@ test('a cache is not mounted through a symbolic link in the work directory', asy
   const world = await sharedWorld(t, subject);
   if (!needsLevel(t, world, 2)) return;
   const caches = { '/work/.cache/proc': 'c' };
-  const { key, folder } = await world.makeFolder();
-  await symlink('..', join(folder, 'work', '.cache'));
-  await assert.rejects(world.launchIn(key, folder, ['true'], { ...sandboxed, caches }), {
+  const { key, directory } = await world.makeDirectory();
+  await symlink('..', join(directory, 'work', '.cache'));
+  await assert.rejects(world.launchIn(key, directory, ['true'], { ...sandboxed, caches }), {
     code: 'INVALID_ARGUMENT',
     details: /"\/work\/\.cache" is a file or a symbolic link/,
   });

@@ -39,7 +39,7 @@ async function rig(t: TestContext) {
   const log = { debug: silent, info: silent, warn: silent, error: silent };
   const networks = new OwnNetworks(join(root, 'home'));
   const driver = new ExecDriver({
-    attemptsFolder: root,
+    attemptsDirectory: root,
     clock: createSystemClock(),
     log,
     networks,
@@ -96,7 +96,7 @@ test('a program is reached wherever it listens, and only through its node', opti
   assert.match(await get(ports, first.host, '/'), /unreachable/);
   await world.start();
   for (const { attempt } of served) {
-    assert.equal(await world.driver.adopt(attempt.key, attempt.folder), 'running');
+    assert.equal(await world.driver.adopt(attempt.key, attempt.directory), 'running');
     await world.driver.signal(attempt.key, 'SIGKILL');
     await attempt.exited;
   }

@@ -64,7 +64,7 @@ for fd in 1, 2:
     for (const pid of await copiersOf(world.root)) process.kill(pid, 'SIGKILL');
     // Then the next one is at work.
     assert.equal((await world.run(['echo', 'next'], at)).stdout, 'next\n');
-    await writeFile(join(attempt.folder, 'work', 'go'), '');
+    await writeFile(join(attempt.directory, 'work', 'go'), '');
     assert.equal((await attempt.exited).exitCode, 0);
     const [stdout, stderr] = [await attempt.stdout(), await attempt.stderr()];
     assert.deepEqual([stdout.length, stderr], [3893 + 588_895, 'end\n']);
@@ -80,9 +80,9 @@ for fd in 1, 2:
       await until('it has begun', async () => (await attempt.stdout()) === 'begun\n');
       const helpers = await copiersOf(world.root);
       assert.equal(helpers.length, 1);
-      for (const pid of [await subject.supervisorPid(attempt.folder), ...helpers])
+      for (const pid of [await subject.supervisorPid(attempt.directory), ...helpers])
         process.kill(pid, 'SIGSTOP');
-      await writeFile(join(attempt.folder, 'work', 'go'), '');
+      await writeFile(join(attempt.directory, 'work', 'go'), '');
       assert.equal((await attempt.exited).exitCode, 0);
       assert.equal(await attempt.stdout(), 'begun\nend\n');
     },

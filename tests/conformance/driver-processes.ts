@@ -114,7 +114,7 @@ export function processTests(subject: DriverSubject, level: number): void {
       const seconds = uniqueSeconds();
       const attempt = await world.launch(['sh', '-c', `${familyScript(seconds)} wait`], at);
       await until('the family is there', async () => (await sleepers(seconds)) === 4);
-      process.kill(await subject.supervisorPid(attempt.folder), 'SIGKILL');
+      process.kill(await subject.supervisorPid(attempt.directory), 'SIGKILL');
       const exit = await attempt.exited;
       assert.equal(exit.interrupted, true);
       assert.equal(exit.exitCode, null);
@@ -130,7 +130,7 @@ export function processTests(subject: DriverSubject, level: number): void {
     const script = 'echo ready; read line; echo "$line"; exit 9';
     const attempt = await world.launch(['sh', '-c', script], { ...at, stdin: true });
     await hasWritten(attempt, 'ready\n');
-    const supervisor = await subject.supervisorPid(attempt.folder);
+    const supervisor = await subject.supervisorPid(attempt.directory);
     for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGQUIT', 'SIGPIPE'] as const) {
       process.kill(supervisor, signal);
     }

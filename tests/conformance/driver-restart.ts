@@ -38,13 +38,13 @@ async function makeSuccession(
 }
 
 function launchOf(
-  { key, folder }: Pick<Launch, 'key' | 'folder'>,
+  { key, directory }: Pick<Launch, 'key' | 'directory'>,
   script: string,
   extra: Partial<Launch>,
 ): Launch {
   return {
     key,
-    folder,
+    directory,
     command: ['sh', '-c', script],
     env: { PATH: '/usr/bin:/bin' },
     stdin: false,
@@ -56,7 +56,7 @@ function launchOf(
   };
 }
 
-type Place = Pick<Launch, 'key' | 'folder'>;
+type Place = Pick<Launch, 'key' | 'directory'>;
 
 /** An attempt that outlives its daemon. */
 interface LeftAttempt {
@@ -92,7 +92,7 @@ async function leave(subject: DriverSubject, level: number, all: readonly LeftAt
   const levels = await daemon.heard('ready');
   if (!Array.isArray(levels) || !levels.includes(level)) return null;
   const left = await Promise.all(
-    all.map(async (attempt) => ({ ...attempt, place: await successor.makeFolder() })),
+    all.map(async (attempt) => ({ ...attempt, place: await successor.makeDirectory() })),
   );
   for (const { place, script, more } of left) {
     daemon.tell({ launch: launchOf(place, script, { ...launchAt(level), ...more }) });
@@ -105,30 +105,31 @@ async function leave(subject: DriverSubject, level: number, all: readonly LeftAt
   await successor.start();
   const attempts: LaunchedAttempt[] = [];
   for (const { place } of left) {
-    assert.equal(await successor.driver.adopt(place.key, place.folder), 'running');
-    attempts.push(successor.attempt(place.key, place.folder));
+    assert.equal(await successor.driver.adopt(place.key, place.directory), 'running');
+    attempts.push(successor.attempt(place.key, place.directory));
   }
   return [successor, attempts] as const;
 }
 
-const go = ({ folder }: Place) => writeFile(join(folder, 'work', 'go'), '');
+const go = ({ directory }: Place) => writeFile(join(directory, 'work', 'go'), '');
 const untilGo = 'until [ -e go ]; do sleep 0.1; done';
-const stdoutOf = ({ folder }: Place) => readFile(join(folder, 'stdout'), 'utf8').catch(() => '');
+const stdoutOf = ({ directory }: Place) =>
+  readFile(join(directory, 'stdout'), 'utf8').catch(() => '');
 const hasPrinted = (place: Place) =>
   until('it has printed', async () => (await stdoutOf(place)) !== '');
 const countWith = async (text: string) => (await pidsWith(text)).length;
 
 async function endAlone(place: Place): Promise<void> {
   await go(place);
-  await until('its status is written', () => hasStatus(place.folder));
+  await until('its status is written', () => hasStatus(place.directory));
 }
 
 /** What the death of a daemon does to its attempts, at one level: nothing. */
 export function restartTests(subject: DriverSubject, level: number): void {
   const [lost, fed] = [uniqueSeconds(), uniqueSeconds()];
   const [leased, lone] = [uniqueSeconds(), uniqueSeconds()];
-  const killSupervisor = async ({ folder }: Place) => {
-    process.kill(await subject.supervisorPid(folder), 'SIGKILL');
+  const killSupervisor = async ({ directory }: Place) => {
+    process.kill(await subject.supervisorPid(directory), 'SIGKILL');
   };
   const times = { wentAt: 0, endedBy: 0 };
   const patient = "trap 'echo bye; exit 8' TERM; echo ready; while :; do sleep 0.2; done";
@@ -262,10 +263,10 @@ export function adoptionTests(subject: DriverSubject): void {
     title('an attempt that was never launched is unknown, and can be launched then'),
     async (t) => {
       const world = await sharedWorld(t, subject);
-      const { key, folder } = await world.makeFolder();
-      assert.equal(await world.driver.adopt(key, folder), 'unknown');
+      const { key, directory } = await world.makeDirectory();
+      assert.equal(await world.driver.adopt(key, directory), 'unknown');
       assert.equal(await world.driver.adopt(key, join(world.root, 'missing')), 'unknown');
-      const attempt = await world.launchIn(key, folder, ['echo', 'now']);
+      const attempt = await world.launchIn(key, directory, ['echo', 'now']);
       assert.equal((await attempt.exited).exitCode, 0);
       assert.equal(await attempt.stdout(), 'now\n');
     },
@@ -274,16 +275,16 @@ export function adoptionTests(subject: DriverSubject): void {
   test(title('a stopped driver lets its attempts run, and another takes them up'), async (t) => {
     const world = await makeWorld(t, subject);
     const script = 'until [ -e go ]; do sleep 0.1; done; exit 6';
-    const { key, folder, started } = await world.launch(['sh', '-c', script]);
+    const { key, directory, started } = await world.launch(['sh', '-c', script]);
     await started;
     await world.driver.stop();
     const next = new DriverWorld(world.root, subject.create(world.root));
     t.after(() => next.driver.stop());
     await next.start();
-    assert.equal(await next.driver.adopt(key, folder), 'running');
-    await assert.rejects(next.driver.adopt(key, folder), { code: 'CONFLICT' });
-    await writeFile(join(folder, 'work', 'go'), '');
-    assert.equal((await next.attempt(key, folder).exited).exitCode, 6);
+    assert.equal(await next.driver.adopt(key, directory), 'running');
+    await assert.rejects(next.driver.adopt(key, directory), { code: 'CONFLICT' });
+    await writeFile(join(directory, 'work', 'go'), '');
+    assert.equal((await next.attempt(key, directory).exited).exitCode, 6);
     assert.equal(world.exitsOf(key), 0);
   });
 
@@ -291,7 +292,7 @@ export function adoptionTests(subject: DriverSubject): void {
     title('whenever a daemon is killed, nothing runs twice and nothing is forgotten'),
     async (t) => {
       const { root, daemon, successor } = await makeSuccession(t, subject);
-      const places = await Promise.all(Array.from({ length: 40 }, () => successor.makeFolder()));
+      const places = await Promise.all(Array.from({ length: 40 }, () => successor.makeDirectory()));
       const script = 'echo ran >>ran; sleep 0.1; exit 5';
       for (const place of places) daemon.tell({ launch: launchOf(place, script, {}) });
       const tenth = places[9];
@@ -301,29 +302,29 @@ export function adoptionTests(subject: DriverSubject): void {
       await successor.start();
       const known: string[] = [];
       const unknown: string[] = [];
-      for (const { key, folder } of places) {
-        const found = await successor.driver.adopt(key, folder);
+      for (const { key, directory } of places) {
+        const found = await successor.driver.adopt(key, directory);
         if (found === 'running') {
-          known.push(folder);
-          const exit = await successor.attempt(key, folder).exited;
+          known.push(directory);
+          const exit = await successor.attempt(key, directory).exited;
           assert.deepEqual([exit.exitCode, exit.interrupted], [5, false], JSON.stringify(exit));
         }
-        if (found === 'unknown') unknown.push(folder);
-        assert.equal(await runs(folder), found === 'running' ? 'ran\n' : '');
+        if (found === 'unknown') unknown.push(directory);
+        assert.equal(await runs(directory), found === 'running' ? 'ran\n' : '');
       }
-      for (const folder of unknown) assert.equal(await runs(folder), '');
-      assert.ok(known.includes(tenth.folder), `${known.length} of 40 in ${root}`);
+      for (const directory of unknown) assert.equal(await runs(directory), '');
+      assert.ok(known.includes(tenth.directory), `${known.length} of 40 in ${root}`);
     },
   );
 }
 
 /** What the attempt's runs have each added a line to. */
-async function runs(folder: string): Promise<string> {
-  return readFile(join(folder, 'work', 'ran'), 'utf8').catch(() => '');
+async function runs(directory: string): Promise<string> {
+  return readFile(join(directory, 'work', 'ran'), 'utf8').catch(() => '');
 }
 
-async function hasStatus(folder: string): Promise<boolean> {
-  return (await readFile(join(folder, 'runner', 'status'), 'utf8').catch(() => '')).includes(
+async function hasStatus(directory: string): Promise<boolean> {
+  return (await readFile(join(directory, 'runner', 'status'), 'utf8').catch(() => '')).includes(
     'exit ',
   );
 }

@@ -12,21 +12,21 @@ import type {
   Launch,
 } from '../../src/drivers/ports.ts';
 import { listPids } from '../../src/lib/system/process-table.ts';
-import { patienceMs, until } from '../support/until.ts';
+import { timeoutMs, until } from '../support/until.ts';
 
 /** How the suite makes a driver and reaches behind it. */
 export interface DriverSubject {
   readonly name: string;
-  create(attemptsFolder: string): Driver;
+  create(attemptsDirectory: string): Driver;
   /** Pid of the process that would tell a later daemon how the attempt ended. */
-  supervisorPid(folder: string): Promise<number>;
+  supervisorPid(directory: string): Promise<number>;
   /** Program and arguments of a daemon that does what `driver-daemon.ts` says. */
   readonly daemonCommand: readonly [string, ...string[]];
 }
 
 export interface LaunchedAttempt {
   readonly key: AttemptKey;
-  readonly folder: string;
+  readonly directory: string;
   readonly started: Promise<number>;
   readonly exited: Promise<DriverExit>;
   /** What it has written so far. */
@@ -106,30 +106,30 @@ export class DriverWorld {
   }
 
   /** A new attempt's key and folder, as the worker makes them. */
-  async makeFolder(): Promise<{ key: AttemptKey; folder: string }> {
+  async makeDirectory(): Promise<{ key: AttemptKey; directory: string }> {
     const key = { taskId: randomUUID(), attempt: 1 };
-    const folder = join(this.root, 'active', `${key.taskId}.1`);
+    const directory = join(this.root, 'active', `${key.taskId}.1`);
     await mkdir(join(this.root, 'active'), { recursive: true, mode: 0o711 });
-    await mkdir(join(folder, 'work'), { recursive: true, mode: 0o700 });
-    return { key, folder };
+    await mkdir(join(directory, 'work'), { recursive: true, mode: 0o700 });
+    return { key, directory };
   }
 
   /** Launches a command; the rest of the launch has harmless defaults. */
   async launch(command: readonly string[], extra: Partial<Launch> = {}): Promise<LaunchedAttempt> {
-    const { key, folder } = await this.makeFolder();
-    return this.launchIn(key, folder, command, extra);
+    const { key, directory } = await this.makeDirectory();
+    return this.launchIn(key, directory, command, extra);
   }
 
   async launchIn(
     key: AttemptKey,
-    folder: string,
+    directory: string,
     command: readonly string[],
     extra: Partial<Launch> = {},
   ): Promise<LaunchedAttempt> {
-    const attempt = this.attempt(key, folder);
+    const attempt = this.attempt(key, directory);
     await this.driver.launch({
       key,
-      folder,
+      directory,
       command,
       env: { PATH: '/usr/local/bin:/usr/bin:/bin' },
       stdin: false,
@@ -143,17 +143,17 @@ export class DriverWorld {
   }
 
   /** An attempt to be heard of, launched or adopted. */
-  attempt(key: AttemptKey, folder: string): LaunchedAttempt {
+  attempt(key: AttemptKey, directory: string): LaunchedAttempt {
     this.#launched.push(key);
     const { started, exited } = this.#watch(key);
-    const name = `${key.taskId} in ${folder}`;
+    const name = `${key.taskId} in ${directory}`;
     return {
       key,
-      folder,
+      directory,
       started: inTime(started.promise, `start of ${name}`),
       exited: inTime(exited.promise, `end of ${name}`),
-      stdout: () => readFile(join(folder, 'stdout'), 'utf8'),
-      stderr: () => readFile(join(folder, 'stderr'), 'utf8'),
+      stdout: () => readFile(join(directory, 'stdout'), 'utf8'),
+      stderr: () => readFile(join(directory, 'stderr'), 'utf8'),
     };
   }
 
@@ -244,7 +244,7 @@ export function needsLevel(t: TestContext, world: DriverWorld, level: number): b
 
 function inTime<Value>(promise: Promise<Value>, what: string): Promise<Value> {
   const late = Promise.withResolvers<never>();
-  const timer = setTimeout(() => late.reject(new Error(`no ${what} in time`)), patienceMs);
+  const timer = setTimeout(() => late.reject(new Error(`no ${what} in time`)), timeoutMs);
   timer.unref();
   const waited = Promise.race([promise, late.promise]).finally(() => clearTimeout(timer));
   // Who does not wait for it does not mind.

@@ -345,8 +345,8 @@ test('no question and no answer is lost while a node changes its link', async ()
     }
   };
   await Promise.all([
-    keepAsking(() => queue.links.ask(node.nodeId, 'volume_deleted', { name: 'data' })),
-    keepAsking(() => link.ask('renew', renewal)),
+    keepAsking(() => queue.links.request(node.nodeId, 'volume_deleted', { name: 'data' })),
+    keepAsking(() => link.request('renew', renewal)),
     change(),
   ]);
 });

@@ -13,7 +13,7 @@ import { decodeLine } from '../../src/platform/link/model/line-codec.ts';
 
 const clock = createSystemClock();
 const files = new KernelFiles();
-const probe = new HostProbe({ folder: tmpdir(), clock, env: process.env, files });
+const probe = new HostProbe({ directory: tmpdir(), clock, env: process.env, files });
 const gpus = new MachineGpus({ files, clock, intervalMs: 1000 });
 
 before(() => Promise.all([probe.start(), gpus.start()]));

@@ -137,7 +137,7 @@ test('what is typed faster than it is read is neither lost nor in the way of the
 
 test('a program that is not there is said so', async (t) => {
   const pty = await ptys.open(
-    { argv: ['/no/such/program'], env: {}, folder: '/' },
+    { argv: ['/no/such/program'], env: {}, directory: '/' },
     { columns: 80, rows: 24 },
   );
   t.after(() => pty.close());
@@ -146,7 +146,7 @@ test('a program that is not there is said so', async (t) => {
 });
 
 test('a terminal that cannot be opened is an error that says why, and leaves nothing', async () => {
-  const command = { argv: ['/bin/sh'] as const, env: {}, folder: '/no/such/folder' };
+  const command = { argv: ['/bin/sh'] as const, env: {}, directory: '/no/such/folder' };
   await assert.rejects(ptys.open(command, { columns: 80, rows: 24 }), {
     code: 'UNAVAILABLE',
     details: /ENOENT/,

@@ -4,7 +4,7 @@ import type { TestContext } from 'node:test';
 import { HelperPtys } from '../../src/drivers/pty/helper-pty.ts';
 import type { Pty, PtyExit, TerminalCommand, TerminalSize } from '../../src/drivers/pty/ports.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
-import { patienceMs } from '../support/until.ts';
+import { timeoutMs } from '../support/until.ts';
 
 /** A terminal as a person at it sees it. */
 export class Screen {
@@ -51,7 +51,7 @@ export class Screen {
     const timer = setTimeout(
       () =>
         late.reject(new Error(`not seen: ${pattern} in ${JSON.stringify(this.text.slice(-2000))}`)),
-      patienceMs,
+      timeoutMs,
     );
     try {
       for (;;) {
@@ -77,7 +77,7 @@ export async function openScreen(
     {
       argv: ['/bin/bash', '--norc', '-i'],
       env: { PATH: '/usr/local/bin:/usr/bin:/bin', TERM: 'dumb', PS1: '$ ' },
-      folder: '/',
+      directory: '/',
       ...command,
     },
     size,

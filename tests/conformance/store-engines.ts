@@ -31,10 +31,10 @@ const sqlite: StoreEngine = {
   name: 'sqlite',
   hasBackup: true,
   create: async () => {
-    const folder = await mkdtemp(join(tmpdir(), 'store-sqlite-'));
+    const directory = await mkdtemp(join(tmpdir(), 'store-sqlite-'));
     return {
-      store: createSqliteStore({ path: join(folder, 'muster.db') }),
-      remove: () => rm(folder, { recursive: true }),
+      store: createSqliteStore({ path: join(directory, 'muster.db') }),
+      remove: () => rm(directory, { recursive: true }),
     };
   },
 };

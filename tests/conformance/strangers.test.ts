@@ -7,28 +7,28 @@ import { testCluster } from '../../src/daemon/testing/cluster.ts';
 import { limits } from '../../src/lib/limits.ts';
 import { TcpStreams } from '../../src/lib/net/tcp-streams.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
-import { doorTiming } from '../../src/platform/http/server.ts';
+import { serverTiming } from '../../src/platform/http/server.ts';
 import { TlsListener } from '../../src/platform/link/tls/listener.ts';
 import { createThrowawayAuthority } from '../support/throwaway-authority.ts';
 import { until } from '../support/until.ts';
 
 /** Every port of a node, and strangers who know nothing but its number. */
 
-interface OpenDoor {
+interface OpenServer {
   readonly port: number;
   /** Somebody with better manners gets what they came for. */
   serves(from: string): Promise<void>;
   stop(): Promise<void>;
 }
 
-interface TestedDoor {
-  /** @param patienceMs how long strangers may stay */
-  open(patienceMs: number): Promise<OpenDoor>;
+interface TestedServer {
+  /** @param timeoutMs how long strangers may stay */
+  open(timeoutMs: number): Promise<OpenServer>;
   readonly connectionsMax: number;
 }
 
 const long = 600_000;
-const doors: Readonly<Record<string, TestedDoor>> = {
+const servers: Readonly<Record<string, TestedServer>> = {
   link: { open: openLink, connectionsMax: limits.linkHandshakesMax },
   https: { open: openHttps, connectionsMax: limits.httpConnectionsMax },
   gossip: { open: openGossip, connectionsMax: limits.gossipStreamsMax },
@@ -47,7 +47,7 @@ async function stranger(port: number, from = '127.0.0.1'): Promise<Socket> {
   return socket;
 }
 
-for (const [name, { open, connectionsMax }] of Object.entries(doors)) {
+for (const [name, { open, connectionsMax }] of Object.entries(servers)) {
   describe(`the port for ${name}`, () => {
     test('cuts off who says nothing', async () => {
       const door = await open(100);
@@ -76,7 +76,7 @@ for (const [name, { open, connectionsMax }] of Object.entries(doors)) {
   });
 }
 
-async function openLink(patienceMs: number): Promise<OpenDoor> {
+async function openLink(timeoutMs: number): Promise<OpenServer> {
   const authority = await createThrowawayAuthority();
   const { credentials } = await authority.certify('controller');
   const member = await authority.certify('member');
@@ -84,7 +84,7 @@ async function openLink(patienceMs: number): Promise<OpenDoor> {
     host: '127.0.0.1',
     port: 0,
     clock: createSystemClock(),
-    handshakeMs: patienceMs,
+    handshakeMs: timeoutMs,
     credentials: () => credentials,
     isAllowed: ({ nodeId }) => nodeId === member.nodeId,
     refused: () => {},
@@ -104,8 +104,8 @@ async function openLink(patienceMs: number): Promise<OpenDoor> {
   };
 }
 
-async function openHttps(patienceMs: number): Promise<OpenDoor> {
-  const timing = { ...doorTiming, headMs: patienceMs, idleMs: patienceMs };
+async function openHttps(timeoutMs: number): Promise<OpenServer> {
+  const timing = { ...serverTiming, headMs: timeoutMs, idleMs: timeoutMs };
   const { door, stop } = await testCluster({ timing });
   return {
     port: door.port,
@@ -119,8 +119,8 @@ async function openHttps(patienceMs: number): Promise<OpenDoor> {
   };
 }
 
-async function openGossip(patienceMs: number): Promise<OpenDoor> {
-  const streams = new TcpStreams({ host: '127.0.0.1', port: 0 }, patienceMs);
+async function openGossip(timeoutMs: number): Promise<OpenServer> {
+  const streams = new TcpStreams({ host: '127.0.0.1', port: 0 }, timeoutMs);
   await streams.start((stream) => ({
     data: (bytes) => stream.write(bytes, true),
     closed: () => {},

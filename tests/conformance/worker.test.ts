@@ -9,10 +9,10 @@ import { ExecDriver } from '../../src/drivers/process/exec-driver.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { createSystemRandom } from '../../src/lib/system/random.ts';
 import type { RegionFiles } from '../../src/memory/ports.ts';
-import type { DataOf, Draft } from '../../src/platform/link/model/messages.ts';
-import { FileAttemptFolders } from '../../src/tasks/files/attempt-directories.ts';
+import type { DataOf, OutgoingMessage } from '../../src/platform/link/model/messages.ts';
+import { FileAttemptDirectories } from '../../src/tasks/files/attempt-directories.ts';
 import type { TaskSpec } from '../../src/tasks/model/spec.ts';
-import { Worker, type WorkerParts } from '../../src/tasks/node/worker.ts';
+import { Worker, type WorkerDeps } from '../../src/tasks/node/worker.ts';
 import { makeImage, needsBusybox } from '../support/images.ts';
 import { createSmallDisk, whyNoSmallDisks } from '../support/small-disk.ts';
 import { startRegistry } from '../support/test-registry.ts';
@@ -33,7 +33,7 @@ class Rig {
   store: RegionFiles['store'] = async () => {};
   /** How often it has told that it cannot write. */
   fullCount = 0;
-  readonly #sent: Draft[] = [];
+  readonly #sent: OutgoingMessage[] = [];
 
   /** @param clockErrorMs how far the wall clock is ahead of the true time */
   constructor(root: string, clockErrorMs = 0) {
@@ -42,22 +42,22 @@ class Rig {
     const clock = { ...real, wallNow: () => real.wallNow() + clockErrorMs };
     const silent = () => undefined;
     const log = { debug: silent, info: silent, warn: silent, error: silent };
-    const driver = new ExecDriver({ attemptsFolder: root, clock, log });
+    const driver = new ExecDriver({ attemptsDirectory: root, clock, log });
     const signal = driver.signal.bind(driver);
     driver.signal = async (...given) => (this.isUnkillable ? undefined : signal(...given));
     this.worker = new Worker({
       driver,
-      folders: new FileAttemptFolders({ root, clock }),
+      directories: new FileAttemptDirectories({ root, clock }),
       gpus: { access: () => ({ devices: [], env: {} }) },
       ports: new LoopbackPorts(createSystemRandom(), new OwnNetworks(root)),
       // No task here has files at a controller.
-      files: {} as WorkerParts['files'],
+      files: {} as WorkerDeps['files'],
       clock,
       log,
       nodeName: () => 'test',
       baseEnv: { PATH: '/usr/local/bin:/usr/bin:/bin' },
       secretsOf: async () => ({}),
-      sharedFolder: async (path) => path,
+      sharedDirectory: async (path) => path,
       regionFiles: async () => ({
         fetch: async () => {},
         store: (...asked) => this.store(...asked),
@@ -275,7 +275,7 @@ describe('a worker', () => {
     skip: whyNoSmallDisks,
   }, async (t) => {
     const disk = createSmallDisk(16);
-    const rig = new Rig(disk.folder);
+    const rig = new Rig(disk.directory);
     t.after(async () => {
       await rig.worker.stop();
       disk.remove();
@@ -362,32 +362,32 @@ const assignment = (taskId: string) =>
   JSON.stringify({ taskId, attempt: 1, spec: { command: ['true'] }, leaseMs: 30_000 });
 
 /** What a failing disk or a power cut may leave of an attempt. */
-const damages: readonly ((folder: string, taskId: string) => Promise<unknown>)[] = [
+const damages: readonly ((directory: string, taskId: string) => Promise<unknown>)[] = [
   async () => undefined,
-  (folder) => writeFile(join(folder, 'assignment.json'), ''),
-  (folder) => writeFile(join(folder, 'assignment.json'), 'null'),
-  (folder, taskId) => writeFile(join(folder, 'assignment.json'), assignment(taskId)),
-  async (folder, taskId) => {
-    await writeFile(join(folder, 'assignment.json'), assignment(taskId));
-    await mkdir(join(folder, 'runner'));
-    await writeFile(join(folder, 'runner', 'claim'), '');
-    await utimes(join(folder, 'runner', 'claim'), 1, 1);
+  (directory) => writeFile(join(directory, 'assignment.json'), ''),
+  (directory) => writeFile(join(directory, 'assignment.json'), 'null'),
+  (directory, taskId) => writeFile(join(directory, 'assignment.json'), assignment(taskId)),
+  async (directory, taskId) => {
+    await writeFile(join(directory, 'assignment.json'), assignment(taskId));
+    await mkdir(join(directory, 'runner'));
+    await writeFile(join(directory, 'runner', 'claim'), '');
+    await utimes(join(directory, 'runner', 'claim'), 1, 1);
   },
-  async (folder, taskId) => {
-    await writeFile(join(folder, 'assignment.json'), assignment(taskId));
-    await writeFile(join(folder, 'runner'), 'a file');
-    await mkdir(join(folder, 'stdout', 'deep'), { recursive: true });
+  async (directory, taskId) => {
+    await writeFile(join(directory, 'assignment.json'), assignment(taskId));
+    await writeFile(join(directory, 'runner'), 'a file');
+    await mkdir(join(directory, 'stdout', 'deep'), { recursive: true });
   },
-  async (folder, taskId) => {
-    await writeFile(join(folder, 'assignment.json'), assignment(taskId));
-    await writeFile(join(folder, 'pauses.json'), '{"totalMs":');
-    await mkdir(join(folder, 'start'));
-    await mkdir(join(folder, 'runner', 'claim'), { recursive: true });
+  async (directory, taskId) => {
+    await writeFile(join(directory, 'assignment.json'), assignment(taskId));
+    await writeFile(join(directory, 'pauses.json'), '{"totalMs":');
+    await mkdir(join(directory, 'start'));
+    await mkdir(join(directory, 'runner', 'claim'), { recursive: true });
   },
 ];
 
 async function makeDamaged(root: string, taskId: string, index: number): Promise<void> {
-  const folder = join(root, 'active', `${taskId}.1`);
-  await mkdir(join(folder, 'work'), { recursive: true });
-  await damages[index % damages.length]?.(folder, taskId);
+  const directory = join(root, 'active', `${taskId}.1`);
+  await mkdir(join(directory, 'work'), { recursive: true });
+  await damages[index % damages.length]?.(directory, taskId);
 }

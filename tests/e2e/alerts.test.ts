@@ -31,9 +31,9 @@ describe('alerts and the logs of daemons', () => {
 
   useTestBed(async (made) => {
     bed = made;
-    const folder = await bed.sharedFolder('told');
-    posted = join(folder, 'posted');
-    piped = join(folder, 'piped');
+    const directory = await bed.sharedDirectory('told');
+    posted = join(directory, 'posted');
+    piped = join(directory, 'piped');
     // The setting is read when the node starts.
     const toml = [
       '[alerts]',
@@ -41,12 +41,12 @@ describe('alerts and the logs of daemons', () => {
       `command = ["/bin/sh", "-c", "cat >> \\"$1\\"", "sh", "${piped}"]`,
       '',
     ];
-    const config = join(bed.folder, 'muster.toml');
+    const config = join(bed.directory, 'muster.toml');
     await writeFile(config, toml.join('\n'));
     controller = await bed.node('controller');
     await controller.up({ args: ['--config', config] });
     worker = await bed.node('worker');
-    const { code } = await (await controller.client()).ask('POST /join/codes', {
+    const { code } = await (await controller.client()).request('POST /join/codes', {
       local_role: 'operator',
     });
     await worker.up({ join: code });
@@ -70,8 +70,8 @@ describe('alerts and the logs of daemons', () => {
   const untilTold = () =>
     until('both are told', async () => {
       const client = await controller.client();
-      const channels = await client.ask('GET /alerts/channels');
-      const { firing } = (await client.ask('GET /status')).alerts;
+      const channels = await client.request('GET /alerts/channels');
+      const { firing } = (await client.request('GET /status')).alerts;
       return firing > 0 && channels.every(({ state, waiting }) => state === 'ok' && waiting === 0);
     });
   const fired = 'node_offline worker firing';
@@ -83,7 +83,7 @@ describe('alerts and the logs of daemons', () => {
     await untilTold();
     assert.deepEqual([told(posted), told(piped)], [[fired], [fired]]);
     await controller.kill();
-    await controller.up({ args: ['--config', join(bed.folder, 'muster.toml')] });
+    await controller.up({ args: ['--config', join(bed.directory, 'muster.toml')] });
     assert.match(await controller.expect('alerts'), /firing +node_offline +worker/);
     await worker.up();
     await until('its end is told', () => told(posted).includes(over) && told(piped).includes(over));
@@ -124,7 +124,7 @@ describe('alerts and the logs of daemons', () => {
       '-q',
     );
     assert.match(await controller.expect('alerts', 'unsilence', silence.trim()), /worker/);
-    const config = join(bed.folder, 'muster.toml');
+    const config = join(bed.directory, 'muster.toml');
     const shown = await controller.expect('config', 'show', '--config', config);
     assert.match(shown, /alerts\.webhook/);
     assert.doesNotMatch(shown, /9099\/hook/);

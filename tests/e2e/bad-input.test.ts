@@ -34,7 +34,7 @@ describe('a node among strangers and hostile members', () => {
     key = (
       await controller
         .client()
-        .then((client) => client.ask('POST /keys', { name: 'attacker', role: 'operator' }))
+        .then((client) => client.request('POST /keys', { name: 'attacker', role: 'operator' }))
     ).key;
     member = await credentialsOf(worker);
     outcast = await credentialsOf(removed);
@@ -211,10 +211,10 @@ describe('a node among strangers and hostile members', () => {
 
 describe('the command line with hostile words', () => {
   let node: MusterNode;
-  let folder: string;
+  let directory: string;
 
   useTestBed(async (bed) => {
-    folder = bed.folder;
+    directory = bed.directory;
     [node] = await bed.cluster(['node']);
   });
 
@@ -245,7 +245,7 @@ describe('the command line with hostile words', () => {
   });
 
   test('passes shell metacharacters on as they are', async () => {
-    const trap = join(folder, 'trap');
+    const trap = join(directory, 'trap');
     const words = ['$(touch trap)', '`id`', '; exit 3', '"\'\\', '--help', '*', 'ü\n\t'];
     const name = `$(touch ${trap}); 'x' "y" \\`;
     const args = ['--name', name, '--env', `A=$(touch ${trap})`, '--', 'printf', '%s|', ...words];

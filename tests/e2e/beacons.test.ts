@@ -11,7 +11,8 @@ import type { Machine } from './support/machine.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { type TestBed, useTestBed } from './support/test-bed.ts';
 
-const network = (node: MusterNode) => node.client().then((client) => client.ask('GET /network'));
+const network = (node: MusterNode) =>
+  node.client().then((client) => client.request('GET /network'));
 const nodeHeard = async (by: MusterNode, name: string) =>
   (await network(by)).nodes.find((node) => node.name === name);
 const untilHeard = (by: MusterNode, name: string) =>

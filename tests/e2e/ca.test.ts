@@ -11,12 +11,12 @@ import { Witness } from './support/witness.ts';
 
 describe('replacing the CA of a running cluster', () => {
   let bed: TestBed;
-  let folder: string;
+  let directory: string;
   let controller: MusterNode;
   let worker: MusterNode;
   let away: MusterNode;
 
-  const ca = async () => await (await controller.client()).ask('GET /ca');
+  const ca = async () => await (await controller.client()).request('GET /ca');
   const untilCa = async (what: string, isSo: (ca: CaView) => boolean) => {
     let last: CaView | undefined;
     try {
@@ -38,14 +38,14 @@ describe('replacing the CA of a running cluster', () => {
 
   useTestBed(async (made) => {
     bed = made;
-    folder = await bed.sharedFolder('traces');
+    directory = await bed.sharedDirectory('traces');
     [controller, worker, away] = await bed.cluster(['controller', 'worker', 'away']);
   });
 
   test('nothing stops, nobody is locked out, and an old API key goes on working', async () => {
     const key = await newKey('old');
     const { fingerprint } = await ca();
-    const witness = new Witness(folder, 'through');
+    const witness = new Witness(directory, 'through');
     const flags = ['--isolation', 'limits', '--cpus', '0.1', '--on', worker.name];
     const id = await controller.submit(flags, ...witness.command);
     await until('it runs', () => witness.trace(1) !== undefined);
@@ -65,7 +65,7 @@ describe('replacing the CA of a running cluster', () => {
 
     await away.up();
     await untilCa('the last has moved on', ({ nodes_behind: behind }) => behind.length === 0);
-    const backup = join(controller.machine.folder, 'backup');
+    const backup = join(controller.machine.directory, 'backup');
     await controller.expect('backup', backup);
     await controller.expect('ca', 'retire', '--yes');
     assert.equal((await ca()).phase, 'settled');
@@ -105,7 +105,7 @@ describe('replacing the CA of a running cluster', () => {
     await controller.expect('nodes', 'remove', away.name, '--yes');
     await away.expect('leave', '--force');
     await until('it has left', () => !away.isRunning);
-    await away.up({ join: (await (await controller.client()).ask('POST /join/codes')).code });
+    await away.up({ join: (await (await controller.client()).request('POST /join/codes')).code });
     await untilOnline(controller, 3);
     assert.deepEqual((await ca()).nodes_behind, []);
   });

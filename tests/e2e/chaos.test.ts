@@ -27,7 +27,7 @@ const longCutMs = 33_000;
 describe(`${taskCount} tasks on three nodes while daemons, supervisors and links die`, () => {
   let bed: TestBed;
   let controller: MusterNode;
-  let folder: string;
+  let directory: string;
   /** Number of the task, by the id that was acknowledged. */
   const acknowledged = new Map<string, number>();
   /** Tasks whose stdin was stored as a whole. */
@@ -36,12 +36,12 @@ describe(`${taskCount} tasks on three nodes while daemons, supervisors and links
 
   useTestBed(async (made) => {
     bed = made;
-    folder = await bed.sharedFolder('begun');
+    directory = await bed.sharedDirectory('begun');
   });
 
   /** Submits until it is acknowledged: an answer that got lost leaves tasks nobody knows the ids of. */
   const submit = async (numbers: readonly number[]): Promise<void> => {
-    const chores = numbers.map((number) => choreOf(number, folder));
+    const chores = numbers.map((number) => choreOf(number, directory));
     const specs = chores.map(({ spec }) => spec);
     const ids = await until('a batch is acknowledged', async () =>
       (await controller.client()).submitTasks(specs),
@@ -72,9 +72,9 @@ describe(`${taskCount} tasks on three nodes while daemons, supervisors and links
   const cancelUnfed = async (client: MusterClient): Promise<void> => {
     for (const { id } of await client.all('GET /tasks')) {
       if (acknowledged.has(id)) continue;
-      const { state, spec } = await client.ask('GET /tasks/:id', { id });
+      const { state, spec } = await client.request('GET /tasks/:id', { id });
       if (spec?.stdin !== 'stream' || isTerminal(state)) continue;
-      await client.ask('POST /tasks/:id/cancel', { id });
+      await client.request('POST /tasks/:id/cancel', { id });
     }
   };
 
@@ -86,7 +86,7 @@ describe(`${taskCount} tasks on three nodes while daemons, supervisors and links
     for (let left = Number.POSITIVE_INFINITY; left > 0; ) {
       const before = left;
       left = await until('another task has ended', async () => {
-        const { tasks } = await client.ask('GET /status');
+        const { tasks } = await client.request('GET /status');
         const now = tasks.pending + tasks.queued + tasks.assigned + tasks.running;
         if (now >= before) throw new Error(await describeUnfinished(client));
         return now;
@@ -96,7 +96,7 @@ describe(`${taskCount} tasks on three nodes while daemons, supervisors and links
   };
 
   test(`every submission is acknowledged in the end, whatever dies (MUSTER_TEST_SEED=${seed})`, async (t) => {
-    const storeDisk = join(bed.folder, 'store');
+    const storeDisk = join(bed.directory, 'store');
     const [first, left, right] = await bed.cluster(['controller', 'left', 'right'], {}, (node) =>
       keepStoreOn(node, storeDisk),
     );
@@ -141,7 +141,7 @@ describe(`${taskCount} tasks on three nodes while daemons, supervisors and links
     const problems: unknown[] = [];
     const replaced: string[] = [];
     for (const id of acknowledged.keys()) {
-      const task = await client.ask('GET /tasks/:id', { id });
+      const task = await client.request('GET /tasks/:id', { id });
       for (const { state, reason } of task.attempts?.slice(0, -1) ?? []) {
         replaced.push(`${state}: ${reason}`);
       }
@@ -156,7 +156,7 @@ describe(`${taskCount} tasks on three nodes while daemons, supervisors and links
 
   /** One task: its end, its attempts, what it printed and made. */
   const check = async (task: TaskView): Promise<void> => {
-    const chore = choreOf(acknowledged.get(task.id) ?? Number.NaN, folder);
+    const chore = choreOf(acknowledged.get(task.id) ?? Number.NaN, directory);
     const about = `${task.id} ${task.name} ${JSON.stringify(task.attempts)}`;
     const wasCut = task.state === 'cancelled' && /its stdin was cut off/.test(task.reason ?? '');
     if (chore.stdin !== null && !fed.has(task.id) && wasCut) return;
@@ -178,10 +178,10 @@ describe(`${taskCount} tasks on three nodes while daemons, supervisors and links
   };
 
   test('no attempt was begun twice', () => {
-    const begun = readdirSync(folder);
+    const begun = readdirSync(directory);
     assert.ok(begun.length >= taskCount / 4);
     // One that was killed on its way to its first line has none.
-    const twice = begun.filter((name) => statSync(join(folder, name)).size > 1);
+    const twice = begun.filter((name) => statSync(join(directory, name)).size > 1);
     assert.deepEqual(twice, []);
   });
 

@@ -195,11 +195,11 @@ describe('programs that use the cluster', () => {
   useTestBed(async (bed) => {
     first = await bed.node('first');
     const gpus = await FakeGpus.plugIn(first.machine);
-    cudaFails = await buildCudaStandIn(first.machine.folder);
-    const driver = { PATH: gpus.path, LD_LIBRARY_PATH: first.machine.folder };
+    cudaFails = await buildCudaStandIn(first.machine.directory);
+    const driver = { PATH: gpus.path, LD_LIBRARY_PATH: first.machine.directory };
     await first.up({ env: { ...lend.env, ...driver } });
     nas = await bed.node('nas');
-    const { code } = await (await first.client()).ask('POST /join/codes', {
+    const { code } = await (await first.client()).request('POST /join/codes', {
       local_role: 'operator',
     });
     await nas.up({ ...lend, join: code });
@@ -252,7 +252,7 @@ with muster.connect() as c:
     const page = await readFile(join(clients, '../docs/clients.md'), 'utf8');
     const program = [...page.matchAll(/```ts\n(.*?)```/gs)].map(([, text]) => text).join('');
     const said = [...program.matchAll(/console\.log\(.*\); \/\/ (.*)|^.*\)\); \/\/ (.*)/gm)];
-    const path = join(nas.machine.folder, 'tour.ts');
+    const path = join(nas.machine.directory, 'tour.ts');
     const library = join(clients, '../src/client/client.ts');
     await writeFile(path, program.replace("'musterd'", JSON.stringify(library)));
     const env = { MUSTER_HOME: nas.home };
@@ -274,7 +274,7 @@ with muster.connect() as c:
 
   test('in Python: functions with classes of the program, whatever is in these', async () => {
     const env = { PYTHONPATH: python, MUSTER_HOME: nas.home };
-    const program = join(nas.machine.folder, 'classes.py');
+    const program = join(nas.machine.directory, 'classes.py');
     await writeFile(program, classes);
     const { stdout, stderr } = await nas.machine.execute('python3', ['-B', program], { env });
     assert.equal(stdout, '2 2 4 20 Pair(x=1, y=5) 1z 3 12586269025\n', stderr);
@@ -282,7 +282,7 @@ with muster.connect() as c:
   });
 
   test('in TypeScript: what cannot be sent says so, and the next call works', async () => {
-    const path = join(nas.machine.folder, 'unsendable.ts');
+    const path = join(nas.machine.directory, 'unsendable.ts');
     const library = JSON.stringify(join(clients, '../src/client/client.ts'));
     await writeFile(path, `import { connect } from ${library};\n${unsendable}`);
     const env = { MUSTER_HOME: nas.home };
@@ -299,13 +299,13 @@ with muster.connect() as c:
     if ((await nas.machine.execute('go', ['version'])).exitCode !== 0) return t.skip('needs go');
     const env = { ...goEnvironment, MUSTER_HOME: nas.home };
     const script = 'cd "$0" && go run ./examples/tour';
-    const folder = join(clients, 'go');
-    const { stdout, stderr } = await nas.machine.execute('sh', ['-c', script, folder], { env });
+    const directory = join(clients, 'go');
+    const { stdout, stderr } = await nas.machine.execute('sh', ['-c', script, directory], { env });
     assert.equal(stdout, `${tourInGo}\n`, stderr);
   });
 
   test('in C, with nothing but a header', async () => {
-    const program = join(nas.machine.folder, 'tour');
+    const program = join(nas.machine.directory, 'tour');
     const flags = ['-D_GNU_SOURCE', '-Wall', '-Wextra', '-Werror', '-o', program];
     await nas.machine.expect('gcc', ...flags, join(clients, 'c/examples/tour.c'));
     const key = await first.expect('keys', 'create', '--role', 'submitter', '--name', 'c', '-q');
@@ -324,14 +324,14 @@ with muster.connect() as c:
 
   test('a memory server that cuts connections, hangs, or dies and comes back is no end of any client', async () => {
     const key = await first.expect('keys', 'create', '--role', 'submitter', '--name', 'all', '-q');
-    const folder = join(import.meta.dirname, 'clients');
-    const inC = join(nas.machine.folder, 'calls');
+    const directory = join(import.meta.dirname, 'clients');
+    const inC = join(nas.machine.directory, 'calls');
     const flags = ['-D_GNU_SOURCE', '-Wall', '-Wextra', '-Werror', '-o', inC];
-    await nas.machine.expect('gcc', ...flags, join(folder, 'calls.c'));
+    await nas.machine.expect('gcc', ...flags, join(directory, 'calls.c'));
     const start = (node: MusterNode, program: string, args: readonly string[], env = {}) =>
       new Calls(
         node.machine.start(program, args, {
-          cwd: folder,
+          cwd: directory,
           stdin: '',
           keepStdinOpen: true,
           env: { MUSTER_HOME: node.home, ...env },

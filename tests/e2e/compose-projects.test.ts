@@ -11,16 +11,16 @@ const withVolume = (volume: string) => ({ ...idle, volumes: [`${volume}:/data`] 
 
 describe('Compose projects', () => {
   let controller: MusterNode;
-  let folder: string;
+  let directory: string;
 
   useTestBed(async (bed) => {
-    folder = bed.folder;
+    directory = bed.directory;
     [controller] = await bed.cluster(['controller']);
   });
 
-  async function deploy(directory: string, file: object, ...flags: string[]) {
-    const path = join(folder, directory, 'compose.yaml');
-    await mkdir(join(folder, directory), { recursive: true });
+  async function deploy(name: string, file: object, ...flags: string[]) {
+    const path = join(directory, name, 'compose.yaml');
+    await mkdir(join(directory, name), { recursive: true });
     await writeFile(path, JSON.stringify(file));
     return await controller.muster(['deploy', '-f', path, ...flags]);
   }
@@ -80,7 +80,7 @@ describe('Compose projects', () => {
     // This is the request that `muster deploy -f` sent before projects were recorded.
     const client = await controller.client();
     const spec = { ...idle, env: {}, volumes: { old: '/data' } };
-    await client.ask('POST /services', { name: 'old', spec });
+    await client.request('POST /services', { name: 'old', spec });
     await controller.expect('services', 'start', 'old');
     const old = withVolume('old');
     const changed = { services: { old: { ...old, environment: ['A=1'] } } };

@@ -23,18 +23,18 @@ secrets: { page: { file: page.txt } }
 
 describe('a Compose file', () => {
   let controller: MusterNode;
-  let folder: string;
+  let directory: string;
 
   useTestBed(async (bed) => {
-    folder = bed.folder;
+    directory = bed.directory;
     [controller] = await bed.cluster(['controller']);
-    await writeFile(join(folder, 'compose.yaml'), compose);
-    await writeFile(join(folder, '.env'), 'GREETING=hello\n');
-    await writeFile(join(folder, 'page.txt'), 'a page');
+    await writeFile(join(directory, 'compose.yaml'), compose);
+    await writeFile(join(directory, '.env'), 'GREETING=hello\n');
+    await writeFile(join(directory, 'page.txt'), 'a page');
   });
 
   test('becomes services, each after those that it needs', async () => {
-    const path = join(folder, 'compose.yaml');
+    const path = join(directory, 'compose.yaml');
     const services = await controller.json<ServiceView[]>('deploy', '-f', path);
     const states = services.map(({ name, state, ready }) => [name, state, ready]);
     assert.deepEqual(states, [
@@ -47,7 +47,7 @@ describe('a Compose file', () => {
   });
 
   test('with a line that cannot be done changes nothing', async () => {
-    const path = join(folder, 'wrong.yaml');
+    const path = join(directory, 'wrong.yaml');
     await writeFile(path, `${compose}configs: {}\nmodels: {}\n`);
     const { exitCode, stderr } = await controller.muster(['deploy', '--file', path]);
     assert.equal(exitCode, 2);

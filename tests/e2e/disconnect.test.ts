@@ -40,8 +40,8 @@ describe('when machines are cut off', () => {
     return found;
   };
   /** It can run on that node and on the controller, which takes nothing before the cut. */
-  const start = async (folder: string, node: string, policy: Policy) => {
-    const witness = new Witness(folder, `${node}-${policy}`);
+  const start = async (directory: string, node: string, policy: Policy) => {
+    const witness = new Witness(directory, `${node}-${policy}`);
     const flags = ['--isolation', 'limits', '--cpus', '0.05', '--on-disconnect', policy];
     const id = await controller.submit([...flags, '--tag', node], ...witness.command);
     await until(`${node} runs it`, () => witness.trace(1) !== undefined);
@@ -62,23 +62,23 @@ describe('when machines are cut off', () => {
   });
 
   useTestBed(async (bed) => {
-    const folder = await bed.sharedFolder('traces');
+    const directory = await bed.sharedDirectory('traces');
     [controller] = await bed.cluster(['controller'], {
       env: { MUSTER_WORKER_TAGS: 'cut,mute,deaf' },
     });
     await controller.expect('nodes', 'drain', 'controller');
     const [cut, mute, deaf] = await Promise.all(
       ['cut', 'mute', 'deaf'].map(async (name) => {
-        const { code } = await (await controller.client()).ask('POST /join/codes');
+        const { code } = await (await controller.client()).request('POST /join/codes');
         const node = await bed.node(name);
         await node.up({ join: code, env: { MUSTER_WORKER_TAGS: name } });
-        await start(folder, name, 'reschedule');
-        await start(folder, name, 'exclusive');
+        await start(directory, name, 'reschedule');
+        await start(directory, name, 'exclusive');
         return node;
       }),
     );
     assert.ok(cut && mute && deaf);
-    await start(folder, 'cut', 'wait');
+    await start(directory, 'cut', 'wait');
     await controller.expect('nodes', 'undrain', 'controller');
     heal = async () => {
       await bed.lan.heal(cut.machine);

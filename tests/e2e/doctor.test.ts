@@ -36,7 +36,7 @@ function finding({ findings }: DoctorReport, check: string): Finding {
 const untilAllHeard = async (nodes: readonly MusterNode[]) => {
   for (const node of nodes) {
     await until(`${node.name} hears the others`, async () => {
-      const heard = (await (await node.client()).ask('GET /network')).nodes;
+      const heard = (await (await node.client()).request('GET /network')).nodes;
       const byMulticast = heard.filter(({ channel }) => channel === 'multicast');
       return byMulticast.length === nodes.length - 1;
     });

@@ -15,7 +15,7 @@ const hasEnded = ({ ended_at }: TaskView) => ended_at !== null;
 
 describe('when something dies', () => {
   let bed: TestBed;
-  let folder: string;
+  let directory: string;
   let controller: MusterNode;
   let worker: MusterNode;
   let spare: MusterNode;
@@ -23,12 +23,13 @@ describe('when something dies', () => {
   const untilState = (node: MusterNode, state: NodeState) =>
     until(`${node.name} is ${state}`, async () => {
       return (
-        (await (await controller.client()).ask('GET /nodes/:id', { id: node.name })).state === state
+        (await (await controller.client()).request('GET /nodes/:id', { id: node.name })).state ===
+        state
       );
     });
   /** A witness that runs on a node; not bound to it when it may go on elsewhere. */
   const start = async (name: string, on: MusterNode, flags: readonly string[] = []) => {
-    const witness = new Witness(folder, name);
+    const witness = new Witness(directory, name);
     const id = await controller.submit(
       ['--isolation', 'limits', '--cpus', '0.1', '--on', on.name, ...flags],
       ...witness.command,
@@ -44,7 +45,7 @@ describe('when something dies', () => {
 
   useTestBed(async (made) => {
     bed = made;
-    folder = await bed.sharedFolder('traces');
+    directory = await bed.sharedDirectory('traces');
     [controller, worker, spare] = await bed.cluster(['controller', 'worker', 'spare']);
   });
   // A test that failed may have left one of them dead.
@@ -112,7 +113,7 @@ describe('when something dies', () => {
   test('a controller that is killed loses no acknowledged task and restarts none that runs', async () => {
     const here = await start('on-controller', controller);
     const there = await start('on-worker', worker);
-    const mark = join(folder, 'batch');
+    const mark = join(directory, 'batch');
     const script = `: >"$1.$MUSTER_TASK.$MUSTER_ATTEMPT_NUMBER"; echo "$2"`;
     const specs = Array.from({ length: 60 }, (_, number) => ({
       command: ['sh', '-c', script, 'sh', mark, String(number)],
@@ -126,7 +127,7 @@ describe('when something dies', () => {
       const task = await controller.untilTask(id, 'has ended', hasEnded);
       assert.deepEqual([task.state, task.stdout_bytes], ['completed', `${number}\n`.length]);
       // The first attempt may have been on its way to its node when the controller died.
-      const ran = readdirSync(folder).filter((name) => name.startsWith(`batch.${id}.`));
+      const ran = readdirSync(directory).filter((name) => name.startsWith(`batch.${id}.`));
       assert.deepEqual(ran, [`batch.${id}.${task.attempt}`]);
     }
     for (const running of [here, there]) {
@@ -161,7 +162,7 @@ describe('when something dies', () => {
   });
 
   test('when a machine dies its tasks go elsewhere, as soon as they asked for', async (t) => {
-    const witness = new Witness(folder, 'moved');
+    const witness = new Witness(directory, 'moved');
     // The controller has no room, so it starts on one of the others.
     await controller.expect('nodes', 'drain', 'controller');
     const id = await controller.submit(
@@ -228,24 +229,24 @@ describe('when the disk of a worker is full', () => {
     bed = made;
     [controller] = await bed.cluster(['controller']);
     small = await nodeWithSmallDisk(bed);
-    const { code } = await (await controller.client()).ask('POST /join/codes');
+    const { code } = await (await controller.client()).request('POST /join/codes');
     await small.up({ join: code });
     await untilOnline(controller, 2);
   });
 
   test('a task that has no room there runs on another node, at no cost to it', async () => {
-    const large = join(await bed.sharedFolder('inputs'), 'large');
+    const large = join(await bed.sharedDirectory('inputs'), 'large');
     await writeFile(large, Buffer.alloc(30 * 2 ** 20));
     const client = await controller.client();
     // At first it can go nowhere else.
-    await client.ask('POST /nodes/:id/drain', { id: 'controller', enabled: true });
+    await client.request('POST /nodes/:id/drain', { id: 'controller', enabled: true });
     const id = await controller.submit(['--input', large], 'true');
     await controller.untilTask(
       id,
       'was lost',
       ({ attempts = [] }) => attempts[0]?.state === 'lost',
     );
-    await client.ask('POST /nodes/:id/drain', { id: 'controller', enabled: false });
+    await client.request('POST /nodes/:id/drain', { id: 'controller', enabled: false });
     const task = await controller.untilTask(id, 'has ended', hasEnded);
     assert.deepEqual([task.state, task.node, task.retries], ['completed', 'controller', 0]);
     assert.match(task.attempts?.[0]?.reason ?? '', /the disk is full/);
@@ -256,7 +257,7 @@ describe('when the disk of a worker is full', () => {
     await small.machine.execute('dd', ['if=/dev/zero', `of=${fill}`, 'bs=4k']);
     const id = await controller.submit(['--on', 'small'], 'true');
     const why = await until('the disk is why', async () => {
-      const { nodes } = await (await controller.client()).ask('GET /tasks/:id/why', { id });
+      const { nodes } = await (await controller.client()).request('GET /tasks/:id/why', { id });
       return nodes.flatMap(({ rules }) => rules).find(({ rule, pass }) => rule === 'disk' && !pass);
     });
     // It may have been measured while it was being filled.
@@ -268,7 +269,7 @@ describe('when the disk of a worker is full', () => {
 });
 
 describe('when the disk is full while an attempt ends without a daemon', () => {
-  let folder: string;
+  let directory: string;
   let node: MusterNode;
 
   // Its socket is on the disk that only its machine sees.
@@ -279,13 +280,13 @@ describe('when the disk is full while an attempt ends without a daemon', () => {
     });
 
   useTestBed(async (bed) => {
-    folder = await bed.sharedFolder('signs');
+    directory = await bed.sharedDirectory('signs');
     node = await nodeWithSmallDisk(bed);
     await node.up();
   });
 
   test('its end is known to the next daemon, and it does not run again', async () => {
-    const sign = join(folder, 'go');
+    const sign = join(directory, 'go');
     const wait = `until [ -e ${sign} ]; do sleep 0.2; done; exit 3`;
     const id = await node.submit(['--isolation', 'limits'], 'sh', '-c', wait);
     await untilSo('it runs', id, isRunning);

@@ -51,7 +51,7 @@ describe('a service, for a person with a browser', () => {
     bed = made;
     [first, nas, pi] = await bed.cluster(['first', 'nas', 'pi']);
     phone = await bed.machine('phone');
-    caPath = join(bed.folder, 'ca.pem');
+    caPath = join(bed.directory, 'ca.pem');
     await writeFile(caPath, await first.expect('ca', 'show', '--pem'));
     const command = ['--', 'python3', '-c', server, '$PORT'];
     const told = await first.expect('deploy', 'web', '--node', 'nas', '--port', 'http', ...command);

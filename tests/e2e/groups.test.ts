@@ -39,11 +39,11 @@ describe('groups of tasks', () => {
   });
 
   test('a list is mapped in its order, with the files of each sent along and fetched', async () => {
-    const folder = await bed.sharedFolder('map');
-    const file = (name: string) => join(folder, name);
+    const directory = await bed.sharedDirectory('map');
+    const file = (name: string) => join(directory, name);
     await writeFile(file('a b.txt'), '1\n');
     await writeFile(file('c.txt'), '2\n');
-    const places = ['--input', '{}:{/}', '--output', 'out/{/.}', '--output-dir', folder];
+    const places = ['--input', '{}:{/}', '--output', 'out/{/.}', '--output-dir', directory];
     const script = 'mkdir out; cat {/} {/} > "out/{/.}"; echo {#} {/.}';
     const { exitCode, stdout, stderr } = await controller.muster(
       ['map', '--keep-order', ...places, script],

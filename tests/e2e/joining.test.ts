@@ -63,7 +63,7 @@ describe('joining a cluster', () => {
   test('a code that was used, has expired or has a mistake is refused with the reason', async () => {
     const node = await bed.node('refused');
     // The last one: each new code clears away those that have expired.
-    const { code: expired, expires_at } = await (await first.client()).ask('POST /join/codes', {
+    const { code: expired, expires_at } = await (await first.client()).request('POST /join/codes', {
       ttl_ms: 1000,
     });
     const mistyped = `${used.slice(0, -1)}${used.endsWith('0') ? '1' : '0'}`;

@@ -35,7 +35,7 @@ describe('machines and their GPUs', () => {
   useTestBed(async (bed) => {
     rig = await bed.node('rig');
     gpus = await FakeGpus.plugIn(rig.machine);
-    shared = await bed.sharedFolder('shared');
+    shared = await bed.sharedDirectory('shared');
     await rig.up({ env: { PATH: gpus.path } });
     await until('it is online', async () => (await rig.status()).nodes.online === 1);
   });

@@ -38,11 +38,11 @@ describe('membership in the daemon', () => {
 
   const untilState = (node: MusterNode, state: string) =>
     until(`${node.name} is ${state}`, async () => {
-      const found = await (await first.client()).ask('GET /nodes/:id', { id: node.name });
+      const found = await (await first.client()).request('GET /nodes/:id', { id: node.name });
       return found.state === state && found;
     });
   const eventsOf = async (name: string): Promise<readonly EventView[]> =>
-    (await (await first.client()).ask('GET /events', { limit: 1000, kind: 'node' })).filter(
+    (await (await first.client()).request('GET /events', { limit: 1000, kind: 'node' })).filter(
       ({ node }) => node === name,
     );
 
@@ -68,7 +68,7 @@ describe('membership in the daemon', () => {
 
   test('a killed daemon is suspect when its link closes, offline when gossip says so', async (t) => {
     const client = await first.client();
-    const before = (await client.ask('GET /events', { limit: 1, kind: 'node' })).at(-1);
+    const before = (await client.request('GET /events', { limit: 1, kind: 'node' })).at(-1);
     assert.ok(before);
     // From a known event on: the connection may be there later than what happens.
     const followed = client.followEvents({ kind: 'node', since: before.id });
@@ -100,7 +100,7 @@ describe('membership in the daemon', () => {
   });
 
   test('who follows events again gets what it missed', async () => {
-    const all = await (await first.client()).ask('GET /events', { limit: 1000, kind: 'node' });
+    const all = await (await first.client()).request('GET /events', { limit: 1000, kind: 'node' });
     const [since] = all;
     assert.ok(since);
     const missed: string[] = [];
@@ -139,14 +139,17 @@ describe('membership in the daemon', () => {
 
   test('a controller that stood still accuses no one', async () => {
     const [before] = (
-      await (await first.client()).ask('GET /events', { limit: 1, kind: 'node' })
+      await (await first.client()).request('GET /events', { limit: 1, kind: 'node' })
     ).slice(-1);
     await first.pause();
     await untilMembers([second, third], 'first failed, second alive, third alive');
     await first.resume();
     await untilMembers([first, second, third], allAlive);
     await untilOnline(first, 3);
-    const after = await (await first.client()).ask('GET /events', { limit: 1000, kind: 'node' });
+    const after = await (await first.client()).request('GET /events', {
+      limit: 1000,
+      kind: 'node',
+    });
     const news = after.slice(after.findIndex(({ id }) => id === before?.id) + 1);
     // A link that was given up meanwhile is dialled again at once.
     assert.deepEqual(
@@ -239,7 +242,7 @@ describe('membership in the daemon', () => {
       (await first.nodes()).map(({ name }) => name),
       ['first'],
     );
-    const { code } = await (await first.client()).ask('POST /join/codes');
+    const { code } = await (await first.client()).request('POST /join/codes');
     await second.up({ join: code });
     await untilOnline(first, 2);
     await untilMembers([first, second], 'first alive, second alive');

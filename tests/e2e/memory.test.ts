@@ -233,7 +233,7 @@ describe('memory of other machines, for programs', () => {
     assert.notEqual(foreign.exitCode, 0);
     assert.match(foreign.stderr, /no such region/);
     const client = await first.client();
-    const key = await client.ask('POST /keys', { name: 'other', role: 'submitter' });
+    const key = await client.request('POST /keys', { name: 'other', role: 'submitter' });
     const env = {
       MUSTER_SERVER: `https://${bed.lan.addressOf(first.machine)}:7443`,
       MUSTER_API_KEY: key.key,
@@ -245,7 +245,7 @@ describe('memory of other machines, for programs', () => {
 
   test('a program that was started over it is followed over the death of the daemon', async () => {
     const apiKey = await first.expect('keys', 'create', '--role', 'submitter', '--name', 'c', '-q');
-    const caPath = join(bed.folder, 'ca.pem');
+    const caPath = join(bed.directory, 'ca.pem');
     await writeFile(caPath, await first.expect('ca', 'show', '--pem'));
     const options = { stdin: '', keepStdinOpen: true };
     const args = ['-c', spawn, bed.lan.addressOf(nas.machine), apiKey.trim(), caPath];

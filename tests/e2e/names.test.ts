@@ -14,7 +14,7 @@ describe('a machine of people who trust the cluster', () => {
   let caPath: string;
 
   const trustCa = async () => {
-    caPath = join(bed.folder, `${Date.now()}.pem`);
+    caPath = join(bed.directory, `${Date.now()}.pem`);
     await writeFile(caPath, await first.expect('ca', 'show', '--pem'));
   };
   /** What curl, which trusts the CA, says of the node here under this name; empty: it is content. */
@@ -35,8 +35,8 @@ describe('a machine of people who trust the cluster', () => {
       }
       return true;
     });
-  const address = (node: MusterNode, verb: 'add' | 'delete', value: string) =>
-    node.machine.expect('ip', 'address', verb, `${value}/24`, 'dev', 'eth0');
+  const address = (node: MusterNode, endpoint: 'add' | 'delete', value: string) =>
+    node.machine.expect('ip', 'address', endpoint, `${value}/24`, 'dev', 'eth0');
 
   useTestBed(async (made) => {
     bed = made;
@@ -70,7 +70,7 @@ describe('a machine of people who trust the cluster', () => {
     const peer = printer.start(process.execPath, args, { isLasting: true });
     await until('the printer listens', () => peer.stdout !== '');
     const thief = await bed.node('printer');
-    await thief.up({ join: (await (await first.client()).ask('POST /join/codes')).code });
+    await thief.up({ join: (await (await first.client()).request('POST /join/codes')).code });
     await address(thief, 'add', '10.77.0.103');
     await untilOpen('10.77.0.103', 'printer.muster.internal');
     assert.match(await complaint('printer.local', '10.77.0.103'), /certificate/);
@@ -127,7 +127,7 @@ describe('a machine of people who trust the cluster', () => {
     await until('all call it gpu-box', () => isCalled('gpu-box'));
     const { stderr } = await first.muster(['nodes', 'rename', 'gpu-box', 'rig']);
     assert.match(stderr, /from its own settings/);
-    const events = await (await first.client()).ask('GET /events', { kind: 'node' });
+    const events = await (await first.client()).request('GET /events', { kind: 'node' });
     const renamed = events.filter(({ type }) => type === 'node.renamed');
     assert.deepEqual(
       renamed.map(({ cause }) => cause),

@@ -18,7 +18,7 @@ const noEngines = { MUSTER_WORKER_ISOLATION_MAX: 'sandbox' };
 
 describe('a newcomer with a fresh clone', () => {
   let clone: string;
-  let folder: string;
+  let directory: string;
   let shared: string;
   let laptop: Machine;
   let phone: Machine;
@@ -28,7 +28,7 @@ describe('a newcomer with a fresh clone', () => {
   const start = (args: readonly string[], options: ExecuteOptions = {}, on = laptop): Running => {
     // One node tries the container engines of its machine; for each of the others that takes as long again.
     const isFirst = args[0] === 'up' && options.env === undefined;
-    const home = { MUSTER_HOME: join(on.folder, 'home'), ...(isFirst ? {} : noEngines) };
+    const home = { MUSTER_HOME: join(on.directory, 'home'), ...(isFirst ? {} : noEngines) };
     return on.start('./muster', args, { cwd: clone, ...options, env: { ...home, ...options.env } });
   };
   const muster = (args: readonly string[], options?: ExecuteOptions): Promise<Ended> =>
@@ -45,7 +45,7 @@ describe('a newcomer with a fresh clone', () => {
     (await expect('run', '--detach', ...args)).trim();
   const task = (id: string): Promise<TaskView> => json('tasks', 'show', id);
   /** Of the node that was brought back from a backup. */
-  const restoredHome = () => ({ MUSTER_HOME: join(folder, 'restored') });
+  const restoredHome = () => ({ MUSTER_HOME: join(directory, 'restored') });
   /** Every machine has a first process, and that one a child. */
   const untilNothingRuns = () =>
     until('nothing of it is left', () => laptop.processes().length === 2);
@@ -53,10 +53,10 @@ describe('a newcomer with a fresh clone', () => {
     until('it runs', async () => (await task(id)).state === 'running');
 
   useTestBed(async (bed) => {
-    folder = bed.folder;
-    clone = join(folder, 'clone');
+    directory = bed.directory;
+    clone = join(directory, 'clone');
     firstCommand = await cloneMuster(clone);
-    shared = await bed.sharedFolder('shared');
+    shared = await bed.sharedDirectory('shared');
     laptop = await bed.machine('laptop');
     phone = await bed.machine('phone');
   });
@@ -137,7 +137,7 @@ describe('a newcomer with a fresh clone', () => {
   });
 
   test('sends files and folders along and fetches what was made of them', async () => {
-    const files = join(folder, 'files');
+    const files = join(directory, 'files');
     await mkdir(join(files, 'in', 'deep'), { recursive: true });
     const bytes = randomBytes(100_000);
     await writeFile(join(files, 'with space.bin'), bytes);
@@ -248,10 +248,10 @@ describe('a newcomer with a fresh clone', () => {
 
   test('backs the cluster up and brings it back into another folder', async () => {
     const before = await expect('tasks', 'list', '--quiet');
-    await expect('backup', join(folder, 'backup'));
+    await expect('backup', join(directory, 'backup'));
     await expect('down');
     const env = restoredHome();
-    const restored = await muster(['restore', join(folder, 'backup')], { env });
+    const restored = await muster(['restore', join(directory, 'backup')], { env });
     assert.equal(restored.exitCode, 0, restored.stderr);
     const up = await muster(['up', '--detach'], { env });
     assert.equal(up.exitCode, 0, up.stderr);
@@ -283,7 +283,7 @@ describe('a newcomer with a fresh clone', () => {
   test('runs two nodes side by side on the default ports, each on its own address', async () => {
     const homes = ['127.0.0.51', '127.0.0.52'].map((address) => ({
       address,
-      env: { MUSTER_HOME: join(folder, address) },
+      env: { MUSTER_HOME: join(directory, address) },
     }));
     for (const { address, env } of homes) {
       const up = await muster(['up', '--detach', '--bind', address], { env });
@@ -296,7 +296,7 @@ describe('a newcomer with a fresh clone', () => {
   });
 
   test('starts with `npm start` and stops with Ctrl-C', async () => {
-    const env = { MUSTER_HOME: join(folder, 'npm-start'), ...noEngines };
+    const env = { MUSTER_HOME: join(directory, 'npm-start'), ...noEngines };
     const npm = laptop.start('npm', ['start'], { cwd: clone, env });
     await until('it is up', () => /Try +\.\/muster run -- uname -a/.test(npm.stdout));
     assert.match(npm.stdout, /Console +https:/);

@@ -19,10 +19,10 @@ const serve = (...ports: string[]) => ['python3', '-c', server, ...ports];
 describe('private ports', () => {
   let controller: MusterNode;
   let other: MusterNode;
-  let folder: string;
+  let directory: string;
 
   useTestBed(async (bed) => {
-    folder = bed.folder;
+    directory = bed.directory;
     [controller, other] = await bed.cluster(['controller', 'other']);
   });
 
@@ -55,7 +55,7 @@ describe('private ports', () => {
   });
 
   test('the gateway serves only the public ports of a Compose file', async () => {
-    const path = join(folder, 'compose.yaml');
+    const path = join(directory, 'compose.yaml');
     const services = {
       search: { command: serve('9200'), expose: [9200] },
       admin: { command: serve('8081'), ports: ['127.0.0.1:8081:8081'] },

@@ -43,7 +43,7 @@ describe('secrets', () => {
     const flags = ['--replicas', '2', '--secret', 'DB_PASSWORD'];
     await controller.expect('deploy', 'db', ...flags, ...command('sleep 1000'));
     // 1: nothing was found.
-    await assert.rejects(run('grep', ['-rlaF', value, bed.folder]), { code: 1, stdout: '' });
+    await assert.rejects(run('grep', ['-rlaF', value, bed.directory]), { code: 1, stdout: '' });
     const pids = (await readdir('/proc')).filter((name) => /^\d+$/.test(name));
     const lines = await Promise.all(
       pids.map((pid) => readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '')),
@@ -87,12 +87,12 @@ describe('secrets', () => {
   });
 
   test('a backup brings them back', async () => {
-    const folder = `${bed.folder}/backup`;
+    const directory = `${bed.directory}/backup`;
     await set('DB_PASSWORD', value);
-    await controller.expect('backup', folder);
+    await controller.expect('backup', directory);
     await controller.stop();
     await rename(controller.home, `${controller.home}.lost`);
-    await controller.expect('restore', folder);
+    await controller.expect('restore', directory);
     await controller.up();
     const flags = ['--on', 'controller', '--secret', 'DB_PASSWORD'];
     const { stdout, stderr } = await controller.muster([

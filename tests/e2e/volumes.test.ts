@@ -76,10 +76,10 @@ describe('volumes', () => {
   test('while its machine is away, that is the reason, and nothing is deleted', async () => {
     await other.powerOff();
     const client = await controller.client();
-    await client.ask('POST /services/:id/start', { id: 'db' });
+    await client.request('POST /services/:id/start', { id: 'db' });
     const why = /^other, where its volume data is, cannot take it now: its link is down/;
     const isTold = ({ reason }: ServiceView) => why.test(reason ?? '');
-    const show = () => client.ask('GET /services/:id', { id: 'db' });
+    const show = () => client.request('GET /services/:id', { id: 'db' });
     await until('the reason is told', async () => isTold(await show()));
     assert.equal((await list())[0]?.is_reachable, false);
   });

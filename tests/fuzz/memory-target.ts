@@ -11,7 +11,7 @@ import {
 } from '../../src/memory/model/frames.ts';
 import { Answers } from '../../src/memory/model/outgoing.ts';
 import { Regions } from '../../src/memory/model/regions.ts';
-import { Conversation } from '../../src/memory/model/session.ts';
+import { MemorySession } from '../../src/memory/model/session.ts';
 
 const golden: readonly { readonly name: string; readonly bytes: string }[] = JSON.parse(
   readFileSync(new URL('../../src/memory/model/fixtures/frames.json', import.meta.url), 'utf8'),
@@ -52,7 +52,7 @@ function answerTo(pieces: readonly Uint8Array[]): Buffer {
     askOthers: (_head: unknown, _payload: unknown, done: (code: number) => void) =>
       done(memoryErrors.NOTFOUND),
   };
-  const conversation = new Conversation({ regions, guide, answers, wire }, 'key:ci', true);
+  const conversation = new MemorySession({ regions, guide, answers, wire }, 'key:ci', true);
   for (const piece of pieces) {
     if (!isEnded) conversation.received(piece, 0);
     assert.ok(regions.usedBytes <= lentBytes && conversation.keptBytes <= 1 << 20);

@@ -9,7 +9,7 @@ import { after, before, describe, it } from 'node:test';
 import { promisify } from 'node:util';
 import { type ClusterNode, startNode } from '../../src/cluster/gossip/memberlist.ts';
 import { musterProgram } from '../support/muster-program.ts';
-import { patienceMs, until } from '../support/until.ts';
+import { timeoutMs, until } from '../support/until.ts';
 
 const run = promisify(execFile);
 const gossipPort = 7946;
@@ -32,10 +32,10 @@ describe("serf's own tools run against a node of ours", () => {
   });
   /** The tool, with our node as its agent. */
   const serf = async (...args: string[]): Promise<string> =>
-    (await run('serf', args, { env: environment(authKey), timeout: patienceMs })).stdout;
+    (await run('serf', args, { env: environment(authKey), timeout: timeoutMs })).stdout;
   /** What the tool says when it fails. */
   const complaint = async (args: readonly string[], key = authKey): Promise<string> => {
-    const tool = spawn('serf', args, { env: environment(key), timeout: patienceMs });
+    const tool = spawn('serf', args, { env: environment(key), timeout: timeoutMs });
     let said = '';
     for (const stream of [tool.stdout, tool.stderr]) {
       stream.on('data', (chunk) => {
@@ -178,7 +178,7 @@ describe("serf's own tools run against the daemon", () => {
   const serf = async (...args: string[]): Promise<string> => {
     const key = readFileSync(join(home, 'agent-rpc.key'), 'utf8').trim();
     const env = { PATH: process.env.PATH, SERF_RPC_ADDR: `127.0.0.1:${port}`, SERF_RPC_AUTH: key };
-    return (await run('serf', args, { env, timeout: patienceMs })).stdout;
+    return (await run('serf', args, { env, timeout: timeoutMs })).stdout;
   };
 
   before(async () => {

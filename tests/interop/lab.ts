@@ -14,7 +14,9 @@ const run = promisify(execFile);
 const toolMsMax = 30_000;
 const nodeProcess = fileURLToPath(new URL('./node-process.ts', import.meta.url));
 const isHere = (program: string) =>
-  ['/usr/bin', '/usr/sbin', '/sbin', '/bin'].some((folder) => existsSync(join(folder, program)));
+  ['/usr/bin', '/usr/sbin', '/sbin', '/bin'].some((directory) =>
+    existsSync(join(directory, program)),
+  );
 
 /** Why the lab cannot be built here; false when it can. */
 export function whyNoLab(): string | false {
@@ -70,8 +72,8 @@ export class Lab {
     return new Lab(bed, hosts);
   }
 
-  get folder(): string {
-    return this.#bed.folder;
+  get directory(): string {
+    return this.#bed.directory;
   }
 
   async destroy(): Promise<void> {
@@ -133,14 +135,14 @@ export class Lab {
       `-bind=${this.#bed.lan.addressOf(this.#host(host))}:7946`,
     ];
     command.push(`-event-handler=query:question=echo -n ${name} heard $(cat)`);
-    command.push(`-event-handler=user=cat >> ${this.folder}/${name}-$SERF_USER_EVENT`);
+    command.push(`-event-handler=user=cat >> ${this.directory}/${name}-$SERF_USER_EVENT`);
     if (encrypt !== undefined) command.push(`-encrypt=${encrypt}`);
     if (peer !== undefined) command.push(`-join=${peer}`);
     const serf = async (...more: string[]) => {
       const inside = this.#command(host, 'serf', ...more);
       return (await run(...inside, { timeout: toolMsMax })).stdout;
     };
-    const log = openSync(join(this.folder, `${name}.log`), 'a+');
+    const log = openSync(join(this.directory, `${name}.log`), 'a+');
     const start = () => {
       const child = this.#spawn(host, [...command, ...args], ['ignore', log, log]);
       return {
@@ -159,7 +161,7 @@ export class Lab {
         // One that is there and says nothing for so long never will.
         if (error instanceof Error && 'killed' in error && error.killed)
           begun.child.kill('SIGKILL');
-        const said = readFileSync(join(this.folder, `${name}.log`), 'utf8').slice(-2000);
+        const said = readFileSync(join(this.directory, `${name}.log`), 'utf8').slice(-2000);
         throw new Error(`${String(error)}\n${said}`, { cause: error });
       }
     });

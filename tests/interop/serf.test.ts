@@ -99,7 +99,7 @@ for (const key of [undefined, randomBytes(32).toString('base64')]) {
       }
       for (const member of real) {
         for (const event of ['from-real', 'from-ours']) {
-          const file = join(lab.folder, `${member.name}-${event}`);
+          const file = join(lab.directory, `${member.name}-${event}`);
           await until(`${member.name} hears ${event}`, () => contentOf(file) !== '');
         }
       }
@@ -216,7 +216,7 @@ for (const key of [undefined, randomBytes(32).toString('base64')]) {
     });
 
     it('a node finds back by its snapshot after a crash, though nobody tells it where', async () => {
-      const snapshot = join(lab.folder, 'snapshot');
+      const snapshot = join(lab.directory, 'snapshot');
       const first = await lab.ours(10, { ...keys, name: 'comeback', snapshot });
       await first.join(nth(real, 0).address);
       await seen('comeback', 'alive');

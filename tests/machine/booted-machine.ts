@@ -17,7 +17,7 @@ export interface Answer {
  * that is a process (user-mode Linux) reads the files of this machine and writes to a disk of its own.
  */
 export class BootedMachine {
-  readonly #folder = mkdtempSync(join(tmpdir(), 'muster-machine-'));
+  readonly #directory = mkdtempSync(join(tmpdir(), 'muster-machine-'));
   readonly #kernel: ChildProcess;
   readonly #shell: Socket;
   readonly #bootLog: Promise<string>;
@@ -25,7 +25,7 @@ export class BootedMachine {
   #count = 0;
 
   constructor() {
-    const disk = join(this.#folder, 'disk');
+    const disk = join(this.#directory, 'disk');
     writeFileSync(disk, '');
     truncateSync(disk, 2 ** 31);
     execFileSync('mkfs.ext4', ['-q', disk], { stdio: 'ignore' });
@@ -38,7 +38,7 @@ export class BootedMachine {
       'systemd.getty_auto=no',
     ];
     this.#kernel = spawn('linux.uml', [...files, ...consoles, ...start], {
-      env: { ...process.env, TMPDIR: this.#folder },
+      env: { ...process.env, TMPDIR: this.#directory },
       stdio: ['ignore', 'pipe', 'ignore', 'pipe'],
     });
     const [, log, , shell] = this.#kernel.stdio;
@@ -88,6 +88,6 @@ export class BootedMachine {
       this.#kernel.kill('SIGTERM');
       await once(this.#kernel, 'exit');
     }
-    rmSync(this.#folder, { recursive: true });
+    rmSync(this.#directory, { recursive: true });
   }
 }

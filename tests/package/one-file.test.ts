@@ -16,11 +16,11 @@ import { dirname, join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { promisify } from 'node:util';
 import { builtProgram } from '../support/muster-program.ts';
-import { patienceMs } from '../support/until.ts';
+import { timeoutMs } from '../support/until.ts';
 
 const root = join(import.meta.dirname, '..', '..');
-const folder = mkdtempSync(join(tmpdir(), 'muster-one-file-'));
-const program = builtProgram ?? join(folder, 'muster');
+const directory = mkdtempSync(join(tmpdir(), 'muster-one-file-'));
+const program = builtProgram ?? join(directory, 'muster');
 /** Loopback addresses of its own, so that the default ports are free. */
 const [first, second] = ['127.0.78.1', '127.0.78.2'];
 const execute = promisify(execFile);
@@ -38,7 +38,7 @@ async function librariesOf(path: string): Promise<readonly string[]> {
 
 /** A root folder with a shell, a C library and the one file, and nothing else. */
 async function emptyRoot(): Promise<string> {
-  const empty = join(folder, 'root');
+  const empty = join(directory, 'root');
   mkdirSync(join(empty, 'bin'), { recursive: true });
   const busybox = (await execute('sh', ['-c', 'command -v busybox'])).stdout.trim();
   const libraries = [...(await librariesOf(program)), ...(await librariesOf(busybox))];
@@ -70,7 +70,7 @@ async function inMachine(options: readonly string[], script: string): Promise<st
     '/usr/local/bin:/usr/bin:/bin',
   ];
   const args = [...options, ...common, ...apart, 'sh', '-euc', script];
-  return (await execute('bwrap', args, { timeout: patienceMs })).stdout;
+  return (await execute('bwrap', args, { timeout: timeoutMs })).stdout;
 }
 
 describe('Muster as one file', () => {
@@ -80,7 +80,7 @@ describe('Muster as one file', () => {
     await execute(process.execPath, [join(root, 'tools', 'console.ts')]);
     await execute(process.execPath, [entry, '__program', 'linux-x64', program]);
   });
-  after(() => rmSync(folder, { recursive: true, force: true }));
+  after(() => rmSync(directory, { recursive: true, force: true }));
 
   test('runs a node and tasks where there is a C library and a shell, and nothing else', async () => {
     const said = await inMachine(
@@ -95,13 +95,13 @@ describe('Muster as one file', () => {
   });
 
   test('makes the same file again out of itself', async () => {
-    const again = join(folder, 'again');
+    const again = join(directory, 'again');
     await execute(program, ['__program', 'linux-x64', again], { cwd: '/' });
     assert.equal(hashOf(again), hashOf(program));
   });
 
   test('leaves what is in remote memory to another version, and that to it again', async () => {
-    const newer = join(folder, 'newer');
+    const newer = join(directory, 'newer');
     cpSync(join(root, 'src'), join(newer, 'src'), { recursive: true });
     symlinkSync(join(root, 'node_modules'), join(newer, 'node_modules'));
     const manifest = readFileSync(join(root, 'package.json'), 'utf8');
@@ -127,21 +127,21 @@ describe('Muster as one file', () => {
       "$old" mem free "$handle"`;
     const programs = { old: program, runtime: process.execPath };
     const sources = join(newer, 'src', 'main.ts');
-    const home = { MUSTER_HOME: join(folder, 'memory') };
+    const home = { MUSTER_HOME: join(directory, 'memory') };
     const env = { ...process.env, ...noEngines, ...programs, sources, ...home };
-    const { stdout } = await execute('sh', ['-euc', script], { env, timeout: patienceMs });
+    const { stdout } = await execute('sh', ['-euc', script], { env, timeout: timeoutMs });
     const [version, ...sums] = stdout.trim().split('\n');
     assert.equal(version, 'muster 99.0.0');
     assert.deepEqual(sums, [sums[2], sums[2], sums[2]]);
   });
 
   test('gets to the next machine with the line of an invitation, and from there upgrades itself', async () => {
-    const env = { ...process.env, ...noEngines, MUSTER_HOME: join(folder, 'home') };
+    const env = { ...process.env, ...noEngines, MUSTER_HOME: join(directory, 'home') };
     await execute(program, ['up', '--detach', '--bind', first], { env });
     try {
       const invited = await execute(program, ['nodes', 'invite', '--format', 'json'], { env });
       const { install_command: line } = JSON.parse(invited.stdout);
-      const state = join(folder, 'state');
+      const state = join(directory, 'state');
       mkdirSync(state);
       const elsewhere = ['--ro-bind', '/', '/', '--bind', state, '/var/lib', '--tmpfs', '/run'];
       const said = await inMachine(

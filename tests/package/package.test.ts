@@ -8,11 +8,11 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, before, describe, test } from 'node:test';
 import { promisify } from 'node:util';
-import { patienceMs } from '../support/until.ts';
+import { timeoutMs } from '../support/until.ts';
 
 const root = join(import.meta.dirname, '..', '..');
-const folder = mkdtempSync(join(tmpdir(), 'muster-package-'));
-const command = join(folder, 'node_modules', '.bin', 'muster');
+const directory = mkdtempSync(join(tmpdir(), 'muster-package-'));
+const command = join(directory, 'node_modules', '.bin', 'muster');
 /** A loopback address of its own, so that the default ports are free. */
 const bind = '127.0.77.1';
 const execute = promisify(execFile);
@@ -23,13 +23,13 @@ const added =
 /** The environment of a person, not of a script. */
 const env = {
   ...Object.fromEntries(Object.entries(process.env).filter(([name]) => !added.test(name))),
-  MUSTER_HOME: join(folder, 'home'),
+  MUSTER_HOME: join(directory, 'home'),
   // To try the container engines takes a third of a node's start.
   MUSTER_WORKER_ISOLATION_MAX: 'sandbox',
 };
 
 async function muster(...args: readonly string[]): Promise<string> {
-  return (await execute(command, args, { cwd: folder, env, timeout: patienceMs })).stdout;
+  return (await execute(command, args, { cwd: directory, env, timeout: timeoutMs })).stdout;
 }
 
 /** Reads a page of the node, whose certificate nobody knows here. */
@@ -41,16 +41,16 @@ async function read(url: string): Promise<string> {
 
 describe('the package, installed into an empty folder', () => {
   before(async () => {
-    const packed = await execute('npm', ['pack', '--json', '--pack-destination', folder], {
+    const packed = await execute('npm', ['pack', '--json', '--pack-destination', directory], {
       cwd: root,
       env,
     });
     const [{ filename }] = JSON.parse(packed.stdout.slice(packed.stdout.indexOf('[')));
-    writeFileSync(join(folder, 'package.json'), '{"private":true,"type":"module"}');
+    writeFileSync(join(directory, 'package.json'), '{"private":true,"type":"module"}');
     const install = ['install', '--prefer-offline', '--no-audit', '--no-fund', filename];
-    await execute('npm', install, { cwd: folder, env });
+    await execute('npm', install, { cwd: directory, env });
   });
-  after(() => rmSync(folder, { recursive: true, force: true }));
+  after(() => rmSync(directory, { recursive: true, force: true }));
 
   test('says its version', async () => {
     const manifest = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
@@ -60,7 +60,7 @@ describe('the package, installed into an empty folder', () => {
   test('exports the client', async () => {
     const script =
       "import('musterd').then((client) => console.log(Object.keys(client).length > 0))";
-    const { stdout } = await execute(process.execPath, ['-e', script], { cwd: folder, env });
+    const { stdout } = await execute(process.execPath, ['-e', script], { cwd: directory, env });
     assert.equal(stdout, 'true\n');
   });
 

@@ -4,12 +4,12 @@ import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, test } from 'node:test';
-import { partArguments } from '../../src/lib/executable.ts';
+import { subprocessArguments } from '../../src/lib/executable.ts';
 import { musterProgram } from '../support/muster-program.ts';
 
 const root = join(import.meta.dirname, '..', '..');
-const folder = mkdtempSync(join(tmpdir(), 'muster-planted-'));
-const sign = join(folder, 'has-run');
+const directory = mkdtempSync(join(tmpdir(), 'muster-planted-'));
+const sign = join(directory, 'has-run');
 
 /** What a task can leave in the folder of who has submitted it. */
 const planted = {
@@ -30,7 +30,7 @@ const starts: Readonly<Record<string, readonly [readonly string[], RegExp]>> = {
   'a daemon from the sources': [
     [
       process.execPath,
-      ...partArguments('__daemon', import.meta.resolve('../../src/main.ts')),
+      ...subprocessArguments('__daemon', import.meta.resolve('../../src/main.ts')),
       '--nonsense',
     ],
     /nonsense/,
@@ -38,14 +38,18 @@ const starts: Readonly<Record<string, readonly [readonly string[], RegExp]>> = {
 };
 
 describe('nothing in the working folder is obeyed', () => {
-  for (const [name, text] of Object.entries(planted)) writeFileSync(join(folder, name), text);
-  after(() => rmSync(folder, { recursive: true }));
+  for (const [name, text] of Object.entries(planted)) writeFileSync(join(directory, name), text);
+  after(() => rmSync(directory, { recursive: true }));
 
   for (const [what, [[program = '', ...args], expected]] of Object.entries(starts)) {
     test(`by ${what}`, () => {
       rmSync(sign, { force: true });
-      const env = { PATH: process.env['PATH'], HOME: folder };
-      const { stdout, stderr } = spawnSync(program, args, { cwd: folder, env, encoding: 'utf8' });
+      const env = { PATH: process.env['PATH'], HOME: directory };
+      const { stdout, stderr } = spawnSync(program, args, {
+        cwd: directory,
+        env,
+        encoding: 'utf8',
+      });
       assert.ok(!existsSync(sign), 'planted code has run');
       assert.match(stdout + stderr, expected);
       assert.doesNotMatch(stdout + stderr, /planted-name/);

@@ -6,20 +6,20 @@ import { after, beforeEach, describe, test } from 'node:test';
 import { jobsOf, runJob } from './jobs.js';
 
 const root = mkdtempSync(join(tmpdir(), 'muster-jobs-'));
-const folder = join(root, 'tests');
+const directory = join(root, 'tests');
 const context = { root, runtime: process.execPath };
 const head = "import { test } from 'node:test';\n";
 const stage = { name: 'x', about: '', tests: ['tests'] };
 
 beforeEach(() => {
-  rmSync(folder, { recursive: true, force: true });
-  mkdirSync(folder);
+  rmSync(directory, { recursive: true, force: true });
+  mkdirSync(directory);
 });
 after(() => rmSync(root, { recursive: true }));
 
 const runTests = async (...codes: readonly string[]) => {
   for (const [index, code] of codes.entries()) {
-    writeFileSync(join(folder, `${index}.test.ts`), head + code);
+    writeFileSync(join(directory, `${index}.test.ts`), head + code);
   }
   const [job, ...others] = jobsOf({ ...stage, filesPerJob: 10 }, root);
   assert.ok(job && others.length === 0);
@@ -85,7 +85,7 @@ describe('tests', () => {
         [
           1,
           ['tests/1.test.ts'],
-          `(unhandled error): Cannot find module './nowhere.ts' from '${folder}/1.test.ts'`,
+          `(unhandled error): Cannot find module './nowhere.ts' from '${directory}/1.test.ts'`,
         ],
       ],
     );
@@ -99,7 +99,7 @@ describe('tests', () => {
       after(() => console.log('cleaned up'));
       test('a', async () => { await null; throw new Error('the reason'); });
       test('b', () => { throw new Error('it waits in vain'); });`;
-    writeFileSync(join(folder, '0.test.ts'), head + code);
+    writeFileSync(join(directory, '0.test.ts'), head + code);
     const [job] = jobsOf({ ...stage, isSequence: true }, root);
     assert.ok(job);
     const { outcomes, output } = await runJob(job, context);
@@ -151,9 +151,9 @@ describe('tests', () => {
   });
 
   test('are shared out over jobs, without the folders of other stages', () => {
-    mkdirSync(join(folder, 'other'));
+    mkdirSync(join(directory, 'other'));
     for (const name of ['a', 'b', 'c', 'other/d'])
-      writeFileSync(join(folder, `${name}.test.ts`), '');
+      writeFileSync(join(directory, `${name}.test.ts`), '');
     const files = jobsOf(
       { ...stage, filter: (file) => !file.startsWith('tests/other/'), filesPerJob: 2 },
       root,
@@ -165,8 +165,8 @@ describe('tests', () => {
     const code = `${head}import {} from '../support/soak.ts';
       const { MUSTER_TEST_SOAK: soak, MUSTER_TEST_SEED: seed } = process.env;
       test('a', () => { throw new Error(soak + seed); });`;
-    writeFileSync(join(folder, 'a.test.ts'), `${head}test('a', () => {});`);
-    for (const name of ['b', 'c']) writeFileSync(join(folder, `${name}.test.ts`), code);
+    writeFileSync(join(directory, 'a.test.ts'), `${head}test('a', () => {});`);
+    for (const name of ['b', 'c']) writeFileSync(join(directory, `${name}.test.ts`), code);
     mkdirSync(join(root, 'support'), { recursive: true });
     writeFileSync(join(root, 'support', 'soak.ts'), '');
     const jobs = jobsOf({ name: 'x', about: '', soak: ['tests'] }, root);

@@ -47,12 +47,12 @@ const soakSeed = String(randomInt(2 ** 31));
  */
 export function jobsOf(stage, root) {
   if (stage.command !== undefined) return [{ stage, files: [] }];
-  const inFolders = (/** @type {readonly string[]} */ folders) =>
-    folders.flatMap((folder) => testFiles(root, folder));
-  const random = inFolders(stage.soak ?? []).filter((file) =>
+  const inDirectories = (/** @type {readonly string[]} */ directories) =>
+    directories.flatMap((directory) => testFiles(root, directory));
+  const random = inDirectories(stage.soak ?? []).filter((file) =>
     randomInputs.test(readText(join(root, file))),
   );
-  const files = [...inFolders(stage.tests ?? []), ...random].filter(
+  const files = [...inDirectories(stage.tests ?? []), ...random].filter(
     (file) => stage.filter?.(file) ?? true,
   );
   const length = Math.max(1, Math.ceil(files.length / (stage.filesPerJob ?? 1)));
@@ -131,9 +131,9 @@ function checked({ name }, failure, seconds) {
  *   `trouble`: what went wrong besides the tests
  */
 async function runTests({ stage, files }, runtime, options) {
-  const folder = mkdtempSync(join(tmpdir(), 'muster-test-'));
-  const report = join(folder, 'report.xml');
-  const reasons = join(folder, 'skips');
+  const directory = mkdtempSync(join(tmpdir(), 'muster-test-'));
+  const report = join(directory, 'report.xml');
+  const reasons = join(directory, 'skips');
   try {
     const args = [
       'test',
@@ -169,7 +169,7 @@ async function runTests({ stage, files }, runtime, options) {
     const output = `${ended.output}${troubles.map((trouble) => `${trouble}\n`).join('')}`;
     return { files: totals, trouble: troubles.join('; '), output };
   } finally {
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   }
 }
 
@@ -185,13 +185,13 @@ function readText(path) {
  */
 function runOptions(stage, { root, runtime }, program) {
   const { minutesMax = minutesMaxDefault, soak } = stage;
-  const folders = [dirname(runtime), join(root, 'node_modules', '.bin'), systemPath()];
+  const directories = [dirname(runtime), join(root, 'node_modules', '.bin'), systemPath()];
   /** @type {NodeJS.ProcessEnv} */
   const env = {
     ...(soak ? { MUSTER_TEST_SOAK: 'yes', MUSTER_TEST_SEED: soakSeed } : {}),
     ...stage.env,
     ...process.env,
-    PATH: folders.join(delimiter),
+    PATH: directories.join(delimiter),
     ...(program !== undefined ? { MUSTER_TEST_PROGRAM: program } : {}),
   };
   return { env, minutesMax, cwd: root };
@@ -199,16 +199,16 @@ function runOptions(stage, { root, runtime }, program) {
 
 /**
  * @param {string} root
- * @param {string} folder from the root; a file stands for itself
+ * @param {string} directory from the root; a file stands for itself
  * @returns {readonly string[]} every *.test.ts below it, sorted, from the root
  */
-function testFiles(root, folder) {
-  if (!existsSync(join(root, folder))) return [];
-  if (folder.endsWith('.test.ts')) return [folder];
-  return readdirSync(join(root, folder), { withFileTypes: true })
+function testFiles(root, directory) {
+  if (!existsSync(join(root, directory))) return [];
+  if (directory.endsWith('.test.ts')) return [directory];
+  return readdirSync(join(root, directory), { withFileTypes: true })
     .sort((one, other) => (one.name < other.name ? -1 : 1))
     .flatMap((entry) => {
-      const path = join(folder, entry.name);
+      const path = join(directory, entry.name);
       if (entry.isDirectory()) return testFiles(root, path);
       return entry.name.endsWith('.test.ts') ? [path] : [];
     });

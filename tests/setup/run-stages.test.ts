@@ -74,10 +74,10 @@ test('what has to run alone begins when all else has ended', async () => {
     early: `if (!existsSync(${mark})) throw new Error('too early');`,
     late: `writeFileSync(${mark}, '');`,
   };
-  for (const [folder, code] of Object.entries(codes)) {
-    mkdirSync(join(root, folder));
+  for (const [directory, code] of Object.entries(codes)) {
+    mkdirSync(join(root, directory));
     writeFileSync(
-      join(root, folder, 'a.test.ts'),
+      join(root, directory, 'a.test.ts'),
       `import { test } from 'node:test'; import { existsSync, writeFileSync } from 'node:fs'; test('it', () => { ${code} });`,
     );
   }

@@ -122,7 +122,7 @@ function signalAll(marked, signal) {
 function markedProcesses(marked) {
   const entries = new Set(marked.map((mark) => `${markName}=${mark}`));
   const found = [];
-  for (const pid of readFolder('/proc')) {
+  for (const pid of readDirectory('/proc')) {
     if (!/^\d+$/.test(pid) || Number(pid) === process.pid) continue;
     const environment = readText(`/proc/${pid}/environ`).split('\0');
     if (!environment.some((entry) => entries.has(entry))) continue;
@@ -142,7 +142,7 @@ function readText(path) {
 }
 
 /** @param {string} path */
-function readFolder(path) {
+function readDirectory(path) {
   try {
     return readdirSync(path);
   } catch {

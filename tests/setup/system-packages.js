@@ -40,17 +40,18 @@ export const systemPackages = /** @type {const} */ ({
 /** @typedef {keyof typeof systemPackages} PackageName */
 
 /** System programs stand in folders that are not on everybody's PATH. */
-const systemFolders = ['/usr/local/sbin', '/usr/sbin', '/sbin'];
+const systemDirectories = ['/usr/local/sbin', '/usr/sbin', '/sbin'];
 
 /**
  * PATH with the folders of system programs, without those in which a version manager has a shell script for
  * each program: these take ten times as long as Python itself.
  */
 export function systemPath() {
-  const folders = (process.env.PATH ?? '').split(delimiter);
-  return [...folders.filter((folder) => basename(folder) !== 'shims'), ...systemFolders].join(
-    delimiter,
-  );
+  const directories = (process.env.PATH ?? '').split(delimiter);
+  return [
+    ...directories.filter((directory) => basename(directory) !== 'shims'),
+    ...systemDirectories,
+  ].join(delimiter);
 }
 
 /** @param {readonly PackageName[]} names */
@@ -90,9 +91,9 @@ function aptGet(args) {
 function isOnPath(program) {
   return systemPath()
     .split(delimiter)
-    .some((folder) => {
+    .some((directory) => {
       try {
-        accessSync(join(folder, program), constants.X_OK);
+        accessSync(join(directory, program), constants.X_OK);
         return true;
       } catch {
         return false;

@@ -24,16 +24,16 @@ export class Chaos {
   #isOver = false;
   readonly #verdicts = new Map<string, GossipVerdict>();
 
-  constructor(parts: {
+  constructor(deps: {
     surroundings: Surroundings;
     store: SimStore;
     newMachine: (index: number) => Machine;
   }) {
-    this.#surroundings = parts.surroundings;
-    this.#world = parts.surroundings.world;
-    this.#controller = parts.surroundings.controller;
-    this.#store = parts.store;
-    this.#newMachine = parts.newMachine;
+    this.#surroundings = deps.surroundings;
+    this.#world = deps.surroundings.world;
+    this.#controller = deps.surroundings.controller;
+    this.#store = deps.store;
+    this.#newMachine = deps.newMachine;
   }
 
   join(): void {

@@ -60,20 +60,20 @@ export class Controller {
   #dueMs: number | null = null;
   #activeMs = 0;
 
-  constructor(parts: {
+  constructor(deps: {
     world: World;
     oracle: Oracle;
     store: SimStore;
     timing: Timing;
     faults: Faults;
   }) {
-    this.#world = parts.world;
-    this.#oracle = parts.oracle;
-    this.#store = parts.store;
-    this.#timing = parts.timing;
-    this.faults = parts.faults;
-    const error = (2 * parts.world.random.float() - 1) * parts.faults.clockError;
-    this.clock = new Clock(parts.world, 1 + error);
+    this.#world = deps.world;
+    this.#oracle = deps.oracle;
+    this.#store = deps.store;
+    this.#timing = deps.timing;
+    this.faults = deps.faults;
+    const error = (2 * deps.world.random.float() - 1) * deps.faults.clockError;
+    this.clock = new Clock(deps.world, 1 + error);
   }
 
   get isUp(): boolean {

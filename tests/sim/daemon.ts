@@ -1,4 +1,8 @@
-import type { DataOf, Draft, LinkMessage } from '../../src/platform/link/model/messages.ts';
+import type {
+  DataOf,
+  LinkMessage,
+  OutgoingMessage,
+} from '../../src/platform/link/model/messages.ts';
 import {
   type Assignment,
   Executor,
@@ -6,7 +10,7 @@ import {
   type ExecutorInput,
 } from '../../src/tasks/model/executor.ts';
 import { Host } from './host.ts';
-import type { Folder, Machine } from './machine.ts';
+import type { Directory, Machine } from './machine.ts';
 import { noticeMsMax, type Process } from './process.ts';
 import type { Session } from './session.ts';
 import { type AttemptKey, keyOf } from './store.ts';
@@ -19,7 +23,7 @@ const backOffMaxMs = 30_000;
 /** An attempt between its assignment and its retirement. */
 interface Ongoing {
   readonly assignment: Assignment;
-  folder: Folder | null;
+  directory: Directory | null;
   isAborted: boolean;
   isOver: boolean;
 }
@@ -60,7 +64,7 @@ export class Daemon {
   }
 
   start(): void {
-    for (const folder of this.machine.folders.values()) this.#adopt(folder);
+    for (const directory of this.machine.directories.values()) this.#adopt(directory);
     this.#dial();
     this.#beat();
   }
@@ -133,7 +137,7 @@ export class Daemon {
     }
   }
 
-  #send(draft: Draft): void {
+  #send(draft: OutgoingMessage): void {
     if (draft.message_type === 'task_rejected') this.#rejects(draft.data);
     this.link?.toController(draft);
   }
@@ -150,7 +154,7 @@ export class Daemon {
   #track(assignment: Assignment): Ongoing {
     const ongoing: Ongoing = {
       assignment,
-      folder: null,
+      directory: null,
       isAborted: false,
       isOver: false,
     };
@@ -164,15 +168,15 @@ export class Daemon {
     const { unprepared } = this.machine.surroundings.faults;
     const prepareMs = this.#filesMs();
     this.host.after(random.integer(0, 3), () => {
-      ongoing.folder = { assignment, process: null };
-      this.machine.folders.set(keyOf(assignment), ongoing.folder);
+      ongoing.directory = { assignment, process: null };
+      this.machine.directories.set(keyOf(assignment), ongoing.directory);
       this.host.after(prepareMs, () => {
         const leaseMs = this.executor.leaseLeftMs(this.machine.clock.now(), assignment);
         if (leaseMs <= 0) return this.#unprepared(assignment, true);
         const failure = ongoing.isAborted || random.chance(unprepared);
         if (failure) this.#unprepared(assignment, !ongoing.isAborted && random.chance(0.5));
-        else if (ongoing.folder) {
-          ongoing.folder.process = this.machine.launch(assignment, leaseMs);
+        else if (ongoing.directory) {
+          ongoing.directory.process = this.machine.launch(assignment, leaseMs);
         }
       });
     });
@@ -191,14 +195,14 @@ export class Daemon {
     this.#handle({ type: 'unprepared', taskId, attempt, reason, lost });
   }
 
-  #adopt(folder: Folder): void {
-    const ongoing = this.#track(folder.assignment);
-    ongoing.folder = folder;
-    this.#handle({ type: 'adopted', assignment: folder.assignment });
+  #adopt(directory: Directory): void {
+    const ongoing = this.#track(directory.assignment);
+    ongoing.directory = directory;
+    this.#handle({ type: 'adopted', assignment: directory.assignment });
     this.host.after(this.#world.random.integer(1, 20), () => {
-      if (!folder.process) return this.#unprepared(folder.assignment, true);
-      if (folder.process.startedMs >= 0) this.#started(folder.process);
-      if (folder.process.isOver) this.#exited(folder.process);
+      if (!directory.process) return this.#unprepared(directory.assignment, true);
+      if (directory.process.startedMs >= 0) this.#started(directory.process);
+      if (directory.process.isOver) this.#exited(directory.process);
     });
   }
 
@@ -238,11 +242,11 @@ export class Daemon {
     const ongoing = this.#ongoing.get(keyOf(command));
     if (!ongoing) return;
     ongoing.isAborted = true;
-    ongoing.folder?.process?.signal(command.signal);
+    ongoing.directory?.process?.signal(command.signal);
   }
 
   #renew(command: Extract<ExecutorCommand, { type: 'renew' }>): void {
-    const process = this.#ongoing.get(keyOf(command))?.folder?.process;
+    const process = this.#ongoing.get(keyOf(command))?.directory?.process;
     if (!process) this.#world.fail(`${keyOf(command)} gets a lease before it is started`);
     process.renewLease(this.machine.clock.now() + command.remainingMs);
   }
@@ -253,7 +257,7 @@ export class Daemon {
     this.#ongoing.delete(keyOf(command));
     const { random } = this.#world;
     this.host.after(random.chance(0.1) ? 2000 : random.integer(0, 30), () => {
-      this.machine.folders.delete(keyOf(command));
+      this.machine.directories.delete(keyOf(command));
     });
   }
 

@@ -1,5 +1,5 @@
 import { decodeLine, encodeLine } from '../../src/platform/link/model/line-codec.ts';
-import type { Draft, LinkMessage } from '../../src/platform/link/model/messages.ts';
+import type { LinkMessage, OutgoingMessage } from '../../src/platform/link/model/messages.ts';
 import type { Host } from './host.ts';
 import type { World } from './world.ts';
 
@@ -36,7 +36,7 @@ export class Wire {
     this.#receiver = receiver;
   }
 
-  send(draft: Draft, sender: string, target: string): string {
+  send(draft: OutgoingMessage, sender: string, target: string): string {
     const { message_type, reply_to, data } = draft;
     this.#count += 1;
     const message = {

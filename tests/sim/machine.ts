@@ -12,7 +12,7 @@ import { keyOf } from './store.ts';
 import type { World } from './world.ts';
 
 /** What is left of an attempt on the disk. */
-export interface Folder {
+export interface Directory {
   readonly assignment: Assignment;
   /** Its supervisor, once there was one. Its exit stands in the folder as well. */
   process: Process | null;
@@ -34,7 +34,7 @@ export class Machine {
   readonly clock: Clock;
   readonly up: Lane;
   readonly down: Lane;
-  readonly folders = new Map<string, Folder>();
+  readonly directories = new Map<string, Directory>();
   readonly surroundings: Surroundings;
   kernel: Host;
   daemon: Daemon | null = null;

@@ -1,4 +1,4 @@
-import type { Draft } from '../../src/platform/link/model/messages.ts';
+import type { OutgoingMessage } from '../../src/platform/link/model/messages.ts';
 import { type Receiver, Wire } from './link.ts';
 import type { Machine } from './machine.ts';
 
@@ -25,11 +25,11 @@ export class Session {
   }
 
   /** @returns the message's id */
-  toController(draft: Draft): string {
+  toController(draft: OutgoingMessage): string {
     return this.#up.send(draft, this.machine.id, 'controller');
   }
 
-  toWorker(draft: Draft): void {
+  toWorker(draft: OutgoingMessage): void {
     this.#down.send(draft, 'controller', this.machine.id);
   }
 

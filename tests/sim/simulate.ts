@@ -119,11 +119,12 @@ function checkClean(world: World, chaos: Chaos, controller: Controller, store: S
   }
   for (const machine of chaos.machines) {
     if (!store.members.has(machine.id) || machine === chaos.gone) continue;
-    const { daemon, folders, processes } = machine;
+    const { daemon, directories, processes } = machine;
     if (!daemon?.link) world.fail(`${machine.id} has no link`);
     if (daemon.executor.attempts().length > 0) world.fail(`${machine.id} still holds attempts`);
     if (daemon.executor.wakeAt() !== null) world.fail(`${machine.id} still waits for something`);
-    if (folders.size > 0) world.fail(`${machine.id} keeps ${[...folders.keys()].join(', ')}`);
+    if (directories.size > 0)
+      world.fail(`${machine.id} keeps ${[...directories.keys()].join(', ')}`);
     if ([...processes].length > 0) world.fail(`${machine.id} still runs processes`);
   }
 }

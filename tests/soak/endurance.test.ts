@@ -76,7 +76,7 @@ describe(`${minutes} minutes of everything that people do`, () => {
         await guest.kill();
         await guest.up();
         await guest.expect('leave', '--force', '--yes');
-        const { code } = await (await controller.client()).ask('POST /join/codes');
+        const { code } = await (await controller.client()).request('POST /join/codes');
         await guest.up({ join: code });
         await delay(5000, undefined, { signal: ending.signal }).catch(() => {});
       }),

@@ -39,9 +39,9 @@ export async function makeImage(
   t: { after(clean: () => Promise<void>): void },
   image: TestImage = {},
 ): Promise<string> {
-  const folder = await mkdtemp(join(tmpdir(), 'muster-image-'));
-  t.after(() => rm(folder, { recursive: true, force: true }));
-  const root = join(folder, 'root');
+  const directory = await mkdtemp(join(tmpdir(), 'muster-image-'));
+  t.after(() => rm(directory, { recursive: true, force: true }));
+  const root = join(directory, 'root');
   await mkdir(join(root, 'bin'), { recursive: true });
   await mkdir(join(root, 'etc'));
   await writeFile(join(root, 'etc', 'passwd'), 'root:x:0:0::/:/bin/sh\nweb:x:33:34::/:/bin/sh\n');
@@ -57,9 +57,9 @@ export async function makeImage(
   for (const [name, target] of Object.entries(image.links ?? {})) {
     await symlink(target, join(root, name));
   }
-  execFileSync('tar', ['-cf', join(folder, 'layer.tar'), '-C', root, '.']);
+  execFileSync('tar', ['-cf', join(directory, 'layer.tar'), '-C', root, '.']);
   const layer = createHash('sha256')
-    .update(readFileSync(join(folder, 'layer.tar')))
+    .update(readFileSync(join(directory, 'layer.tar')))
     .digest('hex');
   const config = {
     architecture: image.architecture ?? architectures[process.arch] ?? process.arch,
@@ -68,42 +68,42 @@ export async function makeImage(
     rootfs: { type: 'layers', diff_ids: [`sha256:${layer}`] },
   };
   const parts = await (image.isOci ? writeOci : writeSaved)(
-    folder,
+    directory,
     JSON.stringify(config),
     image.others,
   );
-  const archive = join(folder, 'image.tar');
-  execFileSync('tar', ['-cf', archive, '-C', folder, ...parts]);
+  const archive = join(directory, 'image.tar');
+  execFileSync('tar', ['-cf', archive, '-C', directory, ...parts]);
   return archive;
 }
 
 /** As `docker save` did for ten years. */
 async function writeSaved(
-  folder: string,
+  directory: string,
   config: string,
   others: readonly unknown[] = [],
 ): Promise<readonly string[]> {
-  await writeFile(join(folder, 'config.json'), config);
+  await writeFile(join(directory, 'config.json'), config);
   const own = { Config: 'config.json', RepoTags: ['test:1'], Layers: ['layer.tar'] };
   const manifest = [own, ...others];
-  await writeFile(join(folder, 'manifest.json'), JSON.stringify(manifest));
+  await writeFile(join(directory, 'manifest.json'), JSON.stringify(manifest));
   return ['manifest.json', 'config.json', 'layer.tar'];
 }
 
 /** By the content of each part, with packed layers, and an index with an image for another machine. */
-async function writeOci(folder: string, config: string): Promise<readonly string[]> {
-  await mkdir(join(folder, 'blobs', 'sha256'), { recursive: true });
+async function writeOci(directory: string, config: string): Promise<readonly string[]> {
+  await mkdir(join(directory, 'blobs', 'sha256'), { recursive: true });
   const put = async (content: Uint8Array | string) => {
     const sha256 = createHash('sha256').update(content).digest('hex');
-    await writeFile(join(folder, 'blobs', 'sha256', sha256), content);
+    await writeFile(join(directory, 'blobs', 'sha256', sha256), content);
     return { digest: `sha256:${sha256}`, size: content.length };
   };
-  const layer = await put(gzipSync(readFileSync(join(folder, 'layer.tar'))));
+  const layer = await put(gzipSync(readFileSync(join(directory, 'layer.tar'))));
   const manifest = await put(JSON.stringify({ config: await put(config), layers: [layer] }));
   const platform = { os: 'linux', architecture: architectures[process.arch] ?? process.arch };
   const other = { ...layer, platform: { os: 'linux', architecture: 's390x' } };
   const index = await put(JSON.stringify({ manifests: [other, { ...manifest, platform }] }));
-  await writeFile(join(folder, 'index.json'), JSON.stringify({ manifests: [index] }));
+  await writeFile(join(directory, 'index.json'), JSON.stringify({ manifests: [index] }));
   return ['blobs', 'index.json'];
 }
 

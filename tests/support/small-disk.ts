@@ -15,7 +15,7 @@ export function createSmallDisk(
   sizeMiB: number,
   files = 0,
 ): {
-  readonly folder: string;
+  readonly directory: string;
   /** Takes all of the free space, but for so many bytes. */
   fill(leftBytes?: number): void;
   /** Gives back what `fill` has taken. */
@@ -23,20 +23,20 @@ export function createSmallDisk(
   makeReadOnly(): void;
   remove(): void;
 } {
-  const folder = mkdtempSync(join(tmpdir(), 'muster-small-disk-'));
-  const ballast = join(folder, 'ballast');
+  const directory = mkdtempSync(join(tmpdir(), 'muster-small-disk-'));
+  const ballast = join(directory, 'ballast');
   execFileSync('mount', [
     '-t',
     'tmpfs',
     '-o',
     `size=${sizeMiB}m,nr_inodes=${files},mode=711`,
     'none',
-    folder,
+    directory,
   ]);
   return {
-    folder,
+    directory,
     fill(leftBytes = 0) {
-      const { bavail, bsize } = statfsSync(folder);
+      const { bavail, bsize } = statfsSync(directory);
       appendFileSync(ballast, Buffer.alloc(bavail * bsize - leftBytes));
     },
     clear() {
@@ -44,11 +44,11 @@ export function createSmallDisk(
       if (existsSync(ballast)) truncateSync(ballast);
       rmSync(ballast, { force: true });
     },
-    makeReadOnly: () => void execFileSync('mount', ['-o', 'remount,ro', folder]),
+    makeReadOnly: () => void execFileSync('mount', ['-o', 'remount,ro', directory]),
     remove() {
       // Lazily: what was killed a moment ago may still stand in it.
-      execFileSync('umount', ['--lazy', folder]);
-      rmSync(folder, { recursive: true });
+      execFileSync('umount', ['--lazy', directory]);
+      rmSync(directory, { recursive: true });
     },
   };
 }

@@ -26,20 +26,20 @@ export function noEngineBecause(): string | null {
 
 /** A Docker of its own, in a network of its own: nothing of the machine's is touched, its disk neither. */
 export async function startEngine(): Promise<TestEngine> {
-  const folder = await mkdtemp(join(tmpdir(), 'muster-engine-'));
-  const socket = join(folder, 'docker.sock');
-  const memory = join(folder, 'memory');
+  const directory = await mkdtemp(join(tmpdir(), 'muster-engine-'));
+  const socket = join(directory, 'docker.sock');
+  const memory = join(directory, 'memory');
   await mkdir(memory);
   const settings = {
     'data-root': join(memory, 'data'),
     'exec-root': join(memory, 'exec'),
-    pidfile: join(folder, 'pid'),
+    pidfile: join(directory, 'pid'),
     hosts: ['fd://'],
     bip: '10.87.0.1/24',
     'default-address-pools': [{ base: '10.88.0.0/16', size: 24 }],
     'exec-opts': ['native.cgroupdriver=cgroupfs'],
   };
-  const settingsFile = join(folder, 'daemon.json');
+  const settingsFile = join(directory, 'daemon.json');
   await writeFile(settingsFile, JSON.stringify(settings));
   const script = 'ip link set lo up && mount -t tmpfs engine "$1" && exec python3 "$2" "$3" "$4"';
   const starter = join(import.meta.dirname, 'socket-activation.py');
@@ -80,7 +80,7 @@ export async function startEngine(): Promise<TestEngine> {
       await rm(settingsFile);
       process.kill(await pid(), 'SIGTERM');
       await ended;
-      await rm(folder, { recursive: true, force: true, maxRetries: 5 });
+      await rm(directory, { recursive: true, force: true, maxRetries: 5 });
     },
   };
 }

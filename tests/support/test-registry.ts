@@ -25,9 +25,9 @@ export interface TestRegistry {
  * fetch a token first, and sends on to another place for layers.
  */
 export async function startRegistry(t: TestContext, archive: string): Promise<TestRegistry> {
-  const folder = mkdtempSync(join(tmpdir(), 'muster-registry-'));
-  execFileSync('tar', ['-xf', archive, '-C', folder]);
-  const index = readFileSync(join(folder, 'index.json'));
+  const directory = mkdtempSync(join(tmpdir(), 'muster-registry-'));
+  execFileSync('tar', ['-xf', archive, '-C', directory]);
+  const index = readFileSync(join(directory, 'index.json'));
   const digest = `sha256:${createHash('sha256').update(index).digest('hex')}`;
   const server = createServer((request, response) => {
     const { url = '', method = '', headers } = request;
@@ -44,7 +44,7 @@ export async function startRegistry(t: TestContext, archive: string): Promise<Te
     const [, sha256 = ''] = /sha256:([0-9a-f]{64})$/.exec(url) ?? [];
     const content = () => {
       if (`sha256:${sha256}` === digest) return index;
-      const bytes = readFileSync(join(folder, 'blobs', 'sha256', sha256));
+      const bytes = readFileSync(join(directory, 'blobs', 'sha256', sha256));
       return registry.fault === 'other bytes' ? Buffer.concat([bytes, Buffer.from(' ')]) : bytes;
     };
     if (url.startsWith('/elsewhere/') && registry.fault === 'endless') {
@@ -76,7 +76,7 @@ export async function startRegistry(t: TestContext, archive: string): Promise<Te
   await once(server, 'listening');
   t.after(() => {
     server.close();
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   });
   // It listens on TCP.
   const { port } = server.address() as AddressInfo;

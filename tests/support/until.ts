@@ -4,7 +4,7 @@ import { setTimeout as delay } from 'node:timers/promises';
  * How long tests wait for anything that must happen: not how long it may take, but when it will never come.
  * Ten times what the slowest takes on two quiet cores, so that a busy machine fails nothing.
  */
-export const patienceMs = 180_000;
+export const timeoutMs = 180_000;
 const everyMs = 25;
 /** Who has waited for long can wait a little longer: a tenth of that, and this at most. */
 const hesitationMsMax = 250;
@@ -22,7 +22,7 @@ export async function until<T>(
   ask: () => Promise<T | false | undefined> | T | false | undefined,
 ): Promise<T> {
   const startedMs = performance.now();
-  const deadline = startedMs + patienceMs;
+  const deadline = startedMs + timeoutMs;
   for (;;) {
     let failure: unknown;
     const askedMs = performance.now();
@@ -34,7 +34,7 @@ export async function until<T>(
     }
     const nowMs = performance.now();
     if (nowMs > deadline) {
-      throw new Error(`never within ${patienceMs / 1000} s: ${what}`, { cause: failure });
+      throw new Error(`never within ${timeoutMs / 1000} s: ${what}`, { cause: failure });
     }
     const hesitationMs = Math.min((nowMs - startedMs) / 10, hesitationMsMax);
     const restMs = Math.max(everyMs, hesitationMs, (nowMs - askedMs) / shareOfTimeMax);

@@ -4,7 +4,7 @@ import { type Finding, isTest, lineAt, type SourceFile } from './source.ts';
 const server = /\bcreate(?:Secure)?Server\((?!\))/;
 
 /** Finds servers that take as many connections as anybody likes to open. */
-export function boundedDoors(files: readonly SourceFile[]): readonly Finding[] {
+export function boundedServers(files: readonly SourceFile[]): readonly Finding[] {
   return files
     .filter(({ path }) => /^src\/.*\.ts$/.test(path) && !isTest(path))
     .flatMap(({ path, text }) => {

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
-import { lastingEnvironment } from '../../src/lib/executable.ts';
+import { longRunningEnvironment } from '../../src/lib/executable.ts';
 import { settings } from '../../src/platform/config/model/settings.ts';
 import { root } from './source.ts';
 
@@ -30,7 +30,7 @@ describe('the Dockerfile', () => {
 
   test('starts the engine as every daemon does', () => {
     const set = argumentsOf('ENV').join(' ').split(/\s+/);
-    for (const [name, value] of Object.entries(lastingEnvironment)) {
+    for (const [name, value] of Object.entries(longRunningEnvironment)) {
       assert.ok(set.includes(`${name}=${value}`), `${name}=${value} is missing`);
     }
   });

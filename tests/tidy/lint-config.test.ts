@@ -66,10 +66,6 @@ const examples: Readonly<Record<string, { readonly code: string; readonly rules:
     rules: ['typescript(no-non-null-assertion)'],
   },
   'src/lib/BadName.ts': { code: 'export const a = 1;', rules: ['unicorn(filename-case)'] },
-  'src/lib/long-function.ts': {
-    code: 'export function f(a: number[]) {\n' + '  a.push(1);\n'.repeat(70) + '}',
-    rules: ['eslint(max-lines-per-function)'],
-  },
 };
 
 interface Diagnostic {
@@ -77,21 +73,24 @@ interface Diagnostic {
   readonly filename: string;
 }
 
-const folder = mkdtempSync(join(tmpdir(), 'muster-lint-'));
+const directory = mkdtempSync(join(tmpdir(), 'muster-lint-'));
 let diagnostics: readonly Diagnostic[] = [];
 
 before(() => {
-  copyFileSync(join(root, '.oxlintrc.json'), join(folder, '.oxlintrc.json'));
+  copyFileSync(join(root, '.oxlintrc.json'), join(directory, '.oxlintrc.json'));
   for (const [path, { code }] of Object.entries(examples)) {
-    mkdirSync(dirname(join(folder, path)), { recursive: true });
-    writeFileSync(join(folder, path), `${code}\n`);
+    mkdirSync(dirname(join(directory, path)), { recursive: true });
+    writeFileSync(join(directory, path), `${code}\n`);
   }
   const oxlint = join(root, 'node_modules', '.bin', 'oxlint');
-  const { stdout, stderr } = spawnSync(oxlint, ['-f', 'json'], { cwd: folder, encoding: 'utf8' });
+  const { stdout, stderr } = spawnSync(oxlint, ['-f', 'json'], {
+    cwd: directory,
+    encoding: 'utf8',
+  });
   assert.equal(stderr, '');
   diagnostics = JSON.parse(stdout).diagnostics;
 });
-after(() => rmSync(folder, { recursive: true }));
+after(() => rmSync(directory, { recursive: true }));
 
 for (const [path, { rules }] of Object.entries(examples)) {
   const sentence = rules.length === 0 ? 'allows' : `refuses with ${rules.join(', ')}`;

@@ -13,21 +13,21 @@ const path = 'package-lock.json';
 export function lockFile(files: readonly SourceFile[]): readonly Finding[] {
   const text = files.find((file) => file.path === path)?.text ?? '{"packages":{}}';
   const lock: { packages: Readonly<Record<string, Entry>> } = JSON.parse(text);
-  return Object.entries(lock.packages).flatMap(([folder, { optionalDependencies = {} }]) =>
+  return Object.entries(lock.packages).flatMap(([directory, { optionalDependencies = {} }]) =>
     Object.keys(optionalDependencies)
-      .filter((name) => !places(folder, name).some((place) => place in lock.packages))
+      .filter((name) => !places(directory, name).some((place) => place in lock.packages))
       .map((name) => ({
         path,
         line: 1,
-        message: `${folder} wants ${name}, which the registry lacks: pin a version that has them all`,
+        message: `${directory} wants ${name}, which the registry lacks: pin a version that has them all`,
       })),
   );
 }
 
 /** Where a package in `folder` finds `name`: in its own node_modules, or in one above. */
-function places(folder: string, name: string): readonly string[] {
+function places(directory: string, name: string): readonly string[] {
   const found = [];
-  for (let above = folder; ; above = above.replace(/\/?node_modules\/(@[^/]+\/)?[^/]+$/, '')) {
+  for (let above = directory; ; above = above.replace(/\/?node_modules\/(@[^/]+\/)?[^/]+$/, '')) {
     found.push(above === '' ? `node_modules/${name}` : `${above}/node_modules/${name}`);
     if (above === '') return found;
   }

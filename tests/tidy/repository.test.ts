@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { boundedDoors } from './bounded-servers.ts';
+import { boundedServers } from './bounded-servers.ts';
 import { casts } from './casts.ts';
 import { changelog } from './changelog.ts';
 import { checkedPeers } from './checked-peers.ts';
@@ -26,7 +26,7 @@ const rules: Readonly<Record<string, Rule>> = {
   'the clock is read only where it has its home': wallClock,
   'what a task may have written is opened with care': untrustedFiles,
   'folders that others have filled are deleted beside the daemon': untrustedTrees,
-  'every door bounds its connections': boundedDoors,
+  'every door bounds its connections': boundedServers,
   'no variable switches off the check of a node': checkedPeers,
   'no time that another machine told keeps a list from being shown': shownTimes,
   'tests assert no measured time': timedTests,

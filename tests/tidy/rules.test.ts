@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { boundedDoors } from './bounded-servers.ts';
+import { boundedServers } from './bounded-servers.ts';
 import { casts } from './casts.ts';
 import { changelog } from './changelog.ts';
 import { checkedPeers } from './checked-peers.ts';
@@ -165,11 +165,11 @@ test('a server that listens has a bound for its connections', () => {
   const open = '\nconst server = createServer((socket) => serve(socket));\nserver.listen(port);';
   const bounded = `${open}\nserver.maxConnections = 10;`;
   const trial = 'const server = createServer();\nserver.listen(port);';
-  assert.deepEqual(places(boundedDoors([example('src/tasks/routes/x.ts', open)])), [
+  assert.deepEqual(places(boundedServers([example('src/tasks/routes/x.ts', open)])), [
     'src/tasks/routes/x.ts:2',
   ]);
-  assert.deepEqual(boundedDoors([example('src/tasks/routes/x.ts', bounded)]), []);
-  assert.deepEqual(boundedDoors([example('src/tasks/routes/x.ts', trial)]), []);
+  assert.deepEqual(boundedServers([example('src/tasks/routes/x.ts', bounded)]), []);
+  assert.deepEqual(boundedServers([example('src/tasks/routes/x.ts', trial)]), []);
 });
 
 test('who checks the name of a node says that a wrong one is refused', () => {

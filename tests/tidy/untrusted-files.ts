@@ -4,7 +4,7 @@ import { type Finding, matchesByLine, type SourceFile } from './source.ts';
 const blobStore = /\/blob-store\./;
 
 /** Who deletes there what the daemon alone has written, or commands of its own. */
-const ownFolders = /\/(secret-files|output-pipes|settle-attempt|engine|self-test)\.ts$/;
+const ownDirectories = /\/(secret-files|output-pipes|settle-attempt|engine|self-test)\.ts$/;
 
 /**
  * Finds folders that others have filled and the runtime is to delete: it takes minutes where they are deep.
@@ -12,7 +12,7 @@ const ownFolders = /\/(secret-files|output-pipes|settle-attempt|engine|self-test
 export function untrustedTrees(files: readonly SourceFile[]): readonly Finding[] {
   return files
     .filter(({ path }) => /^src\/(tasks\/files|drivers\/(process|images|container))\//.test(path))
-    .filter(({ path }) => !path.endsWith('.test.ts') && !ownFolders.test(path))
+    .filter(({ path }) => !path.endsWith('.test.ts') && !ownDirectories.test(path))
     .filter(({ path }) => !blobStore.test(path))
     .flatMap(({ path, text }) =>
       [...matchesByLine(text, /\brm\(.*\brecursive\b/g)].map(([, line]) => ({

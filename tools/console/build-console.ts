@@ -10,9 +10,9 @@ const root = join(import.meta.dirname, '..', '..');
  * Builds the web console into a folder, with each file compressed beside it. What was there stays until
  * the new one is whole.
  */
-export async function buildConsole(folder: string): Promise<void> {
-  const fresh = `${folder}.${process.pid}.tmp`;
-  mkdirSync(dirname(folder), { recursive: true });
+export async function buildConsole(directory: string): Promise<void> {
+  const fresh = `${directory}.${process.pid}.tmp`;
+  mkdirSync(dirname(directory), { recursive: true });
   try {
     await build({
       root: join(root, 'console'),
@@ -31,8 +31,8 @@ export async function buildConsole(folder: string): Promise<void> {
     });
     makeInstallable(fresh);
     compress(fresh);
-    rmSync(folder, { recursive: true, force: true });
-    renameSync(fresh, folder);
+    rmSync(directory, { recursive: true, force: true });
+    renameSync(fresh, directory);
   } finally {
     rmSync(fresh, { recursive: true, force: true });
   }
@@ -42,8 +42,8 @@ export async function buildConsole(folder: string): Promise<void> {
  * Adds the manifest, by which a browser makes a program of the page. It names the icons, whose names change
  * with their content, and so does its own.
  */
-function makeInstallable(folder: string): void {
-  const names = readdirSync(join(folder, 'console'));
+function makeInstallable(directory: string): void {
+  const names = readdirSync(join(directory, 'console'));
   const iconAt = (extension: string) =>
     `/console/${names.find((name) => name.startsWith('icon-') && name.endsWith(extension))}`;
   const manifest = JSON.stringify({
@@ -60,14 +60,14 @@ function makeInstallable(folder: string): void {
   });
   const digest = createHash('sha256').update(manifest).digest('hex').slice(0, 8);
   const path = `console/manifest-${digest}.webmanifest`;
-  writeFileSync(join(folder, path), manifest);
-  const page = join(folder, 'index.html');
+  writeFileSync(join(directory, path), manifest);
+  const page = join(directory, 'index.html');
   const link = `  <link rel="manifest" href="/${path}">\n  </head>`;
   writeFileSync(page, readFileSync(page, 'utf8').replace('</head>', link));
 }
 
-function compress(folder: string): void {
-  for (const entry of readdirSync(folder, { recursive: true, withFileTypes: true })) {
+function compress(directory: string): void {
+  for (const entry of readdirSync(directory, { recursive: true, withFileTypes: true })) {
     if (!entry.isFile()) continue;
     const path = join(entry.parentPath, entry.name);
     const bytes = readFileSync(path);

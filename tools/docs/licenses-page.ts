@@ -39,8 +39,8 @@ export function licensesPage(): string {
   ].join(`\n${line}\n\n`);
 }
 
-function licenseText(folder: string): string {
-  const names = readdirSync(folder).filter((name) => /^(licen[sc]e|copying|notice)/i.test(name));
-  const texts = names.sort().map((name) => readFileSync(join(folder, name), 'utf8').trim());
+function licenseText(directory: string): string {
+  const names = readdirSync(directory).filter((name) => /^(licen[sc]e|copying|notice)/i.test(name));
+  const texts = names.sort().map((name) => readFileSync(join(directory, name), 'utf8').trim());
   return `${texts.join('\n\n').replaceAll('\r\n', '\n')}\n`;
 }

@@ -123,10 +123,10 @@ function install(root, dev) {
 }
 
 /**
- * @param {string} folder
+ * @param {string} directory
  * @param {readonly string[]} args
  */
-function npm(folder, args) {
+function npm(directory, args) {
   // Under `npm start`, npm hands its own folders and script to everything below it.
   const env = Object.fromEntries(
     Object.entries(process.env).filter(
@@ -135,7 +135,7 @@ function npm(folder, args) {
     ),
   );
   const result = spawnSync('npm', [...args, '--no-audit', '--no-fund'], {
-    cwd: folder,
+    cwd: directory,
     env,
     encoding: 'utf8',
     stdio: ['ignore', 'pipe', 'pipe'],

@@ -1,7 +1,7 @@
 import { useSignal } from '@preact/signals';
 import type { JoinCodeView, OpenJoinCodeView } from '../../../src/client/client.ts';
-import { ask } from '../../api/api.ts';
-import { useVerb } from '../../api/live.ts';
+import { request } from '../../api/api.ts';
+import { callEndpoint } from '../../api/live.ts';
 import { Asking, Confirm, Dialog, Opener } from '../../parts/dialog.tsx';
 import { Choice } from '../../parts/form.tsx';
 import { Empty, Meanwhile } from '../../parts/notice.tsx';
@@ -21,7 +21,7 @@ const columns: readonly PlainColumn<OpenJoinCodeView>[] = [
 
 /** Codes that still let a machine in, and how to make one. */
 export function JoinCodes() {
-  const { data, error, refresh } = useVerb('GET /join/codes');
+  const { data, error, refresh } = callEndpoint('GET /join/codes');
   if (data.value === null) return <Meanwhile error={error.value} />;
   return (
     <section aria-label="Join codes">
@@ -47,7 +47,7 @@ export function JoinCodes() {
             title={`End the join code ${id}?`}
             action="End it"
             onClosed={refresh}
-            onConfirm={() => ask('DELETE /join/codes/:id', { id })}
+            onConfirm={() => request('DELETE /join/codes/:id', { id })}
           >
             <p>Nobody joins with it any more. Machines that have joined stay.</p>
           </Asking>
@@ -99,7 +99,7 @@ function NewJoinCode({ onClose }: { readonly onClose: () => void }) {
           roles: rolesOf[kind.value],
           local_role: localRole.value,
         };
-        created.value = await ask('POST /join/codes', wanted);
+        created.value = await request('POST /join/codes', wanted);
       }}
     >
       <Choice label="The machine that joins" value={kind} options={kinds} />

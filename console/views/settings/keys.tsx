@@ -1,7 +1,7 @@
 import { useSignal } from '@preact/signals';
 import type { ApiRole, CreatedKeyView, KeyView } from '../../../src/client/client.ts';
-import { ask } from '../../api/api.ts';
-import { useVerb } from '../../api/live.ts';
+import { request } from '../../api/api.ts';
+import { callEndpoint } from '../../api/live.ts';
 import { Asking, Confirm, Dialog, Opener } from '../../parts/dialog.tsx';
 import { Choice, TextField } from '../../parts/form.tsx';
 import { Empty, Meanwhile } from '../../parts/notice.tsx';
@@ -24,7 +24,7 @@ const columns: readonly PlainColumn<KeyView>[] = [
 
 /** What programs and other machines call the API with. */
 export function Keys() {
-  const { data, error, refresh } = useVerb('GET /keys');
+  const { data, error, refresh } = callEndpoint('GET /keys');
   if (data.value === null) return <Meanwhile error={error.value} />;
   return (
     <section aria-label="API keys">
@@ -50,7 +50,7 @@ export function Keys() {
             title={`Revoke ${visible(name)}?`}
             action="Revoke it"
             onClosed={refresh}
-            onConfirm={() => ask('DELETE /keys/:id', { id })}
+            onConfirm={() => request('DELETE /keys/:id', { id })}
           >
             <p>Programs that use it are refused at once. This cannot be undone.</p>
           </Asking>
@@ -107,7 +107,7 @@ function NewKey({ onClose }: { readonly onClose: () => void }) {
           ...(chosen.value.length > 0 && { scopes: chosen.value }),
           ...(life.value !== '' && { expires_in_ms: Number(life.value) * dayMs }),
         };
-        created.value = await ask('POST /keys', wanted);
+        created.value = await request('POST /keys', wanted);
       }}
     >
       <TextField

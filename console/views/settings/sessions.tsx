@@ -1,6 +1,6 @@
 import type { SessionView } from '../../../src/client/client.ts';
-import { ask, isSignedOut } from '../../api/api.ts';
-import { useVerb } from '../../api/live.ts';
+import { isSignedOut, request } from '../../api/api.ts';
+import { callEndpoint } from '../../api/live.ts';
 import { Asking } from '../../parts/dialog.tsx';
 import { Empty, Meanwhile } from '../../parts/notice.tsx';
 import { type PlainColumn, PlainTable } from '../../parts/plain-table.tsx';
@@ -31,7 +31,7 @@ const columns: readonly PlainColumn<SessionView>[] = [
 
 /** Browsers that are signed in: an admin sees all, others their own. */
 export function Sessions() {
-  const { data, error, refresh } = useVerb('GET /sessions');
+  const { data, error, refresh } = callEndpoint('GET /sessions');
   if (data.value === null) return <Meanwhile error={error.value} />;
   return (
     <section aria-label="Sessions">
@@ -52,7 +52,7 @@ export function Sessions() {
             action="Sign out"
             onClosed={refresh}
             onConfirm={async () => {
-              await ask('DELETE /sessions/:id', { id });
+              await request('DELETE /sessions/:id', { id });
               if (isOwn) isSignedOut.value = true;
             }}
           >

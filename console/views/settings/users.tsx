@@ -1,8 +1,8 @@
 import { type Signal, useSignal } from '@preact/signals';
 import type { ApiRole, UserView } from '../../../src/client/client.ts';
 import { useAct } from '../../api/act.ts';
-import { ask } from '../../api/api.ts';
-import { useVerb } from '../../api/live.ts';
+import { request } from '../../api/api.ts';
+import { callEndpoint } from '../../api/live.ts';
 import { Asking, Confirm, Opener } from '../../parts/dialog.tsx';
 import { Choice, TextField } from '../../parts/form.tsx';
 import { Empty, Meanwhile, Problem } from '../../parts/notice.tsx';
@@ -13,11 +13,11 @@ import { roleOptions } from './role-text.ts';
 
 /** The accounts of people. */
 export function Users() {
-  const { data, error: unread, refresh } = useVerb('GET /users');
-  const who = useVerb('GET /session', {}, 60_000).data.value;
+  const { data, error: unread, refresh } = callEndpoint('GET /users');
+  const who = callEndpoint('GET /session', {}, 60_000).data.value;
   const { error, run } = useAct();
   const setRole = ({ name }: UserView, role: ApiRole) =>
-    run(() => ask('POST /users/:name/role', { name, role })).then(refresh);
+    run(() => request('POST /users/:name/role', { name, role })).then(refresh);
   if (data.value === null) return <Meanwhile error={unread.value} />;
   return (
     <section aria-label="Users">
@@ -119,7 +119,7 @@ function UserActions({
           title={`${disabled ? 'Enable' : 'Disable'} ${shown}?`}
           action={disabled ? 'Enable it' : 'Disable it'}
           onClosed={onClosed}
-          onConfirm={() => ask('POST /users/:name/disabled', { name, disabled: !disabled })}
+          onConfirm={() => request('POST /users/:name/disabled', { name, disabled: !disabled })}
         >
           <p>
             {disabled
@@ -135,7 +135,7 @@ function UserActions({
         action="Remove the account"
         name={shown}
         onClosed={onClosed}
-        onConfirm={() => ask('DELETE /users/:name', { name })}
+        onConfirm={() => request('DELETE /users/:name', { name })}
       >
         <p>
           Its sessions, sign-in links and API keys end at once; its tasks go on. This cannot be
@@ -174,7 +174,7 @@ function NewUser({ onClose }: { readonly onClose: () => void }) {
       cancel="Cancel"
       onClose={onClose}
       onConfirm={() =>
-        ask('POST /users', { name: name.value, role: role.value, password: password.value })
+        request('POST /users', { name: name.value, role: role.value, password: password.value })
       }
     >
       <TextField
@@ -212,7 +212,7 @@ function SetLimits({
           weight: Number(share.value),
           max_running: text === '' ? null : Number(text),
         };
-        await ask('POST /users/:name/limits', { name, ...wanted });
+        await request('POST /users/:name/limits', { name, ...wanted });
       }}
     >
       <TextField
@@ -259,7 +259,7 @@ export function SetPassword({
           password: password.value,
           ...(isOwn && { current_password: current.value }),
         };
-        await ask('POST /users/:name/password', wanted, { hasPassword: isOwn });
+        await request('POST /users/:name/password', wanted, { hasPassword: isOwn });
       }}
     >
       {isOwn ? (

@@ -1,5 +1,10 @@
 import { nullable, Time, Type, type Wire } from '../../lib/schema.ts';
-import { list, namedObject, refTo, verbsOf } from '../../platform/http/api/endpoint.ts';
+import {
+  defineEndpoints,
+  listEndpoint,
+  namedObject,
+  refTo,
+} from '../../platform/http/api/endpoint.ts';
 
 export const AuditRow = namedObject('AuditLine', {
   at: Time,
@@ -12,11 +17,11 @@ export const AuditRow = namedObject('AuditLine', {
 });
 export type AuditView = Wire<typeof AuditRow>;
 
-export const audit = verbsOf('audit', {
-  list: list({
-    at: 'GET /audit',
-    does: 'Read the audit log, newest first',
-    needs: 'admin',
-    gives: refTo(AuditRow),
+export const audit = defineEndpoints('audit', {
+  list: listEndpoint({
+    route: 'GET /audit',
+    summary: 'Read the audit log, newest first',
+    role: 'admin',
+    output: refTo(AuditRow),
   }),
 });

@@ -1,6 +1,6 @@
 import { limits } from '../../lib/limits.ts';
 import { nullable, optional, Time, Type, type Wire } from '../../lib/schema.ts';
-import { Id, named, refTo, verb, verbsOf } from '../../platform/http/api/endpoint.ts';
+import { defineEndpoints, endpoint, Id, named, refTo } from '../../platform/http/api/endpoint.ts';
 import { apiRoles, scopes } from '../model/roles.ts';
 
 export const Role = Type.Enum([...apiRoles]);
@@ -29,19 +29,19 @@ export const CreatedKey = named(
 );
 export type CreatedKeyView = Wire<typeof CreatedKey>;
 
-export const keys = verbsOf('keys', {
-  list: verb({
-    at: 'GET /keys',
-    does: 'List API keys',
-    needs: 'admin',
-    gives: Type.Array(refTo(Key)),
+export const keys = defineEndpoints('keys', {
+  list: endpoint({
+    route: 'GET /keys',
+    summary: 'List API keys',
+    role: 'admin',
+    output: Type.Array(refTo(Key)),
   }),
-  create: verb({
-    at: 'POST /keys',
-    does: 'Make an API key',
-    more: 'The key itself is shown this once.',
-    needs: 'admin',
-    takes: {
+  create: endpoint({
+    route: 'POST /keys',
+    summary: 'Make an API key',
+    description: 'The key itself is shown this once.',
+    role: 'admin',
+    input: {
       name: Type.String({
         maxLength: limits.keyNameLengthMax,
         pattern: '^[A-Za-z0-9][A-Za-z0-9._-]*$',
@@ -61,7 +61,7 @@ export const keys = verbsOf('keys', {
         }),
       }),
     },
-    gives: refTo(CreatedKey),
+    output: refTo(CreatedKey),
     creates: true,
     audit: ({ name, role, scopes: parts = ['all'] }) => ({
       action: 'key.create',
@@ -69,12 +69,12 @@ export const keys = verbsOf('keys', {
       details: `role ${role}, for ${parts.join(', ')}`,
     }),
   }),
-  remove: verb({
-    at: 'DELETE /keys/:id',
-    does: 'Remove an API key, by id or name',
-    needs: 'admin',
-    takes: { id: Id },
-    gives: refTo(Key),
+  remove: endpoint({
+    route: 'DELETE /keys/:id',
+    summary: 'Remove an API key, by id or name',
+    role: 'admin',
+    input: { id: Id },
+    output: refTo(Key),
     audit: ({ id }) => ({ action: 'key.remove', subject: id }),
   }),
 });

@@ -1,5 +1,12 @@
 import { nullable, Time, Type, type Wire } from '../../lib/schema.ts';
-import { Id, named, namedObject, refTo, verb, verbsOf } from '../../platform/http/api/endpoint.ts';
+import {
+  defineEndpoints,
+  endpoint,
+  Id,
+  named,
+  namedObject,
+  refTo,
+} from '../../platform/http/api/endpoint.ts';
 import { apiRoles } from '../model/roles.ts';
 import { Role } from './keys.ts';
 
@@ -38,35 +45,35 @@ export const SigninLink = named(
 export type SigninLinkView = Wire<typeof SigninLink>;
 
 /** Signing in and out sets cookies: those routes are written by hand. */
-export const sessions = verbsOf('sessions', {
-  who: verb({
-    at: 'GET /session',
-    does: 'Show who asks',
-    needs: 'anybody known',
-    gives: refTo(Who),
+export const sessions = defineEndpoints('sessions', {
+  who: endpoint({
+    route: 'GET /session',
+    summary: 'Show who asks',
+    role: 'anybody known',
+    output: refTo(Who),
   }),
-  list: verb({
-    at: 'GET /sessions',
-    does: 'List who is signed in',
-    more: 'Admins see all, others their own.',
-    needs: 'viewer',
-    gives: Type.Array(refTo(Session)),
+  list: endpoint({
+    route: 'GET /sessions',
+    summary: 'List who is signed in',
+    description: 'Admins see all, others their own.',
+    role: 'viewer',
+    output: Type.Array(refTo(Session)),
   }),
-  end: verb({
-    at: 'DELETE /sessions/:id',
-    does: 'Sign a browser out',
-    more: 'Admins any, others their own.',
-    needs: 'viewer',
-    takes: { id: Id },
-    gives: refTo(Session),
+  end: endpoint({
+    route: 'DELETE /sessions/:id',
+    summary: 'Sign a browser out',
+    description: 'Admins any, others their own.',
+    role: 'viewer',
+    input: { id: Id },
+    output: refTo(Session),
     audit: ({ id }) => ({ action: 'session.end', subject: id }),
   }),
-  createLink: verb({
-    at: 'POST /signin-links',
-    does: 'Make a link that signs in to the console, once',
-    needs: 'admin',
-    takes: { role: Type.Optional({ ...Role, description: 'of the session; default admin' }) },
-    gives: refTo(SigninLink),
+  createLink: endpoint({
+    route: 'POST /signin-links',
+    summary: 'Make a link that signs in to the console, once',
+    role: 'admin',
+    input: { role: Type.Optional({ ...Role, description: 'of the session; default admin' }) },
+    output: refTo(SigninLink),
     creates: true,
     audit: ({ role = 'admin' }) => ({ action: 'signin_link.create', subject: role }),
   }),

@@ -1,6 +1,6 @@
 import { limits } from '../../lib/limits.ts';
 import { Count, nullable, optional, Time, Type, type Wire } from '../../lib/schema.ts';
-import { namedObject, refTo, verb, verbsOf } from '../../platform/http/api/endpoint.ts';
+import { defineEndpoints, endpoint, namedObject, refTo } from '../../platform/http/api/endpoint.ts';
 import { accountWeights, userNamePattern } from '../model/roles.ts';
 import { Role } from './keys.ts';
 
@@ -28,18 +28,18 @@ const Password = Type.String({
   description: `${limits.passwordLengthMin} to ${limits.passwordLengthMax} characters`,
 });
 
-export const users = verbsOf('users', {
-  list: verb({
-    at: 'GET /users',
-    does: 'List the accounts of people',
-    needs: 'admin',
-    gives: Type.Array(refTo(User)),
+export const users = defineEndpoints('users', {
+  list: endpoint({
+    route: 'GET /users',
+    summary: 'List the accounts of people',
+    role: 'admin',
+    output: Type.Array(refTo(User)),
   }),
-  create: verb({
-    at: 'POST /users',
-    does: 'Make an account',
-    needs: 'admin',
-    takes: {
+  create: endpoint({
+    route: 'POST /users',
+    summary: 'Make an account',
+    role: 'admin',
+    input: {
       name: Type.String({
         pattern: userNamePattern,
         description: 'stands in the audit log and as the owner of tasks',
@@ -47,7 +47,7 @@ export const users = verbsOf('users', {
       role: Role,
       password: Password,
     },
-    gives: refTo(User),
+    output: refTo(User),
     creates: true,
     audit: ({ name: subject, role }) => ({
       action: 'user.create',
@@ -55,21 +55,21 @@ export const users = verbsOf('users', {
       details: `role ${role}`,
     }),
   }),
-  setRole: verb({
-    at: 'POST /users/:name/role',
-    does: 'Change what a user may do',
-    more: 'At their next call.',
-    needs: 'admin',
-    takes: { name, role: Role },
-    gives: refTo(User),
+  setRole: endpoint({
+    route: 'POST /users/:name/role',
+    summary: 'Change what a user may do',
+    description: 'At their next call.',
+    role: 'admin',
+    input: { name, role: Role },
+    output: refTo(User),
     audit: ({ name: subject, role }) => ({ action: 'user.role', subject, details: `role ${role}` }),
   }),
-  setPassword: verb({
-    at: 'POST /users/:name/password',
-    does: 'Set a new password',
-    more: 'Who sets their own says the current one. Other sessions end.',
-    needs: 'admin or oneself',
-    takes: {
+  setPassword: endpoint({
+    route: 'POST /users/:name/password',
+    summary: 'Set a new password',
+    description: 'Who sets their own says the current one. Other sessions end.',
+    role: 'admin or oneself',
+    input: {
       name,
       password: Password,
       current_password: Type.Optional({
@@ -77,27 +77,28 @@ export const users = verbsOf('users', {
         description: 'what it is now: needed of those who change their own',
       }),
     },
-    gives: refTo(User),
+    output: refTo(User),
     audit: ({ name: subject }) => ({ action: 'user.password', subject }),
   }),
-  setDisabled: verb({
-    at: 'POST /users/:name/disabled',
-    does: 'Disable an account, or enable it again',
-    more: 'Disabling ends its sessions and sign-in links; its API keys do not work until it is enabled.',
-    needs: 'admin',
-    takes: { name, disabled: Type.Boolean() },
-    gives: refTo(User),
+  setDisabled: endpoint({
+    route: 'POST /users/:name/disabled',
+    summary: 'Disable an account, or enable it again',
+    description:
+      'Disabling ends its sessions and sign-in links; its API keys do not work until it is enabled.',
+    role: 'admin',
+    input: { name, disabled: Type.Boolean() },
+    output: refTo(User),
     audit: ({ name: subject, disabled }) => ({
       action: disabled ? 'user.disable' : 'user.enable',
       subject,
     }),
   }),
-  setLimits: verb({
-    at: 'POST /users/:name/limits',
-    does: 'Set how much of the cluster an account is due',
-    more: 'What runs goes on; what is not named stays as it is.',
-    needs: 'admin',
-    takes: {
+  setLimits: endpoint({
+    route: 'POST /users/:name/limits',
+    summary: 'Set how much of the cluster an account is due',
+    description: 'What runs goes on; what is not named stays as it is.',
+    role: 'admin',
+    input: {
       name,
       ...optional({
         weight: Type.Number({
@@ -115,7 +116,7 @@ export const users = verbsOf('users', {
         ),
       }),
     },
-    gives: refTo(User),
+    output: refTo(User),
     audit: ({ name: subject, weight, max_running: maxRunning }) => ({
       action: 'user.limits',
       subject,
@@ -125,13 +126,13 @@ export const users = verbsOf('users', {
       ].join(', '),
     }),
   }),
-  remove: verb({
-    at: 'DELETE /users/:name',
-    does: 'Remove an account',
-    more: 'Its sessions, sign-in links and API keys end; its tasks go on.',
-    needs: 'admin',
-    takes: { name },
-    gives: refTo(User),
+  remove: endpoint({
+    route: 'DELETE /users/:name',
+    summary: 'Remove an account',
+    description: 'Its sessions, sign-in links and API keys end; its tasks go on.',
+    role: 'admin',
+    input: { name },
+    output: refTo(User),
     audit: ({ name: subject }) => ({ action: 'user.remove', subject }),
   }),
 });

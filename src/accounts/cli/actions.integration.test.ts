@@ -87,14 +87,14 @@ test('an admin says how much of the cluster an account is due', async () => {
 });
 
 test('a cluster is used from elsewhere once one has signed in, and only its owner can read the key', async (t) => {
-  const folder = await mkdtemp(join(tmpdir(), 'cli-login-'));
-  t.after(() => rm(folder, { recursive: true, force: true }));
+  const directory = await mkdtemp(join(tmpdir(), 'cli-login-'));
+  t.after(() => rm(directory, { recursive: true, force: true }));
   const { MUSTER_SERVER: server, MUSTER_API_KEY: stdin } = alice;
   // No node was ever here.
   const env = {
-    HOME: folder,
+    HOME: directory,
     XDG_CONFIG_HOME: '',
-    XDG_DATA_HOME: `${folder}/data`,
+    XDG_DATA_HOME: `${directory}/data`,
     MUSTER_HOME: '',
   };
   const run = (line: string, more: object = {}) => runCli(line.split(' '), { env, ...more });
@@ -102,7 +102,7 @@ test('a cluster is used from elsewhere once one has signed in, and only its owne
   assert.equal(wrong.code, 5, wrong.stderr);
   const signedIn = await run(`login ${server} --cluster home`, { stdin });
   assert.match(signedIn.stderr, /^signed in to home as key:of-alice \(admin\)/);
-  assert.equal((await stat(join(folder, '.config/muster/clusters.json'))).mode & 0o777, 0o600);
+  assert.equal((await stat(join(directory, '.config/muster/clusters.json'))).mode & 0o777, 0o600);
   assert.equal((await run('users list -q')).stdout, 'alice\n');
   assert.equal((await run('users list -q --cluster home')).stdout, 'alice\n');
   assert.match((await run('users list --cluster hme')).stderr, /did you mean home\?/);

@@ -17,7 +17,7 @@ export async function createKey(
   options: { name: string; role: ApiRole; scope?: readonly Scope[]; expires?: number },
 ): Promise<void> {
   const { name, role, scope, expires } = options;
-  const key = await cli.ask('POST /keys', {
+  const key = await cli.request('POST /keys', {
     name,
     role,
     ...(scope && { scopes: scope }),
@@ -33,7 +33,7 @@ export async function createSigninLink(
   _: Arguments,
   { role }: { readonly role?: ApiRole },
 ): Promise<void> {
-  await cli.showOne(signinLinkView, await cli.ask('POST /signin-links', { role }));
+  await cli.showOne(signinLinkView, await cli.request('POST /signin-links', { role }));
 }
 
 export async function showAudit(
@@ -73,10 +73,10 @@ const auditView = viewOf<AuditView>('at', {
 
 export const listKeys = listing(
   keyView,
-  (cli) => cli.ask('GET /keys'),
+  (cli) => cli.request('GET /keys'),
   'no keys; make one with: muster keys create',
 );
-export const removeKey = showing(keyView, (cli, id) => cli.ask('DELETE /keys/:id', { id }));
+export const removeKey = showing(keyView, (cli, id) => cli.request('DELETE /keys/:id', { id }));
 
 const signinLinkView = viewOf<SigninLinkView>('url', {
   url: {},
@@ -90,30 +90,33 @@ export async function createUser(
 ): Promise<void> {
   const client = await cli.client();
   const password = await readNewPassword(cli);
-  await cli.showOne(userView, await client.ask('POST /users', { name, role, password }));
+  await cli.showOne(userView, await client.request('POST /users', { name, role, password }));
 }
 
 export async function setPassword(cli: Cli, [name = '']: Arguments): Promise<void> {
-  const { user } = await cli.ask('GET /session');
+  const { user } = await cli.request('GET /session');
   // Whoever got hold of a key or an open browser must not be able to lock its owner out.
   const { current, password } =
     user === name
       ? await readOwnPassword(cli)
       : { current: undefined, password: await readNewPassword(cli) };
   const wanted = { name, password, current_password: current };
-  await cli.showOne(userView, await cli.ask('POST /users/:name/password', wanted));
+  await cli.showOne(userView, await cli.request('POST /users/:name/password', wanted));
 }
 
 export async function setRole(cli: Cli, [name = '', role = '']: Arguments): Promise<void> {
   // The node checks it, like every argument.
   const wanted = role as ApiRole;
-  await cli.showOne(userView, await cli.ask('POST /users/:name/role', { name, role: wanted }));
+  await cli.showOne(userView, await cli.request('POST /users/:name/role', { name, role: wanted }));
 }
 
 export const setDisabled =
   (disabled: boolean) =>
   async (cli: Cli, [name = '']: Arguments): Promise<void> => {
-    await cli.showOne(userView, await cli.ask('POST /users/:name/disabled', { name, disabled }));
+    await cli.showOne(
+      userView,
+      await cli.request('POST /users/:name/disabled', { name, disabled }),
+    );
   };
 
 export async function limitUser(
@@ -131,7 +134,7 @@ export async function limitUser(
     ...(weight !== undefined && { weight }),
     ...(maxRunning !== undefined && { max_running: maxRunning === 'all' ? null : maxRunning }),
   };
-  await cli.showOne(userView, await cli.ask('POST /users/:name/limits', wanted));
+  await cli.showOne(userView, await cli.request('POST /users/:name/limits', wanted));
 }
 
 const userView = viewOf<UserView>('name', {
@@ -147,11 +150,11 @@ const userView = viewOf<UserView>('name', {
 
 export const listUsers = listing(
   userView,
-  (cli) => cli.ask('GET /users'),
+  (cli) => cli.request('GET /users'),
   'no users; make one with: muster users create NAME --role admin',
 );
 export const removeUser = showing(userView, (cli, name) =>
-  cli.ask('DELETE /users/:name', { name }),
+  cli.request('DELETE /users/:name', { name }),
 );
 
 const sessionView = viewOf<SessionView>('id', {
@@ -168,9 +171,9 @@ const sessionView = viewOf<SessionView>('id', {
 
 export const listSessions = listing(
   sessionView,
-  (cli) => cli.ask('GET /sessions'),
+  (cli) => cli.request('GET /sessions'),
   'nobody is signed in with a browser',
 );
 export const endSession = showing(sessionView, (cli, id) =>
-  cli.ask('DELETE /sessions/:id', { id }),
+  cli.request('DELETE /sessions/:id', { id }),
 );

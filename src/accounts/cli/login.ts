@@ -14,8 +14,8 @@ export async function login(cli: Cli, [server = '']: Arguments): Promise<void> {
   const apiKey = (await readSecret(cli, 'API key', `muster login ${server}`)).trim();
   const client = await connect({ server: origin, apiKey });
   try {
-    const { actor, role } = await client.ask('GET /session');
-    const name = cli.cluster ?? (await client.ask('GET /status')).cluster.name;
+    const { actor, role } = await client.request('GET /session');
+    const name = cli.cluster ?? (await client.request('GET /status')).cluster.name;
     const logins = readLogins(cli.env);
     refuseOther(name, logins.clusters[name], apiKey);
     const clusters = { ...logins.clusters, [name]: { server: origin, apiKey } };

@@ -12,14 +12,14 @@ import {
 import { type AuditLine, type Operations, sliceOf } from '../../platform/http/api/endpoint.ts';
 import {
   type Asked,
-  type Conduct,
   conductAlone,
+  type EndpointMiddleware,
   roleFor,
 } from '../../platform/http/api/handlers.ts';
 import { AuditedCommit, commitWith } from '../../platform/store/controller/collection.ts';
 import type { Store, Write } from '../../platform/store/ports.ts';
 import type { AuditRecord } from '../../tasks/model/records.ts';
-import type { AuditView, audit as verbs } from '../api/audit.ts';
+import type { AuditView, audit as endpoints } from '../api/audit.ts';
 import type { ApiRole } from '../model/roles.ts';
 
 /** Kinds of lines that are counted; past it the one that was first is forgotten. */
@@ -195,7 +195,7 @@ function newMinute(sinceMs: number) {
   return { sinceMs, lines: 0, unnamed: 0, known: new Set<string>() };
 }
 
-export function auditOperations(store: Store): Operations<typeof verbs, unknown> {
+export function auditOperations(store: Store): Operations<typeof endpoints, unknown> {
   return {
     /** Newest first. */
     async list(page) {
@@ -218,7 +218,7 @@ export interface Call extends Asked {
 }
 
 /** Asks for the role that a verb needs, and writes down what it changes. */
-export function conductWith(audit: Audit): Conduct<Call> {
+export function conductWith(audit: Audit): EndpointMiddleware<Call> {
   return async (it, input, asked, work) => {
     const { caller, life } = asked;
     // Whoever calls has checked the input.
@@ -228,7 +228,7 @@ export function conductWith(audit: Audit): Conduct<Call> {
         work({ ...call, commit: commitWith() }),
       );
     }
-    const role = roleFor(it.needs, input, caller);
+    const role = roleFor(it.role, input, caller);
     return await audit.change(caller, role, line, (commit, known) =>
       work({ caller: known, life, commit }),
     );

@@ -10,7 +10,7 @@ const looksAtOnce = 16;
 /** Longer than PAM lets one wait who is refused (pam_unix: 2 s, more or less a quarter). */
 const refusalMs = 3000;
 
-export interface HostSigninParts {
+export interface HostSigninDeps {
   readonly accounts: HostAccounts;
   readonly roles: HostRoles;
   /** What the machine's node is called in the names of its accounts. */
@@ -39,14 +39,14 @@ export type HostSignin =
 
 /** Signs in the machine's own accounts, and knows what they may do as long as they are signed in. */
 export class HostSignins {
-  readonly #parts: HostSigninParts;
+  readonly #deps: HostSigninDeps;
   /** What accounts may do, as it was when it was looked at last. */
   readonly #roles = new Map<string, ApiRole>();
   #cancel: (() => void) | null = null;
   #isStopped = true;
 
-  constructor(parts: HostSigninParts) {
-    this.#parts = parts;
+  constructor(deps: HostSigninDeps) {
+    this.#deps = deps;
   }
 
   /** Learns what those may do who are still signed in. */
@@ -64,8 +64,8 @@ export class HostSignins {
 
   /** What `alice@nas` may do now; undefined: nothing (any more). */
   roleOf(user: string): ApiRole | undefined {
-    const name = hostAccountOf(user, this.#parts.node());
-    return name === undefined || this.#parts.isTaken(name) ? undefined : this.#roles.get(name);
+    const name = hostAccountOf(user, this.#deps.node());
+    return name === undefined || this.#deps.isTaken(name) ? undefined : this.#roles.get(name);
   }
 
   /**
@@ -81,7 +81,7 @@ export class HostSignins {
   }
 
   async #verify(name: string, password: string, source: string): Promise<HostSignin> {
-    const { accounts, node } = this.#parts;
+    const { accounts, node } = this.#deps;
     const role = await this.#roleNow(name);
     if (role === undefined) return { kind: 'refused', user: null, reason: null };
     const user = hostUser(name, node());
@@ -95,7 +95,7 @@ export class HostSignins {
   }
 
   async #roleNow(name: string): Promise<ApiRole | undefined> {
-    const { accounts, roles } = this.#parts;
+    const { accounts, roles } = this.#deps;
     if (!isUserName(name) || !mayBeListed(roles, name)) return undefined;
     const groups = await accounts.groupsOf(name);
     return groups && hostRole(roles, name, groups);
@@ -109,7 +109,7 @@ export class HostSignins {
       await this.#lookAtAll();
     } finally {
       if (!this.#isStopped) {
-        this.#cancel = this.#parts.clock.after(lookAgainMs, () => void this.#look());
+        this.#cancel = this.#deps.clock.after(lookAgainMs, () => void this.#look());
       }
     }
   }
@@ -118,7 +118,7 @@ export class HostSignins {
     const names = [...this.#signedIn()];
     for (let at = 0; at < names.length; at += looksAtOnce) {
       const look = async (name: string) => {
-        const isClosed = await this.#parts.accounts.isClosed(name);
+        const isClosed = await this.#deps.accounts.isClosed(name);
         const role = isClosed ? undefined : await this.#roleNow(name);
         if (role === undefined) this.#roles.delete(name);
         else this.#roles.set(name, role);
@@ -128,14 +128,14 @@ export class HostSignins {
   }
 
   #signedIn(): ReadonlySet<string> {
-    const { dependents, node } = this.#parts;
+    const { dependents, node } = this.#deps;
     const names = [...dependents()].flatMap((user) => hostAccountOf(user, node()) ?? []);
     return new Set(names);
   }
 
   #pause(delayMs: number): { readonly over: Promise<void>; cancel(): void } {
     const { promise, resolve } = Promise.withResolvers<void>();
-    return { over: promise, cancel: this.#parts.clock.after(delayMs, resolve) };
+    return { over: promise, cancel: this.#deps.clock.after(delayMs, resolve) };
   }
 }
 

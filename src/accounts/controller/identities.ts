@@ -1,6 +1,6 @@
 import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
 import type { Step } from '../../platform/store/controller/collection.ts';
-import { type ApiRole, isMadeBy, lesserRole, type Maker } from '../model/roles.ts';
+import { type ApiRole, type Creator, isMadeBy, lesserRole } from '../model/roles.ts';
 import type { Identity, IdentitySource, KeyIdentity, SessionIdentity } from '../ports.ts';
 import type { HostSignins } from './host-signins.ts';
 import type { Keys } from './keys.ts';
@@ -79,13 +79,13 @@ export class Identities implements IdentitySource {
   }
 
   /** Was this maker made with the key, at first or second hand, or is it the key itself? */
-  isMadeWith(maker: Maker | null, keyId: string): boolean {
+  isMadeWith(maker: Creator | null, keyId: string): boolean {
     if (maker?.kind !== 'key') return false;
     return maker.id === keyId || this.isMadeWith(this.#keys.byId(maker.id)?.maker ?? null, keyId);
   }
 
   /** Ends all that was made with it, at first or second hand: keys, sessions and sign-in links. */
-  endAllOf(maker: Maker, exceptSession?: string): readonly Step[] {
+  endAllOf(maker: Creator, exceptSession?: string): readonly Step[] {
     const keys = this.#keys.list().filter((key) => isMadeBy(key, maker));
     return [
       ...this.#sessions.endAllOf(maker, exceptSession),
@@ -94,7 +94,7 @@ export class Identities implements IdentitySource {
   }
 
   /** May who made a join code by such means still make one? */
-  mayInvite({ kind, id }: Maker): boolean {
+  mayInvite({ kind, id }: Creator): boolean {
     const key = kind === 'key' ? this.#keys.byId(id) : undefined;
     if (kind === 'key' && key === undefined) return false;
     const user = kind === 'user' ? id : (key?.user ?? null);

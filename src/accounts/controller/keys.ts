@@ -16,7 +16,7 @@ import {
   type Step,
 } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
-import type { KeyView, keys as verbs } from '../api/keys.ts';
+import type { keys as endpoints, KeyView } from '../api/keys.ts';
 import {
   type ApiKeyRecord,
   apiKeyIdBytes,
@@ -25,14 +25,14 @@ import {
   formatApiKey,
   parseApiKey,
 } from '../model/api-key.ts';
-import type { ApiRole, Maker, Scope } from '../model/roles.ts';
+import type { ApiRole, Creator, Scope } from '../model/roles.ts';
 import type { Call } from './audit.ts';
 import type { Identities } from './identities.ts';
 
 /** Texts remembered as keys. One key has many spellings (case, white space), so this is bounded. */
 const knownTextsMax = 4096;
 
-export interface KeysParts {
+export interface KeysDeps {
   readonly store: Store;
   readonly clock: Clock;
   readonly random: RandomSource;
@@ -50,24 +50,24 @@ export interface NewKey {
   /** The account that makes it; null or absent: none. */
   readonly user?: string | null;
   /** Null or absent: it is made at the machine of a controller. */
-  readonly maker?: Maker | null;
+  readonly maker?: Creator | null;
 }
 
 /** The API keys of the cluster. Only hashes of them are stored. */
 export class Keys {
-  readonly #parts: KeysParts;
+  readonly #deps: KeysDeps;
   readonly #records = new Collection<ApiKeyRecord>('api_keys');
   readonly #byName = this.#records.index(({ name }) => name);
   /** SHA-256 of a text that was found to be a valid key → its id. Saves parsing it at every request. */
   readonly #knownTexts = new Map<string, string>();
 
-  constructor(parts: KeysParts) {
-    this.#parts = parts;
+  constructor(deps: KeysDeps) {
+    this.#deps = deps;
   }
 
   /** Takes up what the store holds. */
   async start(): Promise<void> {
-    await this.#records.load(this.#parts.store);
+    await this.#records.load(this.#deps.store);
   }
 
   /** The key that this text is, if it is one that may be used now. */
@@ -76,7 +76,7 @@ export class Keys {
     const textHash = hash('sha256', text, 'base64');
     const knownId = this.#knownTexts.get(textHash);
     const record = knownId === undefined ? this.#verify(text) : this.#records.get(knownId);
-    if (record === undefined || hasExpired(record, this.#parts.clock.wallNow())) return undefined;
+    if (record === undefined || hasExpired(record, this.#deps.clock.wallNow())) return undefined;
     if (knownId === undefined) this.#remember(textHash, record.id);
     return record;
   }
@@ -98,7 +98,7 @@ export class Keys {
     wanted: NewKey,
     audit: AuditedCommit,
   ): Promise<{ record: ApiKeyRecord; key: string }> {
-    const { store, clock, random, authority } = this.#parts;
+    const { store, clock, random, authority } = this.#deps;
     if (this.named(wanted.name) !== undefined) {
       throw new MusterError('CONFLICT', 'there is a key with this name', {
         details: wanted.name,
@@ -148,7 +148,7 @@ export class Keys {
   /** By id or name. It is void at once. Rejects with NOT_FOUND. */
   async remove(idOrName: string, audit: AuditedCommit): Promise<ApiKeyRecord> {
     const record = this.get(idOrName);
-    await audit.commit(this.#parts.store, [], [this.end(record.id)]);
+    await audit.commit(this.#deps.store, [], [this.end(record.id)]);
     return record;
   }
 
@@ -161,7 +161,7 @@ export class Keys {
     if (!parsed.ok) return undefined;
     const record = this.#records.get(parsed.value.keyId);
     const secretHash = hash('sha256', parsed.value.secret, 'buffer');
-    const verdict = apiKeyVerdict(record, secretHash, this.#parts.clock.wallNow());
+    const verdict = apiKeyVerdict(record, secretHash, this.#deps.clock.wallNow());
     return verdict === 'valid' ? record : undefined;
   }
 
@@ -181,7 +181,7 @@ export function keyOperations({
 }: {
   readonly keys: Keys;
   readonly identities: Identities;
-}): Operations<typeof verbs, Call> {
+}): Operations<typeof endpoints, Call> {
   return {
     list: () => keys.list().map(keyView),
     async create({ expires_in_ms: expiresInMs = null, ...wanted }, { caller, commit }) {

@@ -18,8 +18,8 @@ import {
   type Step,
 } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
-import type { SessionView, sessions as verbs } from '../api/sessions.ts';
-import { type ApiRole, hasRole, isMadeBy, type Maker } from '../model/roles.ts';
+import type { sessions as endpoints, SessionView } from '../api/sessions.ts';
+import { type ApiRole, type Creator, hasRole, isMadeBy } from '../model/roles.ts';
 import type { Call } from './audit.ts';
 import type { Identities } from './identities.ts';
 
@@ -41,7 +41,7 @@ interface Holder {
   /** The most it may do. An account may have less. */
   readonly role: ApiRole;
   /** What it ends with, and what is made in it; null or absent: the machine of a controller. */
-  readonly maker?: Maker | null;
+  readonly maker?: Creator | null;
 }
 
 /** Where a session was begun: for people, to know it by. */
@@ -62,7 +62,7 @@ interface SessionRecord extends Holder {
   readonly origin: Origin | null;
 }
 
-interface SessionsParts {
+interface SessionsDeps {
   readonly store: Store;
   readonly clock: Clock;
   readonly random: RandomSource;
@@ -82,14 +82,14 @@ interface ListedSession {
 
 /** Browsers that are signed in, and the one-time links that sign them in. */
 export class Sessions {
-  readonly #parts: SessionsParts;
+  readonly #deps: SessionsDeps;
   readonly #links: HashedSecrets<SessionRecord>;
   readonly #sessions: HashedSecrets<SessionRecord>;
 
-  constructor(parts: SessionsParts) {
-    this.#parts = parts;
-    this.#links = new HashedSecrets(parts, 'signin_links', limits.signinLinksMax);
-    this.#sessions = new HashedSecrets(parts, 'sessions', limits.sessionsMax);
+  constructor(deps: SessionsDeps) {
+    this.#deps = deps;
+    this.#links = new HashedSecrets(deps, 'signin_links', limits.signinLinksMax);
+    this.#sessions = new HashedSecrets(deps, 'sessions', limits.sessionsMax);
   }
 
   async start(): Promise<void> {
@@ -100,7 +100,7 @@ export class Sessions {
   async createLink(holder: Holder, audit: AuditedCommit): Promise<Secret> {
     const link = this.#newSecret(holder, linkMs, null);
     const steps = this.#links.add(hash('sha256', link.secret), link.record);
-    await audit.commit(this.#parts.store, [], steps);
+    await audit.commit(this.#deps.store, [], steps);
     return link;
   }
 
@@ -148,7 +148,7 @@ export class Sessions {
     const found = this.#sessions.live().find(([fullId]) => shortId(fullId) === id);
     if (found === undefined) return undefined;
     const [fullId, record] = found;
-    await audit.commit(this.#parts.store, [], [this.#sessions.end(fullId)]);
+    await audit.commit(this.#deps.store, [], [this.#sessions.end(fullId)]);
     return record;
   }
 
@@ -156,7 +156,7 @@ export class Sessions {
    * Ends all that somebody made, links too.
    * @param except the id of the session that stays
    */
-  endAllOf(maker: Maker, except?: string): Step[] {
+  endAllOf(maker: Creator, except?: string): Step[] {
     return [this.#sessions, this.#links].flatMap((secrets) =>
       secrets
         .live()
@@ -175,7 +175,7 @@ export class Sessions {
     const origin = { source, agent: agent?.slice(0, agentLengthMax) ?? null };
     const session = this.#newSecret(holder, lifeMs, origin);
     const steps = this.#sessions.add(hash('sha256', session.secret), session.record);
-    await audit.commit(this.#parts.store, [], [...others, ...steps]);
+    await audit.commit(this.#deps.store, [], [...others, ...steps]);
     return session;
   }
 
@@ -184,8 +184,8 @@ export class Sessions {
     lifeMs: number,
     origin: Origin | null,
   ): Secret {
-    const secret = Buffer.from(this.#parts.random.bytes(secretBytes)).toString('base64url');
-    const createdAt = this.#parts.clock.wallNow();
+    const secret = Buffer.from(this.#deps.random.bytes(secretBytes)).toString('base64url');
+    const createdAt = this.#deps.clock.wallNow();
     const expiresAt = createdAt + lifeMs;
     return { secret, record: { name, user, role, maker, createdAt, expiresAt, origin } };
   }
@@ -196,7 +196,7 @@ function shortId(id: string): string {
   return id.slice(0, 16);
 }
 
-interface SessionParts {
+interface SessionDeps {
   readonly sessions: Sessions;
   readonly identities: Identities;
   /** Where people reach the console, e.g. `https://192.168.1.5:7443`. */
@@ -208,7 +208,7 @@ export function sessionOperations({
   sessions,
   identities,
   consoleOrigin,
-}: SessionParts): Operations<typeof verbs, Call> {
+}: SessionDeps): Operations<typeof endpoints, Call> {
   const visible = (caller: KnownCaller): readonly ListedSession[] => {
     const all = sessions.list();
     if (hasRole(caller.principal.role, 'admin')) return all;
@@ -269,22 +269,22 @@ interface Expiring {
 
 /** A bounded collection of records under the hashes of secrets, in memory and in the store. */
 class HashedSecrets<Kept extends Expiring> {
-  readonly #parts: { readonly store: Store; readonly clock: Clock };
+  readonly #deps: { readonly store: Store; readonly clock: Clock };
   readonly #countMax: number;
   readonly #records: Collection<Kept>;
 
   constructor(
-    parts: { readonly store: Store; readonly clock: Clock },
+    deps: { readonly store: Store; readonly clock: Clock },
     collection: string,
     countMax: number,
   ) {
-    this.#parts = parts;
+    this.#deps = deps;
     this.#records = new Collection(collection);
     this.#countMax = countMax;
   }
 
   async start(): Promise<void> {
-    await this.#records.load(this.#parts.store);
+    await this.#records.load(this.#deps.store);
   }
 
   find(id: string): Kept | undefined {
@@ -312,6 +312,6 @@ class HashedSecrets<Kept extends Expiring> {
   }
 
   #isLive(record: Kept): boolean {
-    return this.#parts.clock.wallNow() < record.expiresAt;
+    return this.#deps.clock.wallNow() < record.expiresAt;
   }
 }

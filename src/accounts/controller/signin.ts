@@ -11,7 +11,7 @@ import {
 } from './sessions.ts';
 import type { Users } from './users.ts';
 
-export interface SigninParts {
+export interface SigninDeps {
   readonly sessions: Sessions;
   readonly users: Users;
   /** Accounts of the machine; null: they may not sign in. */
@@ -28,22 +28,22 @@ export interface Credentials {
 
 /** Signing in to the console. */
 export class SigninOperations {
-  readonly #parts: SigninParts;
+  readonly #deps: SigninDeps;
 
-  constructor(parts: SigninParts) {
-    this.#parts = parts;
+  constructor(deps: SigninDeps) {
+    this.#deps = deps;
   }
 
   /** Somebody there showed a key or a session that is not good. */
   async refused(source: string, what: 'key' | 'session'): Promise<void> {
     const caller: Caller = { principal: null, source };
     const change = { action: `${what}.use`, subject: `an unknown ${what}` };
-    await this.#parts.audit.deniedAgain(caller, change);
+    await this.#deps.audit.deniedAgain(caller, change);
   }
 
   /** The session that the token opens. Rejects with UNAUTHENTICATED. */
   async redeem(caller: Caller, token: string, agent: string | null): Promise<Secret> {
-    const { audit, sessions } = this.#parts;
+    const { audit, sessions } = this.#deps;
     const session = await sessions.redeem(token, originOf(caller, agent), ({ name, role }) =>
       audit.commitOf(caller, { ...begin, subject: name, details: `by link, role ${role}` }),
     );
@@ -57,7 +57,7 @@ export class SigninOperations {
 
   /** The session of an account. Rejects with UNAUTHENTICATED, RESOURCE_EXHAUSTED. */
   async signIn(caller: Caller, wanted: Credentials, agent: string | null): Promise<Secret> {
-    const { audit, sessions } = this.#parts;
+    const { audit, sessions } = this.#deps;
     const { remember } = wanted;
     const signin = await this.#verify(caller, wanted);
     if (signin.kind === 'refused') {
@@ -78,7 +78,7 @@ export class SigninOperations {
 
   /** By the users of the cluster first: the machine's account of the same name does not count. */
   async #verify(caller: Caller, { name, password }: Credentials): Promise<HostSignin> {
-    const { users, hostSignins } = this.#parts;
+    const { users, hostSignins } = this.#deps;
     const isUser = users.find(name) !== undefined;
     if (!isUser && hostSignins !== null) {
       return await hostSignins.verify(name, password, caller.source);
@@ -90,7 +90,7 @@ export class SigninOperations {
 
   /** Is this person signed in there now? Then the failures of others elsewhere do not shut them out. */
   isSignedInFrom(name: string, source: string): boolean {
-    return this.#parts.sessions
+    return this.#deps.sessions
       .list()
       .some(({ record }) => record.user === name && record.origin?.source === source);
   }

@@ -12,14 +12,14 @@ import {
 import type { Store } from '../../platform/store/ports.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
 import type { AccountLimits } from '../../tasks/model/scheduler/fair-share.ts';
-import type { UserView, users as verbs } from '../api/users.ts';
+import type { users as endpoints, UserView } from '../api/users.ts';
 import { type ApiRole, isUserName, type UserRecord } from '../model/roles.ts';
 import type { Passwords } from '../ports.ts';
 import type { Call } from './audit.ts';
 import type { Identities } from './identities.ts';
 import type { Sessions } from './sessions.ts';
 
-export interface UsersParts {
+export interface UsersDeps {
   readonly store: Store;
   readonly clock: Clock;
   readonly passwords: Passwords;
@@ -33,16 +33,16 @@ export interface NewUser {
 
 /** The accounts of people. Every change is durable when its promise resolves. */
 export class Users {
-  readonly #parts: UsersParts;
+  readonly #deps: UsersDeps;
   readonly #records = new Collection<UserRecord>('users');
 
-  constructor(parts: UsersParts) {
-    this.#parts = parts;
+  constructor(deps: UsersDeps) {
+    this.#deps = deps;
   }
 
   /** Takes up what the store holds. */
   async start(): Promise<void> {
-    await this.#records.load(this.#parts.store);
+    await this.#records.load(this.#deps.store);
   }
 
   /** By name. */
@@ -60,7 +60,7 @@ export class Users {
   /** The account, when the password is its; takes equally long when there is none. */
   async verify(name: string, password: string): Promise<UserRecord | undefined> {
     const record = this.#records.get(name);
-    if (!(await this.#parts.passwords.isRight(password, record?.password))) return undefined;
+    if (!(await this.#deps.passwords.isRight(password, record?.password))) return undefined;
     if (record?.disabled === true) return undefined;
     // It may have been removed, or got another password, while this one was checked.
     return this.#records.get(name) === record ? record : undefined;
@@ -81,9 +81,9 @@ export class Users {
         suggestion: 'remove some: muster users list',
       });
     }
-    const stored = await this.#parts.passwords.seal(password);
+    const stored = await this.#deps.passwords.seal(password);
     this.#refuseTaken(name);
-    const now = this.#parts.clock.wallNow();
+    const now = this.#deps.clock.wallNow();
     const record = { name, role, password: stored, createdAt: now, passwordChangedAt: now };
     await this.#put(record, audit);
     return record;
@@ -92,8 +92,8 @@ export class Users {
   async setPassword(name: string, password: string, audit: AuditedCommit): Promise<UserRecord> {
     this.#existing(name);
     checkPassword(name, password);
-    const stored = await this.#parts.passwords.seal(password);
-    const passwordChangedAt = this.#parts.clock.wallNow();
+    const stored = await this.#deps.passwords.seal(password);
+    const passwordChangedAt = this.#deps.clock.wallNow();
     const record = { ...this.#existing(name), password: stored, passwordChangedAt };
     await this.#put(record, audit);
     return record;
@@ -125,13 +125,13 @@ export class Users {
   /** It is gone at once. */
   async remove(name: string, audit: AuditedCommit): Promise<UserRecord> {
     const record = this.#existing(name);
-    await audit.commit(this.#parts.store, [], [this.#records.delete(name)]);
+    await audit.commit(this.#deps.store, [], [this.#records.delete(name)]);
     return record;
   }
 
   /** In memory at once, so that two changes at the same time see each other; back when it fails. */
   async #put(record: UserRecord, audit: AuditedCommit): Promise<void> {
-    await audit.commit(this.#parts.store, [], [this.#records.put(record.name, record)]);
+    await audit.commit(this.#deps.store, [], [this.#records.put(record.name, record)]);
   }
 
   #refuseTaken(name: string): void {
@@ -169,7 +169,7 @@ function checkPassword(name: string, password: string): void {
   }
 }
 
-export interface UserParts {
+export interface UserDeps {
   readonly users: Users;
   readonly sessions: Sessions;
   readonly identities: Identities;
@@ -182,7 +182,7 @@ export function userOperations({
   sessions,
   identities,
   queue,
-}: UserParts): Operations<typeof verbs, Call> {
+}: UserDeps): Operations<typeof endpoints, Call> {
   const viewOf = (user: UserRecord) => userView(user, sessions);
   return {
     list: () => users.list().map(viewOf),

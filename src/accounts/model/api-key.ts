@@ -1,7 +1,7 @@
 import { caFingerprintBytes } from '../../cluster/enrolment/model/join-code.ts';
 import { decodeBase32, encodeBase32, equalBytes, fromHex } from '../../lib/bytes.ts';
 import { type Parsed, wrong } from '../../lib/errors.ts';
-import type { ApiRole, Maker, Scope } from './roles.ts';
+import type { ApiRole, Creator, Scope } from './roles.ts';
 
 /**
  * `mk1_<CA fingerprint>_<key id>_<secret>`, each part in base32. With the fingerprint in it, a client
@@ -27,7 +27,7 @@ export interface ApiKeyRecord {
   /** The account that made it, with which it ends; absent: none. */
   readonly user?: string;
   /** Absent: it was made at the machine of a controller. */
-  readonly maker?: Maker;
+  readonly maker?: Creator;
   /** SHA-256 of the secret, lower-case hex. */
   readonly hash: string;
   readonly createdAt: number;

@@ -72,7 +72,7 @@ function zeroEnded(text: string): Buffer {
 
 function check(
   libraries: Libraries,
-  { service, serviceFolder, remoteHost }: PamRequest,
+  { service, serviceDirectory, remoteHost }: PamRequest,
   account: Account,
 ): PamAnswer {
   const { pam } = libraries;
@@ -83,9 +83,9 @@ function check(
   // struct pam_conv: the function, and data for it. PAM copies it.
   const talk = BigUint64Array.of(BigInt(converse.ptr ?? 0), 0n);
   const slot = new BigUint64Array(1);
-  const folder = serviceFolder === null ? null : zeroEnded(serviceFolder);
+  const directory = serviceDirectory === null ? null : zeroEnded(serviceDirectory);
   const names = [zeroEnded(service), zeroEnded(account.name)] as const;
-  const code = pam.pam_start_confdir(...names, talk, folder, slot);
+  const code = pam.pam_start_confdir(...names, talk, directory, slot);
   const handle = pointerIn(slot);
   if (code !== pamCodes.success || handle === null) {
     return { kind: 'checked', step: 'start', code, text: meaningOf(libraries, handle, code) };
@@ -126,9 +126,9 @@ function signIn({ pam }: Libraries, handle: Pointer, name: string): Pick<Checked
 function conversation({ libc }: Libraries, password: string) {
   let isTold = false;
   return (count: number, messages: Pointer, responses: Pointer): number => {
-    if (count < 1 || count > messagesMax) return pamCodes.conversationFailed;
+    if (count < 1 || count > messagesMax) return pamCodes.sessionFailed;
     const block = libc.calloc(count, responseBytes);
-    if (block === null) return pamCodes.conversationFailed;
+    if (block === null) return pamCodes.sessionFailed;
     // struct pam_response: a pointer and an int; only the pointers are set.
     const answers = new BigUint64Array(toArrayBuffer(block, 0, count * responseBytes));
     for (let index = 0; index < count; index++) {
@@ -136,7 +136,7 @@ function conversation({ libc }: Libraries, password: string) {
       const message = read.ptr(messages, index * pointerBytes) as Pointer;
       const style = read.i32(message, 0);
       if (style === promptShown || (style === promptHidden && isTold)) {
-        return pamCodes.conversationFailed;
+        return pamCodes.sessionFailed;
       }
       if (style !== promptHidden) continue;
       isTold = true;

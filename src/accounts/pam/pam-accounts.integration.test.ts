@@ -5,14 +5,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { MusterError } from '../../lib/errors.ts';
-import { partArguments } from '../../lib/executable.ts';
+import { subprocessArguments } from '../../lib/executable.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log, LogFields } from '../../lib/ports/log.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { hasPamService, PamAccounts, pamProblem } from './pam-accounts.ts';
 
-const folder = mkdtempSync(join(tmpdir(), 'muster-pam-'));
-after(() => rmSync(folder, { recursive: true }));
+const directory = mkdtempSync(join(tmpdir(), 'muster-pam-'));
+after(() => rmSync(directory, { recursive: true }));
 const system = createSystemClock();
 const noop = () => {};
 const nextTurn = () => new Promise((resolve) => setImmediate(resolve));
@@ -26,13 +26,13 @@ const log: Log = {
 
 /** Accounts by a PAM service of these lines. */
 function accountsBy(lines: readonly string[], clock: Clock = system): PamAccounts {
-  writeFileSync(join(folder, 'test'), `${lines.join('\n')}\n`);
-  return new PamAccounts({ service: 'test', serviceFolder: folder }, clock, log);
+  writeFileSync(join(directory, 'test'), `${lines.join('\n')}\n`);
+  return new PamAccounts({ service: 'test', serviceDirectory: directory }, clock, log);
 }
 
 /** A line that runs a script as a module of PAM: it gets the password on its standard input. */
 function script(lines: string): string {
-  const path = join(folder, 'module.sh');
+  const path = join(directory, 'module.sh');
   writeFileSync(path, `#!/bin/sh\n${lines}\n`, { mode: 0o755 });
   return `auth required pam_exec.so quiet expose_authtok ${path}`;
 }
@@ -50,7 +50,7 @@ test('a password is right when PAM says so, whatever letters it has', async () =
 });
 
 test('PAM learns who asks from where, and nothing of the daemon’s environment', async () => {
-  const seen = join(folder, 'seen');
+  const seen = join(directory, 'seen');
   process.env['MUSTER_SECRET_OF_A_TEST'] = 'x';
   const accounts = accountsBy([script(`cat >/dev/null; env > ${seen}`), permit]);
   await verify(accounts);
@@ -62,7 +62,7 @@ test('PAM learns who asks from where, and nothing of the daemon’s environment'
 });
 
 test('a password is in no command line and no environment while PAM looks at it', async () => {
-  const seen = join(folder, 'processes');
+  const seen = join(directory, 'processes');
   const look = `cat >/dev/null; tr '\\0' '\\n' < /proc/$PPID/cmdline > ${seen}; tr '\\0' '\\n' < /proc/$PPID/environ >> ${seen} || true`;
   await verify(accountsBy([script(look), permit]), 'the very secret');
   const shown = readFileSync(seen, 'utf8');
@@ -99,7 +99,7 @@ test('a module that asks for more than a password is not answered twice', async 
 });
 
 test('a module that hangs is killed at the deadline, with all that it has started', async () => {
-  const pidFile = join(folder, 'pid');
+  const pidFile = join(directory, 'pid');
   const begun = Promise.withResolvers<() => void>();
   const clock = {
     ...system,
@@ -132,7 +132,7 @@ test('a module that crashes takes only the helper along', async () => {
 });
 
 test('a service that is not there, or asks for a module that is not there, lets nobody in', async () => {
-  const none = new PamAccounts({ service: 'none', serviceFolder: folder }, system, log);
+  const none = new PamAccounts({ service: 'none', serviceDirectory: directory }, system, log);
   await assert.rejects(verify(none), { code: 'UNAVAILABLE' });
   assert.match(JSON.stringify(warned.at(-1)), /PAM service none/);
   assert.notEqual((await verify(accountsBy(['auth required nosuch.so', permit]))).kind, 'good');
@@ -160,7 +160,7 @@ test('where there is no PAM, it is said in a sentence', {
 }, async () => {
   const hide =
     'mount --bind /dev/null "$(ldconfig -p | sed -n "s/.*libpam.so.0 .* => //p" | head -1)"';
-  const helper = partArguments('__accounts', import.meta.url);
+  const helper = subprocessArguments('__accounts', import.meta.url);
   const shell = `${hide} && exec "$@" 3>&1 >/dev/null`;
   const command = ['--mount', 'sh', '-c', shell, 'sh', process.execPath, ...helper];
   const { stdout } = spawnSync('unshare', command, { input: '{}', encoding: 'utf8' });

@@ -6,7 +6,7 @@ import type { Readable } from 'node:stream';
 import { promisify } from 'node:util';
 import type { HostSigninFacts } from '../../cluster/doctor/model/facts.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
-import { partArguments } from '../../lib/executable.ts';
+import { subprocessArguments } from '../../lib/executable.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import { printable } from '../../lib/printable.ts';
@@ -28,7 +28,7 @@ interface PamOptions {
   /** Name of the PAM service: the file in /etc/pam.d that says how accounts are checked. */
   readonly service: string;
   /** Folder of the service files; absent: that of the system. */
-  readonly serviceFolder?: string;
+  readonly serviceDirectory?: string;
 }
 
 type Checked = Extract<PamAnswer, { kind: 'checked' }>;
@@ -89,8 +89,8 @@ export class PamAccounts implements HostAccounts {
   }
 
   async #ask(account: PamRequest['account'], remoteHost: string): Promise<PamAnswer> {
-    const { service, serviceFolder = null } = this.#options;
-    const request = { service, serviceFolder, remoteHost, account };
+    const { service, serviceDirectory = null } = this.#options;
+    const request = { service, serviceDirectory, remoteHost, account };
     return await askHelper(request, this.#clock);
   }
 
@@ -102,7 +102,7 @@ export class PamAccounts implements HostAccounts {
       this.#log.warn('PAM refused an account', { account: name, service, step, code, text });
     }
     if (step === 'account') return { kind: 'unusable', reason: reasons[code] ?? notAllowed };
-    if (code === pamCodes.conversationFailed) {
+    if (code === pamCodes.sessionFailed) {
       return { kind: 'unusable', reason: 'this machine asks for more than a password' };
     }
     return { kind: 'wrong' };
@@ -127,7 +127,7 @@ export async function hostSigninFacts(
 
 /** Why PAM cannot be used on this machine; null: it can. */
 export async function pamProblem(clock: Clock): Promise<string | null> {
-  const nothing = { service: '', serviceFolder: null, remoteHost: '', account: null };
+  const nothing = { service: '', serviceDirectory: null, remoteHost: '', account: null };
   try {
     const answer = await askHelper(nothing, clock);
     return answer.kind === 'unusable' ? answer.problem : null;
@@ -138,10 +138,12 @@ export async function pamProblem(clock: Clock): Promise<string | null> {
 }
 
 /** Where distributions and administrators put the files of services. */
-const serviceFolders = ['/etc/pam.d', '/usr/lib/pam.d'];
+const serviceDirectories = ['/etc/pam.d', '/usr/lib/pam.d'];
 
 export async function hasPamService(service: string): Promise<boolean> {
-  const found = serviceFolders.map((folder) => stat(join(folder, service)).catch(() => null));
+  const found = serviceDirectories.map((directory) =>
+    stat(join(directory, service)).catch(() => null),
+  );
   return (await Promise.all(found)).some((file) => file?.isFile() === true);
 }
 
@@ -168,7 +170,7 @@ const hostEnvironment = { PATH: '/usr/sbin:/usr/bin:/sbin:/bin', LC_ALL: 'C' };
  * the deadline. Rejects with TIMEOUT, or UNAVAILABLE when it dies of the host's modules.
  */
 async function askHelper(request: PamRequest, clock: Clock): Promise<PamAnswer> {
-  const child = spawn(process.execPath, partArguments('__accounts', import.meta.url), {
+  const child = spawn(process.execPath, subprocessArguments('__accounts', import.meta.url), {
     cwd: '/',
     env: hostEnvironment,
     // The answer has a pipe of its own: what modules print is not for us.

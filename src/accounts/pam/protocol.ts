@@ -3,7 +3,7 @@ export interface PamRequest {
   /** Name of the service: the file in /etc/pam.d. */
   readonly service: string;
   /** Folder of the service files; null: that of the system. */
-  readonly serviceFolder: string | null;
+  readonly serviceDirectory: string | null;
   /** Where the person is, for the log of the host and for modules that decide by it. */
   readonly remoteHost: string;
   /** Null: only see whether PAM can be used at all. */
@@ -30,6 +30,6 @@ export const pamCodes = {
   userUnknown: 10,
   newPasswordRequired: 12,
   accountExpired: 13,
-  conversationFailed: 19,
+  sessionFailed: 19,
   authenticationExpired: 27,
 } as const;

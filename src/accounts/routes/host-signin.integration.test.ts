@@ -14,21 +14,21 @@ import { PamAccounts } from '../pam/pam-accounts.ts';
 const system = createSystemClock();
 const silent: Log = { debug() {}, info() {}, warn() {}, error() {} };
 const { username } = userInfo();
-const folder = mkdtempSync(join(tmpdir(), 'muster-pam-'));
+const directory = mkdtempSync(join(tmpdir(), 'muster-pam-'));
 
-const module = join(folder, 'module.sh');
+const module = join(directory, 'module.sh');
 writeFileSync(module, '#!/bin/sh\n[ "$(cat)" = "the host password" ]\n', { mode: 0o755 });
 const service = `auth required pam_exec.so quiet expose_authtok ${module}\naccount required pam_permit.so\n`;
-writeFileSync(join(folder, 'test'), service);
+writeFileSync(join(directory, 'test'), service);
 const { cluster, client } = await startCluster({
   hostAccounts: {
-    accounts: new PamAccounts({ service: 'test', serviceFolder: folder }, system, silent),
+    accounts: new PamAccounts({ service: 'test', serviceDirectory: directory }, system, silent),
     roles: { admin: [], operator: [username], viewer: [] },
   },
 });
 const local = new TestClient(`${cluster.home}/muster.sock`);
 after(() => {
-  rmSync(folder, { recursive: true });
+  rmSync(directory, { recursive: true });
 });
 
 const signIn = (password: string, name = username) =>

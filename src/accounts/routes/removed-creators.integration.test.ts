@@ -9,7 +9,7 @@ import { MusterError } from '../../lib/errors.ts';
 import type { Caller } from '../../platform/http/api/caller.ts';
 import { askedBy } from '../../platform/http/api/handlers.ts';
 import { TestClient } from '../../platform/http/testing/client.ts';
-import { HttpsJoinDoor } from '../../platform/link/controller-client.ts';
+import { HttpsJoinClient } from '../../platform/link/controller-client.ts';
 import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
 import type { CreatedKeyView } from '../api/keys.ts';
 import type { SigninLinkView } from '../api/sessions.ts';
@@ -65,7 +65,7 @@ const isLetIn = async (as: As) => (await client.call('GET', '/api/v1/session', a
 async function joinWith({ code }: JoinCodeView): Promise<void> {
   const decoded = decodeJoinCode(code);
   assert.ok(decoded.ok);
-  const door = new HttpsJoinDoor(cluster.controller.https);
+  const door = new HttpsJoinClient(cluster.controller.https);
   await joinByCode(testApplicant(`n${++names}`), decoded.value, door);
 }
 

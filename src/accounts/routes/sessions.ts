@@ -79,15 +79,15 @@ const SigninForm = Type.Object({
   next: Type.Optional(Type.String({ maxLength: 1024 })),
 });
 
-interface SigninPageParts {
+interface SigninPageDeps {
   readonly operations: Operations;
   readonly failedSignins: FailedSignins;
   readonly signinGuard: SigninGuard;
 }
 
 /** Signing in and out with a browser, by forms and by links. */
-export function signinPages(app: App, parts: SigninPageParts): void {
-  const { operations, failedSignins, signinGuard } = parts;
+export function signinPages(app: App, deps: SigninPageDeps): void {
+  const { operations, failedSignins, signinGuard } = deps;
   app.get(
     '/signin',
     // A link is good once, and programs that preview links ask with HEAD.

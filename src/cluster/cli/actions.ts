@@ -12,21 +12,21 @@ import type { MemberView } from '../gossip/api.ts';
 
 type Arguments = readonly string[];
 
-const backupView = viewOf<BackupView>('folder', {
-  folder: {},
+const backupView = viewOf<BackupView>('directory', {
+  directory: {},
   files: { value: ({ files }) => files.length },
 });
 
-export async function backup(cli: Cli, [folder = '']: Arguments): Promise<void> {
+export async function backup(cli: Cli, [directory = '']: Arguments): Promise<void> {
   const client = await cli.localClient();
-  await cli.showOne(backupView, await client.backup(resolve(folder)));
+  await cli.showOne(backupView, await client.backup(resolve(directory)));
 }
 
-export async function restore(cli: Cli, [folder = '']: Arguments): Promise<void> {
-  const from = resolve(folder);
+export async function restore(cli: Cli, [directory = '']: Arguments): Promise<void> {
+  const from = resolve(directory);
   const { restoreBackup } = await cli.daemonCode.commands();
   const { files, createdAt, isMoved } = await restoreBackup(from, cli.home);
-  await cli.showOne(backupView, { folder: from, files });
+  await cli.showOne(backupView, { directory: from, files });
   await cli.note(
     `restored into ${cli.home}, as it was at ${createdAt}: nodes, users and keys that were removed since are back`,
   );
@@ -74,7 +74,7 @@ export async function showConfig(
 }
 
 export async function showNetwork(cli: Cli): Promise<void> {
-  const network = await cli.ask('GET /network');
+  const network = await cli.request('GET /network');
   const rows = networkRows(network);
   if (cli.format === 'json') {
     return cli.writeJson(network);
@@ -112,7 +112,7 @@ const memberListView = viewOf<MemberView>('name', {
 
 export const listMembers = listing(
   memberListView,
-  (cli) => cli.ask('GET /members'),
+  (cli) => cli.request('GET /members'),
   'gossip has not begun yet',
 );
 
@@ -218,7 +218,7 @@ const statusView: View<StatusView> = {
   ],
 };
 
-export const showStatus = showing(statusView, (cli) => cli.ask('GET /status'));
+export const showStatus = showing(statusView, (cli) => cli.request('GET /status'));
 
 /** One machine that is heard, member or not. */
 interface NetworkRow {

@@ -1,6 +1,6 @@
 import type { MusterError } from '../../lib/errors.ts';
 import { Count, nullable, Texts, Type, type Wire } from '../../lib/schema.ts';
-import { namedObject, refTo, verb, verbsOf } from '../../platform/http/api/endpoint.ts';
+import { defineEndpoints, endpoint, namedObject, refTo } from '../../platform/http/api/endpoint.ts';
 import type { MemberView } from '../gossip/api.ts';
 import type { HeardClusterView } from './model/unknown-peers.ts';
 
@@ -72,15 +72,15 @@ export const Network = namedObject('Network', {
 });
 export type NetworkView = Wire<typeof Network>;
 
-export const network = verbsOf('nodes', {
-  show: verb({
-    at: 'GET /network',
-    does: 'Show who is heard on the local network',
-    more:
+export const network = defineEndpoints('nodes', {
+  show: endpoint({
+    route: 'GET /network',
+    summary: 'Show who is heard on the local network',
+    description:
       'As the node that answers hears it: members, and machines that are none. ' +
       'What the latter say of themselves is not checked.',
-    needs: 'viewer',
-    gives: refTo(Network),
+    role: 'viewer',
+    output: refTo(Network),
   }),
 });
 

@@ -6,23 +6,23 @@ import { after, before, test } from 'node:test';
 import { whyNotReal } from './interface-files.ts';
 
 const mac = '02:00:00:00:00:01';
-let folder = '';
+let directory = '';
 
 before(async () => {
-  folder = await mkdtemp(join(tmpdir(), 'muster-net-'));
+  directory = await mkdtemp(join(tmpdir(), 'muster-net-'));
 });
-after(() => rm(folder, { recursive: true }));
+after(() => rm(directory, { recursive: true }));
 
 /** An interface as the kernel shows it; up and with multicast, unless the files say otherwise. */
 async function made(name: string, files: Readonly<Record<string, string>> = {}): Promise<string> {
   for (const [file, text] of Object.entries({ address: `${mac}\n`, flags: '0x1003\n', ...files })) {
-    const path = join(folder, name, file);
+    const path = join(directory, name, file);
     await mkdir(dirname(path), { recursive: true });
     await writeFile(path, text);
   }
   return name;
 }
-const why = (name: string, address = mac) => whyNotReal(name, address, folder);
+const why = (name: string, address = mac) => whyNotReal(name, address, directory);
 
 test('cards, VLANs, bonds and the end of a veth in a container are real', async () => {
   assert.equal(await why(await made('eth0', { 'device/vendor': '' })), null);

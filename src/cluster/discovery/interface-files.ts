@@ -3,7 +3,7 @@ import { networkInterfaces } from 'node:os';
 import { join } from 'node:path';
 
 /** Where Linux tells of interfaces. */
-export const interfaceFolder = '/sys/class/net';
+export const interfaceDirectory = '/sys/class/net';
 const multicastFlag = 0x1000;
 const pointToPointFlag = 0x10;
 /** Kinds that the kernel writes into `uevent`; what they carry stays within the machine or a tunnel. */
@@ -21,10 +21,10 @@ export const innerNames =
 export async function whyNotReal(
   name: string,
   mac: string,
-  folder = interfaceFolder,
+  directory = interfaceDirectory,
 ): Promise<string | null> {
-  const read = (file: string) => readText(join(folder, name, file));
-  const list = (file: string) => listNames(join(folder, name, file));
+  const read = (file: string) => readText(join(directory, name, file));
+  const list = (file: string) => listNames(join(directory, name, file));
 
   const address = await read('address');
   if (address?.trim() !== mac)
@@ -36,7 +36,9 @@ export async function whyNotReal(
   if (innerTypes.test((await read('uevent')) ?? '')) return 'it is a tunnel';
   if ((await list('bridge')).length > 0) {
     const ports = await list('brif');
-    const devices = await Promise.all(ports.map((port) => listNames(join(folder, port, 'device'))));
+    const devices = await Promise.all(
+      ports.map((port) => listNames(join(directory, port, 'device'))),
+    );
     return devices.some((files) => files.length > 0) ? null : 'it is a bridge without a card';
   }
   return (await list('brport')).length > 0 ? 'it is plugged into a bridge' : null;

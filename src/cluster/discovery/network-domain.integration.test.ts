@@ -6,9 +6,9 @@ import { test } from 'node:test';
 import { networkDomain } from '../inventory/probes/host-probe.ts';
 
 test('a network is called what its router says, unless that is a name on the internet', (context) => {
-  const folder = mkdtempSync(join(tmpdir(), 'domain-'));
-  context.after(() => rmSync(folder, { recursive: true }));
-  const file = join(folder, 'resolv.conf');
+  const directory = mkdtempSync(join(tmpdir(), 'domain-'));
+  context.after(() => rmSync(directory, { recursive: true }));
+  const file = join(directory, 'resolv.conf');
   for (const [text, host, domain] of [
     ['nameserver 10.0.0.1\nsearch lan\n', 'nas', 'lan'],
     ['domain Home.Arpa.', 'nas', 'home.arpa'],
@@ -20,5 +20,5 @@ test('a network is called what its router says, unless that is a name on the int
     writeFileSync(file, text);
     assert.equal(networkDomain(file, host), domain, text);
   }
-  assert.equal(networkDomain(join(folder, 'missing'), 'phone'), null);
+  assert.equal(networkDomain(join(directory, 'missing'), 'phone'), null);
 });

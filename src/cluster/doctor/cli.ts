@@ -40,7 +40,7 @@ async function askNode(cli: Cli): Promise<RunningNodeView | null> {
   const client = await ((await cli.isLocal()) ? cli.client() : cli.localClient());
   const late = after(answerMs, null, { ref: false });
   // Never rejects.
-  const refused = client.ask('GET /status').then(
+  const refused = client.request('GET /status').then(
     () => null,
     (error: unknown) => {
       const refusal = toMusterError(error);
@@ -48,7 +48,7 @@ async function askNode(cli: Cli): Promise<RunningNodeView | null> {
     },
   );
   try {
-    const asked = Promise.all([client.ask('GET /members'), client.ask('GET /network')]);
+    const asked = Promise.all([client.request('GET /members'), client.request('GET /network')]);
     const answered = await Promise.race([asked, late]);
     if (answered === null) return null;
     const [members, network] = answered;

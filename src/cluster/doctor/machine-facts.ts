@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { TLSSocket } from 'node:tls';
 import { promisify } from 'node:util';
 import { findEngine } from '../../drivers/container/engine.ts';
-import { usualFolders } from '../../drivers/process/host.ts';
+import { usualDirectories } from '../../drivers/process/host.ts';
 import { succeeds, toMusterError } from '../../lib/errors.ts';
 import { KernelFiles } from '../../lib/linux/kernel-files.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -18,7 +18,7 @@ import { createTlsDialer } from '../../platform/link/tls/connection.ts';
 import type { TlsCredentials } from '../identity/ports.ts';
 import { MachineGpus } from '../inventory/probes/machine-gpus.ts';
 import { PciGpus } from '../inventory/probes/pci-gpus.ts';
-import { type DoorFacts, type MachineFacts, programNames } from './model/facts.ts';
+import { type MachineFacts, programNames, type ServerFacts } from './model/facts.ts';
 
 const run = promisify(execFile);
 /** What installs packages, by the program that does it. */
@@ -81,14 +81,14 @@ async function tryEngine(
   env: NodeJS.ProcessEnv,
 ): Promise<Pick<MachineFacts, 'engine' | 'engineProblem'>> {
   if (process.getuid?.() !== 0) return { engine: null, engineProblem: null };
-  const folder = await mkdtemp(join(tmpdir(), 'muster-doctor-'));
+  const directory = await mkdtemp(join(tmpdir(), 'muster-doctor-'));
   try {
-    const found = await findEngine(env, folder);
+    const found = await findEngine(env, directory);
     return typeof found === 'string'
       ? { engine: null, engineProblem: found }
       : { engine: found?.program ?? null, engineProblem: null };
   } finally {
-    await rm(folder, { recursive: true, force: true });
+    await rm(directory, { recursive: true, force: true });
   }
 }
 
@@ -105,7 +105,7 @@ async function forbiddingSettings(): Promise<readonly string[]> {
 async function findPrograms(names: readonly string[]): Promise<Readonly<Record<string, boolean>>> {
   const found = await Promise.all(
     names.map(async (name): Promise<[string, boolean]> => {
-      const here = usualFolders.map((folder) => isExecutable(join(folder, name)));
+      const here = usualDirectories.map((directory) => isExecutable(join(directory, name)));
       return [name, (await Promise.all(here)).includes(true)];
     }),
   );
@@ -195,14 +195,14 @@ async function readText(path: string): Promise<string | undefined> {
   return readFile(path, 'utf8').catch(() => undefined);
 }
 
-const doorMs = 2000;
+const serverMs = 2000;
 /** `Date` has whole seconds: on average this much has passed since. */
 const halfSecondMs = 500;
 /** Until a controller that does not want us has closed the connection. */
 const refusalMs = 250;
 
 /** What came of trying the doors of a member, by name; without credentials that of gossip alone. */
-export async function openDoors(
+export async function openPorts(
   peer: {
     readonly host: string;
     readonly gossipPort: number;
@@ -211,7 +211,7 @@ export async function openDoors(
   },
   credentials: TlsCredentials | null,
   clock: Clock,
-): Promise<Readonly<Record<string, DoorFacts>>> {
+): Promise<Readonly<Record<string, ServerFacts>>> {
   const { host, httpsPort, linkPort } = peer;
   const [gossip, https, link] = await Promise.all([
     probeTcp({ host, port: peer.gossipPort }),
@@ -222,9 +222,9 @@ export async function openDoors(
 }
 
 /** Can a TCP connection be opened there? Never rejects. */
-async function probeTcp(to: Endpoint): Promise<DoorFacts> {
+async function probeTcp(to: Endpoint): Promise<ServerFacts> {
   const { promise, resolve } = Promise.withResolvers<string | null>();
-  const socket = connect({ host: to.host, port: to.port, timeout: doorMs });
+  const socket = connect({ host: to.host, port: to.port, timeout: serverMs });
   socket.once('connect', () => resolve(null));
   socket.once('timeout', () => resolve('no answer'));
   socket.once('error', (error) => resolve(toMusterError(error).message));
@@ -241,9 +241,9 @@ async function probeLink(
   to: Endpoint,
   credentials: TlsCredentials,
   clock: Clock,
-): Promise<DoorFacts> {
+): Promise<ServerFacts> {
   const { promise, resolve } = Promise.withResolvers<string | null>();
-  const cancelDeadline = clock.after(doorMs, () => resolve('no answer'));
+  const cancelDeadline = clock.after(serverMs, () => resolve('no answer'));
   let cancelWait = () => {};
   const dialled = createTlsDialer(() => credentials)(
     { nodeId: null, ...to },
@@ -271,8 +271,8 @@ async function probeHttps(
   to: Endpoint,
   { caPem }: TlsCredentials,
   clock: Clock,
-): Promise<DoorFacts> {
-  const { promise, resolve } = Promise.withResolvers<Omit<DoorFacts, 'port'>>();
+): Promise<ServerFacts> {
+  const { promise, resolve } = Promise.withResolvers<Omit<ServerFacts, 'port'>>();
   const asked = request({
     host: to.host,
     port: to.port,
@@ -282,7 +282,7 @@ async function probeHttps(
     rejectUnauthorized: false,
     checkServerIdentity: () => undefined,
     agent: false,
-    timeout: doorMs,
+    timeout: serverMs,
   });
   asked.once('response', (response) => {
     const { socket, headers } = response;

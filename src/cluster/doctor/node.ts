@@ -1,4 +1,4 @@
-import type { Machine } from '../../daemon/node/context.ts';
+import type { NodeDeps } from '../../daemon/node/context.ts';
 import { type MusterError, toMusterError } from '../../lib/errors.ts';
 import { gossipKeys, listOf, textOf } from '../../platform/config/model/config.ts';
 import type { NetworkView, RunningNodeView } from '../discovery/api.ts';
@@ -16,11 +16,11 @@ import { lanNames, mayVouchFor } from '../pki/model/certificates.ts';
 import { type DoctorReport, diagnose } from './model/diagnose.ts';
 import type {
   ClockFacts,
-  DoorFacts,
   IdentityProblem,
   MachineFacts,
   NetworkFacts,
   PeerFacts,
+  ServerFacts,
 } from './model/facts.ts';
 
 /** Members that are asked; more would tell nothing new. */
@@ -65,10 +65,10 @@ export interface DoctorTools {
   /** Why other machines do not reach this address of ours; null when they should. */
   whyUnreachable(address: string): Promise<string | null>;
   /** Tries the doors of a member; without credentials that of gossip alone. */
-  openDoors(
+  openPorts(
     peer: KnownPeer,
     credentials: TlsCredentials | null,
-  ): Promise<Readonly<Record<string, DoorFacts>>>;
+  ): Promise<Readonly<Record<string, ServerFacts>>>;
 }
 
 /**
@@ -76,7 +76,7 @@ export interface DoctorTools {
  * hangs: everything it waits for has a deadline.
  */
 export async function examine(
-  machine: Machine,
+  machine: NodeDeps,
   tools: DoctorTools,
   live: RunningNodeView | null,
 ): Promise<DoctorReport> {
@@ -104,17 +104,17 @@ function identityProblem(error: unknown): IdentityProblem {
 }
 
 async function gatherMachine(
-  { config }: Machine,
+  { config }: NodeDeps,
   tools: DoctorTools,
   standing: Standing | null,
   known: Pick<MachineFacts, 'daemonRuns' | 'identityProblem'>,
 ): Promise<MachineFacts> {
   const isController = standing?.membership.node.roles.includes('controller') ?? true;
-  const doors = ['https', 'gossip', ...(isController ? (['link'] as const) : [])] as const;
+  const servers = ['https', 'gossip', ...(isController ? (['link'] as const) : [])] as const;
   const takenPorts: string[] = [];
   // Where the daemon cannot be seen, the ports may be its own.
   const isHidden = known.daemonRuns || known.identityProblem?.isForbidden === true;
-  for (const door of isHidden ? [] : doors) {
+  for (const door of isHidden ? [] : servers) {
     const port = Number(textOf(config, `ports.${door}`));
     if (await tools.isPortTaken(port)) takenPorts.push(`${door} ${port}`);
   }
@@ -122,7 +122,7 @@ async function gatherMachine(
 }
 
 async function gatherClock(
-  { config, clock, place }: Machine,
+  { config, clock, place }: NodeDeps,
   tools: DoctorTools,
   standing: Standing | null,
 ): Promise<ClockFacts> {
@@ -150,7 +150,7 @@ async function gatherClock(
 
 /** What this machine hears of the network, and the network of it. */
 async function gatherNetwork(
-  machine: Machine,
+  machine: NodeDeps,
   tools: DoctorTools,
   live: RunningNodeView | null,
   standing: Standing | null,
@@ -166,7 +166,7 @@ async function gatherNetwork(
   const isOutsider = live !== null && standing === null;
   const peers = isOutsider ? [] : known.slice(0, peersMax);
   const credentials = standing && credentialsOf(standing.identity, standing.membership);
-  const [{ network, clusters }, answers, doors] = await Promise.all([
+  const [{ network, clusters }, answers, servers] = await Promise.all([
     live === null
       ? overhear(machine, standing, peers.length)
       : { network: live.network, clusters: [] },
@@ -179,7 +179,7 @@ async function gatherNetwork(
           gossipPort: ownAt?.port ?? null,
           queryTime: snapshot.clocks.queryClock + 1,
         }),
-    Promise.all(peers.map((peer) => tools.openDoors(peer, credentials))),
+    Promise.all(peers.map((peer) => tools.openPorts(peer, credentials))),
   ]);
   return {
     interfaces: network.interfaces,
@@ -194,7 +194,7 @@ async function gatherNetwork(
     duplicateAt: network.duplicate_at,
     ownAnswers: ownAt === null ? null : answers.get(own?.name ?? '')?.answers === 'directly',
     peers: peers.map((peer, i) => ({
-      ...peerFacts(peer, network, answers.get(peer.name), doors[i]),
+      ...peerFacts(peer, network, answers.get(peer.name), servers[i]),
       // While our node is down it says nothing that could be heard.
       ...(live === null ? { hearsUs: null } : {}),
     })),
@@ -254,15 +254,15 @@ function peerFacts(
   { name, host, status }: KnownPeer,
   { nodes }: NetworkView,
   answered: ProbeResult = unknown,
-  doors: PeerFacts['doors'] = {},
+  servers: PeerFacts['servers'] = {},
 ): PeerFacts {
   const heard = nodes.find((node) => node.name === name);
   const hearing = heard?.state === 'online' ? heard.channel : 'none';
-  return { name, host, status, heard: hearing, ...answered, doors };
+  return { name, host, status, heard: hearing, ...answered, servers };
 }
 
 async function probe(
-  { config, clock, random, freePort, datagrams, keyRing, nonces }: Machine,
+  { config, clock, random, freePort, datagrams, keyRing, nonces }: NodeDeps,
   asked: {
     readonly standing: Standing;
     readonly peers: readonly KnownPeer[];

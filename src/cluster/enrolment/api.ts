@@ -1,5 +1,12 @@
 import { nullable, Texts, Time, Type, type Wire } from '../../lib/schema.ts';
-import { Id, named, namedObject, refTo, verb, verbsOf } from '../../platform/http/api/endpoint.ts';
+import {
+  defineEndpoints,
+  endpoint,
+  Id,
+  named,
+  namedObject,
+  refTo,
+} from '../../platform/http/api/endpoint.ts';
 import { nodeRoles } from '../identity/model/node-record.ts';
 import { LocalRole, localRoleField } from '../nodes/api.ts';
 import { JoinAnswer, JoinOffer, JoinProgress } from './model/join-messages.ts';
@@ -43,68 +50,68 @@ export const JoinOfferSchema = named('JoinOffer', JoinOffer);
 export const JoinProgressSchema = named('JoinProgress', JoinProgress);
 
 /** What members do about machines that join. What those call themselves is written by hand. */
-export const joining = verbsOf('nodes', {
-  invite: verb({
-    at: 'POST /join/codes',
-    does: 'Make a join code',
-    more: 'It lets one machine in.',
-    needs: 'admin',
-    takes: {
+export const joining = defineEndpoints('nodes', {
+  invite: endpoint({
+    route: 'POST /join/codes',
+    summary: 'Make a join code',
+    description: 'It lets one machine in.',
+    role: 'admin',
+    input: {
       ttl_ms: Type.Optional(Type.Integer({ minimum: 1000, description: 'default 10 minutes' })),
       roles: Type.Optional(
         Type.Array(Type.Enum([...nodeRoles]), { minItems: 1, uniqueItems: true }),
       ),
       local_role: Type.Optional(localRoleField),
     },
-    gives: refTo(JoinCode),
+    output: refTo(JoinCode),
     creates: true,
     audit: () => ({ action: 'join_code.create', subject: 'join code' }),
   }),
-  invitations: verb({
-    at: 'GET /join/codes',
-    does: 'List join codes that still let a machine in',
-    needs: 'admin',
-    gives: Type.Array(refTo(OpenJoinCode)),
+  invitations: endpoint({
+    route: 'GET /join/codes',
+    summary: 'List join codes that still let a machine in',
+    role: 'admin',
+    output: Type.Array(refTo(OpenJoinCode)),
   }),
-  endInvitation: verb({
-    at: 'DELETE /join/codes/:id',
-    does: 'End a join code',
-    more: 'Nobody joins with it any more.',
-    needs: 'admin',
-    takes: { id: Id },
-    gives: refTo(OpenJoinCode),
+  endInvitation: endpoint({
+    route: 'DELETE /join/codes/:id',
+    summary: 'End a join code',
+    description: 'Nobody joins with it any more.',
+    role: 'admin',
+    input: { id: Id },
+    output: refTo(OpenJoinCode),
     audit: ({ id }) => ({ action: 'join_code.end', subject: id }),
   }),
-  requests: verb({
-    at: 'GET /nodes/requests',
-    does: 'List machines that ask to join',
-    needs: 'admin',
-    gives: Type.Array(refTo(JoinRequest)),
+  requests: endpoint({
+    route: 'GET /nodes/requests',
+    summary: 'List machines that ask to join',
+    role: 'admin',
+    output: Type.Array(refTo(JoinRequest)),
   }),
-  approve: verb({
-    at: 'POST /nodes/requests/:id/approve',
-    does: 'Let a machine in that asks to join',
-    needs: 'admin',
-    takes: {
+  approve: endpoint({
+    route: 'POST /nodes/requests/:id/approve',
+    summary: 'Let a machine in that asks to join',
+    role: 'admin',
+    input: {
       id: Id,
       local_role: Type.Optional(localRoleField),
       digits: Type.Optional(
         Type.String({ pattern: '^[0-9]{6}$', description: 'as the machine that joins shows them' }),
       ),
     },
-    gives: refTo(JoinRequest),
+    output: refTo(JoinRequest),
     audit: ({ id, local_role: role = 'submitter' }) => ({
       action: 'node.approve',
       subject: id,
       details: `people there: ${role}`,
     }),
   }),
-  deny: verb({
-    at: 'POST /nodes/requests/:id/deny',
-    does: 'Turn away a machine that asks to join',
-    needs: 'admin',
-    takes: { id: Id },
-    gives: refTo(JoinRequest),
+  deny: endpoint({
+    route: 'POST /nodes/requests/:id/deny',
+    summary: 'Turn away a machine that asks to join',
+    role: 'admin',
+    input: { id: Id },
+    output: refTo(JoinRequest),
     audit: ({ id }) => ({ action: 'node.deny', subject: id }),
   }),
 });

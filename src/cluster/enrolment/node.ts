@@ -1,12 +1,12 @@
 import { createHash, X509Certificate } from 'node:crypto';
-import type { Machine } from '../../daemon/node/context.ts';
+import type { NodeDeps } from '../../daemon/node/context.ts';
 import { equalBytes, toHex } from '../../lib/bytes.ts';
 import { type ErrorCode, MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { RandomSource } from '../../lib/ports/random.ts';
 import type { Static, TSchema } from '../../lib/schema.ts';
 import { matches } from '../../lib/validate.ts';
-import type { JoinDoor } from '../../tasks/ports/controller-client.ts';
+import type { JoinClient } from '../../tasks/ports/controller-client.ts';
 import { addressText, splitHostPort } from '../gossip/model/swim/address.ts';
 import { validityOf } from '../identity/node/membership.ts';
 import type { MakeCertificateRequest, NodeIdentity } from '../identity/ports.ts';
@@ -39,12 +39,12 @@ export interface Applicant {
  * @param onDigits called when somebody has to compare six digits
  */
 export async function joinCluster(
-  machine: Machine,
+  machine: NodeDeps,
   identity: NodeIdentity,
   codeOrAddress: string,
   onDigits: (digits: string, clusterName: string) => void,
 ): Promise<JoinAnswer> {
-  const { config, clock, random, place, makeRequest, joinDoor } = machine;
+  const { config, clock, random, place, makeRequest, joinClient } = machine;
   const name = config.name.text ?? place.hostName;
   const applicant: Applicant = { identity, makeRequest, name, addresses: place.advertised() };
   if (/^\s*muster1/i.test(codeOrAddress)) {
@@ -55,10 +55,10 @@ export async function joinCluster(
       });
     }
     return firstThatAnswers(code.value.addresses, (address) =>
-      joinByCode(applicant, code.value, joinDoor(address)),
+      joinByCode(applicant, code.value, joinClient(address)),
     );
   }
-  return joinByApproval(applicant, joinDoor(doorAddress(codeOrAddress)), {
+  return joinByApproval(applicant, joinClient(serverAddress(codeOrAddress)), {
     clock,
     random,
     onDigits,
@@ -66,7 +66,7 @@ export async function joinCluster(
 }
 
 /** `host`, `host:port` or an IPv6 address, with the default port filled in. */
-function doorAddress(text: string): string {
+function serverAddress(text: string): string {
   const trimmed = text
     .trim()
     .replace(/^https:\/\//, '')
@@ -121,7 +121,7 @@ const retryMs = 1000;
 export async function joinByCode(
   applicant: Applicant,
   code: JoinCode,
-  door: JoinDoor,
+  door: JoinClient,
 ): Promise<JoinAnswer> {
   const caPem = await door.fetchCa();
   if (!equalBytes(fingerprintOf(caPem).subarray(0, caFingerprintBytes), code.caFingerprint)) {
@@ -148,7 +148,7 @@ interface ApprovalOptions {
  */
 export async function joinByApproval(
   applicant: Applicant,
-  door: JoinDoor,
+  door: JoinClient,
   options: ApprovalOptions,
 ): Promise<JoinAnswer> {
   const { application, requestDigest } = await apply(applicant);
@@ -172,7 +172,7 @@ export async function joinByApproval(
 
 /** Asks until a person has decided. */
 async function decision(
-  door: JoinDoor,
+  door: JoinClient,
   offer: JoinOffer,
   nonce: string,
   clock: Clock,

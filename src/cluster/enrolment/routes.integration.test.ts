@@ -4,7 +4,7 @@ import { type TestCluster, testCluster } from '../../daemon/testing/cluster.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { createSystemRandom } from '../../lib/system/random.ts';
 import { TestClient } from '../../platform/http/testing/client.ts';
-import { HttpsControllerFiles, HttpsJoinDoor } from '../../platform/link/controller-client.ts';
+import { HttpsControllerFiles, HttpsJoinClient } from '../../platform/link/controller-client.ts';
 import { FileBlobs } from '../../tasks/files/blob-store.ts';
 import type { NodeView } from '../nodes/api.ts';
 import type { JoinCodeView, JoinRequestView, OpenJoinCodeView } from './api.ts';
@@ -14,12 +14,12 @@ import { testApplicant } from './testing/cluster.ts';
 
 let cluster: TestCluster;
 let admin: TestClient;
-let door: HttpsJoinDoor;
+let door: HttpsJoinClient;
 
 before(async () => {
   cluster = await testCluster();
   admin = new TestClient(`${cluster.home}/muster.sock`);
-  door = new HttpsJoinDoor(cluster.controller.https);
+  door = new HttpsJoinClient(cluster.controller.https);
 });
 after(async () => {
   await admin.close();

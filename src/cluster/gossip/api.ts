@@ -1,5 +1,5 @@
 import { nullable, Type, type Wire } from '../../lib/schema.ts';
-import { namedObject, refTo, verb, verbsOf } from '../../platform/http/api/endpoint.ts';
+import { defineEndpoints, endpoint, namedObject, refTo } from '../../platform/http/api/endpoint.ts';
 
 /** Who takes part in gossip: every node, and whatever agents of Serf have joined. */
 export const Member = namedObject('Member', {
@@ -14,12 +14,12 @@ export const Member = namedObject('Member', {
 });
 export type MemberView = Wire<typeof Member>;
 
-export const members = verbsOf('nodes', {
-  list: verb({
-    at: 'GET /members',
-    does: 'List the members of gossip',
-    more: 'As the node that answers sees them; agents of Serf are members without a node.',
-    needs: 'viewer',
-    gives: Type.Array(refTo(Member)),
+export const members = defineEndpoints('nodes', {
+  list: endpoint({
+    route: 'GET /members',
+    summary: 'List the members of gossip',
+    description: 'As the node that answers sees them; agents of Serf are members without a node.',
+    role: 'viewer',
+    output: Type.Array(refTo(Member)),
   }),
 });

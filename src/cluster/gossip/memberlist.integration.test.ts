@@ -148,8 +148,8 @@ test('a port that is taken is told, and a stopped node stays stopped', async () 
 });
 
 test('known nodes are found again from a snapshot', async () => {
-  const folder = mkdtempSync(join(tmpdir(), 'muster-snapshot-'));
-  const snapshot = join(folder, 'snapshot');
+  const directory = mkdtempSync(join(tmpdir(), 'muster-snapshot-'));
+  const snapshot = join(directory, 'snapshot');
   const changes = listener<string>();
   const a = await start('a');
   const b = await start('b', { snapshot });
@@ -164,5 +164,5 @@ test('known nodes are found again from a snapshot', async () => {
   });
   await changes.until((change) => change === 'join a');
   await again.stop();
-  rmSync(folder, { recursive: true });
+  rmSync(directory, { recursive: true });
 });

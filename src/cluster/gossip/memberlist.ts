@@ -11,7 +11,7 @@ import type { Log } from '../../lib/ports/log.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { createSystemRandom } from '../../lib/system/random.ts';
 import { createTappedLog } from '../../observability/logs/node-log.ts';
-import { AgentDoor } from './agent-rpc/server.ts';
+import { AgentRpcServer } from './agent-rpc/server.ts';
 import { createKeyRing, createNonceSource } from './cipher.ts';
 import { rpcLimits } from './model/agent-rpc/messages.ts';
 import type { KeyResult } from './model/serf/internal-queries.ts';
@@ -21,7 +21,7 @@ import { type ProfileName, profiles } from './model/swim/profile.ts';
 import { type KeyRing, keyBytes, keyTexts } from './model/wire/key-ring.ts';
 import { serfLimits } from './model/wire/limits.ts';
 import { AgentOperations } from './node/agent.ts';
-import { type QueryResult, SerfNode, type SerfNodeParts } from './node/serf-node.ts';
+import { type QueryResult, SerfNode, type SerfNodeDeps } from './node/serf-node.ts';
 import { TextSnapshot } from './snapshot-file.ts';
 
 export type { KeyResult, Member, MemberChange, MusterError, ProfileName, QueryResult };
@@ -168,7 +168,14 @@ export async function startNode(options: NodeOptions): Promise<ClusterNode> {
   const door =
     agentRpc === undefined
       ? null
-      : new AgentDoor({ agent, clock, log, host: '127.0.0.1', port: defaultRpcPort, ...agentRpc });
+      : new AgentRpcServer({
+          agent,
+          clock,
+          log,
+          host: '127.0.0.1',
+          port: defaultRpcPort,
+          ...agentRpc,
+        });
   const node = toClusterNode(serf, { name, port, keyRing, door });
   await serf.start();
   try {
@@ -184,7 +191,7 @@ function serfOptions(
   options: NodeOptions,
   port: number,
   keyRing: KeyRing | null,
-): SerfNodeParts['serf'] {
+): SerfNodeDeps['serf'] {
   const { name, host = anyHost, advertise, tags = {} } = options;
   return {
     name,
@@ -210,7 +217,7 @@ function toClusterNode(
     port,
     keyRing,
     door,
-  }: { name: string; port: number; keyRing: KeyRing | null; door: AgentDoor | null },
+  }: { name: string; port: number; keyRing: KeyRing | null; door: AgentRpcServer | null },
 ): ClusterNode {
   const stop = async (): Promise<void> => {
     await Promise.all([door?.stop(), serf.stop()]);

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { afterEach, beforeEach } from 'node:test';
 import {
-  identityFolder,
+  identityDirectory,
   keepMovedIdentity,
   openIdentity,
   replaceIdentity,
@@ -43,13 +43,14 @@ test('the identity key signs, and its public key verifies', async () => {
 
 test('nobody else can read the keys, also after a copy made them readable', async () => {
   await openIdentity(home, here);
-  const folder = identityFolder(home);
-  assert.equal(await modeOf(folder), '700');
-  assert.deepEqual((await readdir(folder)).toSorted(), ['identity.key', 'machine', 'tls.key']);
-  for (const name of await readdir(folder)) assert.equal(await modeOf(join(folder, name)), '600');
-  await chmod(join(folder, 'tls.key'), 0o644);
+  const directory = identityDirectory(home);
+  assert.equal(await modeOf(directory), '700');
+  assert.deepEqual((await readdir(directory)).toSorted(), ['identity.key', 'machine', 'tls.key']);
+  for (const name of await readdir(directory))
+    assert.equal(await modeOf(join(directory, name)), '600');
+  await chmod(join(directory, 'tls.key'), 0o644);
   await openIdentity(home, here);
-  assert.equal(await modeOf(join(folder, 'tls.key')), '600');
+  assert.equal(await modeOf(join(directory, 'tls.key')), '600');
 });
 
 test('processes that start at the same time agree on one identity and leave nothing behind', async () => {
@@ -84,27 +85,27 @@ test('a machine that cannot be told from another, or a damaged mark, is taken as
   await openIdentity(home, here);
   assert.equal((await openIdentity(home, {})).kind, 'ready');
   for (const text of ['', '{', '{"salt":1}', 'null']) {
-    await writeFile(join(identityFolder(home), 'machine'), text);
+    await writeFile(join(identityDirectory(home), 'machine'), text);
     assert.equal((await openIdentity(home, elsewhere)).kind, 'ready', text);
   }
 });
 
 test('the file of the machine tells nothing about it', async () => {
   await openIdentity(home, here);
-  const text = await readFile(join(identityFolder(home), 'machine'), 'utf8');
+  const text = await readFile(join(identityDirectory(home), 'machine'), 'utf8');
   assert.ok(!text.includes('a'.repeat(32)));
 });
 
 test('a damaged or missing key is named with its folder', async () => {
   await openIdentity(home, here);
-  const path = join(identityFolder(home), 'identity.key');
-  const tlsKey = await readFile(join(identityFolder(home), 'tls.key'), 'utf8');
+  const path = join(identityDirectory(home), 'identity.key');
+  const tlsKey = await readFile(join(identityDirectory(home), 'tls.key'), 'utf8');
   for (const text of ['', 'damaged', tlsKey]) {
     await writeFile(path, text);
     await assert.rejects(openIdentity(home, here), (error) => {
       assert.ok(error instanceof Error && 'code' in error && 'details' in error);
       assert.equal(error.code, 'INVALID_CONFIG');
-      assert.match(String(error.details), new RegExp(identityFolder(home)));
+      assert.match(String(error.details), new RegExp(identityDirectory(home)));
       return true;
     });
   }

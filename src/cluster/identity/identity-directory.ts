@@ -22,13 +22,13 @@ interface OpenedIdentity {
   readonly identity: NodeIdentity;
 }
 
-const folderName = 'identity';
+const directoryName = 'identity';
 const identityKeyName = 'identity.key';
 const tlsKeyName = 'tls.key';
 
 /** Where the keys and the membership of this node are. */
-export function identityFolder(home: string): string {
-  return join(home, folderName);
+export function identityDirectory(home: string): string {
+  return join(home, directoryName);
 }
 
 /**
@@ -37,11 +37,11 @@ export function identityFolder(home: string): string {
  * damaged or missing.
  */
 export async function openIdentity(home: string, here: MachineMarks): Promise<OpenedIdentity> {
-  const folder = identityFolder(home);
-  const created = !(await succeeds(access(folder))) && (await createIdentity(home, here));
-  const identity = await readIdentity(folder);
+  const directory = identityDirectory(home);
+  const created = !(await succeeds(access(directory))) && (await createIdentity(home, here));
+  const identity = await readIdentity(directory);
   if (created) return { kind: 'created', identity };
-  const known = await isOnItsMachine(folder, here);
+  const known = await isOnItsMachine(directory, here);
   return { kind: known === false ? 'moved' : 'ready', identity };
 }
 
@@ -52,7 +52,7 @@ export async function replaceIdentity(
   wallNow: number,
 ): Promise<NodeIdentity> {
   const time = new Date(wallNow).toISOString().replace(/[:.]/g, '-');
-  await rename(identityFolder(home), join(home, `${folderName}.old-${time}`));
+  await rename(identityDirectory(home), join(home, `${directoryName}.old-${time}`));
   // Regions that others left with the old node: no handle leads to the new one.
   await rm(join(home, 'memory'), { recursive: true, force: true });
   const { identity } = await openIdentity(home, here);
@@ -61,13 +61,13 @@ export async function replaceIdentity(
 
 /** Takes the moved identity as the one of this machine: for when the old machine is gone for good. */
 export async function keepMovedIdentity(home: string, here: MachineMarks): Promise<void> {
-  await writeMachineFile(identityFolder(home), here);
+  await writeMachineFile(identityDirectory(home), here);
 }
 
 /** The folder appears complete or not at all. False when another process was faster. */
 async function createIdentity(home: string, here: MachineMarks): Promise<boolean> {
   await mkdir(home, { recursive: true, mode: 0o700 });
-  const temporary = await mkdtemp(join(home, `${folderName}.new-`));
+  const temporary = await mkdtemp(join(home, `${directoryName}.new-`));
   try {
     const pem = { type: 'pkcs8', format: 'pem' } as const;
     const identityKey = generateKeyPairSync('ed25519').privateKey;
@@ -75,30 +75,30 @@ async function createIdentity(home: string, here: MachineMarks): Promise<boolean
     await writePrivateFile(join(temporary, identityKeyName), String(identityKey.export(pem)));
     await writePrivateFile(join(temporary, tlsKeyName), String(tlsKey.export(pem)));
     await writeMachineFile(temporary, here);
-    await rename(temporary, identityFolder(home));
+    await rename(temporary, identityDirectory(home));
   } catch (error) {
     await rm(temporary, { recursive: true, force: true });
-    if (await succeeds(access(identityFolder(home)))) return false;
+    if (await succeeds(access(identityDirectory(home)))) return false;
     throw error;
   }
   await syncPath(home);
   return true;
 }
 
-async function readIdentity(folder: string): Promise<NodeIdentity> {
+async function readIdentity(directory: string): Promise<NodeIdentity> {
   try {
-    const identityKeyPem = await readPrivateFile(join(folder, identityKeyName));
-    const tlsKeyPem = await readPrivateFile(join(folder, tlsKeyName));
+    const identityKeyPem = await readPrivateFile(join(directory, identityKeyName));
+    const tlsKeyPem = await readPrivateFile(join(directory, tlsKeyName));
     if (identityKeyPem && tlsKeyPem) return loadIdentity(identityKeyPem, tlsKeyPem);
   } catch (cause) {
-    throw damaged(folder, 'a key cannot be read', cause);
+    throw damaged(directory, 'a key cannot be read', cause);
   }
-  throw damaged(folder, 'a key is missing');
+  throw damaged(directory, 'a key is missing');
 }
 
-function damaged(folder: string, details: string, cause?: unknown): MusterError {
+function damaged(directory: string, details: string, cause?: unknown): MusterError {
   return new MusterError('INVALID_CONFIG', 'the identity of this node is damaged', {
-    details: `${details} in ${folder}`,
+    details: `${details} in ${directory}`,
     suggestion: 'bring the folder back from a backup, or move it away and join the cluster again',
     cause,
   });
@@ -131,15 +131,15 @@ const MachineFile = Type.Object({
 const fileName = 'machine';
 
 /** Remembers in the identity folder which machine it is on. */
-async function writeMachineFile(folder: string, here: MachineMarks): Promise<void> {
+async function writeMachineFile(directory: string, here: MachineMarks): Promise<void> {
   const salt = randomBytes(16).toString('hex');
   const file = { salt, marks: hashed(here, salt) };
-  await writePrivateFile(join(folder, fileName), `${JSON.stringify(file, null, 1)}\n`);
+  await writePrivateFile(join(directory, fileName), `${JSON.stringify(file, null, 1)}\n`);
 }
 
 /** False when the identity folder was made on another machine; null when that cannot be told. */
-async function isOnItsMachine(folder: string, here: MachineMarks): Promise<boolean | null> {
-  const text = await readPrivateFile(join(folder, fileName));
+async function isOnItsMachine(directory: string, here: MachineMarks): Promise<boolean | null> {
+  const text = await readPrivateFile(join(directory, fileName));
   const file = parse(text ?? '');
   return matches(MachineFile, file) ? isSameMachine(file.marks, hashed(here, file.salt)) : null;
 }
@@ -166,7 +166,7 @@ function hashed(marks: MachineMarks, salt: string): MachineMarks {
  * back: beacons of the latest start win. A disk that cannot be written costs only that certainty.
  */
 export async function nextStartTime(home: string, wallNow: number): Promise<number> {
-  const path = join(identityFolder(home), 'last-start');
+  const path = join(identityDirectory(home), 'last-start');
   try {
     const last = Number((await readPrivateFile(path)) ?? 0);
     const next = Math.max(Math.floor(wallNow), Number.isSafeInteger(last) ? last + 1 : 0);

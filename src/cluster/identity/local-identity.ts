@@ -117,8 +117,8 @@ async function firstLine(path: string): Promise<string[]> {
 /** Android shows its apps no number of the device; but the folder of Termux was made on it. */
 async function termuxPrefix(prefix: string | undefined): Promise<string[]> {
   if (!prefix?.includes('com.termux')) return [];
-  const folder = await stat(join(prefix, 'bin')).catch(() => undefined);
-  return folder ? [`${folder.ino}-${Math.floor(folder.birthtimeMs)}`] : [];
+  const directory = await stat(join(prefix, 'bin')).catch(() => undefined);
+  return directory ? [`${directory.ino}-${Math.floor(directory.birthtimeMs)}`] : [];
 }
 
 /** MAC addresses given by a manufacturer: those made up here (bit 1) may change at every start. */

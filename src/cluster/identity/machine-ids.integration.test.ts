@@ -16,18 +16,18 @@ const program = `
   const { kind } = await openIdentity(process.argv[1], await readMachineMarks(process.env));
   console.log(kind);`;
 
-let folder: string;
+let directory: string;
 before(async () => {
-  folder = await mkdtemp(join(tmpdir(), 'trust-machine-'));
+  directory = await mkdtemp(join(tmpdir(), 'trust-machine-'));
 });
-after(() => rm(folder, { recursive: true, force: true }));
+after(() => rm(directory, { recursive: true, force: true }));
 
 /** Opens the identity in a process that sees this text as /etc/machine-id. */
 async function openOn(machineId: string): Promise<string> {
-  const path = join(folder, 'machine-id');
+  const path = join(directory, 'machine-id');
   await writeFile(path, machineId);
   const script = 'mount --bind "$0" /etc/machine-id && exec "$@"';
-  const node = [process.execPath, '--input-type=module', '-e', program, join(folder, 'home')];
+  const node = [process.execPath, '--input-type=module', '-e', program, join(directory, 'home')];
   const { stdout } = await run('unshare', [...unshare, 'sh', '-c', script, path, ...node]);
   return stdout.trim();
 }
@@ -51,7 +51,7 @@ test('the marks of this machine are stable', async () => {
 
 test('the folder of Termux is a mark of a phone', async () => {
   assert.equal((await readMachineMarks({ PREFIX: '/usr' }))['termux'], undefined);
-  const prefix = join(folder, 'com.termux', 'usr');
+  const prefix = join(directory, 'com.termux', 'usr');
   await run('mkdir', ['-p', join(prefix, 'bin')]);
   assert.equal((await readMachineMarks({ PREFIX: prefix }))['termux']?.length, 1);
 });

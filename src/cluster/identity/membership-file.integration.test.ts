@@ -6,7 +6,7 @@ import test, { afterEach, beforeEach } from 'node:test';
 import type { JoinAnswer } from '../enrolment/model/join-messages.ts';
 import { testAuthority, testNode } from '../pki/testing/certificates.ts';
 import { createCertificateRequest } from '../pki/x509/certificate-request.ts';
-import { identityFolder, openIdentity } from './identity-directory.ts';
+import { identityDirectory, openIdentity } from './identity-directory.ts';
 import { readMembership, saveMembership } from './membership-file.ts';
 import type { NodeIdentity } from './ports.ts';
 
@@ -36,7 +36,7 @@ test('a node is no member before it joins, and one afterwards', async () => {
   assert.equal(await readMembership(home, identity), undefined);
   await saveMembership(home, identity, membership);
   assert.deepEqual(await readMembership(home, identity), membership);
-  const { mode } = await stat(join(identityFolder(home), 'membership.json'));
+  const { mode } = await stat(join(identityDirectory(home), 'membership.json'));
   assert.equal(mode & 0o777, 0o600);
 });
 
@@ -61,7 +61,7 @@ test('a membership that is not for this node is refused, and the old one stays',
 
 test('a damaged membership file is named', async () => {
   await saveMembership(home, identity, membership);
-  const path = join(identityFolder(home), 'membership.json');
+  const path = join(identityDirectory(home), 'membership.json');
   const text = await readFile(path, 'utf8');
   for (const damaged of ['', '{}', text.slice(0, -5), text.replace('BEGIN', 'BEGUN')]) {
     await writeFile(path, damaged);

@@ -9,7 +9,7 @@ import { JoinAnswer } from '../enrolment/model/join-messages.ts';
 import { snapshotPath } from '../gossip/snapshot-file.ts';
 import { trustedCas } from '../pki/model/ca-rotation.ts';
 import { readPeerCertificate } from '../pki/model/certificates.ts';
-import { identityFolder, openIdentity } from './identity-directory.ts';
+import { identityDirectory, openIdentity } from './identity-directory.ts';
 import type { MachineMarks } from './model/machine-ids.ts';
 import type { NodeIdentity } from './ports.ts';
 
@@ -55,7 +55,7 @@ export async function readStanding(home: string, marks: MachineMarks) {
   const none = { standing: null, problem: null };
   try {
     // Opening an identity that is not there would make one.
-    if (!(await isThere(identityFolder(home)))) return none;
+    if (!(await isThere(identityDirectory(home)))) return none;
     const { identity } = await openIdentity(home, marks);
     const membership = await readMembership(home, identity);
     return membership === undefined ? none : { standing: { identity, membership }, problem: null };
@@ -78,7 +78,7 @@ async function isThere(path: string): Promise<boolean> {
 /** Deletes what made this machine a node: keys, certificate, gossip key, and what others left here. */
 export async function forgetMembership(home: string): Promise<void> {
   const left = ['cache', 'memory'].map((name) => join(home, name));
-  for (const path of [identityFolder(home), snapshotPath(home), ...left]) {
+  for (const path of [identityDirectory(home), snapshotPath(home), ...left]) {
     await rm(path, { recursive: true, force: true });
   }
 }

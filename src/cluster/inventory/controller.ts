@@ -3,7 +3,7 @@ import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { isoTimeOrNull } from '../../lib/wall-time.ts';
 import type { KnownCaller } from '../../platform/http/api/caller.ts';
-import { Places } from '../../platform/http/controller/caller-quota.ts';
+import { CallerQuota } from '../../platform/http/controller/caller-quota.ts';
 import { feedTable, type LiveCounts, LiveFeed } from '../../platform/http/controller/live-feed.ts';
 import { type FrameFollower, LiveTable } from '../../platform/http/model/live-table.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
@@ -21,7 +21,7 @@ import {
   liveGpus,
 } from './api.ts';
 
-export interface DeviceOperationsParts {
+export interface DeviceOperationsDeps {
   readonly queue: Queue;
   readonly metrics: NodeMetrics;
   readonly clock: Clock;
@@ -39,20 +39,20 @@ const listedMs = 250;
 
 /** The machines and their GPUs as one list, for those who watch the fleet. */
 export class DeviceOperations {
-  readonly #parts: DeviceOperationsParts;
+  readonly #deps: DeviceOperationsDeps;
   readonly #feed: LiveFeed;
-  readonly #places = new Places(limits.liveFollowersMax);
+  readonly #places = new CallerQuota(limits.liveFollowersMax);
   readonly counts: LiveCounts = { readers: 0, gaps: 0 };
   #listed: Listed = { devices: [], version: -1, untilMs: 0 };
   /** As of the last reading for the feed. */
   #live: readonly DeviceView[] = [];
 
-  constructor(parts: DeviceOperationsParts) {
-    this.#parts = parts;
+  constructor(deps: DeviceOperationsDeps) {
+    this.#deps = deps;
     const nodes = new LiveTable<NodeView>(nodeColumns, ({ id }) => id);
     const gpus = new LiveTable<LiveGpuView>(gpuColumns, (gpu) => `${gpu.node_id}/${gpu.id}`);
     this.#feed = new LiveFeed({
-      ...parts,
+      ...deps,
       updateEvent: 'device_update',
       counts: this.counts,
       tables: {
@@ -85,7 +85,7 @@ export class DeviceOperations {
 
   /** The same objects as long as nothing has happened. */
   #all(): readonly DeviceView[] {
-    const { queue, clock } = this.#parts;
+    const { queue, clock } = this.#deps;
     const { fleetVersion: version } = queue;
     const nowMs = clock.now();
     if (version !== this.#listed.version || nowMs >= this.#listed.untilMs) {
@@ -100,14 +100,14 @@ export class DeviceOperations {
 
   /** Who is behind a task that holds a GPU. */
   readonly #userOf = (taskId: string): GpuUserView => {
-    const task = this.#parts.queue.dispatcher.task(taskId);
+    const task = this.#deps.queue.dispatcher.task(taskId);
     const known = task && { name: taskTitle(task.spec), owner: task.owner };
     return { task_id: taskId, name: taskId.slice(0, 8), owner: null, ...known };
   };
 
   #read(): readonly DeviceView[] {
     this.#live = this.#all();
-    this.#parts.metrics.watchAll(this.#live.map(({ id }) => id));
+    this.#deps.metrics.watchAll(this.#live.map(({ id }) => id));
     return this.#live;
   }
 }

@@ -1,20 +1,24 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
-import { type TestCluster, testCluster, testForwardingDoor } from '../../daemon/testing/cluster.ts';
+import {
+  type TestCluster,
+  testCluster,
+  testForwardingServer,
+} from '../../daemon/testing/cluster.ts';
 import type { LiveListEvent, TableSnapshot } from '../../platform/http/model/live-table.ts';
 import { TestClient } from '../../platform/http/testing/client.ts';
 
 let cluster: TestCluster;
 /** Whether the node can reach its controller. */
 let isReachable = true;
-let forwarding: Awaited<ReturnType<typeof testForwardingDoor>>;
+let forwarding: Awaited<ReturnType<typeof testForwardingServer>>;
 let client: TestClient;
 let key: string;
 
 before(async () => {
   cluster = await testCluster();
   const nowhere = { id: cluster.controller.id, https: '127.0.0.1:1' };
-  forwarding = await testForwardingDoor(cluster, await cluster.join('pi'), () => [
+  forwarding = await testForwardingServer(cluster, await cluster.join('pi'), () => [
     isReachable ? cluster.controller : nowhere,
   ]);
   client = new TestClient(forwarding.door);

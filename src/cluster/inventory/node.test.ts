@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { DriverLoad } from '../../drivers/ports.ts';
-import type { DataOf, Draft } from '../../platform/link/model/messages.ts';
+import type { DataOf, OutgoingMessage } from '../../platform/link/model/messages.ts';
 import type { Gpu } from './model/schemas.ts';
 import { ClockDrift, Measuring } from './node.ts';
 
@@ -54,7 +54,7 @@ class TestNode {
         load: async () => this.load,
         ownerOf: async (pid) => (pid === 7 ? { taskId: 't', attempt: 2 } : undefined),
       },
-      send: (draft: Draft) => {
+      send: (draft: OutgoingMessage) => {
         if (draft.message_type === 'metrics') this.sent.push(draft.data);
         return true;
       },

@@ -2,11 +2,11 @@ import type { AttemptKey, Driver, DriverLoad } from '../../drivers/ports.ts';
 import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
-import type { DataOf, Draft } from '../../platform/link/model/messages.ts';
+import type { DataOf, OutgoingMessage } from '../../platform/link/model/messages.ts';
 import type { AttemptLoad, Gpu } from './model/schemas.ts';
 import type { GpuProbe, Probe } from './ports.ts';
 
-interface MeasuringParts {
+interface MeasuringDeps {
   readonly probe: Probe;
   readonly gpus: GpuProbe;
   readonly clock: Clock;
@@ -20,7 +20,7 @@ interface MeasuringParts {
   running(): readonly AttemptKey[];
   readonly driver: Pick<Driver, 'load' | 'ownerOf'>;
   /** False when there is no link. */
-  send(draft: Draft): boolean;
+  send(draft: OutgoingMessage): boolean;
 }
 
 type Measurement = DataOf<'metrics'>;
@@ -30,7 +30,7 @@ type Measurement = DataOf<'metrics'>;
  * looks. Nothing is written anywhere.
  */
 export class Measuring {
-  readonly #parts: MeasuringParts;
+  readonly #deps: MeasuringDeps;
   #latest: Measurement = { system_metrics: {} };
   #underWay: Promise<void> | null = null;
   #telling: Promise<void> | null = null;
@@ -41,8 +41,8 @@ export class Measuring {
   #cancelTimer: (() => void) | null = null;
   #isStopped = false;
 
-  constructor(parts: MeasuringParts) {
-    this.#parts = parts;
+  constructor(deps: MeasuringDeps) {
+    this.#deps = deps;
   }
 
   get latest(): Measurement {
@@ -53,7 +53,7 @@ export class Measuring {
   measure(): Promise<void> {
     this.#underWay ??= this.#look()
       .catch((error: unknown) => {
-        this.#parts.log.warn('the node could not be measured', { problem: String(error) });
+        this.#deps.log.warn('the node could not be measured', { problem: String(error) });
       })
       .finally(() => {
         this.#underWay = null;
@@ -65,7 +65,7 @@ export class Measuring {
   tell(): Promise<void> {
     this.#telling ??= this.measure().then(() => {
       this.#telling = null;
-      if (!this.#isStopped) this.#parts.send({ message_type: 'metrics', data: this.#latest });
+      if (!this.#isStopped) this.#deps.send({ message_type: 'metrics', data: this.#latest });
     });
     return this.#telling;
   }
@@ -73,10 +73,10 @@ export class Measuring {
   /** A controller asks to be told more often for a while. */
   requested({ interval_ms: intervalMs, for_ms: forMs }: DataOf<'metrics_request'>): void {
     if (this.#isStopped) return;
-    this.#watchedUntilMs = this.#parts.clock.now() + forMs;
+    this.#watchedUntilMs = this.#deps.clock.now() + forMs;
     if (this.#cancelTimer && intervalMs === this.#intervalMs) return;
     this.#intervalMs = intervalMs;
-    this.#parts.gpus.setPace(intervalMs);
+    this.#deps.gpus.setPace(intervalMs);
     this.#cancelTimer?.();
     this.#tickLater();
   }
@@ -89,12 +89,12 @@ export class Measuring {
   }
 
   #tickLater(): void {
-    this.#cancelTimer = this.#parts.clock.after(this.#intervalMs, () => void this.#tick());
+    this.#cancelTimer = this.#deps.clock.after(this.#intervalMs, () => void this.#tick());
   }
 
   /** Never rejects. */
   async #tick(): Promise<void> {
-    const { clock, gpus, heartbeatMs } = this.#parts;
+    const { clock, gpus, heartbeatMs } = this.#deps;
     this.#cancelTimer = null;
     if (clock.now() > this.#watchedUntilMs) return gpus.setPace(heartbeatMs);
     this.#tickLater();
@@ -102,16 +102,16 @@ export class Measuring {
   }
 
   async #look(): Promise<void> {
-    const { probe, gpus, running } = this.#parts;
+    const { probe, gpus, running } = this.#deps;
     const [metrics, measuredGpus, attempts] = await Promise.all([
       probe.metrics(),
       gpus.gpus(),
       this.#loads(running()),
     ]);
     const owned = await Promise.all(measuredGpus.map((gpu) => this.#withOwners(gpu)));
-    const drift = this.#parts.clockDrift();
+    const drift = this.#deps.clockDrift();
     // So it is given no tasks.
-    const disk = this.#parts.canWrite() ? {} : { disk_free_bytes: 0 };
+    const disk = this.#deps.canWrite() ? {} : { disk_free_bytes: 0 };
     this.#latest = {
       system_metrics: {
         ...{ ...metrics, ...disk },
@@ -123,9 +123,9 @@ export class Measuring {
   }
 
   async #loads(keys: readonly AttemptKey[]): Promise<AttemptLoad[]> {
-    const nowMs = this.#parts.clock.now();
+    const nowMs = this.#deps.clock.now();
     const looked = keys.slice(0, limits.attemptsPerNodeMax);
-    const loads = await Promise.all(looked.map((key) => this.#parts.driver.load(key)));
+    const loads = await Promise.all(looked.map((key) => this.#deps.driver.load(key)));
     const before = this.#cpuMs;
     this.#cpuMs = new Map();
     return looked.map(({ taskId, attempt }, index) => {
@@ -148,7 +148,7 @@ export class Measuring {
     if (!gpu.processes || gpu.processes.length === 0) return gpu;
     const processes = await Promise.all(
       gpu.processes.map(async (process) => {
-        const owner = await this.#parts.driver.ownerOf(process.pid);
+        const owner = await this.#deps.driver.ownerOf(process.pid);
         return owner ? { ...process, task_id: owner.taskId, attempt: owner.attempt } : process;
       }),
     );
@@ -171,7 +171,7 @@ function cpuPercent(
 const firstMs = 5000;
 const againMs = 15 * 60_000;
 
-interface ClockDriftParts {
+interface ClockDriftDeps {
   readonly clock: Clock;
   /** Asked in this order until one answers; none: nobody is asked. */
   readonly servers: readonly string[];
@@ -181,19 +181,19 @@ interface ClockDriftParts {
 
 /** How far the clock of this machine is off, by time servers. */
 export class ClockDrift {
-  readonly #parts: ClockDriftParts;
+  readonly #deps: ClockDriftDeps;
   #seconds: number | undefined;
   #cancel: (() => void) | null = null;
   /** Aborted by `stop`. */
   #stopping = new AbortController();
 
-  constructor(parts: ClockDriftParts) {
-    this.#parts = parts;
+  constructor(deps: ClockDriftDeps) {
+    this.#deps = deps;
   }
 
   start(): void {
     this.#stopping = new AbortController();
-    if (this.#parts.servers.length > 0) this.#askLater(firstMs);
+    if (this.#deps.servers.length > 0) this.#askLater(firstMs);
   }
 
   /** Idempotent. */
@@ -209,7 +209,7 @@ export class ClockDrift {
   }
 
   #askLater(delayMs: number): void {
-    this.#cancel = this.#parts.clock.after(delayMs, () => void this.#ask());
+    this.#cancel = this.#deps.clock.after(delayMs, () => void this.#ask());
   }
 
   /** Never rejects. */
@@ -220,10 +220,10 @@ export class ClockDrift {
   }
 
   async #firstAnswer(signal: AbortSignal): Promise<number | undefined> {
-    for (const server of this.#parts.servers) {
+    for (const server of this.#deps.servers) {
       if (signal.aborted) break;
       try {
-        const { offsetMs } = await this.#parts.ask(server, signal);
+        const { offsetMs } = await this.#deps.ask(server, signal);
         return -Math.round(offsetMs) / 1000;
       } catch {
         // Machines without a way out are common: the doctor says so, and the next server may answer.

@@ -32,7 +32,7 @@ export interface LendingFile {
 }
 
 /** Folders of this machine that its owner lets tasks read. */
-export interface SharedFolders {
+export interface SharedDirectories {
   /** Its true path. Rejects with INVALID_ARGUMENT when no task may see it. */
   shareable(path: string): Promise<string>;
   /**

@@ -4,7 +4,7 @@ import { MusterError } from '../../lib/errors.ts';
 import { ManualClock } from '../enrolment/testing/cluster.ts';
 import type { SystemMetrics } from '../inventory/model/schemas.ts';
 import { freelyLent, type LendingRules, type LendingState } from './model/rules.ts';
-import { Lending, type LendingParts, lookMs } from './node.ts';
+import { Lending, type LendingDeps, lookMs } from './node.ts';
 
 const owner = { isOwner: true, actor: 'local' };
 const admin = { isOwner: false, actor: 'key:ci' };
@@ -15,7 +15,7 @@ afterEach(() => {
 });
 
 /** Rules on a machine whose measurements and clock a test sets. */
-function setUp(parts: Partial<LendingParts> = {}) {
+function setUp(deps: Partial<LendingDeps> = {}) {
   const clock = new ManualClock();
   const kept: Partial<LendingRules>[] = [];
   const told: LendingState[] = [];
@@ -35,7 +35,7 @@ function setUp(parts: Partial<LendingParts> = {}) {
     isPhone: false,
     measure: async () => around.metrics,
     changed: (state) => void told.push(state),
-    ...parts,
+    ...deps,
   });
   stopping.push(lending);
   return { lending, clock, kept, told, around };

@@ -4,7 +4,7 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import type { Resources } from '../../tasks/model/placement/demand.ts';
 import type { SystemMetrics } from '../inventory/model/schemas.ts';
-import type { LendingFile, Presence, SharedFolders } from '../inventory/ports.ts';
+import type { LendingFile, Presence, SharedDirectories } from '../inventory/ports.ts';
 import type { ZoneOffset } from './model/hours.ts';
 import { LendingGate } from './model/lending-gate.ts';
 import type { LendingChange, LendingRules, LendingState } from './model/rules.ts';
@@ -13,13 +13,13 @@ import { changedRules } from './model/rules.ts';
 /** How often the rules are looked at while there are any. */
 export const lookMs = 5000;
 
-export interface LendingParts {
+export interface LendingDeps {
   readonly clock: Clock;
   readonly log: Log;
   readonly zone: ZoneOffset;
   readonly file: LendingFile;
   readonly presence: Presence;
-  readonly folders: Pick<SharedFolders, 'shareable'>;
+  readonly folders: Pick<SharedDirectories, 'shareable'>;
   /** What there is to lend. */
   readonly machine: Resources;
   /** What holds where the owner has said nothing. */
@@ -40,7 +40,7 @@ interface Asker {
 
 /** Keeps the rules of this machine's owner, and says at any time what follows from them. */
 export class Lending {
-  readonly #parts: LendingParts;
+  readonly #deps: LendingDeps;
   readonly #gate: LendingGate;
   #rules: LendingRules;
   /** What the owner has said cannot be read, and nothing was said since. */
@@ -52,15 +52,15 @@ export class Lending {
   /** One change or look after the other. */
   #turn: Promise<unknown> = Promise.resolve();
 
-  constructor(parts: LendingParts) {
-    this.#parts = parts;
-    this.#gate = new LendingGate(parts.machine);
-    this.#rules = parts.defaults;
+  constructor(deps: LendingDeps) {
+    this.#deps = deps;
+    this.#gate = new LendingGate(deps.machine);
+    this.#rules = deps.defaults;
   }
 
   /** Reads the rules. What cannot be read may have forbidden everything, so nothing is lent then. */
   async start(): Promise<void> {
-    const { file, log, defaults } = this.#parts;
+    const { file, log, defaults } = this.#deps;
     try {
       this.#rules = { ...defaults, ...(await file.read()) };
     } catch (error) {
@@ -85,7 +85,7 @@ export class Lending {
   /** Resolves with how it is lent then. Rejects with INVALID_ARGUMENT, PERMISSION_DENIED, STORAGE_FULL. */
   change(change: LendingChange, { isOwner, actor }: Asker): Promise<LendingState> {
     return this.#inTurn(async () => {
-      const { clock, machine, defaults, file, log } = this.#parts;
+      const { clock, machine, defaults, file, log } = this.#deps;
       if (!isOwner) refuseAdmin(this.#rules, change);
       const changed = changedRules(this.#rules, change, clock.wallNow(), machine);
       const rules = change.folders
@@ -104,7 +104,7 @@ export class Lending {
   async #shareable(wanted: readonly string[]): Promise<string[]> {
     const { folders = [] } = this.#rules;
     const found = wanted.map(async (path) =>
-      folders.includes(path) ? path : await this.#parts.folders.shareable(path),
+      folders.includes(path) ? path : await this.#deps.folders.shareable(path),
     );
     return [...new Set(await Promise.all(found))].toSorted();
   }
@@ -124,7 +124,7 @@ export class Lending {
   }
 
   async #look(): Promise<LendingState> {
-    const { clock, zone, changed } = this.#parts;
+    const { clock, zone, changed } = this.#deps;
     const surroundings = await this.#surroundings();
     const at = { nowMs: clock.now(), wallMs: clock.wallNow(), zone };
     const looked = this.#gate.look(at, this.#rules, surroundings, this.#heldBytes);
@@ -138,7 +138,7 @@ export class Lending {
   }
 
   async #surroundings() {
-    const { presence, measure, isPhone } = this.#parts;
+    const { presence, measure, isPhone } = this.#deps;
     const [idleMs, metrics] = await Promise.all([
       this.#rules.idle_ms === null ? undefined : presence.idleMs(),
       isMeasured(this.#rules) ? measure() : undefined,
@@ -150,7 +150,7 @@ export class Lending {
     this.#cancelTimer();
     const mayChange = next !== null || rules.idle_ms !== null || isMeasured(rules);
     if (this.#isStopped || !mayChange) return;
-    this.#cancelTimer = this.#parts.clock.after(lookMs, () => {
+    this.#cancelTimer = this.#deps.clock.after(lookMs, () => {
       // What cannot be measured now may be later.
       this.#inTurn(() => this.#look()).catch(() => this.#lookLater(this.state));
     });

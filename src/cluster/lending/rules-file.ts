@@ -1,8 +1,8 @@
 import { join } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
 import { readPrivateFile, writePrivateFile } from '../../lib/system/private-files.ts';
-import { faultOf } from '../../lib/validate.ts';
-import { demandOf } from '../../lib/validation-message.ts';
+import { findViolation } from '../../lib/validate.ts';
+import { describeViolation } from '../../lib/validation-message.ts';
 import type { LendingFile } from '../inventory/ports.ts';
 import { Hours } from './model/hours.ts';
 import { LendingRules } from './model/rules.ts';
@@ -23,8 +23,8 @@ export class JsonLendingFile implements LendingFile {
     if (text === undefined) return {};
     try {
       const rules: unknown = JSON.parse(text);
-      const fault = faultOf(SomeRules, rules);
-      if (fault) throw new Error(`${fault.path.slice(1)} ${demandOf(fault)}`.trimStart());
+      const fault = findViolation(SomeRules, rules);
+      if (fault) throw new Error(`${fault.path.slice(1)} ${describeViolation(fault)}`.trimStart());
       // The schema has just accepted it.
       const found = rules as Partial<LendingRules>;
       if (typeof found.hours === 'string') Hours.parse(found.hours);

@@ -5,10 +5,10 @@ import { chmod, chown, mkdir, mkdtemp, realpath, rm, symlink, writeFile } from '
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { HostFolders } from './shared-directories.ts';
+import { HostDirectories } from './shared-directories.ts';
 
 let root = '';
-let folders = new HostFolders([]);
+let directories = new HostDirectories([]);
 const at = (path: string) => join(root, path);
 
 before(async () => {
@@ -21,31 +21,35 @@ before(async () => {
   await symlink(at('private'), at('models/out'));
   await symlink(at('models/llama'), at('models/current'));
   await symlink(at('models'), at('link'));
-  folders = new HostFolders([at('home')]);
+  directories = new HostDirectories([at('home')]);
 });
 after(async () => await rm(root, { recursive: true, force: true }));
 
 test('a folder is shared under its true path, and only where nothing secret is', async () => {
-  assert.equal(await folders.shareable(at('link')), at('models'));
+  assert.equal(await directories.shareable(at('link')), at('models'));
   const secret = [at('home'), at('home/keys'), root, '/', '/proc/self', '/run', '/dev/..'];
   for (const path of [...secret, at('models/file'), at('nothing'), 'models']) {
-    await assert.rejects(folders.shareable(path), { code: 'INVALID_ARGUMENT' }, path);
+    await assert.rejects(directories.shareable(path), { code: 'INVALID_ARGUMENT' }, path);
   }
 });
 
 test('no path leads out of what is shared', async () => {
   const shared = [at('models')];
-  assert.equal(await folders.find(at('models/current'), shared, true), at('models/llama'));
+  assert.equal(await directories.find(at('models/current'), shared, true), at('models/llama'));
   const others = ['models/out', 'models/../private', 'private', 'models2', 'link', 'models/file'];
   for (const path of others) {
-    await assert.rejects(folders.find(at(path), shared, false), { code: 'INVALID_ARGUMENT' }, path);
+    await assert.rejects(
+      directories.find(at(path), shared, false),
+      { code: 'INVALID_ARGUMENT' },
+      path,
+    );
   }
-  await assert.rejects(folders.find(at('models'), [], false), {
+  await assert.rejects(directories.find(at('models'), [], false), {
     details: 'its owner does not share it with tasks',
   });
   // Muster has moved there since.
   for (const path of [at('home/keys'), root]) {
-    await assert.rejects(folders.find(path, [root], false), { details: /secret/ }, path);
+    await assert.rejects(directories.find(path, [root], false), { details: /secret/ }, path);
   }
 });
 
@@ -53,24 +57,24 @@ test('an engine is shown no folder that a task could move away meanwhile', async
   const [scratch, inner] = [at('scratch'), at('scratch/ours/data')];
   await mkdir(inner, { recursive: true });
   await chmod(scratch, 0o777);
-  await assert.rejects(folders.find(inner, [scratch], true), {
+  await assert.rejects(directories.find(inner, [scratch], true), {
     details: `anybody on this machine could put something else at ${at('scratch/ours')}`,
   });
   // Who runs without rights of its own is shown what it could read anyway.
-  assert.equal(await folders.find(inner, [scratch], false), inner);
-  assert.equal(await folders.find(scratch, [scratch], true), scratch);
+  assert.equal(await directories.find(inner, [scratch], false), inner);
+  assert.equal(await directories.find(scratch, [scratch], true), scratch);
   // As in /tmp: only who has made something may move it.
   await chmod(scratch, 0o1777);
-  assert.equal(await folders.find(inner, [scratch], true), inner);
+  assert.equal(await directories.find(inner, [scratch], true), inner);
   if (process.getuid?.() !== 0) return;
   await chown(at('scratch/ours'), 12_345, 12_345);
-  await assert.rejects(folders.find(inner, [scratch], true), { code: 'INVALID_ARGUMENT' });
+  await assert.rejects(directories.find(inner, [scratch], true), { code: 'INVALID_ARGUMENT' });
 });
 
 test('what tasks could not enter is not shared in vain', async (context) => {
   if (process.getuid?.() !== 0) return context.skip('only root gives tasks accounts of their own');
   await chmod(at('private'), 0o700);
-  await assert.rejects(folders.shareable(at('private')), {
+  await assert.rejects(directories.shareable(at('private')), {
     suggestion: `share a folder elsewhere, or let everybody in: chmod o+rx ${at('private')}`,
   });
 });
@@ -90,7 +94,7 @@ test('a disk that has fallen silent keeps nobody waiting, nor the files of other
   const [said] = await Promise.race([once(disk.stdout, 'data'), ended.then(() => [null])]);
   if (said === null) return context.skip('no file system can be mounted here');
   try {
-    const impatient = new HostFolders([], 100);
+    const impatient = new HostDirectories([], 100);
     const asked = Array.from({ length: 20 }, () => {
       const found = impatient.find(at('models/nas'), [at('models')], false);
       return assert.rejects(found, { code: 'UNAVAILABLE', message: /does not answer/ });

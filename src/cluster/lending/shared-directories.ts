@@ -4,13 +4,13 @@ import { lstat, readFile, realpath, stat } from 'node:fs/promises';
 import { dirname, isAbsolute } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { MusterError } from '../../lib/errors.ts';
-import type { SharedFolders } from '../inventory/ports.ts';
+import type { SharedDirectories } from '../inventory/ports.ts';
 
 /** What lies there is the system's, or a way to talk to its services. */
-const systemFolders = ['/proc', '/sys', '/dev', '/run', '/var/run'];
+const systemDirectories = ['/proc', '/sys', '/dev', '/run', '/var/run'];
 
 /** Folders of this machine that its owner lets tasks read. No task ever sees one that was not named. */
-export class HostFolders implements SharedFolders {
+export class HostDirectories implements SharedDirectories {
   readonly #hidden: readonly string[];
   readonly #answerMs: number;
 
@@ -25,8 +25,11 @@ export class HostFolders implements SharedFolders {
 
   async shareable(path: string): Promise<string> {
     if (!isAbsolute(path)) throw notShared(path, 'it takes a path from the root: /mnt/models');
-    const real = await realFolder(path, this.#answerMs);
-    if (real === '/' || systemFolders.some((folder) => isIn(real, folder) || isIn(folder, real))) {
+    const real = await realDirectory(path, this.#answerMs);
+    if (
+      real === '/' ||
+      systemDirectories.some((directory) => isIn(real, directory) || isIn(directory, real))
+    ) {
       throw notShared(real, 'the system keeps its own things there');
     }
     await this.#refuseHidden(real);
@@ -36,13 +39,13 @@ export class HostFolders implements SharedFolders {
   }
 
   async find(path: string, shared: readonly string[], isWhole: boolean): Promise<string> {
-    const real = await realFolder(path, this.#answerMs);
+    const real = await realDirectory(path, this.#answerMs);
     // Muster may have moved into a folder that was shared before.
     await this.#refuseHidden(real);
     // A link in a shared folder leads only to what is shared, too.
     if (
-      !shared.some((folder) => isIn(path, folder)) ||
-      !shared.some((folder) => isIn(real, folder))
+      !shared.some((directory) => isIn(path, directory)) ||
+      !shared.some((directory) => isIn(real, directory))
     ) {
       throw notShared(path, 'its owner does not share it with tasks');
     }
@@ -54,8 +57,8 @@ export class HostFolders implements SharedFolders {
   }
 
   async #refuseHidden(real: string): Promise<void> {
-    for (const folder of this.#hidden) {
-      const hidden = await realpath(folder).catch(() => folder);
+    for (const directory of this.#hidden) {
+      const hidden = await realpath(directory).catch(() => directory);
       if (isIn(real, hidden) || isIn(hidden, real)) {
         throw notShared(real, `Muster keeps what is secret in ${hidden}`);
       }
@@ -63,15 +66,15 @@ export class HostFolders implements SharedFolders {
   }
 }
 
-function isIn(path: string, folder: string): boolean {
-  return path === folder || path.startsWith(folder === '/' ? folder : `${folder}/`);
+function isIn(path: string, directory: string): boolean {
+  return path === directory || path.startsWith(directory === '/' ? directory : `${directory}/`);
 }
 
 /**
  * Looked for by a process of its own: a network disk that has fallen silent lets whoever looks wait without
  * end, and all files of the daemon go through a few threads.
  */
-async function realFolder(path: string, answerMs: number): Promise<string> {
+async function realDirectory(path: string, answerMs: number): Promise<string> {
   const child = spawn('sh', ['-c', 'cd -P "$0" && pwd -P', path], {
     cwd: '/',
     stdio: ['ignore', 'pipe', 'ignore'],
@@ -98,35 +101,35 @@ async function realFolder(path: string, answerMs: number): Promise<string> {
 }
 
 /** Tasks are nobody's friends: they get in where everybody may. */
-async function refuseClosed(folder: string): Promise<void> {
-  const isOpen = ((await stat(folder)).mode & 0o005) === 0o005;
-  const closed = isOpen ? await closedAbove(dirname(folder)) : folder;
+async function refuseClosed(directory: string): Promise<void> {
+  const isOpen = ((await stat(directory)).mode & 0o005) === 0o005;
+  const closed = isOpen ? await closedAbove(dirname(directory)) : directory;
   if (closed === undefined) return;
-  throw new MusterError('INVALID_ARGUMENT', `tasks could not read ${folder}`, {
+  throw new MusterError('INVALID_ARGUMENT', `tasks could not read ${directory}`, {
     details: `only its owner may enter ${closed}, and each task has an account of its own`,
-    suggestion: `share a folder elsewhere, or let everybody in: chmod o+${closed === folder ? 'rx' : 'x'} ${closed}`,
+    suggestion: `share a folder elsewhere, or let everybody in: chmod o+${closed === directory ? 'rx' : 'x'} ${closed}`,
   });
 }
 
-async function closedAbove(folder: string): Promise<string | undefined> {
-  if (((await stat(folder)).mode & 0o001) === 0) return folder;
-  return folder === '/' ? undefined : await closedAbove(dirname(folder));
+async function closedAbove(directory: string): Promise<string | undefined> {
+  if (((await stat(directory)).mode & 0o001) === 0) return directory;
+  return directory === '/' ? undefined : await closedAbove(dirname(directory));
 }
 
 /**
  * An engine looks for the folder once more, by its path and with the rights of root: whoever could put
  * another one, or a link, in the place of one on the way would be shown what lies behind closed folders.
  */
-async function refuseMovable(folder: string): Promise<void> {
+async function refuseMovable(directory: string): Promise<void> {
   let above = await lstat('/');
   let path = '';
-  for (const name of folder.split('/').slice(1)) {
+  for (const name of directory.split('/').slice(1)) {
     path = `${path}/${name}`;
     const found = await lstat(path);
     const isKept = (above.mode & 0o1000) !== 0 && [0, process.getuid?.()].includes(found.uid);
     const isAnybodys = (above.mode & 0o002) !== 0 && !isKept;
     if (isAnybodys || !found.isDirectory()) {
-      throw notShared(folder, `anybody on this machine could put something else at ${path}`, {
+      throw notShared(directory, `anybody on this machine could put something else at ${path}`, {
         suggestion: `take ${dirname(path)} as a whole, or run it with --isolation sandbox`,
       });
     }
@@ -135,12 +138,12 @@ async function refuseMovable(folder: string): Promise<void> {
 }
 
 /** Engines make only the file system itself read-only, not what is mounted in it. */
-async function hasMountsBelow(folder: string): Promise<boolean> {
+async function hasMountsBelow(directory: string): Promise<boolean> {
   const lines = (await readFile('/proc/self/mountinfo', 'utf8')).split('\n');
   const places = lines.map((line) => line.split(' ')[4] ?? '');
   const plain = (place: string) =>
     place.replace(/\\([0-7]{3})/g, (_, code: string) => String.fromCharCode(parseInt(code, 8)));
-  return places.some((place) => plain(place).startsWith(`${folder}/`));
+  return places.some((place) => plain(place).startsWith(`${directory}/`));
 }
 
 function notShared(

@@ -7,7 +7,7 @@ const consoles = Array.from({ length: 12 }, (_, index) => `tty${index + 1}`);
 /** Drivers of keyboards and touchpads that laptops have on an I2C bus. */
 const i2cDrivers = ['i2c_hid', 'i2c_hid_acpi', 'i2c_hid_of'];
 
-export interface InputPresenceParts {
+export interface InputPresenceDeps {
   readonly files: KernelFiles;
   readonly clock: Clock;
   /** Terminals that Muster itself has opened here, as `pts/5`: who looks into a task does not count. */
@@ -20,16 +20,16 @@ export interface InputPresenceParts {
  * `/dev/input/event*` do not change by use.)
  */
 export class InputPresence implements Presence {
-  readonly #parts: InputPresenceParts;
+  readonly #deps: InputPresenceDeps;
   #counts: ReadonlyMap<string, number> | null = null;
   #usedAtMs = Number.NEGATIVE_INFINITY;
 
-  constructor(parts: InputPresenceParts) {
-    this.#parts = parts;
+  constructor(deps: InputPresenceDeps) {
+    this.#deps = deps;
   }
 
   async idleMs(): Promise<number | undefined> {
-    const { clock } = this.#parts;
+    const { clock } = this.#deps;
     const { names, hasUnseen } = await this.#usbDevices();
     const [counts, terminals, isRemote] = await Promise.all([
       this.#inputCounts(names),
@@ -53,7 +53,7 @@ export class InputPresence implements Presence {
   }
 
   async #inputCounts(usbDevices: ReadonlySet<string>): Promise<ReadonlyMap<string, number>> {
-    const { files } = this.#parts;
+    const { files } = this.#deps;
     const drivers = i2cDrivers.map((driver) => files.list(`sys/bus/i2c/drivers/${driver}`));
     const names = (await Promise.all(drivers))
       .flat()
@@ -73,14 +73,14 @@ export class InputPresence implements Presence {
    * seen by its adapter, unless that is part of the board.
    */
   async #usbDevices(): Promise<{ names: ReadonlySet<string>; hasUnseen: boolean }> {
-    const { files } = this.#parts;
+    const { files } = this.#deps;
     const inputs = parseInputDevices((await files.read('proc/bus/input/devices')) ?? '');
     const names = new Set([...inputs.usb, ...(await this.#keyboardsAndMice())]);
     if (!inputs.hasUnplaced) return { names, hasUnseen: false };
-    const folder = 'sys/class/bluetooth';
+    const directory = 'sys/class/bluetooth';
     const adapters = await Promise.all(
-      (await files.list(folder)).map(async (name) =>
-        usbDeviceOf((await files.realPath(`${folder}/${name}`)) ?? ''),
+      (await files.list(directory)).map(async (name) =>
+        usbDeviceOf((await files.realPath(`${directory}/${name}`)) ?? ''),
       ),
     );
     const found = adapters.filter((device) => device !== undefined);
@@ -88,19 +88,19 @@ export class InputPresence implements Presence {
   }
 
   async #hasRemoteDesktop(): Promise<boolean> {
-    const read = (file: string) => this.#parts.files.read(`proc/net/${file}`);
+    const read = (file: string) => this.#deps.files.read(`proc/net/${file}`);
     const connections = await Promise.all(['tcp', 'tcp6'].map(read));
     return connections.some((text) => hasRemoteDesktop(text ?? ''));
   }
 
   /** By what they say of themselves, also where the kernel's list of inputs is closed to us. */
   async #keyboardsAndMice(): Promise<readonly string[]> {
-    const { files } = this.#parts;
-    const folder = 'sys/bus/usb/devices';
-    const interfaces = (await files.list(folder)).filter((name) => name.includes(':'));
+    const { files } = this.#deps;
+    const directory = 'sys/bus/usb/devices';
+    const interfaces = (await files.list(directory)).filter((name) => name.includes(':'));
     const found = await Promise.all(
       interfaces.map(async (name) => {
-        const read = async (file: string) => (await files.read(`${folder}/${file}`))?.trim();
+        const read = async (file: string) => (await files.read(`${directory}/${file}`))?.trim();
         // Class 3 is for human interfaces; 1 is a keyboard and 2 a mouse, the rest may be a power supply.
         if ((await read(`${name}/bInterfaceClass`)) !== '03') return [];
         const protocol = await read(`${name}/bInterfaceProtocol`);
@@ -113,7 +113,7 @@ export class InputPresence implements Presence {
 
   /** When each terminal was read last, ms since 1970. */
   async #terminals(): Promise<readonly { readonly name: string; readonly usedAtMs: number }[]> {
-    const { files, ownTerminals } = this.#parts;
+    const { files, ownTerminals } = this.#deps;
     const own = ownTerminals();
     const others = (await files.list('dev/pts')).filter((name) => /^\d+$/.test(name));
     const names = [...consoles, ...others.map((name) => `pts/${name}`)];

@@ -3,13 +3,13 @@ import { limits } from '../../lib/limits.ts';
 import { Count, nullable, Texts, Time, type TSchema, Type, type Wire } from '../../lib/schema.ts';
 import { isoTimeOrNull } from '../../lib/wall-time.ts';
 import {
+  defineEndpoints,
+  endpoint,
   Id,
-  list,
+  listEndpoint,
   named,
   namedObject,
   refTo,
-  verb,
-  verbsOf,
 } from '../../platform/http/api/endpoint.ts';
 import { nodeRoles } from '../identity/model/node-record.ts';
 import type { MetricName } from '../inventory/model/node-history.ts';
@@ -172,12 +172,12 @@ export const nodeFilter = {
   role: Type.Optional(Type.Enum([...nodeRoles])),
 };
 
-export const nodes = verbsOf('nodes', {
-  list: list({
-    at: 'GET /nodes',
-    does: 'List nodes',
-    needs: 'viewer',
-    takes: {
+export const nodes = defineEndpoints('nodes', {
+  list: listEndpoint({
+    route: 'GET /nodes',
+    summary: 'List nodes',
+    role: 'viewer',
+    input: {
       ...nodeFilter,
       where: Type.Optional(
         Type.String({
@@ -186,56 +186,57 @@ export const nodes = verbsOf('nodes', {
         }),
       ),
     },
-    gives: refTo(Node),
+    output: refTo(Node),
   }),
-  show: verb({
-    at: 'GET /nodes/:id',
-    does: 'Show everything about a node, by id or name',
-    needs: 'viewer',
-    takes: { id: Id },
-    gives: refTo(NodeDetail),
+  show: endpoint({
+    route: 'GET /nodes/:id',
+    summary: 'Show everything about a node, by id or name',
+    role: 'viewer',
+    input: { id: Id },
+    output: refTo(NodeDetail),
   }),
-  metrics: verb({
-    at: 'GET /nodes/:id/metrics',
-    does: 'Show how a node is and was doing',
-    more: 'While it is asked for, the node measures itself every second.',
-    needs: 'viewer',
-    takes: { id: Id },
-    gives: refTo(NodeMetrics),
+  metrics: endpoint({
+    route: 'GET /nodes/:id/metrics',
+    summary: 'Show how a node is and was doing',
+    description: 'While it is asked for, the node measures itself every second.',
+    role: 'viewer',
+    input: { id: Id },
+    output: refTo(NodeMetrics),
   }),
-  trends: verb({
-    at: 'GET /trends',
-    does: 'Show how every node was doing in the last 15 minutes',
-    needs: 'viewer',
-    gives: Type.Array(refTo(Trend)),
+  trends: endpoint({
+    route: 'GET /trends',
+    summary: 'Show how every node was doing in the last 15 minutes',
+    role: 'viewer',
+    output: Type.Array(refTo(Trend)),
   }),
-  gpus: list({
-    at: 'GET /gpus',
-    does: 'List the GPUs of the cluster',
-    needs: 'viewer',
-    takes: {
+  gpus: listEndpoint({
+    route: 'GET /gpus',
+    summary: 'List the GPUs of the cluster',
+    role: 'viewer',
+    input: {
       node: Type.Optional(Type.String({ maxLength: 128, description: 'name or id of a node' })),
     },
-    gives: refTo(NodeGpu),
+    output: refTo(NodeGpu),
   }),
-  drain: verb({
-    at: 'POST /nodes/:id/drain',
-    does: 'Give a node no new work, or give it work again',
-    needs: 'admin',
-    takes: { id: Id, enabled: Type.Boolean() },
-    gives: refTo(Node),
+  drain: endpoint({
+    route: 'POST /nodes/:id/drain',
+    summary: 'Give a node no new work, or give it work again',
+    role: 'admin',
+    input: { id: Id, enabled: Type.Boolean() },
+    output: refTo(Node),
     audit: ({ id, enabled }) => ({
       action: 'node.drain',
       subject: id,
       details: String(enabled),
     }),
   }),
-  label: verb({
-    at: 'POST /nodes/:id/labels',
-    does: 'Write labels on a node, or take them off',
-    more: 'Those that are not named stay. Tasks find it by them: `requirements.node` may be `rack=2`.',
-    needs: 'admin',
-    takes: {
+  label: endpoint({
+    route: 'POST /nodes/:id/labels',
+    summary: 'Write labels on a node, or take them off',
+    description:
+      'Those that are not named stay. Tasks find it by them: `requirements.node` may be `rack=2`.',
+    role: 'admin',
+    input: {
       id: Id,
       labels: Type.Array(
         Type.String({
@@ -245,56 +246,58 @@ export const nodes = verbsOf('nodes', {
         { minItems: 1, maxItems: limits.nodeLabelsMax },
       ),
     },
-    gives: refTo(Node),
+    output: refTo(Node),
     audit: ({ id, labels }) => ({
       action: 'node.label',
       subject: id,
       details: labels.join(' ').slice(0, 1000),
     }),
   }),
-  rename: verb({
-    at: 'POST /nodes/:id/name',
-    does: 'Call a node something else',
-    more: 'Tasks that ask for it by the former name still find it, until another node gets that name.',
-    needs: 'admin',
-    takes: {
+  rename: endpoint({
+    route: 'POST /nodes/:id/name',
+    summary: 'Call a node something else',
+    description:
+      'Tasks that ask for it by the former name still find it, until another node gets that name.',
+    role: 'admin',
+    input: {
       id: Id,
       name: Type.String({ minLength: 1, maxLength: limits.nodeNameLengthMax }),
     },
-    gives: refTo(Node),
+    output: refTo(Node),
     audit: ({ id, name }) => ({ action: 'node.rename', subject: id, details: name }),
   }),
-  setLocalRole: verb({
-    at: 'POST /nodes/:id/local-role',
-    does: 'Say what people at the command line of a node may do',
-    needs: 'admin',
-    takes: { id: Id, local_role: localRoleField },
-    gives: refTo(LocalRoleOf),
+  setLocalRole: endpoint({
+    route: 'POST /nodes/:id/local-role',
+    summary: 'Say what people at the command line of a node may do',
+    role: 'admin',
+    input: { id: Id, local_role: localRoleField },
+    output: refTo(LocalRoleOf),
     audit: ({ id, local_role: role }) => ({
       action: 'node.local_role',
       subject: id,
       details: role,
     }),
   }),
-  lend: verb({
-    at: 'POST /nodes/:id/lending',
-    does: 'Change how a machine is lent',
-    more: 'What is not named stays. The owner of the machine must allow it there: `muster lend set --admins on`.',
-    needs: 'admin',
-    takes: { id: Id, ...LendingChange.properties },
-    gives: refTo(Lending),
+  lend: endpoint({
+    route: 'POST /nodes/:id/lending',
+    summary: 'Change how a machine is lent',
+    description:
+      'What is not named stays. The owner of the machine must allow it there: `muster lend set --admins on`.',
+    role: 'admin',
+    input: { id: Id, ...LendingChange.properties },
+    output: refTo(Lending),
     audit: ({ id, ...change }) => ({
       action: 'node.lend',
       subject: id,
       details: JSON.stringify(change),
     }),
   }),
-  remove: verb({
-    at: 'DELETE /nodes/:id',
-    does: 'Remove a node from the cluster, for good',
-    needs: 'admin',
-    takes: { id: Id },
-    gives: refTo(Node),
+  remove: endpoint({
+    route: 'DELETE /nodes/:id',
+    summary: 'Remove a node from the cluster, for good',
+    role: 'admin',
+    input: { id: Id },
+    output: refTo(Node),
     audit: ({ id }) => ({ action: 'node.remove', subject: id }),
   }),
 });

@@ -24,13 +24,13 @@ import {
   thinnedStepMs,
 } from '../inventory/model/node-history.ts';
 import {
+  type nodes as endpoints,
   type GpuView,
   type HistoryView,
   lendingView,
   type NodeMetricsView,
   type NodeView,
   type TrendView,
-  type nodes as verbs,
 } from './api.ts';
 import type { Liveness } from './model/liveness.ts';
 
@@ -40,7 +40,7 @@ const trendPoints = 30;
 const trendsKeptMs = 5000;
 
 /** What the operations on nodes are made of. */
-export interface NodeOperationsParts {
+export interface NodeOperationsDeps {
   readonly queue: Queue;
   readonly clock: Clock;
   readonly metrics: NodeMetrics;
@@ -69,10 +69,10 @@ function whereTest(queue: Queue, text: string | undefined): (node: NodeStatus) =
 }
 
 /** What people do with the machines of the cluster. */
-export function nodeOperations(parts: NodeOperationsParts): Operations<typeof verbs, Call> {
-  const { queue, clock, metrics, enrolment, links, identities } = parts;
+export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endpoints, Call> {
+  const { queue, clock, metrics, enrolment, links, identities } = deps;
   const find = (nameOrId: string) => findNode(queue, nameOrId);
-  const trends = new Trends(parts);
+  const trends = new Trends(deps);
   return {
     /** By name. */
     list: ({ state, role, where, ...page }) =>
@@ -130,7 +130,7 @@ export function nodeOperations(parts: NodeOperationsParts): Operations<typeof ve
     async lend({ id, ...change }, { caller }) {
       const { actor } = caller.principal;
       const asked = { change, actor, source: caller.source };
-      return lendingView(await links.ask(find(id).id, 'lending_asked', asked));
+      return lendingView(await links.request(find(id).id, 'lending_asked', asked));
     },
     async remove({ id: nameOrId }, { commit }) {
       const node = find(nameOrId);
@@ -187,16 +187,16 @@ function withItsOwn(identities: Identities, id: string, commit: AuditedCommit): 
 
 /** The last 15 minutes of every node, in one answer that is small enough to be read again and again. */
 class Trends {
-  readonly #parts: NodeOperationsParts;
+  readonly #deps: NodeOperationsDeps;
   #trends: readonly TrendView[] = [];
   #atMs = Number.NEGATIVE_INFINITY;
 
-  constructor(parts: NodeOperationsParts) {
-    this.#parts = parts;
+  constructor(deps: NodeOperationsDeps) {
+    this.#deps = deps;
   }
 
   now(): readonly TrendView[] {
-    const { clock, queue } = this.#parts;
+    const { clock, queue } = this.#deps;
     if (clock.now() - this.#atMs >= trendsKeptMs) {
       const wallMs = clock.wallNow();
       this.#trends = queue.nodes().map((node) => this.#trendOf(node.id, wallMs));
@@ -206,7 +206,7 @@ class Trends {
   }
 
   #trendOf(nodeId: string, nowMs: number): TrendView {
-    const history = this.#parts.metrics.history(nodeId);
+    const history = this.#deps.metrics.history(nodeId);
     const trend = (name: MetricName) => history?.trend(name, nowMs, trendPoints) ?? [];
     const gpus = trend('gpu_utilization');
     return {
@@ -385,12 +385,12 @@ export class NodeMetrics {
   readonly #asked = new Map<string, { readonly atMs: number; readonly intervalMs: number }>();
 
   /** @param ask sends it to the node, if its link is open */
-  constructor(parts: {
+  constructor(deps: {
     clock: Clock;
     ask: (nodeId: string, request: DataOf<'metrics_request'>) => void;
   }) {
-    this.#clock = parts.clock;
-    this.#ask = parts.ask;
+    this.#clock = deps.clock;
+    this.#ask = deps.ask;
   }
 
   /** A node that is a member has measured itself. */

@@ -1,5 +1,5 @@
 import { Count, nullable, optional, Type, type Wire } from '../../lib/schema.ts';
-import { namedObject, refTo, verb, verbsOf } from '../../platform/http/api/endpoint.ts';
+import { defineEndpoints, endpoint, namedObject, refTo } from '../../platform/http/api/endpoint.ts';
 import { nodeStates } from '../nodes/model/liveness.ts';
 import type { CaPhase } from './model/ca-rotation.ts';
 
@@ -35,19 +35,19 @@ export const Ca = namedObject('Ca', {
 });
 export type CaView = Wire<typeof Ca>;
 
-export const ca = verbsOf('cluster', {
-  show: verb({
-    at: 'GET /ca',
-    does: 'The certificate authority, and which nodes have moved to it',
-    needs: 'viewer',
-    gives: refTo(Ca),
+export const ca = defineEndpoints('cluster', {
+  show: endpoint({
+    route: 'GET /ca',
+    summary: 'The certificate authority, and which nodes have moved to it',
+    role: 'viewer',
+    output: refTo(Ca),
   }),
-  replace: verb({
-    at: 'POST /ca',
-    does: 'Replace the certificate authority',
-    more: 'Nothing that runs is stopped. Join codes and join requests of before end.',
-    needs: 'admin',
-    takes: {
+  replace: endpoint({
+    route: 'POST /ca',
+    summary: 'Replace the certificate authority',
+    description: 'Nothing that runs is stopped. Join codes and join requests of before end.',
+    role: 'admin',
+    input: {
       ...optional({
         compromised: Type.Boolean({
           description:
@@ -60,18 +60,18 @@ export const ca = verbsOf('cluster', {
         }),
       }),
     },
-    gives: refTo(Ca),
+    output: refTo(Ca),
     audit: ({ compromised = false }) => ({
       action: 'ca.replace',
       subject: 'the certificate authority',
       details: compromised ? 'its key was stolen' : 'planned',
     }),
   }),
-  settle: verb({
-    at: 'DELETE /ca/former',
-    does: 'Trust the certificate authorities of before no longer',
-    needs: 'admin',
-    gives: refTo(Ca),
+  settle: endpoint({
+    route: 'DELETE /ca/former',
+    summary: 'Trust the certificate authorities of before no longer',
+    role: 'admin',
+    output: refTo(Ca),
     audit: () => ({ action: 'ca.settle', subject: 'the certificate authority' }),
   }),
 });

@@ -12,7 +12,7 @@ import {
   type TestController,
   testApplicant,
   testController,
-  testDoor,
+  testServer,
 } from '../enrolment/testing/cluster.ts';
 import { caHandoverMs } from './model/ca-rotation.ts';
 import { MemoryAuthorityKeys, testClusterCa } from './testing/ca.ts';
@@ -102,7 +102,7 @@ async function join(controller: Running, name: string) {
   const { code } = await controller.enrolment.createJoinCode({ addresses }, audit);
   const decoded = decodeJoinCode(code);
   assert.ok(decoded.ok);
-  return await joinByCode(testApplicant(name), decoded.value, testDoor(controller));
+  return await joinByCode(testApplicant(name), decoded.value, testServer(controller));
 }
 
 /** The certificates in a PEM text, as far as they lead from the first to this CA. */

@@ -2,7 +2,7 @@ import type { Call } from '../../accounts/controller/audit.ts';
 import type { Keys } from '../../accounts/controller/keys.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
-import { Exclusive } from '../../lib/mutex.ts';
+import { Mutex } from '../../lib/mutex.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
@@ -23,7 +23,7 @@ import type {
   IssuedCertificate,
   SigningAuthority,
 } from '../identity/ports.ts';
-import type { ca as verbs } from './api.ts';
+import type { ca as endpoints } from './api.ts';
 import {
   type CaState,
   caEndMs,
@@ -47,7 +47,7 @@ const handoverCheckMs = 500;
 const overlapCheckMs = 60_000;
 const retryMs = 5000;
 
-export interface ClusterCaParts {
+export interface ClusterCaDeps {
   readonly store: Store;
   readonly clock: Clock;
   readonly log: Log;
@@ -81,16 +81,16 @@ export interface CaWish {
  * commit, and what follows from it is done again after a crash.
  */
 export class ClusterCa implements Authority {
-  readonly #parts: ClusterCaParts;
+  readonly #parts: ClusterCaDeps;
   #cluster: ClusterRecord;
   #signing: SigningAuthority;
   #cancelTimer: () => void = () => {};
   /** See `caEndMs`. */
   #endMs: number | undefined;
-  readonly #steps = new Exclusive(limits.enrolmentQueueMax);
+  readonly #steps = new Mutex(limits.enrolmentQueueMax);
   #isStopped = false;
 
-  constructor(parts: ClusterCaParts) {
+  constructor(parts: ClusterCaDeps) {
     this.#parts = parts;
     this.#cluster = parts.cluster;
     this.#signing = parts.signing;
@@ -287,7 +287,7 @@ function nothingToSettle(): MusterError {
   });
 }
 
-interface CaOperationsParts {
+interface CaOperationsDeps {
   readonly ca: ClusterCa;
   readonly enrolment: Enrolment;
   readonly keys: Keys;
@@ -295,7 +295,7 @@ interface CaOperationsParts {
 }
 
 /** What people do with the certificate authority of the cluster. */
-export function caOperations(parts: CaOperationsParts): Operations<typeof verbs, Call> {
+export function caOperations(parts: CaOperationsDeps): Operations<typeof endpoints, Call> {
   const { ca } = parts;
   return {
     show: () => caView(parts),
@@ -313,7 +313,7 @@ export function caOperations(parts: CaOperationsParts): Operations<typeof verbs,
   };
 }
 
-function caView({ ca, enrolment, queue, keys }: CaOperationsParts) {
+function caView({ ca, enrolment, queue, keys }: CaOperationsDeps) {
   const { caFingerprint, caPhase, caSince, caUntil, formerCas, keysVoidBefore } = ca.state;
   const nodes = queue.nodes().filter(({ state }) => state !== 'removed');
   const behind = nodes.filter(({ id }) => caSince !== null && !enrolment.hasMoved(id));

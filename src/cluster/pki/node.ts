@@ -190,7 +190,7 @@ export class OwnCertificate {
     if (controller) return await controller.certify(request, addresses, namesOf(this.#context));
     // Without a certificate that holds there is no link.
     if (!isValidAt(validityOf(membership().certificate_pem), clock.wallNow())) {
-      return await this.#certifyAtDoor(request);
+      return await this.#certifyAtServer(request);
     }
     const link = this.#around.link();
     if (!link) throw new MusterError('UNAVAILABLE', 'there is no link yet');
@@ -198,13 +198,13 @@ export class OwnCertificate {
   }
 
   /** At the door for those who are no members. */
-  async #certifyAtDoor(request: DataOf<'renew'>): Promise<string> {
-    const { identity, credentials, joinDoor } = this.#context;
+  async #certifyAtServer(request: DataOf<'renew'>): Promise<string> {
+    const { identity, credentials, joinClient } = this.#context;
     let problem = new MusterError('UNAVAILABLE', 'no controller is known');
     for (const { https } of this.#around.controllers()) {
       try {
         const body = { node_id: identity.nodeId, ...request };
-        const answer = await joinDoor(https).send('renew', body, credentials().caPem);
+        const answer = await joinClient(https).send('renew', body, credentials().caPem);
         if (matches(MemberRenewed, answer)) return answer.certificate_pem;
         problem = new MusterError('UNAVAILABLE', 'the controller answered something else');
       } catch (error) {

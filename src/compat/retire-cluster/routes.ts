@@ -1,5 +1,5 @@
 import { stringify } from 'csv-stringify/sync';
-import type { At, InputAt } from '../../api.ts';
+import type { InputOf, Route } from '../../api.ts';
 import type { StatusView } from '../../cluster/api.ts';
 import type { GpuView, NodeView } from '../../cluster/nodes/api.ts';
 import { nodeStates } from '../../cluster/nodes/model/liveness.ts';
@@ -32,7 +32,7 @@ export const showErrorLines: ShowError = (reply, error) =>
 
 /** `/text/*`: for shells, scripts and text browsers. */
 export function textRoutes(app: App, operations: Operations, stopping: AbortSignal): void {
-  const ask = <Where extends At>(request: HttpRequest, at: Where, input: InputAt<Where>) =>
+  const ask = <Where extends Route>(request: HttpRequest, at: Where, input: InputOf<Where>) =>
     operations.answers.ask(at, input, { caller: request.caller, life: () => stopping });
   const schemaOf = (summary: string) => ({
     ...about('text', summary, 'viewer', 'CSV and TSV by the header Accept.'),

@@ -28,7 +28,7 @@ const labPorts = [
 
 interface LabOptions {
   readonly nodes?: number;
-  readonly folder?: string;
+  readonly directory?: string;
 }
 
 /** A node that ends is back after this long: the others have missed it by then. */
@@ -42,11 +42,11 @@ interface LabNode {
 
 /** Starts the nodes, and again when they end, until Ctrl-C: people try what happens when machines fail. */
 export async function lab(cli: Cli, _: readonly string[], options: LabOptions): Promise<number> {
-  const kept = options.folder === undefined ? undefined : resolve(options.folder);
-  const folder = kept ?? (await mkdtemp(join(tmpdir(), 'muster-lab-')));
-  await mkdir(folder, { recursive: true, mode: 0o711 });
+  const kept = options.directory === undefined ? undefined : resolve(options.directory);
+  const directory = kept ?? (await mkdtemp(join(tmpdir(), 'muster-lab-')));
+  await mkdir(directory, { recursive: true, mode: 0o711 });
   // The nodes' tasks must get through to their folders; else these would be elsewhere, and stay there.
-  if (kept === undefined) await chmod(folder, 0o711);
+  if (kept === undefined) await chmod(directory, 0o711);
   const nodes: LabNode[] = [];
   const stopping = new AbortController();
   const interrupted = new Promise<undefined>((done) => {
@@ -54,11 +54,11 @@ export async function lab(cli: Cli, _: readonly string[], options: LabOptions): 
     for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => done(undefined));
   });
   const count = options.nodes ?? nodesDefault;
-  const starting = startAll(cli, folder, { count, nodes, signal: stopping.signal });
+  const starting = startAll(cli, directory, { count, nodes, signal: stopping.signal });
   try {
     const upkeep = starting.then(() =>
       Promise.all(
-        nodes.map((node, at) => keepUp(cli, node, at + 1, { folder, signal: stopping.signal })),
+        nodes.map((node, at) => keepUp(cli, node, at + 1, { directory, signal: stopping.signal })),
       ),
     );
     await Promise.race([interrupted, upkeep]);
@@ -70,7 +70,7 @@ export async function lab(cli: Cli, _: readonly string[], options: LabOptions): 
     // One more may have been on its way. How its start fails now is of no interest.
     await starting.catch(() => {});
     await Promise.all(nodes.map(stop));
-    if (kept === undefined) await rm(folder, { recursive: true, force: true });
+    if (kept === undefined) await rm(directory, { recursive: true, force: true });
   }
 }
 
@@ -84,11 +84,11 @@ interface LabPlan {
 
 async function startAll(
   cli: Cli,
-  folder: string,
+  directory: string,
   { count, nodes, signal }: LabPlan,
 ): Promise<void> {
   for (let number = 1; number <= count; number++) {
-    const home = join(folder, `node-${number}`);
+    const home = join(directory, `node-${number}`);
     const first = nodes[0];
     const code = first && (await inviteFrom(first.home));
     if (signal.aborted) return;
@@ -96,7 +96,7 @@ async function startAll(
     const onSpawn = (child: ChildProcess) => nodes.push({ home, child });
     await startOne(cli, home, number, { code, onSpawn }).catch(orSecondLab);
   }
-  await greet(cli, join(folder, 'node-1'), count);
+  await greet(cli, join(directory, 'node-1'), count);
 }
 
 async function startOne(
@@ -132,7 +132,7 @@ async function keepUp(
   cli: Cli,
   node: LabNode,
   number: number,
-  { folder, signal }: { readonly folder: string; readonly signal: AbortSignal },
+  { directory, signal }: { readonly directory: string; readonly signal: AbortSignal },
 ): Promise<void> {
   for (;;) {
     if (!hasEnded(node)) await once(node.child, 'exit');
@@ -140,7 +140,7 @@ async function keepUp(
     await cli.note(`lab-${number} has ended; it is back in ${awayMs / 1000} s`);
     await delay(awayMs, undefined, { signal });
     // It knows its cluster, unless somebody let it leave.
-    const invite = () => inviteFrom(join(folder, 'node-1')).catch(() => undefined);
+    const invite = () => inviteFrom(join(directory, 'node-1')).catch(() => undefined);
     const code = number === 1 ? undefined : await invite();
     signal.throwIfAborted();
     const onSpawn = (child: ChildProcess) => {
@@ -164,7 +164,7 @@ function orSecondLab(error: unknown): never {
 async function inviteFrom(home: string): Promise<string> {
   const client = await connect({ socketPath: join(home, 'muster.sock') });
   try {
-    return (await client.ask('POST /join/codes')).code;
+    return (await client.request('POST /join/codes')).code;
   } finally {
     await client.close();
   }
@@ -175,7 +175,7 @@ async function greet(cli: Cli, home: string, count: number): Promise<void> {
   let url: string;
   try {
     await cli.showList(nodeListView, await untilOnline(client, count), '');
-    ({ url } = await client.ask('POST /signin-links'));
+    ({ url } = await client.request('POST /signin-links'));
   } finally {
     await client.close();
   }
@@ -206,7 +206,7 @@ async function stop({ home, child }: LabNode): Promise<void> {
   const ended = Promise.allSettled([once(child, 'exit')]);
   const client = await connect({ socketPath: join(home, 'muster.sock') });
   const asked = client
-    .ask('POST /node/shutdown', { kill_tasks: true })
+    .request('POST /node/shutdown', { kill_tasks: true })
     .catch(() => child.kill('SIGTERM'));
   const isLate = await Promise.race([ended.then(() => false), delay(stopMs, true, { ref: false })]);
   if (isLate) child.kill('SIGKILL');

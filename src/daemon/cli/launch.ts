@@ -9,7 +9,7 @@ import type { Cli } from '../../cli/cli.ts';
 import type { DiscoveryView, RunningNodeView } from '../../cluster/discovery/api.ts';
 import type { DoctorReport } from '../../cluster/doctor/model/diagnose.ts';
 import { type ErrorCode, fromErrorData, MusterError, toMusterError } from '../../lib/errors.ts';
-import { lastingEnvironment, partArguments } from '../../lib/executable.ts';
+import { longRunningEnvironment, subprocessArguments } from '../../lib/executable.ts';
 import type { Config } from '../../platform/config/model/config.ts';
 import type { DaemonReport } from '../model/start-report.ts';
 
@@ -20,7 +20,7 @@ interface DaemonModule {
 
 interface CommandsModule {
   restoreBackup(
-    folder: string,
+    directory: string,
     home: string,
   ): Promise<{
     readonly files: readonly string[];
@@ -107,16 +107,16 @@ export async function startInBackground(
   cli: Cli,
   options: BackgroundOptions,
 ): Promise<{ child: ChildProcess; logPath: string }> {
-  const folder = join(options.home, 'logs');
-  await mkdir(folder, { recursive: true, mode: 0o700 });
-  const logPath = join(folder, 'muster.log');
+  const directory = join(options.home, 'logs');
+  await mkdir(directory, { recursive: true, mode: 0o700 });
+  const logPath = join(directory, 'muster.log');
   await using log = await open(logPath, 'a', 0o600);
-  const args = [...partArguments('__daemon', import.meta.url), ...options.args];
+  const args = [...subprocessArguments('__daemon', import.meta.url), ...options.args];
   const child = spawn(process.execPath, args, {
     stdio: ['ignore', log.fd, log.fd, 'pipe'],
     detached: options.detached,
     env: {
-      ...lastingEnvironment,
+      ...longRunningEnvironment,
       ...cli.env,
       MUSTER_READY_FD: String(readyFd),
       MUSTER_HOME: options.home,

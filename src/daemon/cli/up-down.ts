@@ -54,7 +54,7 @@ async function unlessUp(cli: Cli, error: unknown): Promise<number> {
   if (toMusterError(error).code !== 'CONFLICT') throw error;
   const client = await cli.localClient();
   // Answered by this node itself.
-  const isUp = await succeeds(client.ask('GET /members'));
+  const isUp = await succeeds(client.request('GET /members'));
   const own = await ownMembership(cli);
   // Something else is in the way.
   if (!isUp || own === null) throw error;
@@ -151,7 +151,7 @@ export async function down(
   const daemon = await daemonOf(lockPath);
   wake(daemon);
   const running = await client
-    .ask('POST /node/shutdown', { kill_tasks: killTasks })
+    .request('POST /node/shutdown', { kill_tasks: killTasks })
     .catch(nothingToStop);
   await waitUntilGone(lockPath, daemon, options.timeout ?? downTimeoutMs);
   await cli.note(['the node is down', ...leftRunning(running)].join('; '));
@@ -168,7 +168,7 @@ export async function leave(
   const lockPath = joinPath(cli.home, lockName);
   const daemon = await daemonOf(lockPath);
   wake(daemon);
-  const left = await client.ask('POST /node/leave', { force: options.force === true });
+  const left = await client.request('POST /node/leave', { force: options.force === true });
   await waitUntilGone(lockPath, daemon, downTimeoutMs);
   await cli.note(`this machine has left the cluster ${printable(left.cluster)}`);
   if (!left.is_removed) {
@@ -279,9 +279,9 @@ export async function gatherWelcome(
       return undefined;
     }
   };
-  const cluster = (await ifPossible(client.ask('GET /cluster')))?.name ?? null;
-  const signin = invite ? await ifPossible(client.ask('POST /signin-links')) : undefined;
-  const join = invite ? await ifPossible(client.ask('POST /join/codes')) : undefined;
+  const cluster = (await ifPossible(client.request('GET /cluster')))?.name ?? null;
+  const signin = invite ? await ifPossible(client.request('POST /signin-links')) : undefined;
+  const join = invite ? await ifPossible(client.request('POST /join/codes')) : undefined;
   const invitation = { ...(signin && { signin }), ...(join && { join }) };
   return { node, cluster, ...invitation, problems: [...problems] };
 }

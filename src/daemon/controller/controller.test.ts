@@ -3,15 +3,15 @@ import { readdirSync } from 'node:fs';
 import { test } from 'node:test';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
-import { testSeat } from '../testing/controller-deps.ts';
+import { testControllerDeps } from '../testing/controller-deps.ts';
 import { openController } from './controller.ts';
 
 test('opened and closed 200 times, a controller leaves no handle and no memory', async () => {
   const store = createMemoryStore();
   await store.open();
-  const { seat, release } = await testSeat(store, createSystemClock());
+  const { controllerDeps: deps, release } = await testControllerDeps(store, createSystemClock());
   const openAndClose = async () => {
-    const controller = await openController(store, seat);
+    const controller = await openController(store, deps);
     const [task] = await controller.queue.submit('local', [
       { command: ['true'], queue_if_unsatisfiable: true },
     ]);

@@ -1,4 +1,4 @@
-import { type HostSigninParts, HostSignins } from '../../accounts/controller/host-signins.ts';
+import { type HostSigninDeps, HostSignins } from '../../accounts/controller/host-signins.ts';
 import { Identities } from '../../accounts/controller/identities.ts';
 import { Keys } from '../../accounts/controller/keys.ts';
 import { Sessions } from '../../accounts/controller/sessions.ts';
@@ -33,7 +33,7 @@ import type { LineListener, Neighbourhood } from '../../lib/ports/network.ts';
 import type { CommandLine, OwnProcess, ProgramFiles } from '../../lib/ports/process.ts';
 import type { RandomSource } from '../../lib/ports/random.ts';
 import { Memory } from '../../memory/controller/memory.ts';
-import { Replicas } from '../../memory/controller/replica-records.ts';
+import { ReplicaRecords } from '../../memory/controller/replica-records.ts';
 import { Alerts } from '../../observability/alerts/controller/alerts.ts';
 import type { AlertChannel } from '../../observability/alerts/ports.ts';
 import { Events } from '../../observability/events/controller.ts';
@@ -41,7 +41,7 @@ import type { ClusterEvent } from '../../observability/events/model/event-log.ts
 import type { Counts } from '../../observability/metrics/controller.ts';
 import { LinkServer } from '../../platform/link/controller/server.ts';
 import { LinkEnvelope } from '../../platform/link/model/line-codec.ts';
-import type { Draft } from '../../platform/link/model/messages.ts';
+import type { OutgoingMessage } from '../../platform/link/model/messages.ts';
 import type { Store } from '../../platform/store/ports.ts';
 import type { ImageByDigest } from '../../services/controller/operations.ts';
 import { Services, serviceCounts } from '../../services/controller/services.ts';
@@ -60,7 +60,7 @@ import { Terminals } from '../../tasks/terminals/controller.ts';
 import { createOperations, type Operations } from './operations.ts';
 
 /** What a controller has of the machine that it sits on. Whoever made it lets go of it. */
-export interface Seat {
+export interface ControllerDeps {
   readonly clock: Clock;
   readonly random: RandomSource;
   readonly log: Log;
@@ -74,12 +74,12 @@ export interface Seat {
   readonly passwords: Passwords;
   readonly secretBox: SecretBox;
   /** Accounts of the machine that may sign in; null: none. */
-  readonly hostAccounts: Pick<HostSigninParts, 'accounts' | 'roles'> | null;
+  readonly hostAccounts: Pick<HostSigninDeps, 'accounts' | 'roles'> | null;
   readonly blobs: Blobs;
   readonly filesKept: FilesKept;
   readonly programs: ProgramFiles;
   /** Where the input of tasks waits for them: absolute path. */
-  readonly stdinFolder: string;
+  readonly stdinDirectory: string;
   readonly alertChannels: readonly AlertChannel[];
   imageByDigest: ImageByDigest;
   /** The CA that the record names, and the keys of all; null: they are not here. */
@@ -123,16 +123,16 @@ export interface LinkMembers {
  * Opens the controller of the cluster that the store holds. The store must be open. Rejects with
  * INVALID_CONFIG when the cluster or its CA is not here.
  */
-export async function openController(store: Store, seat: Seat): Promise<Controller> {
+export async function openController(store: Store, deps: ControllerDeps): Promise<Controller> {
   const cluster = await readCluster(store);
-  const authority = cluster && (await seat.openAuthority(cluster));
+  const authority = cluster && (await deps.openAuthority(cluster));
   if (!cluster || !authority) {
     throw new MusterError('INVALID_CONFIG', 'this controller has lost its cluster', {
       details: cluster ? 'the key of its CA is not here' : 'the store knows no cluster',
       suggestion: 'bring it back from a backup: muster restore FOLDER',
     });
   }
-  const controller = new Controller(store, seat, cluster, authority);
+  const controller = new Controller(store, deps, cluster, authority);
   try {
     await controller.start();
     return controller;
@@ -144,13 +144,13 @@ export async function openController(store: Store, seat: Seat): Promise<Controll
 
 /** What keeps the truth of a cluster and decides: one for each cluster. */
 export class Controller {
-  readonly #seat: Seat;
+  readonly #deps: ControllerDeps;
   readonly #gossipKeys: GossipKeyChange;
   readonly #uploads: Uploads;
   readonly #retention: Retention;
   readonly #serviceCertificates: ServiceCertificates;
   readonly #memory: Memory;
-  readonly #replicas: Replicas;
+  readonly #replicas: ReplicaRecords;
   readonly events: Events;
   readonly queue: Queue;
   readonly services: Services;
@@ -174,10 +174,15 @@ export class Controller {
   readonly operations: Operations;
 
   /** Use `openController`. */
-  constructor(store: Store, seat: Seat, cluster: ClusterRecord, authority: OpenAuthority) {
-    const { clock, random, log, blobs } = seat;
-    this.#seat = seat;
-    this.events = new Events(seat.boot);
+  constructor(
+    store: Store,
+    deps: ControllerDeps,
+    cluster: ClusterRecord,
+    authority: OpenAuthority,
+  ) {
+    const { clock, random, log, blobs } = deps;
+    this.#deps = deps;
+    this.events = new Events(deps.boot);
     this.volumes = new Volumes(
       store,
       clock,
@@ -189,11 +194,11 @@ export class Controller {
       ...{ store, clock, random },
       wake,
       addressOf: (nodeId) => this.queue.addressOf(nodeId),
-      tellRoutes: (data) => this.queue.links.tellAll({ message_type: 'service_routes', data }),
+      tellRoutes: (data) => this.queue.links.broadcast({ message_type: 'service_routes', data }),
     });
     this.notices = new Notices({
       ...{ store, clock, log },
-      channels: [...seat.alertChannels, browserChannel(clock, (all) => this.events.record(all))],
+      channels: [...deps.alertChannels, browserChannel(clock, (all) => this.events.record(all))],
       cluster: { id: cluster.id, name: cluster.name },
       consoleOrigin: this.#consoleOrigin,
     });
@@ -201,13 +206,13 @@ export class Controller {
     this.schedules = new Schedules(store, clock, wake);
     this.queue = this.#createQueue(store);
     this.secrets = new Secrets({
-      ...{ store, clock, box: seat.secretBox },
+      ...{ store, clock, box: deps.secretBox },
       ...{ services: this.services, groups: this.groups, schedules: this.schedules },
       tasks: this.queue.dispatcher,
     });
     this.certificates = new Certificates({
-      ...{ store, clock, box: seat.secretBox },
-      tell: (data) => this.queue.links.tellAll({ message_type: 'own_certificates', data }),
+      ...{ store, clock, box: deps.secretBox },
+      tell: (data) => this.queue.links.broadcast({ message_type: 'own_certificates', data }),
     });
     this.metrics = new NodeMetrics({
       clock,
@@ -219,25 +224,25 @@ export class Controller {
     this.enrolment = new Enrolment({
       ...{ store, authority: this.ca, clock, random, cluster },
       facts: () => this.#facts(),
-      neighbourhood: seat.neighbourhood,
+      neighbourhood: deps.neighbourhood,
       isService: (name) => this.services.find(name) !== undefined,
       mayInvite: (maker) => this.identities.mayInvite(maker),
-      onRequest: (request) => seat.requested(request),
+      onRequest: (request) => deps.requested(request),
       onChanged: (node) => this.#memberChanged(node),
     });
     this.keys = new Keys({ store, clock, random, authority: this.ca });
     this.sessions = new Sessions({ store, clock, random });
-    this.users = new Users({ store, clock, passwords: seat.passwords });
+    this.users = new Users({ store, clock, passwords: deps.passwords });
     this.hostSignins = this.#createHostSignins();
     this.identities = new Identities(this.keys, this.sessions, this.users, this.hostSignins);
     this.#uploads = this.#createUploads();
-    this.stdin = new StdinSpool(seat.stdinFolder, this.queue, clock, this.#uploads);
+    this.stdin = new StdinSpool(deps.stdinDirectory, this.queue, clock, this.#uploads);
     this.#retention = new Retention({
-      ...{ store, blobs, clock, log, filesKept: seat.filesKept },
+      ...{ store, blobs, clock, log, filesKept: deps.filesKept },
       ...{ uploads: this.#uploads, neededFiles: () => this.#neededFiles() },
     });
     this.#serviceCertificates = this.#createServiceCertificates();
-    this.#replicas = new Replicas(store);
+    this.#replicas = new ReplicaRecords(store);
     this.#memory = this.#createMemory();
     this.linkServer = this.#createLinks();
     this.#gossipKeys = this.#createKeyChange(store);
@@ -295,8 +300,8 @@ export class Controller {
 
   /** A copy of its data was started, and has to stop. */
   copyFound(at: string): void {
-    const { clock } = this.#seat;
-    const node = this.#seat.node();
+    const { clock } = this.#deps;
+    const node = this.#deps.node();
     const cause = `a copy of this controller was started and has to stop: what it did stays at ${at}`;
     const about = { node: node.name, nodeId: node.id, taskId: null, at: clock.wallNow() };
     this.events.record([{ kind: 'cluster', what: 'copy_found', cause, ...about }]);
@@ -305,12 +310,12 @@ export class Controller {
 
   /** Something about the members of gossip changed. Who was removed or renamed is forgotten there. */
   gossipHeard(members: readonly Member[]): void {
-    this.queue.gossipHeard(members, this.#seat.node().name);
+    this.queue.gossipHeard(members, this.#deps.node().name);
     for (const { name, tags, status } of members) {
       const id = decodeNodeTags(tags)?.id;
       const isGone = status === 'failed' || status === 'left';
       const node = isGone && id !== undefined ? this.enrolment.node(id) : undefined;
-      if (node && (node.state === 'removed' || node.name !== name)) this.#seat.prune(name);
+      if (node && (node.state === 'removed' || node.name !== name)) this.#deps.prune(name);
     }
   }
 
@@ -325,7 +330,7 @@ export class Controller {
     addresses: readonly string[],
     names: readonly string[],
   ): Promise<string> {
-    const { id } = this.#seat.node();
+    const { id } = this.#deps.node();
     return (await this.enrolment.renew(id, request, addresses, names)).certificate_pem;
   }
 
@@ -351,7 +356,7 @@ export class Controller {
       .forget((id) => this.enrolment.node(id)?.state === 'active')
       .catch((error: unknown) => {
         const problem = toMusterError(error).message;
-        this.#seat.log.warn('regions of removed machines stay known', { problem });
+        this.#deps.log.warn('regions of removed machines stay known', { problem });
       });
     // The doors of other nodes are to refuse it from now on.
     this.#tellFacts();
@@ -361,12 +366,12 @@ export class Controller {
   #nodeNamesItself(nodeId: string, name: string): void {
     this.enrolment.nodeNamesItself(nodeId, name).catch((error: unknown) => {
       const problem = toMusterError(error).message;
-      this.#seat.log.warn('a node is not called as its settings say', { nodeId, name, problem });
+      this.#deps.log.warn('a node is not called as its settings say', { nodeId, name, problem });
     });
   }
 
   #createCa(store: Store, cluster: ClusterRecord, { signing, keys }: OpenAuthority): ClusterCa {
-    const { clock, log, node } = this.#seat;
+    const { clock, log, node } = this.#deps;
     return new ClusterCa({
       store,
       clock,
@@ -380,7 +385,7 @@ export class Controller {
           const isExpected = state !== 'offline' && state !== 'left';
           return isExpected && id !== node().id && !this.enrolment.hasMoved(id);
         }),
-      follow: () => this.#seat.followCa(this),
+      follow: () => this.#deps.followCa(this),
       tell: this.#tellFacts,
       changeGossipKey: () => this.#gossipKeys.begin(),
       happened: (events) => this.events.record(events),
@@ -388,7 +393,7 @@ export class Controller {
   }
 
   #createAlerts(store: Store, cluster: ClusterRecord): Alerts {
-    const { clock, random, log, alertChannels: channels } = this.#seat;
+    const { clock, random, log, alertChannels: channels } = this.#deps;
     return new Alerts({
       store,
       clock,
@@ -405,11 +410,11 @@ export class Controller {
   }
 
   #createQueue(store: Store): Queue {
-    const { clock, random, boot, log, ownProcess } = this.#seat;
-    const steering = [this.services, this.groups, this.schedules, this.notices];
+    const { clock, random, boot, log, ownProcess } = this.#deps;
+    const reconcilers = [this.services, this.groups, this.schedules, this.notices];
     return new Queue({
       store,
-      ...{ clock, random, boot, steering, volumes: this.volumes },
+      ...{ clock, random, boot, reconcilers, volumes: this.volumes },
       memoryBytes: ownProcess.memoryBytesMax,
       accountOf: (owner) => this.#accountOf(owner),
       happened: (all) => this.#happened(all),
@@ -437,7 +442,7 @@ export class Controller {
   }
 
   #createUploads(): Uploads {
-    const { blobs, clock, filesKept } = this.#seat;
+    const { blobs, clock, filesKept } = this.#deps;
     const { accountBytesMax } = filesKept;
     return new Uploads({ blobs, clock, accountBytesMax, neededFiles: () => this.#neededFiles() });
   }
@@ -449,7 +454,7 @@ export class Controller {
       links: this.queue.links,
       identities: this.identities,
       replicas: this.#replicas,
-      clock: this.#seat.clock,
+      clock: this.#deps.clock,
       record: (nodeId) => this.enrolment.node(nodeId),
       members: () => this.#members(),
       caPem: () => this.ca.facts.ca_pem,
@@ -462,14 +467,14 @@ export class Controller {
 
   #createServiceCertificates(): ServiceCertificates {
     return new ServiceCertificates({
-      ...{ clock: this.#seat.clock, neighbourhood: this.#seat.neighbourhood, authority: this.ca },
+      ...{ clock: this.#deps.clock, neighbourhood: this.#deps.neighbourhood, authority: this.ca },
       nodes: () => this.#members(),
       isService: (name) => this.services.find(name) !== undefined,
     });
   }
 
   #createHostSignins(): HostSignins | null {
-    const { hostAccounts, node, clock } = this.#seat;
+    const { hostAccounts, node, clock } = this.#deps;
     if (hostAccounts === null) return null;
     const dependents = () => [
       ...this.sessions.list().map(({ record }) => record),
@@ -486,7 +491,7 @@ export class Controller {
   }
 
   #createLinks(): LinkServer {
-    const { clock, log, boot, node, listener } = this.#seat;
+    const { clock, log, boot, node, listener } = this.#deps;
     return new LinkServer({
       listener: listener({
         isAllowed: (peer) => this.enrolment.mayLink(peer),
@@ -529,7 +534,7 @@ export class Controller {
   }
 
   #createKeyChange(store: Store): GossipKeyChange {
-    const { clock, log, random, gossipKeys, isGossipKeyPinned, useGossipKeys } = this.#seat;
+    const { clock, log, random, gossipKeys, isGossipKeyPinned, useGossipKeys } = this.#deps;
     return new GossipKeyChange({
       store,
       clock,
@@ -542,13 +547,13 @@ export class Controller {
   }
 
   #createOperations(store: Store, cluster: ClusterRecord): Operations {
-    const { clock } = this.#seat;
+    const { clock } = this.#deps;
     const { events, queue, services, groups, schedules, secrets, volumes, certificates } = this;
     const { metrics, alerts, ca, enrolment, stdin } = this;
     const { keys, sessions, users, hostSignins, identities } = this;
     const { links } = queue;
     return createOperations({
-      ...this.#seat,
+      ...this.#deps,
       ...{ events, queue, services, groups, schedules, secrets, volumes, certificates },
       ...{ metrics, alerts, ca, enrolment, stdin, notices: this.notices },
       ...{ keys, sessions, users, hostSignins, identities },
@@ -572,28 +577,28 @@ export class Controller {
   }
 
   #controller(): ControllerView {
-    const { id, name } = this.#seat.node();
-    const { link, https } = this.#seat.address();
+    const { id, name } = this.#deps.node();
+    const { link, https } = this.#deps.address();
     return { id, name, link, https };
   }
 
-  readonly #consoleOrigin = (): string => `https://${this.#seat.address().https}`;
+  readonly #consoleOrigin = (): string => `https://${this.#deps.address().https}`;
 
   /** Tells all connected nodes what every member must know. */
   readonly #tellFacts = (): void => {
-    this.queue.links.tellAll({ message_type: 'cluster_facts', data: this.#facts() });
+    this.queue.links.broadcast({ message_type: 'cluster_facts', data: this.#facts() });
   };
 
   /** The same for one node, with its name. */
-  #factsFor(nodeId: string): Draft {
+  #factsFor(nodeId: string): OutgoingMessage {
     const { name } = this.enrolment.node(nodeId) ?? {};
     const data = { ...this.#facts(), ...(name !== undefined && { node_name: name }) };
     return { message_type: 'cluster_facts', data };
   }
 
   #facts(): ClusterFacts {
-    const [key = '', ...others] = this.#seat.gossipKeys();
-    const controllers = [this.#seat.address()];
+    const [key = '', ...others] = this.#deps.gossipKeys();
+    const controllers = [this.#deps.address()];
     const removed = this.enrolment.revocations.told();
     return {
       ...{ controllers, gossip_key: key, other_gossip_keys: others, removed_nodes: removed },

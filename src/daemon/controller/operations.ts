@@ -5,7 +5,7 @@ import { type Keys, keyOperations } from '../../accounts/controller/keys.ts';
 import { type Sessions, sessionOperations } from '../../accounts/controller/sessions.ts';
 import { SigninOperations } from '../../accounts/controller/signin.ts';
 import { type Users, userOperations } from '../../accounts/controller/users.ts';
-import { nouns } from '../../api.ts';
+import { apiResources } from '../../api.ts';
 import type { ControllerView } from '../../cluster/api.ts';
 import { clusterOperations, type ThisNode } from '../../cluster/controller.ts';
 import type { Enrolment } from '../../cluster/enrolment/controller/enrolment.ts';
@@ -30,8 +30,8 @@ import { EventOperations, type Events } from '../../observability/events/control
 import { NodeLogOperations } from '../../observability/logs/controller.ts';
 import { type Counts, PrometheusOperations } from '../../observability/metrics/controller.ts';
 import type { Caller } from '../../platform/http/api/caller.ts';
-import { Answers } from '../../platform/http/api/handlers.ts';
-import { Places } from '../../platform/http/controller/caller-quota.ts';
+import { EndpointHandlers } from '../../platform/http/api/handlers.ts';
+import { CallerQuota } from '../../platform/http/controller/caller-quota.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import type { Store } from '../../platform/store/ports.ts';
 import { type ImageByDigest, ServiceOperations } from '../../services/controller/operations.ts';
@@ -60,7 +60,7 @@ import {
 import { CommandOperations } from '../../web/controller/commands.ts';
 
 /** What a controller's operations are made of. */
-export interface OperationsParts {
+export interface OperationsDeps {
   readonly store: Store;
   readonly clock: Clock;
   readonly queue: Queue;
@@ -114,77 +114,77 @@ export interface OperationsParts {
 export type Operations = ReturnType<typeof createOperations>;
 
 /** Makes them all, on one audit log. */
-export function createOperations(parts: OperationsParts) {
-  const audit = new Audit(parts.store, parts.clock);
-  const cluster = clusterOperations(parts);
-  const tasks = new TaskOperations(parts);
+export function createOperations(deps: OperationsDeps) {
+  const audit = new Audit(deps.store, deps.clock);
+  const cluster = clusterOperations(deps);
+  const tasks = new TaskOperations(deps);
   const files = new FileOperations({
-    ...parts,
+    ...deps,
     tasks,
-    places: new Places(limits.keptReadersMax),
+    places: new CallerQuota(limits.keptReadersMax),
   });
-  const groups = new GroupOperations({ ...parts, tasks });
-  const programs = new ProgramOperations(parts.programs, parts.clock);
-  const logPlaces = new Places(limits.logFollowersMax);
-  const devices = new DeviceOperations({ ...parts, boot: parts.events.boot });
-  const events = new EventOperations(parts.events);
+  const groups = new GroupOperations({ ...deps, tasks });
+  const programs = new ProgramOperations(deps.programs, deps.clock);
+  const logPlaces = new CallerQuota(limits.logFollowersMax);
+  const devices = new DeviceOperations({ ...deps, boot: deps.events.boot });
+  const events = new EventOperations(deps.events);
   const liveTasks = new LiveTaskOperations({
-    ...parts,
+    ...deps,
     read: (filter, page) => tasks.read(filter, page),
   });
-  const answers = new Answers(conductWith(audit))
-    .add(nouns.alerts, alertOperations(parts))
-    .add(nouns.audit, auditOperations(parts.store))
-    .add(nouns.ca, caOperations(parts))
-    .add(nouns.certificates, parts.certificates.verbs)
-    .add(nouns.cluster, cluster)
-    .add(nouns.events, events.verbs)
-    .add(nouns.files, files.verbs)
-    .add(nouns.groups, groups.verbs)
-    .add(nouns.joining, joiningOperations(parts))
-    .add(nouns.keys, keyOperations(parts))
-    .add(nouns.nodes, nodeOperations(parts))
-    .add(nouns.programs, programs.verbs)
-    .add(nouns.schedules, scheduleOperations({ ...parts, tasks }))
-    .add(nouns.secrets, secretOperations({ ...parts, tasks }))
-    .add(nouns.services, new ServiceOperations({ ...parts, tasks }).verbs)
-    .add(nouns.sessions, sessionOperations(parts))
-    .add(nouns.tasks, tasks.verbs)
-    .add(nouns.users, userOperations(parts))
-    .add(nouns.memory, parts.memory.operations())
-    .add(nouns.volumes, volumeOperations({ ...parts, tasks }));
+  const answers = new EndpointHandlers(conductWith(audit))
+    .add(apiResources.alerts, alertOperations(deps))
+    .add(apiResources.audit, auditOperations(deps.store))
+    .add(apiResources.ca, caOperations(deps))
+    .add(apiResources.certificates, deps.certificates.endpoints)
+    .add(apiResources.cluster, cluster)
+    .add(apiResources.events, events.endpoints)
+    .add(apiResources.files, files.endpoints)
+    .add(apiResources.groups, groups.endpoints)
+    .add(apiResources.joining, joiningOperations(deps))
+    .add(apiResources.keys, keyOperations(deps))
+    .add(apiResources.nodes, nodeOperations(deps))
+    .add(apiResources.programs, programs.endpoints)
+    .add(apiResources.schedules, scheduleOperations({ ...deps, tasks }))
+    .add(apiResources.secrets, secretOperations({ ...deps, tasks }))
+    .add(apiResources.services, new ServiceOperations({ ...deps, tasks }).endpoints)
+    .add(apiResources.sessions, sessionOperations(deps))
+    .add(apiResources.tasks, tasks.endpoints)
+    .add(apiResources.users, userOperations(deps))
+    .add(apiResources.memory, deps.memory.operations())
+    .add(apiResources.volumes, volumeOperations({ ...deps, tasks }));
   return {
     /** The verbs of `src/api` but those of a node, which it adds itself: see `src/daemon/node/host.ts`. */
     answers,
     // What waits, streams, uploads, or is for those who are not signed in.
-    commands: new CommandOperations(parts.commandLine, parts.clock),
-    connections: new ConnectionOperations({ ...parts, audit, tasks }),
+    commands: new CommandOperations(deps.commandLine, deps.clock),
+    connections: new ConnectionOperations({ ...deps, audit, tasks }),
     devices,
     events,
     files,
     groups,
-    images: new Images({ ...parts, tasks, record: (nodeId) => parts.enrolment.node(nodeId) }),
-    join: new JoinOperations(parts.enrolment, programs),
+    images: new Images({ ...deps, tasks, record: (nodeId) => deps.enrolment.node(nodeId) }),
+    join: new JoinOperations(deps.enrolment, programs),
     liveTasks,
-    logs: new LogOperations(parts.logs, tasks, logPlaces),
-    nodeLogs: new NodeLogOperations({ ...parts, places: logPlaces }),
+    logs: new LogOperations(deps.logs, tasks, logPlaces),
+    nodeLogs: new NodeLogOperations({ ...deps, places: logPlaces }),
     programs,
     prometheus: new PrometheusOperations({
-      ...parts,
+      ...deps,
       status: async () => await cluster.status({}, {}),
       live: { devices: devices.counts, tasks: liveTasks.counts },
     }),
-    signin: new SigninOperations({ ...parts, audit }),
+    signin: new SigninOperations({ ...deps, audit }),
     tasks,
-    terminals: new TerminalOperations({ ...parts, audit, tasks }),
-    running: runningSince(parts),
+    terminals: new TerminalOperations({ ...deps, audit, tasks }),
+    running: runningSince(deps),
     /** A node leaves the cluster by itself. */
-    leave: (caller: Caller) => leaveCluster(caller, { ...parts, audit }),
+    leave: (caller: Caller) => leaveCluster(caller, { ...deps, audit }),
   };
 }
 
 /** Which start of the controller this is, and since when: who runs with its identity elsewhere asks. */
-function runningSince({ events: { boot }, clock }: OperationsParts) {
+function runningSince({ events: { boot }, clock }: OperationsDeps) {
   const startedMs = clock.now();
   return () => ({ boot, uptime_ms: Math.round(clock.now() - startedMs) });
 }

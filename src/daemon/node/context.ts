@@ -11,7 +11,7 @@ import type {
   LendingFile,
   Presence,
   Probe,
-  SharedFolders,
+  SharedDirectories,
   SnapshotFile,
 } from '../../cluster/inventory/ports.ts';
 import type { Driver } from '../../drivers/ports.ts';
@@ -31,16 +31,16 @@ import type {
 import type { RandomSource } from '../../lib/ports/random.ts';
 import type { MemoryProcesses, RegionFiles } from '../../memory/ports.ts';
 import type { Config } from '../../platform/config/model/config.ts';
-import type { AttemptFolders } from '../../tasks/ports/attempt-directories.ts';
+import type { AttemptDirectories } from '../../tasks/ports/attempt-directories.ts';
 import type { Blobs } from '../../tasks/ports/blobs.ts';
 import type {
-  ControllerDoor,
+  ControllerClient,
   ControllerTarget,
-  JoinDoor,
+  JoinClient,
 } from '../../tasks/ports/controller-client.ts';
 
 /** What a node has of the machine that it is on, to be a member of a cluster. */
-export interface Machine {
+export interface NodeDeps {
   readonly config: Config;
   readonly clock: Clock;
   readonly random: RandomSource;
@@ -62,7 +62,7 @@ export interface Machine {
   resolve(text: string, defaultPort: number): Promise<readonly Endpoint[]>;
   readonly makeRequest: MakeCertificateRequest;
   /** @param address `host:port` of a controller's HTTPS door */
-  joinDoor(address: string): JoinDoor;
+  joinClient(address: string): JoinClient;
   /** Which start of a controller with this identity answers there, and since when; null: none. */
   controllerAt(
     nodeId: string,
@@ -74,18 +74,18 @@ export interface Machine {
 }
 
 /** What it has besides, to run the tasks of others. */
-export interface Workshop {
+export interface NodeWorkerDeps {
   readonly probe: Probe;
   readonly gpus: GpuProbe;
   readonly driver: Driver;
-  readonly folders: AttemptFolders;
+  readonly directories: AttemptDirectories;
   readonly ownPorts: OwnPorts;
   /** Inputs that were fetched. */
   readonly cache: Blobs;
   readonly ptys: PtyOpener;
   readonly presence: Presence;
   readonly lendingFile: LendingFile;
-  readonly sharedFolders: SharedFolders;
+  readonly sharedDirectories: SharedDirectories;
   readonly gateways: GatewayProcesses;
   readonly serviceKeys: ServiceKeys;
   readonly memories: MemoryProcesses;
@@ -94,7 +94,7 @@ export interface Workshop {
   regionFiles(): Promise<RegionFiles>;
   readonly dial: DialLine;
   /** @param target the controller whose link is open; null: none */
-  controllerDoor(target: () => ControllerTarget | null): ControllerDoor;
+  controllerServer(target: () => ControllerTarget | null): ControllerClient;
   /** A command, or with none a shell, as the user that this process runs as. */
   loginCommand(command: readonly string[]): TerminalCommand;
   /** How far the server's clock is ahead of ours, ms. */
@@ -107,7 +107,7 @@ export interface Workshop {
 }
 
 /** What every part of a running node shares. */
-export interface NodeContext extends Machine {
+export interface NodeContext extends NodeDeps {
   readonly identity: NodeIdentity;
   /** Random text of this start of the daemon. */
   readonly boot: string;

@@ -4,7 +4,7 @@ import { Audit, conductWith } from '../../accounts/controller/audit.ts';
 import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Caller } from '../../platform/http/api/caller.ts';
-import { Answers, askedBy } from '../../platform/http/api/handlers.ts';
+import { askedBy, EndpointHandlers } from '../../platform/http/api/handlers.ts';
 import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
 import { host } from '../api.ts';
 import { type Host, hostOperations } from './host.ts';
@@ -16,7 +16,7 @@ test('a node can be stopped when the disk takes no line of the audit log', async
   // Nothing else is asked of it.
   const daemon = { shutdown: async () => ({ tasks_left_running: 2 }) } as unknown as Host;
   const audit = new Audit(store, new ManualClock());
-  const answers = new Answers(conductWith(audit)).add(host, hostOperations(daemon));
+  const answers = new EndpointHandlers(conductWith(audit)).add(host, hostOperations(daemon));
   const caller: Caller = {
     principal: { kind: 'local', actor: 'local', role: 'admin' },
     source: 'local',

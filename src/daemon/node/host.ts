@@ -4,10 +4,10 @@ import type { LendingChange, LendingState } from '../../cluster/lending/model/ru
 import { lendingView } from '../../cluster/nodes/api.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
-import type { Answers } from '../../platform/http/api/handlers.ts';
+import type { EndpointHandlers } from '../../platform/http/api/handlers.ts';
 import {
   type BackupView,
-  host as hostVerbs,
+  host as hostEndpoints,
   type LeaveView,
   type ShutdownView,
   state,
@@ -16,7 +16,7 @@ import {
 /** The daemon that answers, as far as its own machine's user may steer it. */
 export interface Host {
   /** Writes a consistent copy of the state into the folder. */
-  backup(folder: string): Promise<BackupView>;
+  backup(directory: string): Promise<BackupView>;
   /** Answers first, then the daemon ends. */
   shutdown(options: { readonly killTasks: boolean }): Promise<ShutdownView>;
   /** How this machine is lent. Throws CONFLICT when it runs no tasks. */
@@ -31,7 +31,7 @@ export interface Host {
 }
 
 /** What only the person at the machine may do. */
-export function hostOperations(host: Host): Operations<typeof hostVerbs, unknown> {
+export function hostOperations(host: Host): Operations<typeof hostEndpoints, unknown> {
   return {
     shutdown: ({ kill_tasks: killTasks = false }) => host.shutdown({ killTasks }),
     leave: ({ force = false }) => host.leave({ force }),
@@ -42,13 +42,17 @@ export function hostOperations(host: Host): Operations<typeof hostVerbs, unknown
 
 /** The same, of a node that keeps the state of the cluster. */
 function stateOperations(host: Host): Operations<typeof state, unknown> {
-  return { backup: ({ folder }) => host.backup(folder) };
+  return { backup: ({ directory }) => host.backup(directory) };
 }
 
 /** What a controller answers besides its own: it is a node, too. */
-export function addNodeVerbs<Call>(answers: Answers<Call>, host: Host, here: Surroundings): void {
+export function addNodeEndpoints<Call>(
+  answers: EndpointHandlers<Call>,
+  host: Host,
+  here: Surroundings,
+): void {
   answers
-    .add(hostVerbs, hostOperations(host))
+    .add(hostEndpoints, hostOperations(host))
     .add(state, stateOperations(host))
     .add(members, memberOperations(here))
     .add(network, networkOperations(here));

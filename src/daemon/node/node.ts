@@ -21,7 +21,7 @@ import type { Log } from '../../lib/ports/log.ts';
 import { gossipKeys, isKeyPinned } from '../../platform/config/model/config.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { BackupView, LeaveView, ShutdownView } from '../api.ts';
-import type { NodeContext, Workshop } from './context.ts';
+import type { NodeContext, NodeWorkerDeps } from './context.ts';
 import type { Host } from './host.ts';
 import { NodeWorker } from './worker.ts';
 
@@ -38,10 +38,10 @@ interface Surroundings {
   /** The controller of the cluster, where it is on this machine. */
   controller(): ControllerHere | null;
   /** To run tasks. */
-  workshop(): Promise<Workshop>;
+  workerDeps(): Promise<NodeWorkerDeps>;
   /** What this node shows or whom it trusts is different. */
   credentialsChanged(): void;
-  backup(folder: string): Promise<BackupView>;
+  backup(directory: string): Promise<BackupView>;
   /** Ends the daemon. */
   stop(): void;
 }
@@ -116,7 +116,7 @@ export class Node implements Host {
     await this.beacon.start();
     await this.#copy.settle();
     if (!this.#context.membership().node.roles.includes('worker')) return;
-    this.#worker = new NodeWorker(this.#context, await this.#around.workshop(), {
+    this.#worker = new NodeWorker(this.#context, await this.#around.workerDeps(), {
       whereIs: (nodeId) => this.#whereIs(nodeId),
       linkOpened: () => this.gossip.seek(),
       factsTold: (facts) => {
@@ -210,8 +210,8 @@ export class Node implements Host {
     await this.#context.changeMembership((current) => ({ ...current, ...keys }));
   }
 
-  backup(folder: string): Promise<BackupView> {
-    return this.#around.backup(folder);
+  backup(directory: string): Promise<BackupView> {
+    return this.#around.backup(directory);
   }
 
   lending(): LendingState {

@@ -22,13 +22,13 @@ import type { Log, NodeLog } from '../../lib/ports/log.ts';
 import type { LineTarget } from '../../lib/ports/network.ts';
 import { parseSize } from '../../lib/size.ts';
 import { isoTimeOrNull } from '../../lib/wall-time.ts';
-import { NodeMemory, type NodeMemoryParts } from '../../memory/node.ts';
+import { NodeMemory, type NodeMemoryDeps } from '../../memory/node.ts';
 import { type MemoryProcesses, type MemoryQuestion, usualMemoryPort } from '../../memory/ports.ts';
 import { type LogLinesWanted, logLineJson } from '../../observability/logs/model/log-line.ts';
 import { type Config, listOf, paceOf, textOf } from '../../platform/config/model/config.ts';
 import { handle, type LinkHandlers } from '../../platform/link/api.ts';
 import { LinkEnvelope } from '../../platform/link/model/line-codec.ts';
-import type { DataOf, Draft } from '../../platform/link/model/messages.ts';
+import type { DataOf, OutgoingMessage } from '../../platform/link/model/messages.ts';
 import { LinkClient } from '../../platform/link/node.ts';
 import type { Lending as Lent, LentNow } from '../../tasks/model/executor.ts';
 import { defaultTiming } from '../../tasks/model/timing.ts';
@@ -36,12 +36,12 @@ import { KeptFileSender } from '../../tasks/node/collect-outcome.ts';
 import { cacheOf } from '../../tasks/node/prepare-attempt.ts';
 import { Worker } from '../../tasks/node/worker.ts';
 import type {
-  ControllerDoor,
+  ControllerClient,
   ControllerFiles,
   ControllerTarget,
 } from '../../tasks/ports/controller-client.ts';
 import { NodeTerminals, serveConnection } from '../../tasks/terminals/node.ts';
-import type { NodeContext, Workshop } from './context.ts';
+import type { NodeContext, NodeWorkerDeps } from './context.ts';
 
 /** Fetched inputs that no task used for this long are deleted. */
 const cacheMs = 24 * 3600 * 1000;
@@ -66,11 +66,11 @@ interface Surroundings {
 /** This node as a worker: what it lends, what it runs, its link. */
 export class NodeWorker {
   readonly #context: NodeContext;
-  readonly #shop: Workshop;
+  readonly #workerDeps: NodeWorkerDeps;
   readonly #around: Surroundings;
   readonly #worker: Worker;
   readonly #link: LinkClient;
-  readonly #door: ControllerDoor;
+  readonly #door: ControllerClient;
   readonly #kept: KeptFileSender;
   readonly #measuring: Measuring;
   readonly #drift: ClockDrift;
@@ -88,24 +88,24 @@ export class NodeWorker {
   /** Ends what is sent of the log. */
   readonly #stopping = new AbortController();
 
-  constructor(context: NodeContext, shop: Workshop, around: Surroundings) {
+  constructor(context: NodeContext, workerDeps: NodeWorkerDeps, around: Surroundings) {
     const { config, clock, log, membership } = context;
-    const { probe, gpus, driver, folders, ptys } = shop;
+    const { probe, gpus, driver, directories, ptys } = workerDeps;
     this.#context = context;
-    this.#shop = shop;
+    this.#workerDeps = workerDeps;
     this.#around = around;
-    this.#door = shop.controllerDoor(() => this.#controllerTarget());
-    this.#kept = new KeptFileSender({ folders, files: this.#door, log });
+    this.#door = workerDeps.controllerServer(() => this.#controllerTarget());
+    this.#kept = new KeptFileSender({ directories, files: this.#door, log });
     this.#worker = new Worker({
-      ...{ driver, gpus, folders, files: this.#door, ports: shop.ownPorts, clock, log },
+      ...{ driver, gpus, directories, files: this.#door, ports: workerDeps.ownPorts, clock, log },
       nodeName: () => membership().node.name,
-      ...{ baseEnv: shop.baseEnv, regionFiles: shop.regionFiles },
+      ...{ baseEnv: workerDeps.baseEnv, regionFiles: workerDeps.regionFiles },
       lend: (capabilities) => this.#lend(capabilities),
       secretsOf: (key) => this.#secretsOf(key),
       wayToRegion: ({ taskId: task_id, attempt }, wanted) =>
-        this.#link.ask('region_asked', { task_id, attempt, ...wanted }),
-      sharedFolder: (path, isWhole) =>
-        shop.sharedFolders.find(path, this.#lending.state.rules.folders ?? [], isWhole),
+        this.#link.request('region_asked', { task_id, attempt, ...wanted }),
+      sharedDirectory: (path, isWhole) =>
+        workerDeps.sharedDirectories.find(path, this.#lending.state.rules.folders ?? [], isWhole),
       cannotWrite: () => void this.#measuring.tell(),
       register: () => this.#link.renew(),
       send: (draft) => this.#link.send(draft),
@@ -113,26 +113,26 @@ export class NodeWorker {
     const isShellAllowed = textOf(config, 'worker.shell') === 'on';
     this.#terminals = new NodeTerminals({
       ...{ ptys, driver, log },
-      nodeCommand: (command) => (isShellAllowed ? shop.loginCommand(command) : null),
+      nodeCommand: (command) => (isShellAllowed ? workerDeps.loginCommand(command) : null),
       dial: (terminalId) => this.#door.openChannel('terminals', terminalId),
     });
     this.#drift = new ClockDrift({
       clock,
       servers: listOf(config, 'ntp.servers'),
-      ask: shop.askTimeServer,
+      ask: workerDeps.askTimeServer,
     });
     this.#measuring = new Measuring({
       ...{ probe, gpus, driver, clock, log },
       heartbeatMs: defaultTiming.heartbeatMs,
       clockDrift: () => this.#drift.seconds,
-      canWrite: () => folders.isWritable,
+      canWrite: () => directories.isWritable,
       running: () => this.#worker.running(),
       send: (draft) => this.#link.send(draft),
     });
-    const { cpus, memoryBytes } = shop.capacity();
+    const { cpus, memoryBytes } = workerDeps.capacity();
     this.#lending = new Lending({
-      ...{ clock, log, file: shop.lendingFile, presence: shop.presence },
-      folders: shop.sharedFolders,
+      ...{ clock, log, file: workerDeps.lendingFile, presence: workerDeps.presence },
+      folders: workerDeps.sharedDirectories,
       zone: (wallMs) => -new Date(wallMs).getTimezoneOffset(),
       machine: { milliCpus: Math.floor(cpus * 1000), memoryBytes },
       defaults: defaultRules(config, membership().node.roles.includes('controller')),
@@ -145,31 +145,31 @@ export class NodeWorker {
     });
     this.#link = this.#createLink();
     this.#gateway = this.#createGateway();
-    this.#memory = this.#createMemory(shop.memories);
-    this.#gpuMemory = this.#createMemory(shop.gpuMemories, () => this.#freeGpu());
+    this.#memory = this.#createMemory(workerDeps.memories);
+    this.#gpuMemory = this.#createMemory(workerDeps.gpuMemories, () => this.#freeGpu());
   }
 
   #createGateway(): NodeGateway {
-    const [context, shop] = [this.#context, this.#shop];
+    const [context, workerDeps] = [this.#context, this.#workerDeps];
     const { config, clock, log } = context;
     const { text: gatewayPort } = config['ports.gateway'];
     return new NodeGateway({
       ...{ clock, log, version, credentials: context.credentials },
-      processes: shop.gateways,
+      processes: workerDeps.gateways,
       nodeId: context.identity.nodeId,
       place: {
         ...{ host: textOf(config, 'bind'), ownPorts: portsOf(config) },
         port: gatewayPort === null ? null : Number(gatewayPort),
       },
       certify: (service) =>
-        serviceCertificate(context, shop.serviceKeys, service, async (request) => {
-          return (await this.#link.ask('certify_service', request)).certificate_pem;
+        serviceCertificate(context, workerDeps.serviceKeys, service, async (request) => {
+          return (await this.#link.request('certify_service', request)).certificate_pem;
         }),
       portChanged: () => this.#link.renew(),
     });
   }
 
-  #createMemory(processes: MemoryProcesses, gpu?: NodeMemoryParts['gpu']): NodeMemory {
+  #createMemory(processes: MemoryProcesses, gpu?: NodeMemoryDeps['gpu']): NodeMemory {
     const { config, clock, log, random, credentials, identity } = this.#context;
     const { place, ports } = this.#context;
     const { text: port } = config['ports.memory'];
@@ -178,7 +178,7 @@ export class NodeWorker {
       ...{ clock, log, version, credentials, processes, ...(gpu && { gpu }) },
       nodeId: identity.nodeId,
       place: { host: textOf(config, 'bind'), port: gpu ? 0 : ownPort },
-      lentBytes: this.#lentMemory('memory.lend', this.#shop.capacity().memoryBytes),
+      lentBytes: this.#lentMemory('memory.lend', this.#workerDeps.capacity().memoryBytes),
       server: `https://${addressText({ host: place.self, port: ports.https })}`,
       newTicket: () => toHex(random.bytes(16)),
       ask: async (question) => {
@@ -190,18 +190,18 @@ export class NodeWorker {
             ...(isGpu && { is_gpu: true }),
           };
           const wanted = { node, size_bytes: size, ...about };
-          return (await this.#link.ask('room_asked', wanted)).place;
+          return (await this.#link.request('room_asked', wanted)).place;
         }
         if (kind === 'claim') {
           const claim = { handle: question.handle, ...question.claim };
-          return JSON.stringify((await this.#link.ask('replica_asked', claim)).record);
+          return JSON.stringify((await this.#link.request('replica_asked', claim)).record);
         }
         if (kind === 'backup') {
           const { handle: region, owner, size } = question;
           const wanted = { handle: region, owner, size_bytes: size };
-          return JSON.stringify(await this.#link.ask('backup_asked', wanted));
+          return JSON.stringify(await this.#link.request('backup_asked', wanted));
         }
-        return (await this.#link.ask('caller_asked', callerAsked(question))).name;
+        return (await this.#link.request('caller_asked', callerAsked(question))).name;
       },
       changed: () => {
         const held = Math.round(this.#memory.use.usedBytes / heldStepBytes) * heldStepBytes;
@@ -236,7 +236,7 @@ export class NodeWorker {
   #createLink(): LinkClient {
     const { identity, boot, config, clock, random, log } = this.#context;
     return new LinkClient({
-      dial: this.#shop.dial,
+      dial: this.#workerDeps.dial,
       targets: () => this.#controllers().flatMap((it) => this.#targetOf(it)),
       envelope: new LinkEnvelope({ senderId: identity.nodeId, boot }),
       ...{ clock, random, log },
@@ -245,7 +245,7 @@ export class NodeWorker {
         register: () => this.#registration(),
         heartbeat: () => this.#heartbeat(),
         message: (message) => {
-          const reply = (draft: Draft) => void this.#link.send(draft);
+          const reply = (draft: OutgoingMessage) => void this.#link.send(draft);
           if (!handle(this.#handlers, message, undefined, reply)) this.#worker.message(message);
         },
         lease: (sentMs) => this.#worker.lease(sentMs),
@@ -258,7 +258,7 @@ export class NodeWorker {
   }
 
   async start(): Promise<void> {
-    const { cache, probe, gpus } = this.#shop;
+    const { cache, probe, gpus } = this.#workerDeps;
     await cache.start();
     await Promise.all([probe.start(), gpus.start()]);
     await this.#lending.start();
@@ -286,8 +286,8 @@ export class NodeWorker {
     this.#drift.stop();
     await this.#terminals.stop();
     await this.#worker.stop();
-    await this.#shop.gpus.stop();
-    this.#shop.probe.stop();
+    await this.#workerDeps.gpus.stop();
+    this.#workerDeps.probe.stop();
     await this.#door.stop();
   }
 
@@ -308,11 +308,11 @@ export class NodeWorker {
 
   /** Asks the controller for a new certificate. Rejects with UNAVAILABLE when there is no link (any more). */
   async renew(request: DataOf<'renew'>): Promise<string> {
-    return (await this.#link.ask('renew', request)).certificate_pem;
+    return (await this.#link.request('renew', request)).certificate_pem;
   }
 
   async #secretsOf({ taskId, attempt }: AttemptKey): Promise<Readonly<Record<string, string>>> {
-    const { values } = await this.#link.ask('secrets_asked', { task_id: taskId, attempt });
+    const { values } = await this.#link.request('secrets_asked', { task_id: taskId, attempt });
     const texts = Object.entries(values).map(
       ([name, value]) => [name, Buffer.from(value, 'base64').toString()] as const,
     );
@@ -357,7 +357,7 @@ export class NodeWorker {
   measured(): MeasuredMachine | null {
     if (this.#diskBytes === null) return null;
     const { system_metrics: metrics, gpus = [] } = this.#measuring.latest;
-    return { machine: this.#shop.probe.machine(), gpus, metrics };
+    return { machine: this.#workerDeps.probe.machine(), gpus, metrics };
   }
 
   get otherDaemonAt(): string | null {
@@ -434,18 +434,18 @@ export class NodeWorker {
       };
     },
     image_asked: async ({ name }) => {
-      const found = await this.#shop.driver.findImage(name);
+      const found = await this.#workerDeps.driver.findImage(name);
       return { digest: found?.digest ?? null, size_bytes: found?.sizeBytes ?? 0 };
     },
     image_request: (request) => void this.#sendImage(request),
     metrics_request: (request) => this.#measuring.requested(request),
     node_log_request: (request) => this.#sendLog(request),
     volume_deleted: async ({ name }) => {
-      await this.#shop.driver.removeVolume(name);
+      await this.#workerDeps.driver.removeVolume(name);
       return {};
     },
     cache_deleted: async ({ account, name }) => {
-      await this.#shop.driver.removeCache(cacheOf(account, name));
+      await this.#workerDeps.driver.removeCache(cacheOf(account, name));
       return {};
     },
     terminal_request: (request) => this.#terminals.serve(request),
@@ -461,7 +461,7 @@ export class NodeWorker {
   /** Never rejects: who waits for it sees that it ends early. */
   async #sendImage({ name, stream_id: streamId }: DataOf<'image_request'>): Promise<void> {
     try {
-      await this.#door.sendOutput(streamId, await this.#shop.driver.packImage(name), 0);
+      await this.#door.sendOutput(streamId, await this.#workerDeps.driver.packImage(name), 0);
     } catch (error) {
       const problem = toMusterError(error).message;
       this.#context.log.warn('an image could not be sent', { name, problem });
@@ -519,7 +519,7 @@ export class NodeWorker {
       throw new Error('the worker starts before its link');
     }
     this.#toldLending = this.#lending.state;
-    return registration(this.#context, this.#shop, {
+    return registration(this.#context, this.#workerDeps, {
       lending: this.#lending.state,
       measured: this.#measuring.latest,
       diskBytes: this.#diskBytes,
@@ -548,8 +548,8 @@ export class NodeWorker {
   async #makeRoom(): Promise<void> {
     const { clock, log } = this.#context;
     try {
-      if (await this.#shop.folders.makeRoom()) return;
-      await this.#shop.cache.sweep(clock.wallNow() - lowDiskCacheMs, () => false);
+      if (await this.#workerDeps.directories.makeRoom()) return;
+      await this.#workerDeps.cache.sweep(clock.wallNow() - lowDiskCacheMs, () => false);
     } catch (error) {
       log.debug('no room could be made', { problem: toMusterError(error).message });
     }
@@ -564,7 +564,7 @@ export class NodeWorker {
   #sweepLater(): void {
     const { clock } = this.#context;
     this.#cancelSweep = clock.after(cacheSweepMs, () => {
-      void this.#shop.cache.sweep(clock.wallNow() - cacheMs, () => false).catch(() => {});
+      void this.#workerDeps.cache.sweep(clock.wallNow() - cacheMs, () => false).catch(() => {});
       this.#sweepLater();
     });
   }
@@ -594,7 +594,7 @@ function defaultRules(config: Config, isController: boolean): LendingRules {
   };
 }
 
-interface SendNodeLogParts {
+interface SendNodeLogDeps {
   readonly nodeLog: NodeLog;
   readonly files: Pick<ControllerFiles, 'sendOutput'>;
   readonly log: Log;
@@ -602,7 +602,7 @@ interface SendNodeLogParts {
 
 /** Answers a `node_log_request`: JSON lines, until nobody reads them or the signal aborts. Never rejects. */
 async function sendNodeLog(
-  { nodeLog, files, log }: SendNodeLogParts,
+  { nodeLog, files, log }: SendNodeLogDeps,
   { stream_id: streamId, since_ms: sinceMs, ...request }: DataOf<'node_log_request'>,
   signal: AbortSignal,
 ): Promise<void> {

@@ -11,10 +11,10 @@ import { mcpRoutes } from '../../mcp/routes/http.ts';
 import { eventStream } from '../../observability/events/routes.ts';
 import { metricsRoutes, RequestMetrics } from '../../observability/metrics/routes.ts';
 import { userOf } from '../../platform/http/api/caller.ts';
-import { type AppParts, createApp } from '../../platform/http/app.ts';
+import { type AppDeps, createApp } from '../../platform/http/app.ts';
 import type { App } from '../../platform/http/app-types.ts';
 import { Authenticator, type MemberOf, Peers } from '../../platform/http/authenticate.ts';
-import { type Around, verbRoutes } from '../../platform/http/endpoint-routes.ts';
+import { type Around, endpointRoutes } from '../../platform/http/endpoint-routes.ts';
 import { describeApi } from '../../platform/http/openapi.ts';
 import {
   authorityRoutes,
@@ -22,7 +22,7 @@ import {
   healthRoutes,
 } from '../../platform/http/public-routes.ts';
 import { BodyDeadline } from '../../platform/http/read-body.ts';
-import { Door, type DoorOptions, doorTiming } from '../../platform/http/server.ts';
+import { ApiServer, type ApiServerOptions, serverTiming } from '../../platform/http/server.ts';
 import { FailedSignins, SigninGuard } from '../../platform/http/signin-throttle.ts';
 import type { StoreHealth } from '../../tasks/controller/queue.ts';
 import { logRoutes, nodeLogRoutes } from '../../tasks/routes/logs.ts';
@@ -40,7 +40,7 @@ import { pageRoutes, showErrorPage } from '../../web/routes/pages.ts';
 import type { Operations } from '../controller/operations.ts';
 import { internalRoutes } from './internal.ts';
 
-export interface ControllerAppParts extends AppParts {
+export interface ControllerAppDeps extends AppDeps {
   readonly operations: Operations;
   readonly clock: Clock;
   readonly failedSignins: FailedSignins;
@@ -53,17 +53,17 @@ export interface ControllerAppParts extends AppParts {
 }
 
 /** The door of a controller: every route there is. */
-export function createControllerApp(parts: ControllerAppParts): App {
-  const { operations, stopping } = parts;
-  const signinGuard = new SigninGuard(parts.clock, parts.failedSignins);
+export function createControllerApp(deps: ControllerAppDeps): App {
+  const { operations, stopping } = deps;
+  const signinGuard = new SigninGuard(deps.clock, deps.failedSignins);
   const requests = new RequestMetrics();
-  const app = createApp({ ...parts, counter: requests });
+  const app = createApp({ ...deps, counter: requests });
   const metrics = { prometheus: operations.prometheus, requests };
-  const apiDocument = describeApi(app, parts.version);
+  const apiDocument = describeApi(app, deps.version);
   const api = app.within({ prefix: '/api/v1' });
-  healthRoutes(app, parts.storeHealth);
-  authorityRoutes(app, parts.authorities);
-  verbRoutes(api, operations.answers, stopping, {
+  healthRoutes(app, deps.storeHealth);
+  authorityRoutes(app, deps.authorities);
+  endpointRoutes(api, operations.answers, stopping, {
     'POST /users/:name/password': countFailures(signinGuard),
   });
   taskRoutes(api, operations);
@@ -75,7 +75,7 @@ export function createControllerApp(parts: ControllerAppParts): App {
   deviceRoutes(api, operations.devices);
   commandRoutes(api, operations.commands, stopping);
   sessionRoutes(api, operations, signinGuard);
-  joinRoutes(api, operations, parts.failedSignins);
+  joinRoutes(api, operations, deps.failedSignins);
   programRoutes(api, operations);
   api.get('/openapi.json', { hide: true, needs: 'viewer' }, apiDocument);
   blobRoutes(api, operations);
@@ -84,18 +84,18 @@ export function createControllerApp(parts: ControllerAppParts): App {
   deviceStream(app, operations.devices, stopping);
   taskStream(app, operations.liveTasks, stopping);
   metricsRoutes(app, metrics);
-  mcpRoutes(app, parts);
-  hypercoreRoutes(app, parts);
+  mcpRoutes(app, deps);
+  hypercoreRoutes(app, deps);
   const text = app.within({ prefix: '/text', showError: showErrorLines });
   textRoutes(text, operations, stopping);
   metricsRoutes(text, metrics);
   internalRoutes(app, operations, stopping);
-  connectionRoutes(app, parts);
-  terminalRoutes(app, parts);
-  consoleRoutes(app, parts.console);
+  connectionRoutes(app, deps);
+  terminalRoutes(app, deps);
+  consoleRoutes(app, deps.console);
   const pages = app.within({ showError: showErrorPage });
   pageRoutes(pages, apiDocument);
-  signinPages(pages, { ...parts, signinGuard });
+  signinPages(pages, { ...deps, signinGuard });
   return app;
 }
 
@@ -109,7 +109,7 @@ function countFailures(guard: SigninGuard): NonNullable<Around[string]> {
   };
 }
 
-export interface ControllerDoorOptions extends DoorOptions {
+export interface ControllerServerOptions extends ApiServerOptions {
   readonly operations: Operations;
   readonly version: string;
   storeHealth(): StoreHealth;
@@ -118,8 +118,8 @@ export interface ControllerDoorOptions extends DoorOptions {
 }
 
 /** The REST API, the pages and the local socket of a controller. */
-export function createControllerDoor(options: ControllerDoorOptions): Door {
-  const { clock, timing = doorTiming } = options;
+export function createControllerServer(options: ControllerServerOptions): ApiServer {
+  const { clock, timing = serverTiming } = options;
   const stopping = new AbortController();
   const bodies = new BodyDeadline(clock, timing);
   const failedSignins = new FailedSignins(clock);
@@ -136,7 +136,7 @@ export function createControllerDoor(options: ControllerDoorOptions): Door {
     failedSignins,
     stopping: stopping.signal,
   });
-  return new Door({
+  return new ApiServer({
     ...options,
     makeApp: async () => app,
     isLazy: false,

@@ -8,10 +8,10 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import type { ConsoleFiles } from '../../lib/ports/process.ts';
 import type { OwnLogOperations } from '../../observability/logs/controller.ts';
 import { askedBy } from '../../platform/http/api/handlers.ts';
-import { type AppParts, createApp } from '../../platform/http/app.ts';
+import { type AppDeps, createApp } from '../../platform/http/app.ts';
 import type { App } from '../../platform/http/app-types.ts';
 import { sessionOf } from '../../platform/http/authenticate.ts';
-import { type Answerer, verbRoutes } from '../../platform/http/endpoint-routes.ts';
+import { type Answerer, endpointRoutes } from '../../platform/http/endpoint-routes.ts';
 import { success } from '../../platform/http/envelope.ts';
 import {
   type Forwarder,
@@ -31,7 +31,7 @@ import { isUpgrade, upgradeOf } from '../../platform/http/upgrade.ts';
 import { ownLogPath, ownLogSchema, sendOwnLog } from '../../tasks/routes/logs.ts';
 import { consoleRoutes } from '../../web/routes/console.ts';
 
-interface ForwardingAppParts extends AppParts {
+interface ForwardingAppDeps extends AppDeps {
   readonly forwarder: Forwarder;
   /** Of this node. */
   readonly nodeId: string;
@@ -48,53 +48,53 @@ interface ForwardingAppParts extends AppParts {
 }
 
 /** The door of a node that is no controller: what concerns this machine is done here, the rest passed on. */
-export function createForwardingApp(parts: ForwardingAppParts): App {
-  const app = createApp(parts);
-  verbRoutes(app.within({ prefix: '/api/v1' }), parts.own, parts.stopping);
+export function createForwardingApp(deps: ForwardingAppDeps): App {
+  const app = createApp(deps);
+  endpointRoutes(app.within({ prefix: '/api/v1' }), deps.own, deps.stopping);
   healthRoutes(app, () => ({ healthy: true, message: null }));
-  authorityRoutes(app, parts.authorities);
-  consoleRoutes(app, parts.console);
-  forwardRest(app, parts);
+  authorityRoutes(app, deps.authorities);
+  consoleRoutes(app, deps.console);
+  forwardRest(app, deps);
   return app;
 }
 
-function forwardRest(app: App, parts: ForwardingAppParts): void {
+function forwardRest(app: App, deps: ForwardingAppDeps): void {
   const options = { open: true, streams: true };
   app.all('/*', options, async (request, reply) => {
-    if (isUpgrade(request)) await forwardUpgrade(parts, request, reply);
-    else await forward(parts, request, reply);
+    if (isUpgrade(request)) await forwardUpgrade(deps, request, reply);
+    else await forward(deps, request, reply);
     return reply;
   });
-  const callers = new KnownCallers(parts.clock);
+  const callers = new KnownCallers(deps.clock);
   app.get(`/api/v1${ownLogPath}`, { ...options, ...ownLogSchema }, async (request, reply) => {
     if (request.caller.source !== 'local') {
       // The controller would take `node` for itself.
-      request.raw.url = request.raw.url?.replace('/node/', `/nodes/${parts.nodeId}/`);
-      await forward(parts, request, reply);
+      request.raw.url = request.raw.url?.replace('/node/', `/nodes/${deps.nodeId}/`);
+      await forward(deps, request, reply);
       return reply;
     }
-    const caller = parts.authenticator.caller(request.raw);
-    return await sendOwnLog(parts.ownLog, caller, request, { reply, stopping: parts.stopping });
+    const caller = deps.authenticator.caller(request.raw);
+    return await sendOwnLog(deps.ownLog, caller, request, { reply, stopping: deps.stopping });
   });
   app.get(deviceStreamPath, options, async (request, reply) => {
-    const passOn = () => forward(parts, request, reply);
-    return await sendDevices({ fleet: parts.fleet, callers, passOn }, request, reply);
+    const passOn = () => forward(deps, request, reply);
+    return await sendDevices({ fleet: deps.fleet, callers, passOn }, request, reply);
   });
-  for (const { at } of parts.seenHere.verbs()) {
+  for (const { route: at } of deps.seenHere.endpoints()) {
     const [, path = ''] = at.split(' ');
     app.get(`/api/v1${path}`, options, async (request, reply) => {
       if (request.caller.source !== 'local') {
-        await forward(parts, request, reply);
+        await forward(deps, request, reply);
         return reply;
       }
-      const who = askedBy(parts.authenticator.caller(request.raw));
-      return success(request, await parts.seenHere.answer(at, {}, who));
+      const who = askedBy(deps.authenticator.caller(request.raw));
+      return success(request, await deps.seenHere.answer(at, {}, who));
     });
   }
 }
 
 async function forward(
-  { bodies, forwarder, stopping }: ForwardingAppParts,
+  { bodies, forwarder, stopping }: ForwardingAppDeps,
   request: HttpRequest,
   reply: Reply,
 ): Promise<number | undefined> {
@@ -116,7 +116,7 @@ function vouchFor(source: string): readonly string[] {
 
 /** A WebSocket is the controller's business: the two connections are joined, and nobody looks into them. */
 async function forwardUpgrade(
-  { forwarder, stopping }: ForwardingAppParts,
+  { forwarder, stopping }: ForwardingAppDeps,
   request: HttpRequest,
   reply: Reply,
 ): Promise<void> {
@@ -134,7 +134,7 @@ async function forwardUpgrade(
 /** A browser asks again after so long, and gets the stream of a controller as soon as one is back. */
 const retryMs = 3000;
 
-interface KnownDevicesParts {
+interface KnownDevicesDeps {
   readonly fleet: KnownFleet;
   readonly callers: KnownCallers;
   /** Passes the call on. Resolves with its status when the answer has ended; rejects when there is none. */
@@ -143,7 +143,7 @@ interface KnownDevicesParts {
 
 /** The devices as a controller streams them; while none can be reached, as this node knows them itself. */
 async function sendDevices(
-  { fleet, callers, passOn }: KnownDevicesParts,
+  { fleet, callers, passOn }: KnownDevicesDeps,
   request: HttpRequest,
   reply: Reply,
 ): Promise<Reply> {

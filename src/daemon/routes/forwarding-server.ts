@@ -5,16 +5,16 @@ import { KnownFleet } from '../../cluster/nodes/node/known-nodes.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { NodeLog } from '../../lib/ports/log.ts';
 import { OwnLogOperations } from '../../observability/logs/controller.ts';
-import { Answers, conductAlone } from '../../platform/http/api/handlers.ts';
+import { conductAlone, EndpointHandlers } from '../../platform/http/api/handlers.ts';
 import { Authenticator, Peers } from '../../platform/http/authenticate.ts';
 import { Forwarder, type ForwardTarget } from '../../platform/http/forwarder.ts';
 import { BodyDeadline } from '../../platform/http/read-body.ts';
-import { Door, type DoorOptions, doorTiming } from '../../platform/http/server.ts';
+import { ApiServer, type ApiServerOptions, serverTiming } from '../../platform/http/server.ts';
 import { FailedSignins } from '../../platform/http/signin-throttle.ts';
 import { host } from '../api.ts';
 import { type Host, hostOperations, memberOperations, networkOperations } from '../node/host.ts';
 
-export interface ForwardingDoorOptions extends DoorOptions {
+export interface ForwardingServerOptions extends ApiServerOptions {
   /** This daemon: it can be ended over its own socket. */
   readonly daemon: Host;
   /** Who takes part in gossip, as this node sees it. */
@@ -32,8 +32,8 @@ export interface ForwardingDoorOptions extends DoorOptions {
 }
 
 /** The same API on a node that is no controller: calls are passed on to one. */
-export function createForwardingDoor(options: ForwardingDoorOptions): Door {
-  const { clock, log, timing = doorTiming } = options;
+export function createForwardingServer(options: ForwardingServerOptions): ApiServer {
+  const { clock, log, timing = serverTiming } = options;
   const stopping = new AbortController();
   const bodies = new BodyDeadline(clock, timing);
   const forwarder = new Forwarder(options);
@@ -53,8 +53,8 @@ export function createForwardingDoor(options: ForwardingDoorOptions): Door {
       bodies,
       forwarder,
       nodeId: options.self().id,
-      own: new Answers(conductAlone).add(host, hostOperations(options.daemon)),
-      seenHere: new Answers(conductAlone)
+      own: new EndpointHandlers(conductAlone).add(host, hostOperations(options.daemon)),
+      seenHere: new EndpointHandlers(conductAlone)
         .add(members, memberOperations(options))
         .add(network, networkOperations(options)),
       ownLog: new OwnLogOperations(options.nodeLog),
@@ -64,7 +64,7 @@ export function createForwardingDoor(options: ForwardingDoorOptions): Door {
       stopping: stopping.signal,
     });
   };
-  return new Door({
+  return new ApiServer({
     ...options,
     makeApp,
     isLazy: true,

@@ -8,7 +8,7 @@ import type { Enrolment } from '../../cluster/enrolment/controller/enrolment.ts'
 import { decodeJoinCode } from '../../cluster/enrolment/model/join-code.ts';
 import type { JoinAnswer } from '../../cluster/enrolment/model/join-messages.ts';
 import { joinByCode } from '../../cluster/enrolment/node.ts';
-import { audit, testApplicant, testDoor } from '../../cluster/enrolment/testing/cluster.ts';
+import { audit, testApplicant, testServer } from '../../cluster/enrolment/testing/cluster.ts';
 import type { MemberView } from '../../cluster/gossip/api.ts';
 import type { LocalRole } from '../../cluster/identity/model/node-record.ts';
 import type { Authority, TlsCredentials } from '../../cluster/identity/ports.ts';
@@ -22,22 +22,22 @@ import { createSystemClock } from '../../lib/system/clock.ts';
 import type { Alerts } from '../../observability/alerts/controller/alerts.ts';
 import type { AlertChannel } from '../../observability/alerts/ports.ts';
 import type { ForwardTarget } from '../../platform/http/forwarder.ts';
-import { type Door, type DoorTiming, doorTiming } from '../../platform/http/server.ts';
+import { type ApiServer, type ServerTiming, serverTiming } from '../../platform/http/server.ts';
 import type { Store } from '../../platform/store/ports.ts';
 import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
 import type { Services } from '../../services/controller/services.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
-import { consoleFolder } from '../../web/console-files.ts';
-import { openController, type Seat } from '../controller/controller.ts';
+import { consoleDirectory } from '../../web/console-files.ts';
+import { type ControllerDeps, openController } from '../controller/controller.ts';
 import type { Operations } from '../controller/operations.ts';
-import { addNodeVerbs } from '../node/host.ts';
-import { createControllerDoor } from '../routes/controller-app.ts';
-import { createForwardingDoor } from '../routes/forwarding-server.ts';
-import { type TestLog, testNodeLog, testSeat } from './controller-deps.ts';
+import { addNodeEndpoints } from '../node/host.ts';
+import { createControllerServer } from '../routes/controller-app.ts';
+import { createForwardingServer } from '../routes/forwarding-server.ts';
+import { type TestLog, testControllerDeps, testNodeLog } from './controller-deps.ts';
 
 export interface TestCluster {
   readonly home: string;
-  readonly door: Door;
+  readonly door: ApiServer;
   readonly store: Store;
   readonly queue: Queue;
   readonly enrolment: Enrolment;
@@ -73,25 +73,29 @@ export interface TestMember {
 /** What of a test cluster is not as usual. */
 export interface TestClusterOptions {
   readonly clock?: Clock;
-  readonly timing?: DoorTiming;
+  readonly timing?: ServerTiming;
   /** Not yet open; default: in memory. */
   readonly store?: Store;
   /** Default: that of this clone, if it is built. */
   readonly console?: ConsoleFiles;
   /** Default: accounts of the machine may not sign in. */
-  readonly hostAccounts?: Seat['hostAccounts'];
+  readonly hostAccounts?: ControllerDeps['hostAccounts'];
   /** How people are told of alerts; default: they are not. */
   readonly alertChannels?: readonly AlertChannel[];
   /** What registries say; default: nothing. */
-  readonly imageByDigest?: Seat['imageByDigest'];
+  readonly imageByDigest?: ControllerDeps['imageByDigest'];
 }
 
 /** The controller as it ships, on a machine that has no more than what tests need, with its door open. */
 export async function testCluster(options: TestClusterOptions = {}): Promise<TestCluster> {
-  const { clock = createSystemClock(), timing = doorTiming, store = createMemoryStore() } = options;
+  const {
+    clock = createSystemClock(),
+    timing = serverTiming,
+    store = createMemoryStore(),
+  } = options;
   await store.open();
   let accept: (connection: LineConnection) => LineHandlers = () => raise('not started');
-  const sat = await testSeat(store, clock, {
+  const sat = await testControllerDeps(store, clock, {
     listener: () => ({
       port: 0,
       start: async (accepts) => {
@@ -104,10 +108,10 @@ export async function testCluster(options: TestClusterOptions = {}): Promise<Tes
     ...(options.imageByDigest && { imageByDigest: options.imageByDigest }),
   });
   const { home, log, membership, authority, keyPem, address } = sat;
-  const controller = await openController(store, sat.seat);
+  const controller = await openController(store, sat.controllerDeps);
   const hostCalls: string[] = [];
   const here = { members: () => [testMember], network: () => testNetwork };
-  addNodeVerbs(controller.operations.answers, hostOf(hostCalls), here);
+  addNodeEndpoints(controller.operations.answers, hostOf(hostCalls), here);
   const { ca, enrolment, identities, keys, operations, queue } = controller;
   controller.linkServer.counters.bad_json = 2;
   const credentials = {
@@ -115,8 +119,8 @@ export async function testCluster(options: TestClusterOptions = {}): Promise<Tes
     certificatePem: membership.certificate_pem,
     caPem: membership.ca_pem,
   };
-  const consoleFiles = options.console ?? consoleFolder();
-  const door = createControllerDoor({
+  const consoleFiles = options.console ?? consoleDirectory();
+  const door = createControllerServer({
     clock,
     log,
     host: '127.0.0.1',
@@ -175,15 +179,19 @@ export function testGroup(home: string, name = '') {
 }
 
 /** The door of a member that is no controller. */
-export async function testForwardingDoor(
+export async function testForwardingServer(
   cluster: TestCluster,
   member: TestMember,
   controllers: () => readonly ForwardTarget[] = () => [cluster.controller],
   at: { readonly host?: string; readonly port?: number } = {},
-): Promise<{ readonly door: Door; readonly socketPath: string; readonly hostCalls: string[] }> {
+): Promise<{
+  readonly door: ApiServer;
+  readonly socketPath: string;
+  readonly hostCalls: string[];
+}> {
   const socketPath = join(cluster.home, `${member.nodeId.slice(0, 8)}.sock`);
   const hostCalls: string[] = [];
-  const door = createForwardingDoor({
+  const door = createForwardingServer({
     clock: createSystemClock(),
     log: cluster.log,
     host: at.host ?? '127.0.0.1',
@@ -219,7 +227,7 @@ async function joined(
   const decoded = decodeJoinCode(code);
   if (!decoded.ok) return raise(decoded.problem);
   const applicant = testApplicant(name);
-  const membership = await joinByCode(applicant, decoded.value, testDoor(controller));
+  const membership = await joinByCode(applicant, decoded.value, testServer(controller));
   const credentials = {
     keyPem: applicant.identity.tlsKeyPem,
     certificatePem: membership.certificate_pem,
@@ -266,9 +274,9 @@ function hostOf(calls: string[]) {
       calls.push(`lend ${JSON.stringify(change)}`);
       return lending;
     },
-    backup: async (folder: string) => {
-      calls.push(`backup ${folder}`);
-      return { folder, files: ['store.sqlite'] };
+    backup: async (directory: string) => {
+      calls.push(`backup ${directory}`);
+      return { directory, files: ['store.sqlite'] };
     },
     shutdown: async ({ killTasks }: { readonly killTasks: boolean }) => {
       calls.push(`shutdown ${killTasks}`);

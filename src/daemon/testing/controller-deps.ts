@@ -19,7 +19,7 @@ import { isLineWanted, logLevels } from '../../observability/logs/model/log-line
 import type { Store } from '../../platform/store/ports.ts';
 import { openSecretBox } from '../../services/secrets/secret-box.ts';
 import { FileBlobs } from '../../tasks/files/blob-store.ts';
-import type { Seat } from '../controller/controller.ts';
+import type { ControllerDeps } from '../controller/controller.ts';
 import { commandLine } from '../controller-deps.ts';
 
 /** Lines of the log, as the test sees them. */
@@ -41,7 +41,11 @@ const testPrograms: ProgramFiles = {
 const cheap = { n: 16, r: 1, p: 1 };
 
 /** A new cluster in the store, which is open, and a machine that has no more than what tests need. */
-export async function testSeat(store: Store, clock: Clock, given: Partial<Seat> = {}) {
+export async function testControllerDeps(
+  store: Store,
+  clock: Clock,
+  given: Partial<ControllerDeps> = {},
+) {
   const home = await mkdtemp(join(tmpdir(), 'seat-'));
   const { membership, authority, keyPem } = await newCluster(store, clock);
   const address = { node_id: membership.node.id, https: '127.0.0.1:0', link: '127.0.0.1:0' };
@@ -49,7 +53,7 @@ export async function testSeat(store: Store, clock: Clock, given: Partial<Seat> 
   const blobs = new FileBlobs(join(home, 'blobs'), clock);
   await blobs.start();
   const ownProcess = new NodeProcess();
-  const seat: Seat = {
+  const controllerDeps: ControllerDeps = {
     ...{ clock, log, blobs, ownProcess, commandLine },
     random: createSystemRandom(),
     boot: 'abcdef',
@@ -61,7 +65,7 @@ export async function testSeat(store: Store, clock: Clock, given: Partial<Seat> 
     hostAccounts: null,
     neighbourhood: { domain: () => null, isAt: async () => false, whoHas: async () => [] },
     programs: testPrograms,
-    stdinFolder: join(home, 'stdin'),
+    stdinDirectory: join(home, 'stdin'),
     alertChannels: [],
     imageByDigest: async () => null,
     openAuthority: async () => ({
@@ -83,7 +87,7 @@ export async function testSeat(store: Store, clock: Clock, given: Partial<Seat> 
     ownProcess.stop();
     await rm(home, { recursive: true });
   };
-  return { seat, home, log, membership, authority, keyPem, address, release };
+  return { controllerDeps, home, log, membership, authority, keyPem, address, release };
 }
 
 async function newCluster(store: Store, clock: Clock) {

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { Readable } from 'node:stream';
-import { Changes } from '../../lib/notifier.ts';
+import { Notifier } from '../../lib/notifier.ts';
 import { TestClient } from '../../platform/http/testing/client.ts';
-import type { DataOf, Draft, LinkMessage } from '../../platform/link/model/messages.ts';
+import type { DataOf, LinkMessage, OutgoingMessage } from '../../platform/link/model/messages.ts';
 import type { AttemptOutcome } from '../../tasks/model/outcome.ts';
 import type { TestCluster, TestMember } from './cluster.ts';
 
@@ -38,8 +38,8 @@ export class TestWorker {
   readonly http: TestClient;
   readonly #cluster: TestCluster;
   readonly #member: TestMember;
-  readonly #sent: Draft[] = [];
-  readonly #changes = new Changes();
+  readonly #sent: OutgoingMessage[] = [];
+  readonly #changes = new Notifier();
   readonly #registration: DataOf<'register'>;
   #session = 0;
 
@@ -57,7 +57,7 @@ export class TestWorker {
 
   connect(attempts: DataOf<'register'>['attempts'] = []): void {
     this.#session = ++sessions;
-    const send = (draft: Draft) => {
+    const send = (draft: OutgoingMessage) => {
       this.#sent.push(draft);
       this.#changes.notify();
     };
@@ -71,13 +71,13 @@ export class TestWorker {
   }
 
   /** The next message of this kind that the controller sent. */
-  async next<Kind extends Draft['message_type']>(kind: Kind) {
+  async next<Kind extends OutgoingMessage['message_type']>(kind: Kind) {
     for (;;) {
       const changed = this.#changes.next();
       const at = this.#sent.findIndex((draft) => draft.message_type === kind);
       const [found] = at < 0 ? [] : this.#sent.splice(at, 1);
       // It was found by its kind.
-      if (found) return found as Extract<Draft, { message_type: Kind }>;
+      if (found) return found as Extract<OutgoingMessage, { message_type: Kind }>;
       await changed;
     }
   }
@@ -105,7 +105,7 @@ export class TestWorker {
   async run(): Promise<{ readonly task_id: string; readonly attempt: number }> {
     // On a busy machine its last word may be long ago, and who is silent gets no task.
     const data = { system_metrics: {}, status: 'online', active_tasks: 0, last_activity: null };
-    this.#say({ message_type: 'heartbeat', data } as Draft);
+    this.#say({ message_type: 'heartbeat', data } as OutgoingMessage);
     const { task_id, attempt } = (await this.next('task_assign')).data.task;
     this.#say({ message_type: 'task_accepted', data: { task_id, attempt } });
     this.#say({
@@ -134,7 +134,7 @@ export class TestWorker {
     return data;
   }
 
-  #say(draft: Draft): void {
+  #say(draft: OutgoingMessage): void {
     const envelope = {
       sender_id: this.#member.nodeId,
       target_id: this.#cluster.controller.id,

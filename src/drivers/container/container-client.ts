@@ -17,15 +17,17 @@ const script = `folder=$1; shift; "$@"; echo $? >"$folder/${statusFile}"`;
  */
 export function startClient(
   engine: Engine,
-  { folder, name, bootId }: { folder: string; name: string; bootId: string },
+  { directory, name, bootId }: { directory: string; name: string; bootId: string },
   args: readonly string[],
   hasStdin: boolean,
 ): { readonly identity: ProcessIdentity; readonly stdin: ChildProcess['stdin'] } {
-  const outputs = ['stdout', 'stderr'].map((stream) => openSync(join(folder, stream), 'a', 0o600));
+  const outputs = ['stdout', 'stderr'].map((stream) =>
+    openSync(join(directory, stream), 'a', 0o600),
+  );
   const stdio = [hasStdin ? 'pipe' : 'ignore', ...outputs] as const;
   const { pid = 0, stdin } = engine.detachShell(
     script,
-    [folder, engine.program, ...args, name],
+    [directory, engine.program, ...args, name],
     stdio,
   );
   for (const output of outputs) closeSync(output);
@@ -37,7 +39,7 @@ export function startClient(
  * How it has heard that the container ended: an exit status. When its engine was away or ended, it has heard
  * nothing of that, and has another status, or none.
  */
-export async function statusHeard(folder: string): Promise<number | undefined> {
-  const text = await readFile(join(folder, statusFile), 'utf8').catch(() => '');
+export async function statusHeard(directory: string): Promise<number | undefined> {
+  const text = await readFile(join(directory, statusFile), 'utf8').catch(() => '');
   return text === '' ? undefined : Number(text);
 }

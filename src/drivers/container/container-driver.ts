@@ -42,19 +42,19 @@ import { commandBeside, type LaunchRecord } from '../process/launch-script.ts';
 import { leaseEnd, writeLease } from '../process/runner.ts';
 import { removeSecrets, writeSecrets } from '../process/secret-files.ts';
 import { exitReport, outputReason } from '../process/settle-attempt.ts';
-import { giveFiles, openFiles, type VolumeFolders } from '../process/volumes.ts';
+import { giveFiles, openFiles, type VolumeDirectories } from '../process/volumes.ts';
 import type { TerminalCommand } from '../pty/ports.ts';
 import { runCommand } from '../pty/run-command.ts';
 import { startClient, statusHeard } from './container-client.ts';
 import {
   createArguments,
+  directoryLabel,
   environmentFile,
-  folderLabel,
   readerId,
   withVariables,
 } from './create-arguments.ts';
 import type { ContainerState, Engine } from './engine.ts';
-import { EngineHost, type EngineHostParts, type EngineStatus } from './engine-host.ts';
+import { EngineHost, type EngineHostDeps, type EngineStatus } from './engine-host.ts';
 import { noImage } from './engine-images.ts';
 import leaseGuard from './lease-guard.sh' with { type: 'text' };
 
@@ -67,9 +67,9 @@ const execLooksMax = 200;
 const firstLeaseMs = 30_000;
 const cutOff = 'its standard input was cut off by a restart';
 
-interface ContainerDriverOptions extends EngineHostParts {
+interface ContainerDriverOptions extends EngineHostDeps {
   /** Those of the sandbox, too: a program finds its files wherever it runs. */
-  readonly volumes: VolumeFolders;
+  readonly volumes: VolumeDirectories;
   /** Leads to the ports of containers, and has services opened in their networks. */
   readonly networks: OwnNetworks;
 }
@@ -115,7 +115,7 @@ interface ContainerRecord
 
 interface Attempt {
   readonly key: AttemptKey;
-  readonly folder: string;
+  readonly directory: string;
   record: ContainerRecord;
   readonly stdin: Writable | null;
   /** Resolves when its container runs, or never will. */
@@ -179,26 +179,26 @@ export class ContainerDriver implements Driver {
   }
 
   async launch(launch: Launch): Promise<void> {
-    const { key, folder, image, env, outputBytes, memoryBytes, stdin } = launch;
+    const { key, directory, image, env, outputBytes, memoryBytes, stdin } = launch;
     const engine = this.#host.engine ?? noEngine();
     if (image === undefined) {
       throw new MusterError('INVALID_ARGUMENT', 'a container needs an image');
     }
     const home = launch.mounts && { HOME: '/work' };
-    await writeFile(join(folder, 'environment'), environmentFile({ ...home, ...env }), {
+    await writeFile(join(directory, 'environment'), environmentFile({ ...home, ...env }), {
       mode: 0o600,
     });
     // Whoever runs in the container writes there; nobody else gets through the folder above.
-    await chmod(folder, 0o700);
-    await chmod(join(folder, 'work'), 0o777);
+    await chmod(directory, 0o700);
+    await chmod(join(directory, 'work'), 0o777);
     const made = await this.#create(engine, { ...launch, image });
     const { name } = made;
-    const place = { folder, name, bootId: this.#bootId };
+    const place = { directory, name, bootId: this.#bootId };
     const attach = ['start', '--attach', ...(stdin ? ['--interactive'] : [])];
     const client = startClient(engine, place, attach, stdin);
     const attempt: Attempt = {
       key,
-      folder,
+      directory,
       record: {
         client: client.identity,
         startedAt: this.#options.clock.wallNow(),
@@ -214,10 +214,10 @@ export class ContainerDriver implements Driver {
     };
     await writeRecord(attempt);
     if (launch.leased) {
-      await writeLease(folder, leaseEnd(launch.leaseMs ?? firstLeaseMs));
+      await writeLease(directory, leaseEnd(launch.leaseMs ?? firstLeaseMs));
       this.#guardLease(engine, attempt);
     }
-    this.#attempts.set(basename(folder), attempt);
+    this.#attempts.set(basename(directory), attempt);
     void this.#watch(attempt, 0);
   }
 
@@ -228,34 +228,34 @@ export class ContainerDriver implements Driver {
   ): Promise<
     Pick<ContainerRecord, 'name' | 'secretsFolder' | 'volumes' | 'stopSignal' | 'madeFor'>
   > {
-    const { folder, image, secrets, volumes = {} } = launch;
+    const { directory, image, secrets, volumes = {} } = launch;
     const { Architecture: architecture, Config: config } =
       (await engine.inspect('image', image)) ?? noImage(image);
-    const name = nameOf(folder);
-    const { volumes: folders } = this.#options;
-    const user = basename(folder);
-    const caches = folders.claimCaches(launch.caches, user);
+    const name = nameOf(directory);
+    const { volumes: directories } = this.#options;
+    const user = basename(directory);
+    const caches = directories.claimCaches(launch.caches, user);
     const volumeNames = [...Object.values(volumes), ...Object.values(caches)];
     try {
-      await folders.open(volumeNames, user, undefined);
+      await directories.open(volumeNames, user, undefined);
     } catch (error) {
-      await folders.close(volumeNames, user);
+      await directories.close(volumeNames, user);
       throw error;
     }
     const secretsFolder = secrets && (await writeSecrets(launch, undefined));
     try {
       for (const [path, volume] of Object.entries(volumes)) {
-        await fillVolume(engine, image, path, folders.filesOf(volume));
+        await fillVolume(engine, image, path, directories.filesOf(volume));
       }
-      if (launch.mounts) await folders.open(volumeNames, user, readerId);
+      if (launch.mounts) await directories.open(volumeNames, user, readerId);
       // The engine would make these places with an owner that this user may not delete.
       for (const path of Object.keys(caches)) {
-        await mkdir(join(folder, path.slice(1)), { recursive: true });
+        await mkdir(join(directory, path.slice(1)), { recursive: true });
       }
       // Each image runs its programs as somebody else.
-      for (const cache of Object.values(caches)) await openFiles(folders.filesOf(cache));
+      for (const cache of Object.values(caches)) await openFiles(directories.filesOf(cache));
       const mounts = Object.entries({ ...volumes, ...caches }).map(([path, volume]) => {
-        return [folders.filesOf(volume), path] as const;
+        return [directories.filesOf(volume), path] as const;
       });
       const place = {
         name,
@@ -265,9 +265,9 @@ export class ContainerDriver implements Driver {
         deviceGroups: await groupsOf(launch.devices),
         ...(secretsFolder !== undefined && { secretsFolder }),
       };
-      await engine.ask(createArguments(launch, place, config));
+      await engine.request(createArguments(launch, place, config));
     } catch (error) {
-      await folders.close(volumeNames, user);
+      await directories.close(volumeNames, user);
       await removeSecrets(secretsFolder);
       throw error;
     }
@@ -281,24 +281,24 @@ export class ContainerDriver implements Driver {
   }
 
   /** Ends the container when its lease is over, also without a daemon. */
-  #guardLease(engine: Engine, { folder, record }: Attempt): void {
-    engine.detachShell(leaseGuard, [folder, engine.program, record.name]);
+  #guardLease(engine: Engine, { directory, record }: Attempt): void {
+    engine.detachShell(leaseGuard, [directory, engine.program, record.name]);
   }
 
-  async adopt(key: AttemptKey, folder: string): Promise<'running' | 'unknown'> {
-    const text = await readFile(join(folder, 'container.json'), 'utf8').catch(() => '');
+  async adopt(key: AttemptKey, directory: string): Promise<'running' | 'unknown'> {
+    const text = await readFile(join(directory, 'container.json'), 'utf8').catch(() => '');
     if (text === '') {
-      await this.#host.engine?.remove(nameOf(folder)).catch(() => undefined);
+      await this.#host.engine?.remove(nameOf(directory)).catch(() => undefined);
       return 'unknown';
     }
     // Written by `launch`, in a folder that belongs to this daemon.
     const record = JSON.parse(text) as ContainerRecord;
     const begun = Promise.withResolvers<void>();
     const fresh = { pid: 0, usage: {}, renewing: Promise.resolve() };
-    const attempt: Attempt = { key, folder, record, stdin: null, begun, ...fresh };
-    this.#options.volumes.adopt(record.volumes ?? [], basename(folder));
+    const attempt: Attempt = { key, directory, record, stdin: null, begun, ...fresh };
+    this.#options.volumes.adopt(record.volumes ?? [], basename(directory));
     if (record.stdin) attempt.interruptedBecause = cutOff;
-    this.#attempts.set(basename(folder), attempt);
+    this.#attempts.set(basename(directory), attempt);
     const ageMs = Math.max(0, this.#options.clock.wallNow() - record.startedAt);
     setImmediate(() => void this.#watch(attempt, ageMs));
     return 'running';
@@ -339,7 +339,7 @@ export class ContainerDriver implements Driver {
       } while (await this.#followAgain(attempt, state));
       const exit = withKind(await this.#settle(attempt, state), attempt.record);
       if (this.#hasLetGo(attempt)) return;
-      this.#attempts.delete(basename(attempt.folder));
+      this.#attempts.delete(basename(attempt.directory));
       this.#events?.exited(key, exit);
     } catch (error) {
       log.error('a container is in trouble', {
@@ -369,13 +369,13 @@ export class ContainerDriver implements Driver {
    * what it says until then is lost.
    */
   async #followAgain(attempt: Attempt, state: ContainerState | null): Promise<boolean> {
-    const { record, folder } = attempt;
+    const { record, directory } = attempt;
     if (state?.Status !== 'running' && state?.Status !== 'paused') return false;
     if (record.stdin) attempt.interruptedBecause ??= cutOff;
     if (attempt.isKilled || attempt.interruptedBecause !== undefined) return false;
     // An engine shows nothing of who is paused.
     if (state.Status === 'running') {
-      const place = { folder, name: record.name, bootId: this.#bootId };
+      const place = { directory, name: record.name, bootId: this.#bootId };
       const attach = ['attach', '--no-stdin', '--sig-proxy=false'];
       const { identity: client } = startClient(
         this.#host.engine ?? noEngine(),
@@ -397,33 +397,33 @@ export class ContainerDriver implements Driver {
   }
 
   /** The daemon has stopped meanwhile: another one takes it up. */
-  #hasLetGo({ folder }: Attempt): boolean {
-    return !this.#attempts.has(basename(folder));
+  #hasLetGo({ directory }: Attempt): boolean {
+    return !this.#attempts.has(basename(directory));
   }
 
   async #boundOutput(attempt: Attempt): Promise<void> {
     const { outputBytes } = attempt.record;
     const isTooLong = ['stdout', 'stderr'].some(
-      (stream) => statSync(join(attempt.folder, stream)).size > outputBytes,
+      (stream) => statSync(join(attempt.directory, stream)).size > outputBytes,
     );
     if (!isTooLong || attempt.endedBecause !== undefined) return;
-    if (attempt.record.losesOldest && (await forgetOldest(attempt.folder, outputBytes))) return;
+    if (attempt.record.losesOldest && (await forgetOldest(attempt.directory, outputBytes))) return;
     attempt.endedBecause = outputReason(outputBytes);
     void this.signal(attempt.key, 'SIGKILL').catch(() => undefined);
   }
 
   async #settle(attempt: Attempt, state: ContainerState | null): Promise<DriverExit> {
-    const { folder, record } = attempt;
-    const isLeaseOver = existsSync(join(folder, 'expired'));
-    await rm(join(folder, 'lease'), { force: true });
+    const { directory, record } = attempt;
+    const isLeaseOver = existsSync(join(directory, 'expired'));
+    await rm(join(directory, 'lease'), { force: true });
     const removed = this.#removeOnceThere(record.name);
     if (state !== null) await removed;
     await removeSecrets(record.secretsFolder);
-    await this.#options.volumes.close(record.volumes ?? [], basename(folder));
+    await this.#options.volumes.close(record.volumes ?? [], basename(directory));
     // Whoever it ran as: nobody else had a file there.
-    await giveFiles(join(folder, 'work'), 0);
+    await giveFiles(join(directory, 'work'), 0);
     for (const stream of ['stdout', 'stderr']) {
-      const path = join(folder, stream);
+      const path = join(directory, stream);
       const isTooLong = statSync(path).size > record.outputBytes && !record.losesOldest;
       if (isTooLong) truncateSync(path, record.outputBytes);
     }
@@ -461,8 +461,11 @@ export class ContainerDriver implements Driver {
     });
   }
 
-  async #isItsOwnEnd({ folder, record }: Attempt, { ExitCode }: ContainerState): Promise<boolean> {
-    if ((await statusHeard(folder)) !== ExitCode) return false;
+  async #isItsOwnEnd(
+    { directory, record }: Attempt,
+    { ExitCode }: ContainerState,
+  ): Promise<boolean> {
+    if ((await statusHeard(directory)) !== ExitCode) return false;
     const seen = this.#host.engine?.hasSeenEnd(record.name, this.#options.clock.wallNow());
     return (await seen?.catch(() => false)) ?? false;
   }
@@ -498,21 +501,21 @@ export class ContainerDriver implements Driver {
         ? ['exec', name, '/bin/sh', '-c', `kill -${word} -1`]
         : ['kill', '--signal', word, name];
     // It may have ended just now.
-    await this.#host.engine?.ask(kill).catch(() => undefined);
+    await this.#host.engine?.request(kill).catch(() => undefined);
   }
 
   async setPaused(key: AttemptKey, isPaused: boolean): Promise<void> {
     const attempt = this.#find(key);
     await attempt?.begun.promise;
     if (!attempt || this.#isStopped) return;
-    await this.#host.engine?.ask([isPaused ? 'pause' : 'unpause', attempt.record.name]);
+    await this.#host.engine?.request([isPaused ? 'pause' : 'unpause', attempt.record.name]);
   }
 
   async renewLease(key: AttemptKey, remainingMs: number): Promise<void> {
     const attempt = this.#find(key);
     if (!attempt) return;
     const endsAt = leaseEnd(remainingMs);
-    const renewed = attempt.renewing.then(() => writeLease(attempt.folder, endsAt));
+    const renewed = attempt.renewing.then(() => writeLease(attempt.directory, endsAt));
     attempt.renewing = renewed.catch(() => undefined);
     await renewed;
   }
@@ -569,7 +572,7 @@ export class ContainerDriver implements Driver {
           value === undefined ? [] : [[name, value]],
         ),
       ),
-      folder: '/',
+      directory: '/',
       ...(isWhole && { isWhole }),
     };
   }
@@ -612,8 +615,8 @@ function capabilitiesOf({ isThere, problem }: EngineStatus): DriverCapabilities 
   };
 }
 
-async function writeRecord({ folder, record }: Attempt): Promise<void> {
-  await writeFile(join(folder, 'container.json'), JSON.stringify(record), { mode: 0o600 });
+async function writeRecord({ directory, record }: Attempt): Promise<void> {
+  await writeFile(join(directory, 'container.json'), JSON.stringify(record), { mode: 0o600 });
 }
 
 function noEngine(): never {
@@ -647,17 +650,17 @@ async function fillVolume(
   files: string,
 ): Promise<void> {
   if ((await readdir(files)).length > 0) return;
-  const container = await engine.ask([
+  const container = await engine.request([
     'create',
     '--label',
-    `${folderLabel}=${files}/-`,
+    `${directoryLabel}=${files}/-`,
     image,
     '-',
   ]);
   const filling = `${files}.new`;
   try {
     await removeTree(filling);
-    await engine.ask(['cp', '--archive', `${container}:${path}`, filling]);
+    await engine.request(['cp', '--archive', `${container}:${path}`, filling]);
     // A link would lead anywhere on this machine, and the container there.
     if (!(await lstat(filling)).isDirectory()) return;
     await removeTree(files);
@@ -678,7 +681,7 @@ async function groupsOf(devices: readonly string[] = []): Promise<readonly numbe
 }
 
 /** Two nodes on one machine may have the same task, one after the other. */
-function nameOf(folder: string): string {
-  const place = createHash('sha256').update(folder).digest('hex').slice(0, 8);
-  return `muster-${basename(folder)}-${place}`;
+function nameOf(directory: string): string {
+  const place = createHash('sha256').update(directory).digest('hex').slice(0, 8);
+  return `muster-${basename(directory)}-${place}`;
 }

@@ -4,7 +4,7 @@ import { createArguments } from './create-arguments.ts';
 
 const launch = {
   key: { taskId: 'a', attempt: 1 },
-  folder: '/attempts/active/a.1',
+  directory: '/attempts/active/a.1',
   image: 'sha256:1',
   command: ['--gpus', 'x'],
   env: { TOKEN: 'hunter2' },

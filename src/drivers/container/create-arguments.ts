@@ -8,7 +8,7 @@ import { secretFiles, secretsPlace } from '../process/secret-files.ts';
 import type { ImageConfig } from './engine.ts';
 
 /** Marks the containers of Muster, with the folder of the attempt. */
-export const folderLabel = 'muster.attempt';
+export const directoryLabel = 'muster.attempt';
 
 interface ContainerPlace {
   readonly name: string;
@@ -53,13 +53,13 @@ export function createArguments(
       ? []
       : [secret(secretFiles.files, secretsPlace), secret(secretFiles.variables, variablesFile)];
   const shared = Object.entries(launch.mounts ?? {}).map(([place, path]) => [path, place] as const);
-  const { folder, memoryBytes, cpus, pids, fileSizeBytes, network } = launch;
+  const { directory, memoryBytes, cpus, pids, fileSizeBytes, network } = launch;
   const { gpus = [], devices = [] } = launch;
   const nvidia = gpus.filter((uuid) => uuid.startsWith('GPU-') || uuid.startsWith('MIG-'));
   return [
-    ...['create', '--name', name, '--label', `${folderLabel}=${folder}`],
-    ...['--log-driver', 'none', '--env-file', `${folder}/environment`],
-    ...['--mount', bindOf(`${folder}/work`, '/work')],
+    ...['create', '--name', name, '--label', `${directoryLabel}=${directory}`],
+    ...['--log-driver', 'none', '--env-file', `${directory}/environment`],
+    ...['--mount', bindOf(`${directory}/work`, '/work')],
     ...mounts.flatMap(([source, target]) => ['--mount', bindOf(source, target)]),
     ...[...readOnly, ...shared].flatMap(([source, target]) => [
       '--mount',

@@ -2,16 +2,16 @@ import { existsSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
-import { folderLabel } from './create-arguments.ts';
+import { directoryLabel } from './create-arguments.ts';
 import { Engine, findEngine, findNetwork } from './engine.ts';
 import { EngineImages } from './engine-images.ts';
 
 /** How often it is looked whether there is an engine. */
 const lookMs = 20_000;
 
-export interface EngineHostParts {
+export interface EngineHostDeps {
   /** For the engine's own files; attempts may be anywhere. */
-  readonly folder: string;
+  readonly directory: string;
   readonly env: NodeJS.ProcessEnv;
   readonly clock: Clock;
   readonly log: Log;
@@ -29,7 +29,7 @@ export interface EngineStatus {
  * installed later, and is away while it is upgraded.
  */
 export class EngineHost {
-  readonly #parts: EngineHostParts;
+  readonly #deps: EngineHostDeps;
   #engine: Engine | null = null;
   #images: EngineImages | null = null;
   #network: Awaited<ReturnType<typeof findNetwork>> = {};
@@ -37,8 +37,8 @@ export class EngineHost {
   #cancelLook = () => {};
   #isStopped = false;
 
-  constructor(parts: EngineHostParts) {
-    this.#parts = parts;
+  constructor(deps: EngineHostDeps) {
+    this.#deps = deps;
   }
 
   /** Null: none was seen yet. One that is away stays the engine. */
@@ -59,7 +59,7 @@ export class EngineHost {
   async start(changed: (status: EngineStatus) => void): Promise<EngineStatus> {
     this.#changed = changed;
     this.#isStopped = false;
-    const found = await findEngine(this.#parts.env, this.#parts.folder);
+    const found = await findEngine(this.#deps.env, this.#deps.directory);
     const isThere = found instanceof Engine;
     if (isThere) await this.#use(found);
     // Podman has no daemon that could come and go.
@@ -73,19 +73,19 @@ export class EngineHost {
   }
 
   async #use(engine: Engine): Promise<void> {
-    const { folder, clock } = this.#parts;
-    await mkdir(folder, { recursive: true, mode: 0o700 });
+    const { directory, clock } = this.#deps;
+    await mkdir(directory, { recursive: true, mode: 0o700 });
     this.#network = await findNetwork(engine);
     await removeOrphans(engine);
-    this.#images = new EngineImages(engine, folder, clock);
+    this.#images = new EngineImages(engine, directory, clock);
     this.#engine = engine;
   }
 
   #lookLater(wasThere: boolean): void {
-    this.#cancelLook = this.#parts.clock.after(lookMs, () => {
+    this.#cancelLook = this.#deps.clock.after(lookMs, () => {
       void this.#look(wasThere)
         .catch((error: unknown) => {
-          this.#parts.log.error('Docker cannot be used', { problem: String(error) });
+          this.#deps.log.error('Docker cannot be used', { problem: String(error) });
           return wasThere;
         })
         .then((isThere) => {
@@ -95,7 +95,7 @@ export class EngineHost {
   }
 
   async #look(wasThere: boolean): Promise<boolean> {
-    const docker = this.#engine ?? new Engine('docker', this.#parts.env);
+    const docker = this.#engine ?? new Engine('docker', this.#deps.env);
     const problem = await docker.problem();
     const isThere = problem === null;
     if (this.#isStopped || isThere === wasThere) return isThere;
@@ -108,12 +108,12 @@ export class EngineHost {
 /** What a killed daemon had begun, and whose attempt nobody knows any more. */
 async function removeOrphans(engine: Engine): Promise<void> {
   const label = engine.program === 'podman' ? 'index .Labels' : '.Label';
-  const format = `{{.Names}}\t{{${label} "${folderLabel}"}}`;
+  const format = `{{.Names}}\t{{${label} "${directoryLabel}"}}`;
   const listed = await engine
-    .ask(['ps', '--all', '--filter', `label=${folderLabel}`, '--format', format])
+    .request(['ps', '--all', '--filter', `label=${directoryLabel}`, '--format', format])
     .catch(() => '');
   for (const line of listed.split('\n')) {
-    const [name = '', folder = ''] = line.split('\t');
-    if (name !== '' && folder !== '' && !existsSync(folder)) await engine.remove(name);
+    const [name = '', directory = ''] = line.split('\t');
+    if (name !== '' && directory !== '' && !existsSync(directory)) await engine.remove(name);
   }
 }

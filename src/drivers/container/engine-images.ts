@@ -37,12 +37,12 @@ const documentsFile = (digest: string) => `${documentsPrefix}${digest.replace('s
 export class EngineImages {
   readonly #engine: Engine;
   /** For what has to be known of them beside what the engine keeps. */
-  readonly #folder: string;
+  readonly #directory: string;
   readonly #clock: Clock;
 
-  constructor(engine: Engine, folder: string, clock: Clock) {
+  constructor(engine: Engine, directory: string, clock: Clock) {
     this.#engine = engine;
-    this.#folder = folder;
+    this.#directory = directory;
     this.#clock = clock;
   }
 
@@ -107,17 +107,17 @@ export class EngineImages {
       image.body.destroy();
       return known;
     }
-    const folder = this.#folder;
-    const place = join(folder, `coming-${randomUUID()}`);
+    const directory = this.#directory;
+    const place = join(directory, `coming-${randomUUID()}`);
     try {
-      const bounds = new ImageBounds(folder);
+      const bounds = new ImageBounds(directory);
       const told = (progress: string) => tell(`fetching ${name}: ${progress}`);
       const parts = await receiveImage(image, place, { bounds, tell: told, stop: abort });
       // Only what was proven: there may be more in the file.
-      const archive = Readable.from(archiveOf({ ...parts, documents: [] }, folder));
-      const [id = ''] = await loadedNames(name, engine.ask(['load'], 0, archive));
+      const archive = Readable.from(archiveOf({ ...parts, documents: [] }, directory));
+      const [id = ''] = await loadedNames(name, engine.request(['load'], 0, archive));
       if (parts.documents.length > 0) await this.#keepDocuments(image.digest, parts.documents);
-      for (const own of [ownName(image.digest), lastName]) await engine.ask(['tag', id, own]);
+      for (const own of [ownName(image.digest), lastName]) await engine.request(['tag', id, own]);
       return id;
     } catch (error) {
       throw redactHostPaths(error);
@@ -170,7 +170,9 @@ export class EngineImages {
    * this one. Null: its registry does not say it now. Never rejects.
    */
   async #documentsOf(reference: ImageReference, digest: string): Promise<readonly string[] | null> {
-    const text = await readFile(join(this.#folder, documentsFile(digest)), 'utf8').catch(() => '');
+    const text = await readFile(join(this.#directory, documentsFile(digest)), 'utf8').catch(
+      () => '',
+    );
     try {
       // Written by `#keepDocuments`.
       if (text !== '') return JSON.parse(text) as readonly string[];
@@ -185,18 +187,18 @@ export class EngineImages {
   }
 
   async #keepDocuments(digest: string, documents: readonly string[]): Promise<void> {
-    const folder = this.#folder;
-    await writeFile(join(folder, documentsFile(digest)), JSON.stringify(documents), {
+    const directory = this.#directory;
+    await writeFile(join(directory, documentsFile(digest)), JSON.stringify(documents), {
       mode: 0o600,
     });
-    const all = (await readdir(folder)).filter((name) => name.startsWith(documentsPrefix));
+    const all = (await readdir(directory)).filter((name) => name.startsWith(documentsPrefix));
     if (all.length <= limits.imageDocumentsKeptMax) return;
     const ages = all.map(async (name) => {
-      const { mtimeMs } = await stat(join(folder, name));
+      const { mtimeMs } = await stat(join(directory, name));
       return { name, mtimeMs };
     });
     const [oldest] = (await Promise.all(ages)).toSorted((a, b) => a.mtimeMs - b.mtimeMs);
-    if (oldest) await rm(join(folder, oldest.name), { force: true });
+    if (oldest) await rm(join(directory, oldest.name), { force: true });
   }
 
   /** Once: which image came of a file stands in a note. */
@@ -205,18 +207,18 @@ export class EngineImages {
     { sha256, fetch }: NonNullable<ImageSource['archive']>,
   ): Promise<string> {
     const engine = this.#engine;
-    const note = join(this.#folder, sha256);
+    const note = join(this.#directory, sha256);
     const known = await readFile(note, 'utf8').catch(() => '');
     const last = known === '' ? null : await idOf(engine, known);
     if (last !== null) return last;
-    const place = join(this.#folder, `coming-${randomUUID()}`);
+    const place = join(this.#directory, `coming-${randomUUID()}`);
     try {
-      const path = await unpacked(await fetch(), place, new ImageBounds(this.#folder));
+      const path = await unpacked(await fetch(), place, new ImageBounds(this.#directory));
       // What an archive calls itself is not what people of this machine mean by that name: an engine would
       // give it their names as it reads them, and keep them when it cannot read on.
       const nameless = Readable.from(archiveOf(await partsOf(path), dirname(path)));
-      const [id = ''] = await loadedNames(name, engine.ask(['load'], 0, nameless));
-      await engine.ask(['tag', id, ownName(sha256)]);
+      const [id = ''] = await loadedNames(name, engine.request(['load'], 0, nameless));
+      await engine.request(['tag', id, ownName(sha256)]);
       await writeFile(note, id);
       return id;
     } catch (error) {

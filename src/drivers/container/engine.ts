@@ -61,7 +61,7 @@ export class Engine {
    * Resolves with what it prints. Rejects with UNAVAILABLE and its complaint.
    * @param input for its standard input
    */
-  async ask(args: readonly string[], timeoutMs = 0, input?: Readable): Promise<string> {
+  async request(args: readonly string[], timeoutMs = 0, input?: Readable): Promise<string> {
     try {
       const options = { env: this.#env, timeout: timeoutMs, maxBuffer: answerBytesMax };
       const asked = run(this.program, args, options);
@@ -125,14 +125,14 @@ export class Engine {
   async #findSocket(): Promise<string | undefined> {
     if (this.program === 'podman') return undefined;
     const asked = ['context', 'inspect', '--format', '{{.Endpoints.docker.Host}}'];
-    const address = await this.ask(asked, answerMs).catch(() => '');
+    const address = await this.request(asked, answerMs).catch(() => '');
     return /^unix:\/\/(.+)/.exec(address)?.[1];
   }
 
   /** Why it cannot be asked for anything just now; null: it can. */
   async problem(): Promise<string | null> {
     const asked = ['version', '--format', '{{.Server.Version}}'];
-    return await this.ask(asked, answerMs).then(() => null, detailsOf);
+    return await this.request(asked, answerMs).then(() => null, detailsOf);
   }
 
   /** Null: it has nothing of that name. Rejects with UNAVAILABLE when it does not answer. */
@@ -142,7 +142,7 @@ export class Engine {
   ): Promise<EngineThings[Kind] | null> {
     const socketPath = await (this.#socketPath ??= this.#findSocket());
     if (socketPath === undefined) {
-      const told = await this.ask([kind, 'inspect', name]).catch((error: unknown) => {
+      const told = await this.request([kind, 'inspect', name]).catch((error: unknown) => {
         if (isNothing(error)) return '[]';
         throw error;
       });
@@ -186,7 +186,7 @@ export class Engine {
   async remove(name: string): Promise<void> {
     const socketPath = await (this.#socketPath ??= this.#findSocket());
     if (socketPath === undefined) {
-      await this.ask(['rm', '--force', '--volumes', name]).catch((error: unknown) => {
+      await this.request(['rm', '--force', '--volumes', name]).catch((error: unknown) => {
         if (!isNothing(error)) throw error;
       });
     } else {
@@ -238,16 +238,16 @@ export async function findNetwork(
   if (engine.program === 'podman') {
     // A bridge of Podman's keeps none apart; with this, each container has a network of its own.
     const asked = ['info', '--format', '{{.Host.Slirp4NetNS.Executable}}'];
-    const program = await engine.ask(asked).catch(() => '');
+    const program = await engine.request(asked).catch(() => '');
     if (program !== '') return { name: 'slirp4netns' };
     return { problem: `${problem}: to change that, install slirp4netns and restart the node` };
   }
   const format = `{{index .Options "${isClosed}"}}`;
-  const inspect = () => engine.ask(['network', 'inspect', '--format', format, networkName]);
+  const inspect = () => engine.request(['network', 'inspect', '--format', format, networkName]);
   const create = ['network', 'create', '--opt', `${isClosed}=false`, networkName];
   try {
     // Another daemon may make it at the same moment.
-    const found = await inspect().catch(() => engine.ask(create).then(inspect, inspect));
+    const found = await inspect().catch(() => engine.request(create).then(inspect, inspect));
     if (found === 'false') return { name: networkName };
     return { problem: `${problem}: the network ${networkName} is not Muster's` };
   } catch (error) {
@@ -258,13 +258,13 @@ export async function findNetwork(
 /** The Docker of this machine, or its Podman; else why there is none; null: none is installed. */
 export async function findEngine(
   env: NodeJS.ProcessEnv,
-  folder: string,
+  directory: string,
 ): Promise<Engine | string | null> {
   const docker = new Engine('docker', env);
   const problem = await docker.problem();
   if (problem === null) return docker;
   const podman = new Engine('podman', env);
-  const otherProblem = await tryPodman(podman, folder).then(() => null, detailsOf);
+  const otherProblem = await tryPodman(podman, directory).then(() => null, detailsOf);
   if (otherProblem === null) return podman;
   // Who has started neither wants to hear of the one that was to be there.
   const problems = [problem, otherProblem].filter((one) => !one.includes('ENOENT'));
@@ -275,8 +275,8 @@ export async function findEngine(
  * Podman always answers, and may be unable to run anything all the same: so it runs a program of this
  * machine, in a container that has no files but those.
  */
-async function tryPodman(podman: Engine, folder: string): Promise<void> {
-  const root = join(folder, 'podman-test');
+async function tryPodman(podman: Engine, directory: string): Promise<void> {
+  const root = join(directory, 'podman-test');
   await rm(root, { recursive: true, force: true });
   await mkdir(root, { recursive: true });
   const shown: string[] = [];
@@ -288,7 +288,7 @@ async function tryPodman(podman: Engine, folder: string): Promise<void> {
   }
   const how = ['run', '--rm', '--network', 'none', ...shown, '--rootfs', root];
   try {
-    await podman.ask([...how, '/usr/bin/env', 'true'], answerMs);
+    await podman.request([...how, '/usr/bin/env', 'true'], answerMs);
   } finally {
     await rm(root, { recursive: true, force: true });
   }

@@ -23,8 +23,8 @@ export function routedDriver(exec: Driver, container: ContainerDriver): Driver {
       return await both(found);
     },
     stop: async () => void (await Promise.all([exec.stop(), container.stop()])),
-    adopt: (key, folder) =>
-      (existsSync(join(folder, 'environment')) ? container : exec).adopt(key, folder),
+    adopt: (key, directory) =>
+      (existsSync(join(directory, 'environment')) ? container : exec).adopt(key, directory),
     bring: (image, tell) => at(image.isolationLevel).bring(image, tell),
     findImage: async (name) => (await container.findImage(name)) ?? (await exec.findImage(name)),
     packImage: async (name) =>

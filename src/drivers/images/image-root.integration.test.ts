@@ -12,16 +12,16 @@ const boundless = { count: () => undefined };
 
 /** An empty root folder, beside a folder that no layer may reach. */
 function makeRoot(t: TestContext) {
-  const folder = mkdtempSync(join(tmpdir(), 'muster-root-'));
-  t.after(() => rmSync(folder, { recursive: true, force: true }));
-  const outside = join(folder, 'outside');
+  const directory = mkdtempSync(join(tmpdir(), 'muster-root-'));
+  t.after(() => rmSync(directory, { recursive: true, force: true }));
+  const outside = join(directory, 'outside');
   execFileSync('sh', [
     '-c',
     'mkdir "$1/root" "$1/outside" && echo safe >"$1/outside/file"',
     'sh',
-    folder,
+    directory,
   ]);
-  return { path: join(folder, 'root'), outside };
+  return { path: join(directory, 'root'), outside };
 }
 
 /** The archive that a shell makes of an empty folder. */

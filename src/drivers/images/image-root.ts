@@ -98,11 +98,11 @@ export class ImageRoot {
     let at = ImagePath.root;
     for (const [index, name] of parts.entries()) {
       at = at.child(name);
-      const isFolder = index < parts.length - 1 || kind === 'folder';
+      const isDirectory = index < parts.length - 1 || kind === 'folder';
       const found = this.#look(at);
-      if (isFolder ? found?.isDirectory() : found?.isFile()) continue;
+      if (isDirectory ? found?.isDirectory() : found?.isFile()) continue;
       if (found) this.#remove(at);
-      if (isFolder) this.#makeFolder(at);
+      if (isDirectory) this.#makeDirectory(at);
       else closeSync(this.#create(at, 0o644));
     }
   }
@@ -126,14 +126,14 @@ export class ImageRoot {
     const parts = partsOf(tarBytes(entry.name));
     const name = parts.pop();
     if (name === undefined) return null;
-    const folder = this.#enter(parts);
+    const directory = this.#enter(parts);
     const text = name.toString('latin1');
     if (text.startsWith(whiteout)) {
-      if (text === opaque) await this.#clear(folder, ofThisLayer);
-      else this.#remove(folder.child(name.subarray(whiteout.length)));
+      if (text === opaque) await this.#clear(directory, ofThisLayer);
+      else this.#remove(directory.child(name.subarray(whiteout.length)));
       return null;
     }
-    const path = folder.child(name);
+    const path = directory.child(name);
     for (let at = path; at.key !== '' && !ofThisLayer.has(at.key); at = at.parent) {
       ofThisLayer.add(at.key);
     }
@@ -151,7 +151,7 @@ export class ImageRoot {
     if (found) this.#remove(path);
     if (source !== undefined) linkSync(this.#at(source), this.#at(path));
     else if (type === '2') symlinkSync(target, this.#at(path));
-    else if (type === '5') this.#makeFolder(path);
+    else if (type === '5') this.#makeDirectory(path);
     else return this.#create(path, (mode & 0o111) === 0 ? 0o644 : 0o755);
     return null;
   }
@@ -189,7 +189,7 @@ export class ImageRoot {
       if (!found?.isDirectory()) {
         if (found) this.#remove(next);
         this.#bounds.count(1, 0);
-        this.#makeFolder(next);
+        this.#makeDirectory(next);
       }
       at = next;
     }
@@ -197,11 +197,11 @@ export class ImageRoot {
     return at;
   }
 
-  async #clear(folder: ImagePath, ofThisLayer: ReadonlySet<string>): Promise<void> {
-    const names = await readdir(this.#at(folder), { encoding: 'buffer' });
+  async #clear(directory: ImagePath, ofThisLayer: ReadonlySet<string>): Promise<void> {
+    const names = await readdir(this.#at(directory), { encoding: 'buffer' });
     for (const [index, name] of names.entries()) {
       if (index % namesAtOnce === 0) await new Promise(setImmediate);
-      const path = folder.child(Buffer.from(name));
+      const path = directory.child(Buffer.from(name));
       if (!ofThisLayer.has(path.key)) this.#remove(path);
       else if (this.#look(path)?.isDirectory()) await this.#clear(path, ofThisLayer);
     }
@@ -219,7 +219,7 @@ export class ImageRoot {
   }
 
   /** Whatever the daemon's umask. */
-  #makeFolder(path: ImagePath): void {
+  #makeDirectory(path: ImagePath): void {
     mkdirSync(this.#at(path));
     chmodSync(this.#at(path), 0o755);
   }

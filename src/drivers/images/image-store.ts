@@ -57,7 +57,7 @@ export interface UnpackedImage {
   readonly config: ImageConfig;
   readonly user: ImageUser;
   /** Where its command begins; null: it does not say. */
-  readonly folder: string | null;
+  readonly directory: string | null;
   /** Folders that its programs write to. */
   readonly written: readonly string[];
 }
@@ -128,7 +128,7 @@ function ofRegistry(repository: Repository, digest: string): Origin {
  * run it, so that whoever comes after a killed daemon knows which are needed.
  */
 export class ImageStore {
-  readonly #folder: string;
+  readonly #directory: string;
   readonly #clock: Clock;
   /**
    * Images that are being unpacked, by `keyOf`: who runs one waits for nobody else's registry, which may send
@@ -136,8 +136,8 @@ export class ImageStore {
    */
   readonly #coming = new Map<string, Coming>();
 
-  constructor(folder: string, clock: Clock) {
-    this.#folder = folder;
+  constructor(directory: string, clock: Clock) {
+    this.#directory = directory;
     this.#clock = clock;
   }
 
@@ -184,7 +184,7 @@ export class ImageStore {
   }
 
   #has(id: string): boolean {
-    return id !== '' && existsSync(join(this.#folder, id, 'config.json'));
+    return id !== '' && existsSync(join(this.#directory, id, 'config.json'));
   }
 
   /**
@@ -222,8 +222,8 @@ export class ImageStore {
    * @param account for whom another machine has said it; absent: its registry has, for all
    */
   async #note(reference: ImageReference, digest: string, account?: string): Promise<void> {
-    await makeFolder(this.#folder, 0o711);
-    await makeFolder(join(this.#folder, 'names'), 0o700);
+    await makeDirectory(this.#directory, 0o711);
+    await makeDirectory(join(this.#directory, 'names'), 0o700);
     await writeFile(this.#noteOf(reference, account), digest);
   }
 
@@ -236,7 +236,7 @@ export class ImageStore {
 
   #noteOf(reference: ImageReference, account?: string): string {
     const name = [wholeName(reference), ...(account === undefined ? [] : [account])].join('\n');
-    return join(this.#folder, 'names', createHash('sha256').update(name).digest('hex'));
+    return join(this.#directory, 'names', createHash('sha256').update(name).digest('hex'));
   }
 
   /** What others can have from here under this name; null: nothing. */
@@ -251,7 +251,7 @@ export class ImageStore {
   async pack(name: string): Promise<Readable> {
     const found = await this.#partsOf(name);
     if (found === null) throw new MusterError('NOT_FOUND', 'the image is not here any more');
-    return Readable.from(archiveOf(found.parts, join(this.#folder, idOf(found.digest))));
+    return Readable.from(archiveOf(found.parts, join(this.#directory, idOf(found.digest))));
   }
 
   async #partsOf(
@@ -261,27 +261,30 @@ export class ImageStore {
     if (reference === undefined) return null;
     const digest = reference.digest ?? (await this.#noted(reference));
     if (!this.#has(idOf(digest))) return null;
-    const path = join(this.#folder, idOf(digest), partsFile);
+    const path = join(this.#directory, idOf(digest), partsFile);
     const text = await readFile(path, 'utf8').catch(() => '');
     // Written by `#unpack`.
     return text === '' ? null : { digest, parts: JSON.parse(text) as ImageParts };
   }
 
   /** To be run by the attempt with this folder, which keeps it here. */
-  async use(id: string, attemptFolder: string): Promise<UnpackedImage> {
-    const folder = join(this.#folder, id);
+  async use(id: string, attemptDirectory: string): Promise<UnpackedImage> {
+    const directory = join(this.#directory, id);
     const now = new Date(this.#clock.wallNow());
-    await utimes(join(folder, 'config.json'), now, now);
-    await writeFile(join(folder, 'users', basename(attemptFolder)), attemptFolder);
-    const config = parseDocument(ImageConfig, await readFile(join(folder, 'config.json'), 'utf8'));
-    const passwd = await readFile(join(folder, 'passwd'), 'utf8');
-    const { WorkingDir: workingFolder = '', Volumes: volumes } = config.config ?? {};
+    await utimes(join(directory, 'config.json'), now, now);
+    await writeFile(join(directory, 'users', basename(attemptDirectory)), attemptDirectory);
+    const config = parseDocument(
+      ImageConfig,
+      await readFile(join(directory, 'config.json'), 'utf8'),
+    );
+    const passwd = await readFile(join(directory, 'passwd'), 'utf8');
+    const { WorkingDir: workingDirectory = '', Volumes: volumes } = config.config ?? {};
     const user = userOf(config, passwd);
     return {
       root: join(id, 'root'),
       config,
       user,
-      folder: workingFolder === '' ? null : workingFolder,
+      directory: workingDirectory === '' ? null : workingDirectory,
       written: ['/var', user.home, ...Object.keys(volumes ?? {})],
     };
   }
@@ -291,15 +294,15 @@ export class ImageStore {
     tell: (progress: string) => void,
     stop: AbortSignal,
   ): Promise<void> {
-    await makeFolder(this.#folder, 0o711);
+    await makeDirectory(this.#directory, 0o711);
     await this.#sweep();
     const { id, open } = origin;
-    const coming = join(this.#folder, `${keyOf(origin)}.new`);
+    const coming = join(this.#directory, `${keyOf(origin)}.new`);
     await removeTree(coming);
     try {
-      await makeFolder(coming, 0o711);
-      await makeFolder(join(coming, 'root'), 0o755);
-      await makeFolder(join(coming, 'users'), 0o700);
+      await makeDirectory(coming, 0o711);
+      await makeDirectory(join(coming, 'root'), 0o755);
+      await makeDirectory(join(coming, 'users'), 0o700);
       const place = join(coming, packedFile);
       const bounds = new ImageBounds(coming);
       const packed = await open({ place, bounds, tell, stop });
@@ -307,7 +310,7 @@ export class ImageStore {
       if (packed.parts && !this.#isFull()) {
         await writeFile(join(coming, partsFile), JSON.stringify(packed.parts), { mode: 0o600 });
       } else await removePacked(coming);
-      await rename(coming, join(this.#folder, id));
+      await rename(coming, join(this.#directory, id));
     } catch (error) {
       await removeTree(coming);
       // It may have come from somebody else meanwhile.
@@ -316,20 +319,20 @@ export class ImageStore {
   }
 
   #isFull(): boolean {
-    return freeBytes(this.#folder) < 4 * keepFreeBytes;
+    return freeBytes(this.#directory) < 4 * keepFreeBytes;
   }
 
   /** Deletes what is not needed. */
   async #sweep(): Promise<void> {
     const isFull = this.#isFull();
     const before = this.#clock.wallNow() - (isFull ? 60_000 : unusedMs);
-    for (const id of await readdir(this.#folder)) {
+    for (const id of await readdir(this.#directory)) {
       if (id === 'names' || this.#coming.has(id.replace(/\.new$/, ''))) continue;
-      const folder = join(this.#folder, id);
+      const directory = join(this.#directory, id);
       const { mtimeMs = 0 } =
-        (await stat(join(folder, 'config.json')).catch(() => undefined)) ?? {};
-      if (mtimeMs < before && !(await isUsed(folder))) await removeTree(folder);
-      else if (isFull) await removePacked(folder);
+        (await stat(join(directory, 'config.json')).catch(() => undefined)) ?? {};
+      if (mtimeMs < before && !(await isUsed(directory))) await removeTree(directory);
+      else if (isFull) await removePacked(directory);
     }
   }
 }
@@ -343,26 +346,26 @@ function idOf(digest: string): string {
 }
 
 /** What only others would need. */
-async function removePacked(folder: string): Promise<void> {
-  const names = await readdir(folder).catch(() => []);
+async function removePacked(directory: string): Promise<void> {
+  const names = await readdir(directory).catch(() => []);
   // First what says that the others are there.
-  await rm(join(folder, partsFile), { force: true });
+  await rm(join(directory, partsFile), { force: true });
   for (const name of names) {
-    if (name.startsWith(packedFile)) await rm(join(folder, name), { force: true });
+    if (name.startsWith(packedFile)) await rm(join(directory, name), { force: true });
   }
 }
 
 /** Whatever the daemon's umask. */
-async function makeFolder(path: string, mode: number): Promise<void> {
+async function makeDirectory(path: string, mode: number): Promise<void> {
   await mkdir(path, { recursive: true });
   await chmod(path, mode);
 }
 
-async function isUsed(folder: string): Promise<boolean> {
-  const users = join(folder, 'users');
+async function isUsed(directory: string): Promise<boolean> {
+  const users = join(directory, 'users');
   for (const name of await readdir(users).catch(() => [])) {
-    const attemptFolder = await readFile(join(users, name), 'utf8').catch(() => '');
-    if (attemptFolder !== '' && existsSync(attemptFolder)) return true;
+    const attemptDirectory = await readFile(join(users, name), 'utf8').catch(() => '');
+    if (attemptDirectory !== '' && existsSync(attemptDirectory)) return true;
     await rm(join(users, name), { force: true });
   }
   return false;

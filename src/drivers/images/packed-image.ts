@@ -60,13 +60,13 @@ const lookBytes = 64 << 20;
 
 /** What one image takes of this machine, counted while it is written. */
 export class ImageBounds {
-  readonly #folder: string;
+  readonly #directory: string;
   #files = 0;
   #bytes = 0;
   #nextLook = 0;
 
-  constructor(folder: string) {
-    this.#folder = folder;
+  constructor(directory: string) {
+    this.#directory = directory;
   }
 
   /** @throws when that is more than an image may have, or than there is room for */
@@ -78,13 +78,13 @@ export class ImageBounds {
     }
     if (this.#bytes < this.#nextLook) return;
     this.#nextLook = this.#bytes + lookBytes;
-    if (freeBytes(this.#folder) >= keepFreeBytes) return;
+    if (freeBytes(this.#directory) >= keepFreeBytes) return;
     throw new MusterError('STORAGE_FULL', 'there is no room for the image on this node');
   }
 }
 
-export function freeBytes(folder: string): number {
-  const { bavail, frsize } = statfsSync(folder);
+export function freeBytes(directory: string): number {
+  const { bavail, frsize } = statfsSync(directory);
   return bavail * frsize;
 }
 

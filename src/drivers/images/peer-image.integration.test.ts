@@ -7,15 +7,15 @@ import { gzipSync } from 'node:zlib';
 import { archiveOf, digestOf, provenParts } from './peer-image.ts';
 
 test('what another machine sends is unpacked once, and only while somebody waits for it', async (context) => {
-  const folder = await mkdtemp(join(tmpdir(), 'muster-member-image-'));
-  context.after(() => rm(folder, { recursive: true, force: true }));
+  const directory = await mkdtemp(join(tmpdir(), 'muster-member-image-'));
+  context.after(() => rm(directory, { recursive: true, force: true }));
   const layer = Buffer.alloc(1 << 20);
   const packed = gzipSync(layer);
-  await writeFile(join(folder, 'layer'), packed);
+  await writeFile(join(directory, 'layer'), packed);
   const config = JSON.stringify({ rootfs: { diff_ids: [digestOf(layer)] } });
   const layers = [{ file: 'layer', start: 0, size: packed.length }];
-  const pieces = await Array.fromAsync(archiveOf({ documents: [], config, layers }, folder));
-  const [archive, twice] = [join(folder, 'archive'), join(folder, 'twice')];
+  const pieces = await Array.fromAsync(archiveOf({ documents: [], config, layers }, directory));
+  const [archive, twice] = [join(directory, 'archive'), join(directory, 'twice')];
   await writeFile(archive, Buffer.concat(pieces));
   await writeFile(twice, gzipSync(Buffer.concat(pieces)));
   assert.equal((await provenParts(archive, digestOf(config))).layers.length, 1);

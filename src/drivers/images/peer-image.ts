@@ -19,19 +19,19 @@ const stepPercent = 5;
  * Writes what another machine sends to a file, and resolves with its parts once all of them are what its
  * digest says: whoever sends it may be anybody's.
  *
- * @param parts.tell hears in words how much of it is here
- * @param parts.stop aborted when nobody waits for it any more
+ * @param deps.tell hears in words how much of it is here
+ * @param deps.stop aborted when nobody waits for it any more
  */
 export async function receiveImage(
   { digest, node, sizeBytes, body }: SentImage,
   place: string,
-  parts: {
+  deps: {
     readonly bounds: ImageBounds;
     readonly tell: (progress: string) => void;
     readonly stop?: AbortSignal | undefined;
   },
 ): Promise<ImageParts> {
-  const { bounds, tell, stop } = parts;
+  const { bounds, tell, stop } = deps;
   let length = 0;
   let told = -stepPercent;
   const here: { problem?: Error } = {};
@@ -134,7 +134,7 @@ function placesOf(archive: ImageArchive, layers: readonly string[], path: string
 /** All of it as one archive, as `docker save` writes it, and nothing that was not proven. */
 export async function* archiveOf(
   { documents, config, layers }: ImageParts,
-  folder: string,
+  directory: string,
 ): AsyncGenerator<Uint8Array> {
   const configName = `${digestOf(config).replace('sha256:', '')}.json`;
   const names = layers.map((_, index) => `${index}.tar`);
@@ -146,7 +146,7 @@ export async function* archiveOf(
     yield headerOf(`${index}.tar`, size);
     if (size === 0) continue;
     const end = start + size - 1;
-    yield* createReadStream(join(folder, file), { start, end, highWaterMark: 64 << 10 });
+    yield* createReadStream(join(directory, file), { start, end, highWaterMark: 64 << 10 });
     yield fillUp(size);
   }
   yield tarEnd;

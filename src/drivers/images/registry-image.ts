@@ -37,7 +37,7 @@ export async function manifestsOf(
 export async function openRegistryImage(
   repository: Repository,
   digest: string,
-  parts: {
+  deps: {
     readonly place: string;
     readonly bounds: ImageBounds;
     readonly tell: (progress: string) => void;
@@ -49,25 +49,25 @@ export async function openRegistryImage(
   let fetchedBytes = 0;
   let toldPercent = -stepPercent;
   const fetched = (bytes: number) => {
-    parts.bounds.count(0, bytes);
+    deps.bounds.count(0, bytes);
     fetchedBytes += bytes;
     const percent = Math.floor((100 * fetchedBytes) / Math.max(1, totalBytes));
     if (percent < toldPercent + stepPercent && fetchedBytes < totalBytes) return;
     toldPercent = percent;
-    parts.tell(`${percent} % of ${Math.ceil(totalBytes / 2 ** 20)} MiB`);
+    deps.tell(`${percent} % of ${Math.ceil(totalBytes / 2 ** 20)} MiB`);
   };
   const openLayer = async (layer: Descriptor, index: number) => {
-    const place = `${parts.place}.${index}`;
+    const place = `${deps.place}.${index}`;
     await download(repository, layer, place, fetched);
     return await readPacked(place, { start: 0, end: layer.size });
   };
   const files = manifest.layers.map(({ size }, index) => {
-    return { file: basename(`${parts.place}.${index}`), start: 0, size };
+    return { file: basename(`${deps.place}.${index}`), start: 0, size };
   });
   return {
     config: parseDocument(ImageConfig, config),
     layers: manifest.layers.map((layer, index) => () => openLayer(layer, index)),
-    parts: { documents, config, layers: files },
+    deps: { documents, config, layers: files },
   };
 }
 

@@ -23,10 +23,10 @@ async function listen(t: TestContext, answer: RequestListener): Promise<string> 
 }
 
 test('a registry is told nothing of the files of a node, nor what others answer there', async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), 'muster-realm-'));
-  t.after(() => rmSync(folder, { recursive: true }));
+  const directory = mkdtempSync(join(tmpdir(), 'muster-realm-'));
+  t.after(() => rmSync(directory, { recursive: true }));
   const secret = JSON.stringify({ token: 'secret' });
-  const file = join(folder, 'secret.json');
+  const file = join(directory, 'secret.json');
   writeFileSync(file, secret);
   let others = 0;
   const inner = await listen(t, (_, response) => {

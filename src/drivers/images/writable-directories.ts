@@ -3,7 +3,7 @@ import { copyFile, lstat, mkdir, readdir, readlink, symlink, writeFile } from 'n
 import { join, posix } from 'node:path';
 
 /** In the folder of an attempt. */
-export const ownFolder = 'own';
+export const ownDirectory = 'own';
 
 /** What is larger, or has more in it, is shown as it is: programs write beside it. */
 const fileBytesMax = 1 << 20;
@@ -12,9 +12,9 @@ const namesMax = 200;
 const copiesMax = 2000;
 
 /** What an attempt has instead of parts of its image, each by its place there. */
-export interface OwnFolders {
+export interface OwnDirectories {
   /** Copies that it may write, in the folder for them. */
-  readonly copied: readonly (readonly [folder: string, place: string])[];
+  readonly copied: readonly (readonly [directory: string, place: string])[];
   /** Files and folders in them that are still those of the image. */
   readonly shown: readonly string[];
 }
@@ -28,11 +28,11 @@ export interface OwnFolders {
  * @param root of the image; nobody writes there meanwhile
  * @param target where the copies are made
  */
-export async function copyOwnFolders(
+export async function copyOwnDirectories(
   root: string,
   places: readonly string[],
   target: string,
-): Promise<OwnFolders> {
+): Promise<OwnDirectories> {
   const shown: string[] = [];
   const copied: (readonly [string, string])[] = [];
   await mkdir(target, { recursive: true });
@@ -57,7 +57,7 @@ export async function copyOwnFolders(
     }
   };
   for (const [index, place] of places.entries()) {
-    if (!(await isFolder(root, place))) continue;
+    if (!(await isDirectory(root, place))) continue;
     await copy(place, join(target, String(index)));
     copied.push([String(index), place]);
   }
@@ -87,7 +87,7 @@ export function placesToCopy(written: readonly string[], others: readonly string
 }
 
 /** Also of all folders on the way: a link of an image leads anywhere. */
-async function isFolder(root: string, place: string): Promise<boolean> {
+async function isDirectory(root: string, place: string): Promise<boolean> {
   let path = root;
   for (const part of place.split('/').filter(Boolean)) {
     path = join(path, part);

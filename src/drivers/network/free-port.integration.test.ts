@@ -14,11 +14,11 @@ const host = '127.0.0.1';
 const uid = 1_234_567;
 
 test('a node gets back the port that a task took while it was away', { skip }, async (t) => {
-  const attemptsFolder = await mkdtemp(join(tmpdir(), 'muster-ports-'));
-  t.after(() => rm(attemptsFolder, { recursive: true }));
-  const folder = join(attemptsFolder, 'active', 'task.1');
-  await mkdir(folder, { recursive: true });
-  await chown(folder, 0, uid);
+  const attemptsDirectory = await mkdtemp(join(tmpdir(), 'muster-ports-'));
+  t.after(() => rm(attemptsDirectory, { recursive: true }));
+  const directory = join(attemptsDirectory, 'active', 'task.1');
+  await mkdir(directory, { recursive: true });
+  await chown(directory, 0, uid);
   // Who does not listen has the port all the same, and stands in no list.
   for (const listen of ['listen(S, 1);', '']) {
     const port = await freePort(host);
@@ -29,7 +29,7 @@ test('a node gets back the port that a task took while it was away', { skip }, a
     await once(task.stdout, 'data');
     assert.equal(await isPortTaken(host, port), true);
     const clock = createSystemClock();
-    const place = { host, attemptsFolder };
+    const place = { host, attemptsDirectory };
     assert.deepEqual(await takeBackPorts({ ...place, ports: [await freePort(host)] }, clock), []);
     assert.deepEqual(await takeBackPorts({ ...place, ports: [port] }, clock), ['task.1']);
     assert.deepEqual(await ended, [null, 'SIGKILL']);
@@ -40,13 +40,13 @@ test('a node gets back the port that a task took while it was away', { skip }, a
 // As such a user, driver-exec-unprivileged.test.ts runs it.
 if (!isRoot)
   test('so does one of an ordinary user, whatever name the task gives itself', async (t) => {
-    const attemptsFolder = await mkdtemp(join(tmpdir(), 'muster-ports-'));
-    t.after(() => rm(attemptsFolder, { recursive: true }));
+    const attemptsDirectory = await mkdtemp(join(tmpdir(), 'muster-ports-'));
+    t.after(() => rm(attemptsDirectory, { recursive: true }));
     for (const name of ['task.1', 'other.1']) {
-      await mkdir(join(attemptsFolder, 'active', name), { recursive: true });
+      await mkdir(join(attemptsDirectory, 'active', name), { recursive: true });
     }
     const clock = createSystemClock();
-    const place = { host, attemptsFolder };
+    const place = { host, attemptsDirectory };
     for (const listen of ['listen(S, 1);', '']) {
       const port = await freePort(host);
       const script = `socket(S, AF_INET, SOCK_STREAM, 0); bind(S, sockaddr_in(${port}, INADDR_ANY)); ${listen} $| = 1; print "taken"; sleep 600`;

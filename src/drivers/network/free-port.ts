@@ -64,20 +64,20 @@ const freeLookMs = 20;
  * Tasks go on while their node is away, and those that may use its network could take its ports meanwhile: it
  * would never start again. So whoever has one of them is ended.
  *
- * @param attemptsFolder of all attempts
+ * @param attemptsDirectory of all attempts
  * @returns the names of those that were ended
  */
 export async function takeBackPorts(
-  { host, ports, attemptsFolder }: Place,
+  { host, ports, attemptsDirectory }: Place,
   clock: Clock,
 ): Promise<readonly string[]> {
-  const folder = join(attemptsFolder, 'active');
+  const directory = join(attemptsDirectory, 'active');
   const sockets = await socketsAt(ports, [...tcpTables, 'udp', 'udp6']);
   // Who has a port and does not listen stands in no list: then it may be anybody in this network.
   const isHidden = sockets.length === 0 && (await areTaken(host, ports));
   if (sockets.length === 0 && !isHidden) return [];
   const end = process.getuid?.() === 0 ? endByUid : endByMark;
-  const ended = await end(folder, isHidden ? undefined : sockets);
+  const ended = await end(directory, isHidden ? undefined : sockets);
   for (let tries = 0; ended.length > 0 && tries < freeTries; tries++) {
     if (!(await areTaken(host, ports))) break;
     await pause(clock, freeLookMs);
@@ -86,8 +86,8 @@ export async function takeBackPorts(
 }
 
 /** @param sockets undefined: any in this network */
-async function endByUid(folder: string, sockets: readonly Socket[] | undefined) {
-  const attempts = await attemptsByUid(folder);
+async function endByUid(directory: string, sockets: readonly Socket[] | undefined) {
+  const attempts = await attemptsByUid(directory);
   if (attempts.size === 0) return [];
   const suspects = sockets ? new Set(sockets.map(({ uid }) => uid)) : await uidsInNetwork();
   const ended = [...attempts].filter(([uid]) => suspects.has(uid));
@@ -96,8 +96,8 @@ async function endByUid(folder: string, sockets: readonly Socket[] | undefined) 
 }
 
 /** The same where attempts share the uid of the node. */
-async function endByMark(folder: string, sockets: readonly Socket[] | undefined) {
-  const names = new Set(await readdir(folder).catch(() => []));
+async function endByMark(directory: string, sockets: readonly Socket[] | undefined) {
+  const names = new Set(await readdir(directory).catch(() => []));
   if (names.size === 0) return [];
   const inodes = sockets && new Set(sockets.map(({ inode }) => inode));
   const holders = await processesWith((inode) => inodes?.has(inode) ?? true);
@@ -117,14 +117,14 @@ async function endByMark(folder: string, sockets: readonly Socket[] | undefined)
 interface Place {
   readonly host: string;
   readonly ports: readonly number[];
-  readonly attemptsFolder: string;
+  readonly attemptsDirectory: string;
 }
 
 /** Names of unfinished attempts. A folder belongs to the group of its attempt until that has ended. */
-async function attemptsByUid(folder: string): Promise<ReadonlyMap<number, string>> {
-  const names = await readdir(folder).catch(() => []);
+async function attemptsByUid(directory: string): Promise<ReadonlyMap<number, string>> {
+  const names = await readdir(directory).catch(() => []);
   const found = names.map(async (name) => {
-    const { gid = 0 } = (await stat(join(folder, name)).catch(() => undefined)) ?? {};
+    const { gid = 0 } = (await stat(join(directory, name)).catch(() => undefined)) ?? {};
     return [gid, name] as const;
   });
   return new Map((await Promise.all(found)).filter(([gid]) => gid !== 0));

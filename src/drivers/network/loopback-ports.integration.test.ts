@@ -26,26 +26,26 @@ test('who has the port of an attempt, and is somebody else, gets no visitors', {
   skip: process.getuid?.() !== 0 && 'needs root',
 }, async (t) => {
   const ports = new LoopbackPorts(createSystemRandom(), new OwnNetworks('/nowhere'));
-  const folder = await mkdtemp(join(tmpdir(), 'muster-port-'));
-  t.after(() => rm(folder, { recursive: true }));
+  const directory = await mkdtemp(join(tmpdir(), 'muster-port-'));
+  t.after(() => rm(directory, { recursive: true }));
   const { http = 0 } = await ports.choose({ http: {} });
-  assert.equal(await ports.strangerAt([http], folder), null);
-  await chown(folder, 0, 1_234_567);
-  assert.equal(await ports.strangerAt([http], folder), null);
+  assert.equal(await ports.strangerAt([http], directory), null);
+  await chown(directory, 0, 1_234_567);
+  assert.equal(await ports.strangerAt([http], directory), null);
   // This process is root, not the attempt.
   const server = createServer().listen(http, '127.0.0.1');
   t.after(() => server.close());
   await once(server, 'listening');
-  assert.match((await ports.strangerAt([http], folder)) ?? '', /somebody else/);
+  assert.match((await ports.strangerAt([http], directory)) ?? '', /somebody else/);
 });
 
 // As such a user, driver-exec-unprivileged.test.ts runs it.
 if (process.getuid?.() !== 0)
   test('nor does another attempt, where all have the account of the node', async (t) => {
     const ports = new LoopbackPorts(createSystemRandom(), new OwnNetworks('/nowhere'));
-    const folder = await mkdtemp(join(tmpdir(), 'muster-port-'));
-    t.after(() => rm(folder, { recursive: true }));
-    const [own, other] = [join(folder, 'own.1'), join(folder, 'other.1')];
+    const directory = await mkdtemp(join(tmpdir(), 'muster-port-'));
+    t.after(() => rm(directory, { recursive: true }));
+    const [own, other] = [join(directory, 'own.1'), join(directory, 'other.1')];
     for (const path of [own, other]) await mkdir(path);
     const { http = 0 } = await ports.choose({ http: {} });
     assert.equal(await ports.strangerAt([http], own), null);

@@ -66,31 +66,35 @@ export class LoopbackPorts implements OwnPorts {
    * In the network of the machine any task that may use it can be faster, and would get the visitors of this
    * one. Accounts of their own tell them apart: the folder belongs to the group of its attempt.
    */
-  async strangerAt(ports: readonly number[], folder: string): Promise<string | null> {
+  async strangerAt(ports: readonly number[], directory: string): Promise<string | null> {
     const here = ports.filter((port) => !this.#networks.has(port));
-    if (here.length === 0 || folder === '') return null;
+    if (here.length === 0 || directory === '') return null;
     const isRoot = process.getuid?.() === 0;
-    const { gid = 0 } = (isRoot && (await stat(folder).catch(() => undefined))) || {};
+    const { gid = 0 } = (isRoot && (await stat(directory).catch(() => undefined))) || {};
     if (isRoot && gid === 0) return null;
     for (const port of here) {
       const sockets = await socketsAt([port]);
       const isTaken = isRoot
         ? sockets.some(({ uid }) => uid !== gid)
-        : await this.#areOfOthers(port, sockets, folder);
+        : await this.#areOfOthers(port, sockets, directory);
       if (isTaken) return `port ${port} was taken by somebody else`;
     }
     return null;
   }
 
   /** Where all have the same account, it is found out which attempt has the sockets: once for each. */
-  async #areOfOthers(port: number, sockets: readonly Socket[], folder: string): Promise<boolean> {
+  async #areOfOthers(
+    port: number,
+    sockets: readonly Socket[],
+    directory: string,
+  ): Promise<boolean> {
     if (sockets.some(({ uid }) => uid !== process.getuid?.())) return true;
     const inodes = sockets.map(({ inode }) => inode);
-    const found = `${folder} ${inodes.join()}`;
+    const found = `${directory} ${inodes.join()}`;
     if (sockets.length === 0 || this.#known.get(port) === found) return false;
-    const names = new Set(await readdir(dirname(folder)).catch(() => []));
+    const names = new Set(await readdir(dirname(directory)).catch(() => []));
     const holders = await attemptsOf(await processesWith((inode) => inodes.includes(inode)), names);
-    if ([...holders.keys()].some((name) => name !== basename(folder))) return true;
+    if ([...holders.keys()].some((name) => name !== basename(directory))) return true;
     this.#known.set(port, found);
     const [oldest = port] = this.#known.keys();
     if (this.#known.size > recentMax) this.#known.delete(oldest);

@@ -29,11 +29,11 @@ interface Inside {
  * gateway read anew for each connection: either goes on without the other.
  */
 export class OwnNetworks implements LinkedNetworks {
-  readonly #folder: string;
+  readonly #directory: string;
 
   /** @param home of Muster */
   constructor(home: string) {
-    this.#folder = join(home, 'ports');
+    this.#directory = join(home, 'ports');
   }
 
   /** Leads the number there, as long as the process lives. */
@@ -50,13 +50,13 @@ export class OwnNetworks implements LinkedNetworks {
   clean(): void {
     for (const name of this.#names()) {
       const isThere = linksName.test(name) ? this.#linked(name) : this.has(Number(name));
-      if (!isThere) rmSync(join(this.#folder, name), { force: true });
+      if (!isThere) rmSync(join(this.#directory, name), { force: true });
     }
   }
 
   #names(): readonly string[] {
     try {
-      return readdirSync(this.#folder);
+      return readdirSync(this.#directory);
     } catch {
       // There never was one.
       return [];
@@ -91,8 +91,8 @@ export class OwnNetworks implements LinkedNetworks {
   }
 
   watch(changed: () => void): void {
-    mkdirSync(this.#folder, { recursive: true, mode: 0o700 });
-    watch(this.#folder, changed).on('error', () => undefined);
+    mkdirSync(this.#directory, { recursive: true, mode: 0o700 });
+    watch(this.#directory, changed).on('error', () => undefined);
   }
 
   #linked(name: string) {
@@ -108,8 +108,8 @@ export class OwnNetworks implements LinkedNetworks {
   }
 
   #write(name: string, text: string): void {
-    mkdirSync(this.#folder, { recursive: true, mode: 0o700 });
-    const link = join(this.#folder, name);
+    mkdirSync(this.#directory, { recursive: true, mode: 0o700 });
+    const link = join(this.#directory, name);
     rmSync(link, { force: true });
     symlinkSync(text, link);
   }
@@ -117,7 +117,7 @@ export class OwnNetworks implements LinkedNetworks {
   /** '': there is none. */
   #read(name: string): string {
     try {
-      return readlinkSync(join(this.#folder, name));
+      return readlinkSync(join(this.#directory, name));
     } catch {
       return '';
     }

@@ -19,11 +19,11 @@ export async function processesWith(isMeant: IsMeant): Promise<readonly number[]
   const found: number[] = [];
   let reads = 0;
   for (const pid of await listPids()) {
-    const folder = `/proc/${pid}/fd`;
-    for (const name of await readdir(folder).catch(() => [])) {
+    const directory = `/proc/${pid}/fd`;
+    for (const name of await readdir(directory).catch(() => [])) {
       reads += 1;
       if (reads % readsPerTurn === 0) await nextTurn();
-      const inode = socketAt(`${folder}/${name}`);
+      const inode = socketAt(`${directory}/${name}`);
       if (inode === undefined || !isMeant(inode)) continue;
       found.push(pid);
       break;

@@ -23,11 +23,11 @@ import type { AttemptKey, Driver, DriverExit } from '../ports.ts';
 import { type Attempt, type FoundEnd, supervisorPid } from './attempt.ts';
 import type { ExecHost } from './host.ts';
 import type { OutputPipes } from './output-pipes.ts';
-import { closeFolder } from './prepare-directory.ts';
+import { closeDirectory } from './prepare-directory.ts';
 import type { RunnerPool } from './runner-pool.ts';
 import { removeSecrets } from './secret-files.ts';
 import { exitReport, settleAttempt } from './settle-attempt.ts';
-import { isCache, type VolumeFolders } from './volumes.ts';
+import { isCache, type VolumeDirectories } from './volumes.ts';
 
 const run = promisify(execFile);
 
@@ -154,13 +154,13 @@ export async function ownerOf(
 /** What a shell says of a command that was ended by a signal is more than this. */
 const ownStatusMax = 128;
 
-export interface AttemptEndingParts {
+export interface AttemptEndingDeps {
   readonly host: ExecHost;
   readonly clock: Clock;
   readonly log: Log;
   readonly pool: RunnerPool;
   readonly outputs: OutputPipes | undefined;
-  readonly volumes: VolumeFolders;
+  readonly volumes: VolumeDirectories;
   readonly sweep: SharedUidSweep;
   /** Takes what need not be waited for, but by the driver's stop. */
   inBackground(work: Promise<void>): void;
@@ -171,11 +171,11 @@ export interface AttemptEndingParts {
  * of its uid, gives its runner back, removes its control group, and tells how it ended. Never rejects.
  */
 export async function endAttempt(
-  parts: AttemptEndingParts,
+  deps: AttemptEndingDeps,
   attempt: Attempt,
   end: FoundEnd,
 ): Promise<DriverExit> {
-  const { clock, log } = parts;
+  const { clock, log } = deps;
   const { begun, stdin, group } = attempt.facts;
   const problem = (message: string) => (error: unknown) => {
     log.error(message, { attempt: attempt.name, problem: String(error) });
@@ -185,56 +185,56 @@ export async function endAttempt(
   try {
     const unreadBytes = stdin?.unreadBytes() ?? 0;
     await stdin?.close();
-    await clear(parts, attempt, end);
+    await clear(deps, attempt, end);
     const { pipes } = attempt.facts.record;
     // Only now has everybody who could print something gone.
-    if (pipes !== undefined) await parts.outputs?.finish(pipes);
-    const metered = readMeter(parts, attempt);
+    if (pipes !== undefined) await deps.outputs?.finish(pipes);
+    const metered = readMeter(deps, attempt);
     return await settleAttempt(attempt, end.report, endedAt, metered, unreadBytes);
   } catch (error) {
     problem('an attempt could not be cleared up')(error);
     return unsettled(attempt, { ...end, endedAt });
   } finally {
     const { slot, runner } = attempt.facts;
-    parts.host.cpuPins.release(attempt.name);
-    await parts.volumes
+    deps.host.cpuPins.release(attempt.name);
+    await deps.volumes
       .close(Object.values(attempt.facts.record.volumes ?? {}), attempt.name)
       .catch(problem('volumes could not be closed'));
     if (Object.values(attempt.facts.record.volumes ?? {}).some(isCache)) {
       const notTidied = problem('caches could not be tidied up');
-      parts.inBackground(parts.volumes.tidyCaches(clock.wallNow()).catch(notTidied));
+      deps.inBackground(deps.volumes.tidyCaches(clock.wallNow()).catch(notTidied));
     }
     await removeSecrets(attempt.facts.record.secretsFolder).catch(
       problem('secrets could not be removed'),
     );
-    const givenBack = slot === undefined ? undefined : parts.pool.giveBack(slot, runner);
+    const givenBack = slot === undefined ? undefined : deps.pool.giveBack(slot, runner);
     if (group) {
       const notRemoved = problem('a control group could not be removed');
-      parts.inBackground(group.remove().catch(notRemoved));
+      deps.inBackground(group.remove().catch(notRemoved));
     }
     await givenBack;
   }
 }
 
-async function clear(parts: AttemptEndingParts, attempt: Attempt, { report }: FoundEnd) {
-  const { uid, slot, folder, record, group } = attempt.facts;
+async function clear(deps: AttemptEndingDeps, attempt: Attempt, { report }: FoundEnd) {
+  const { uid, slot, directory, record, group } = attempt.facts;
   // Without a report of its runner, or with one that its guard left.
   const isOrphaned = report?.childrenCpuMs === undefined;
   if (uid !== undefined && slot !== undefined) {
     try {
-      if (isOrphaned || (await mayBeFeigned(attempt))) await parts.pool.clean(slot);
+      if (isOrphaned || (await mayBeFeigned(attempt))) await deps.pool.clean(slot);
     } finally {
-      await closeFolder(folder);
+      await closeDirectory(directory);
     }
     return;
   }
   // An earlier daemon has cleared up; or it was a sandbox, which has taken everything with it. One that was
   // ended may have been about to begin: what it had started then waits for it for ever.
   const isWhole = record.isolationLevel >= 2 && (report?.status ?? 0) <= ownStatusMax;
-  const isClear = parts.host.uidBase !== undefined || isWhole;
+  const isClear = deps.host.uidBase !== undefined || isWhole;
   if (isClear && !isOrphaned) return;
   await group?.kill();
-  await parts.sweep.sweep(attempt);
+  await deps.sweep.sweep(attempt);
 }
 
 /**
@@ -258,7 +258,7 @@ function hasChildren(pid: number): boolean {
 }
 
 /** What the attempt alone has used, where its uid is metered. */
-function readMeter({ host }: AttemptEndingParts, attempt: Attempt): UidMeter | undefined {
+function readMeter({ host }: AttemptEndingDeps, attempt: Attempt): UidMeter | undefined {
   const { uid, record, runner } = attempt.facts;
   const before = record.meteredBefore;
   const total =

@@ -21,7 +21,7 @@ const oldSampleEvery = 5;
 /** How often adopted attempts are looked at, of whose end no pipe tells. */
 const adoptedLookMs = 250;
 
-interface AttemptWatchParts {
+interface AttemptWatchDeps {
   readonly clock: Clock;
   readonly bootId: string;
   readonly attempts: ReadonlyMap<string, Attempt>;
@@ -37,20 +37,20 @@ interface AttemptWatchParts {
 
 /** Looks at running attempts from time to time; has no timer while there are none. */
 export class AttemptWatch {
-  readonly #parts: AttemptWatchParts;
+  readonly #deps: AttemptWatchDeps;
   #cancelLook: (() => void) | null = null;
   #cancelAdopted: (() => void) | null = null;
   #isStopped = false;
   #looks = 0;
 
-  constructor(parts: AttemptWatchParts) {
-    this.#parts = parts;
+  constructor(deps: AttemptWatchDeps) {
+    this.#deps = deps;
   }
 
   /** To be called when an attempt was launched. */
   wake(): void {
-    if (this.#isStopped || this.#cancelLook || this.#parts.attempts.size === 0) return;
-    this.#cancelLook = this.#parts.clock.after(lookMs, () => void this.#look());
+    if (this.#isStopped || this.#cancelLook || this.#deps.attempts.size === 0) return;
+    this.#cancelLook = this.#deps.clock.after(lookMs, () => void this.#look());
   }
 
   /** To be called when an attempt was adopted. */
@@ -58,7 +58,7 @@ export class AttemptWatch {
     this.wake();
     if (this.#isStopped || this.#cancelAdopted) return;
     const look = () => void this.#lookAfterAdopted();
-    this.#cancelAdopted = this.#parts.clock.after(adoptedLookMs, look);
+    this.#cancelAdopted = this.#deps.clock.after(adoptedLookMs, look);
   }
 
   stop(): void {
@@ -69,26 +69,26 @@ export class AttemptWatch {
 
   /** Never rejects. */
   async #look(): Promise<void> {
-    const { clock, attempts } = this.#parts;
+    const { clock, attempts } = this.#deps;
     this.#looks += 1;
-    this.#parts.wakeHelpers();
+    this.#deps.wakeHelpers();
     const now = clock.now();
     const grown = [...attempts.values()].filter(({ startedMs }) => now - startedMs >= lookMs);
-    const failed = (error: unknown) => this.#parts.failed(error);
-    void this.#parts.disk.look(grown).catch(failed);
+    const failed = (error: unknown) => this.#deps.failed(error);
+    void this.#deps.disk.look(grown).catch(failed);
     try {
       const isSampled = this.#looks % oldSampleEvery === 0;
       const sampled = grown.filter(({ startedMs }) => isSampled || now - startedMs < youngMs);
       if (sampled.length > 0) {
         const table = await readProcessTable();
         for (const attempt of sampled) {
-          const supervisor = supervisorPid(attempt, this.#parts.bootId);
+          const supervisor = supervisorPid(attempt, this.#deps.bootId);
           if (supervisor !== undefined) sampleProcesses(attempt, supervisor, table);
         }
       }
       for (const attempt of grown) {
-        const sizeBytes = await outputSizeBytes(attempt.facts.folder);
-        if (sizeBytes > attempt.facts.record.outputBytes) await this.#parts.outputExceeded(attempt);
+        const sizeBytes = await outputSizeBytes(attempt.facts.directory);
+        if (sizeBytes > attempt.facts.record.outputBytes) await this.#deps.outputExceeded(attempt);
       }
     } catch (error) {
       failed(error);
@@ -99,11 +99,11 @@ export class AttemptWatch {
 
   /** Never rejects. */
   async #lookAfterAdopted(): Promise<void> {
-    const adopted = [...this.#parts.attempts.values()].filter(({ facts }) => !facts.runner);
+    const adopted = [...this.#deps.attempts.values()].filter(({ facts }) => !facts.runner);
     try {
-      await Promise.all(adopted.map((attempt) => this.#parts.lookAfterAdopted(attempt)));
+      await Promise.all(adopted.map((attempt) => this.#deps.lookAfterAdopted(attempt)));
     } catch (error) {
-      this.#parts.failed(error);
+      this.#deps.failed(error);
     }
     this.#cancelAdopted = null;
     if (adopted.length > 0) this.wakeForAdopted();
@@ -111,10 +111,10 @@ export class AttemptWatch {
 }
 
 /** Bytes of the larger of stdout and stderr. */
-async function outputSizeBytes(folder: string): Promise<number> {
+async function outputSizeBytes(directory: string): Promise<number> {
   const sizes = await Promise.all(
     ['stdout', 'stderr'].map(async (stream) => {
-      const found = await stat(join(folder, stream)).catch(() => undefined);
+      const found = await stat(join(directory, stream)).catch(() => undefined);
       return found?.isFile() ? found.size : 0;
     }),
   );

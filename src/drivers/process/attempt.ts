@@ -14,14 +14,14 @@ import {
   type RunnerClaim,
   type RunnerReport,
   readRunnerFile,
-  runnerFolder,
+  runnerDirectory,
 } from './runner.ts';
 import { type StdinStream, stdinCompleteFile } from './stdin-stream.ts';
 
 /** What is known of an attempt from its launch or adoption on. */
 export interface AttemptFacts {
   readonly key: AttemptKey;
-  readonly folder: string;
+  readonly directory: string;
   /** Who hears of it. */
   readonly events: DriverEvents;
   readonly record: LaunchRecord;
@@ -116,17 +116,20 @@ export interface FoundAttempt {
   /** Was its stdin handed over completely, or is there none? */
   readonly hasAllStdin: boolean;
   /** Group of its folder: with own uids, the attempt's uid; 0 once it was settled. */
-  readonly folderGid: number;
+  readonly directoryGid: number;
 }
 
 /**
  * Finds out whether a runner has taken up the attempt. If none has, none ever will: the claim is a
  * file that can be created only once, and then this function has created it. Resolves to undefined.
  */
-export async function findAttempt(folder: string, clock: Clock): Promise<FoundAttempt | undefined> {
-  const claimFile = join(folder, runnerFolder, 'claim');
+export async function findAttempt(
+  directory: string,
+  clock: Clock,
+): Promise<FoundAttempt | undefined> {
+  const claimFile = join(directory, runnerDirectory, 'claim');
   for (let tries = 0; tries < claimTries; tries++) {
-    const found = await readRunnerFile(folder, 'claim');
+    const found = await readRunnerFile(directory, 'claim');
     if (!found) {
       // A runner that was faster is seen with the next look. What is not, is no claim of a runner.
       if ((await revoke(claimFile)) || tries > 0) return undefined;
@@ -134,11 +137,11 @@ export async function findAttempt(folder: string, clock: Clock): Promise<FoundAt
     }
     if (found.text === revoked) return undefined;
     const claim = parseRunnerClaim(found.text);
-    const record = await readLaunchRecord(folder);
+    const record = await readLaunchRecord(directory);
     if (claim && record) {
-      const hasAllStdin = !record.stdin || existsSync(join(folder, stdinCompleteFile));
-      const { gid: folderGid } = await stat(folder);
-      return { record, claim, claimedAt: found.changedAt, hasAllStdin, folderGid };
+      const hasAllStdin = !record.stdin || existsSync(join(directory, stdinCompleteFile));
+      const { gid: directoryGid } = await stat(directory);
+      return { record, claim, claimedAt: found.changedAt, hasAllStdin, directoryGid };
     }
     // Written long ago, it will not be completed: a start must not wait for each of a thousand of them.
     if (clock.wallNow() - found.changedAt > claimTries * claimRetryMs) return undefined;
@@ -148,16 +151,16 @@ export async function findAttempt(folder: string, clock: Clock): Promise<FoundAt
   return undefined;
 }
 
-export async function readLaunchRecord(folder: string): Promise<LaunchRecord | undefined> {
-  return parseLaunchRecord(await readFile(join(folder, 'start'), 'utf8').catch(() => ''));
+export async function readLaunchRecord(directory: string): Promise<LaunchRecord | undefined> {
+  return parseLaunchRecord(await readFile(join(directory, 'start'), 'utf8').catch(() => ''));
 }
 
 /** May the attempt in this folder be launched? True also when an earlier launch was revoked. */
-export async function isUnclaimed(folder: string): Promise<boolean> {
-  const claimFile = join(folder, runnerFolder, 'claim');
+export async function isUnclaimed(directory: string): Promise<boolean> {
+  const claimFile = join(directory, runnerDirectory, 'claim');
   // No disk is asked: the folder was made a moment ago.
   if (!existsSync(claimFile)) return true;
-  const found = await readRunnerFile(folder, 'claim');
+  const found = await readRunnerFile(directory, 'claim');
   if (found?.text !== revoked) return false;
   await unlink(claimFile);
   return true;
@@ -182,10 +185,10 @@ export interface FoundEnd {
 }
 
 /** The end of an attempt whose runner is gone. */
-export async function findEnd(folder: string, now: number): Promise<FoundEnd> {
-  const reported = await findReport(folder);
+export async function findEnd(directory: string, now: number): Promise<FoundEnd> {
+  const reported = await findReport(directory);
   if (reported) return reported;
-  const expired = await readRunnerFile(folder, 'expired');
+  const expired = await readRunnerFile(directory, 'expired');
   if (!expired) return { report: undefined, endedAt: now };
   // The guard has killed everything on the uid, the runner included.
   const killed = {
@@ -199,8 +202,8 @@ export async function findEnd(folder: string, now: number): Promise<FoundEnd> {
 }
 
 /** What the runner reported; undefined before. */
-export async function findReport(folder: string): Promise<FoundEnd | undefined> {
-  const status = await readRunnerFile(folder, 'status');
+export async function findReport(directory: string): Promise<FoundEnd | undefined> {
+  const status = await readRunnerFile(directory, 'status');
   const report = status && parseRunnerReport(status.text);
   return report && { report, endedAt: status.changedAt };
 }

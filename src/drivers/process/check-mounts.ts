@@ -18,7 +18,7 @@ export async function checkMounts(launch: Launch): Promise<void> {
   const fault = checkMountPoints({ volumes, mounts, caches, hasImage: launch.image !== undefined });
   if (fault) throw invalidMountPoint(fault.details);
   for (const path of [...volumes, ...mounts, ...caches].map(resolveVarTmp)) {
-    if (/^\/(?:work|tmp)\//.test(path)) await checkDirectories(launch.folder, path);
+    if (/^\/(?:work|tmp)\//.test(path)) await checkDirectories(launch.directory, path);
   }
 }
 

@@ -92,10 +92,10 @@ function tell(message: FromCopier): void {
 
 /** Never rejects. */
 async function serve(request: OutputRequest): Promise<void> {
-  const { pipes, folder, runnerPid } = request;
+  const { pipes, directory, runnerPid } = request;
   try {
     await provide(request);
-    const files = [join(folder, 'stdout'), join(folder, 'stderr')];
+    const files = [join(directory, 'stdout'), join(directory, 'stderr')];
     const [out = 0, err = 0, stdout = 0, stderr = 0] = openAll([
       ...endsOf(pipes).map((path) => ({ path, flags: readFlags })),
       ...files.map((path) => ({ path, flags: appendFlags })),
@@ -105,7 +105,7 @@ async function serve(request: OutputRequest): Promise<void> {
     tell({ kind: 'ready', pipes });
     const areWhole = await Promise.all(streams.map(copy));
     // An empty file finds a place on a full disk, too.
-    if (areWhole.includes(false)) await writeFile(join(folder, unwrittenFile), '');
+    if (areWhole.includes(false)) await writeFile(join(directory, unwrittenFile), '');
     release(pipes);
     tell({ kind: 'finished', pipes });
   } catch (error) {

@@ -16,10 +16,10 @@ const record = {
   grouped: true,
 };
 
-function attemptIn(folder: string): Attempt {
+function attemptIn(directory: string): Attempt {
   return new Attempt({
     key: { taskId: 'a', attempt: 1 },
-    folder,
+    directory,
     events: { started() {}, exited() {} },
     record,
     slot: undefined,
@@ -36,14 +36,14 @@ function attemptIn(folder: string): Attempt {
 }
 
 test('a look that had to wait for the machine keeps no other from coming soon', async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), 'muster-disk-'));
-  t.after(() => rmSync(folder, { recursive: true }));
+  const directory = mkdtempSync(join(tmpdir(), 'muster-disk-'));
+  t.after(() => rmSync(directory, { recursive: true }));
   let nowMs = 0;
   const told: string[] = [];
   const clock = { now: () => nowMs, wallNow: () => 0, after: () => () => {} };
   const exceeded = (_attempt: Attempt, reason: string) => void told.push(reason);
   const use = new DiskUse({ clock, du: 'du', exceeded });
-  const attempts = [attemptIn(folder)];
+  const attempts = [attemptIn(directory)];
   const look = use.look(attempts);
   nowMs += 10_000;
   await look;
@@ -51,7 +51,7 @@ test('a look that had to wait for the machine keeps no other from coming soon', 
   // What is free of the disk has to change, and others may give some back just now.
   await until('it is noticed that it takes too much', async () => {
     nowMs = 20_000;
-    appendFileSync(join(folder, 'large'), Buffer.alloc(5 << 20, 1), { flush: true });
+    appendFileSync(join(directory, 'large'), Buffer.alloc(5 << 20, 1), { flush: true });
     await use.look(attempts);
     return told.length > 0;
   });

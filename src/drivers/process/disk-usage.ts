@@ -15,14 +15,14 @@ const changeFilesMin = 5000;
 const lookMsMax = 30_000;
 
 /** What an attempt may take of the disk when its task does not say: half of what is free. */
-export function diskBytesDefault(folder: string): number | undefined {
-  const { blocks, bavail, frsize } = statfsSync(folder);
+export function diskBytesDefault(directory: string): number | undefined {
+  const { blocks, bavail, frsize } = statfsSync(directory);
   // Some file systems have no size.
   if (blocks === 0) return undefined;
   return Math.max(limits.diskFreeBytesMin, Math.floor((bavail * frsize) / 2));
 }
 
-export interface DiskUseParts {
+export interface DiskUseDeps {
   readonly clock: Clock;
   /** Path of the program; undefined: this machine has none, and nothing is measured. */
   readonly du: string | undefined;
@@ -32,23 +32,23 @@ export interface DiskUseParts {
 
 /** Measures from time to time what running attempts take of the disk, their output included. */
 export class DiskUse {
-  readonly #parts: DiskUseParts;
+  readonly #deps: DiskUseDeps;
   #freeBytes = Number.NaN;
   #freeFiles = Number.NaN;
   #dueMs = Number.NEGATIVE_INFINITY;
   #slow: ReadonlySet<Attempt> = new Set();
 
-  constructor(parts: DiskUseParts) {
-    this.#parts = parts;
+  constructor(deps: DiskUseDeps) {
+    this.#deps = deps;
   }
 
   /** To be called often; does nothing while it need not. */
   async look(attempts: readonly Attempt[]): Promise<void> {
-    const { clock, du, exceeded } = this.#parts;
+    const { clock, du, exceeded } = this.#deps;
     const [first] = attempts;
     const startedMs = clock.now();
     if (du === undefined || !first || startedMs < this.#dueMs) return;
-    const { bavail, frsize, ffree } = statfsSync(first.facts.folder);
+    const { bavail, frsize, ffree } = statfsSync(first.facts.directory);
     const haveFilesChanged = !(Math.abs(ffree - this.#freeFiles) < changeFilesMin);
     if (Math.abs(bavail * frsize - this.#freeBytes) < changeBytesMin && !haveFilesChanged) return;
     this.#freeBytes = bavail * frsize;
@@ -57,24 +57,24 @@ export class DiskUse {
     const order = attempts.toSorted(
       (a, b) => Number(this.#slow.has(a)) - Number(this.#slow.has(b)),
     );
-    const folders = order.map(({ facts }) => facts.folder);
-    const { amounts: used, cpuMs } = await usedBy(folders, [du, '-skx']);
+    const directories = order.map(({ facts }) => facts.directory);
+    const { amounts: used, cpuMs } = await usedBy(directories, [du, '-skx']);
     const { amounts: files, cpuMs: filesCpuMs } = haveFilesChanged
-      ? await usedBy(folders, [du, '-sx', '--inodes'])
+      ? await usedBy(directories, [du, '-sx', '--inodes'])
       : nothingUsed;
-    this.#slow = new Set(order.filter(({ facts }) => !used.has(facts.folder)));
+    this.#slow = new Set(order.filter(({ facts }) => !used.has(facts.directory)));
     const nowMs = clock.now();
     // While others work, a look waits for most of its time.
     this.#dueMs = nowMs + Math.max((cpuMs + filesCpuMs) / cpuShareMax, nowMs - startedMs);
     const isFull = bavail * frsize < limits.cachesFreeBytesMin;
     for (const attempt of order) {
-      const { folder, record } = attempt.facts;
+      const { directory, record } = attempt.facts;
       if (isFull && Object.values(record.volumes ?? {}).some(isCache)) {
         exceeded(attempt, 'the disk is full, and it fills a cache');
       }
       const { diskBytes = Infinity } = record;
-      const count = files.get(folder) ?? 0;
-      if ((used.get(folder) ?? 0) * 1024 > diskBytes) {
+      const count = files.get(directory) ?? 0;
+      if ((used.get(directory) ?? 0) * 1024 > diskBytes) {
         exceeded(attempt, `disk limit of ${diskBytes} bytes exceeded`);
       } else if (count > Math.max(limits.diskFilesMin, ffree)) {
         exceeded(attempt, `it made ${count} files, and the disk has room for ${ffree} more`);
@@ -92,14 +92,14 @@ interface Used {
 const nothingUsed: Used = { amounts: new Map(), cpuMs: 0 };
 
 /** What `du` says of each folder, and what that took; nothing where no process can be started now. */
-async function usedBy(folders: readonly string[], du: readonly string[]): Promise<Used> {
+async function usedBy(directories: readonly string[], du: readonly string[]): Promise<Used> {
   const options = { stdout: 'pipe', stderr: 'ignore', timeout: lookMsMax } as const;
   try {
-    const look = Bun.spawn([...du, '--', ...folders], options);
+    const look = Bun.spawn([...du, '--', ...directories], options);
     const lines = (await text(look.stdout)).split('\n').map((line) => line.split('\t'));
     // Its status tells of files that went meanwhile, which there always are.
     await look.exited;
-    const amounts = new Map(lines.map(([amount, folder = '']) => [folder, Number(amount)]));
+    const amounts = new Map(lines.map(([amount, directory = '']) => [directory, Number(amount)]));
     return { amounts, cpuMs: Number(look.resourceUsage()?.cpuTime.total ?? 0) / 1000 };
   } catch {
     return nothingUsed;

@@ -11,7 +11,7 @@ import {
 import type { TerminalCommand } from '../pty/ports.ts';
 import { type Attempt, supervisorPid } from './attempt.ts';
 import { type ExecHost, enterFilterFile } from './host.ts';
-import { folderName } from './launch-attempt.ts';
+import { directoryName } from './launch-attempt.ts';
 import { commandBeside, type Rlimits, renderUlimits, shellVariable } from './launch-script.ts';
 import { attemptOomScore, shellQuote } from './runner.ts';
 
@@ -54,14 +54,14 @@ export async function enterAttempt(
     'exec "$@"',
   ].join('\n');
   const sh = programOf(host, 'sh');
-  const work = join(host.visibleFolder, folderName(host, attempt.facts.folder), 'work');
+  const work = join(host.visibleDirectory, directoryName(host, attempt.facts.directory), 'work');
   const isWhole = command.length === 0 && attempt.facts.record.terminal === true;
   const env = await environmentOf(pid);
   const inside = renderInside({
     // Also of a command that has written over its own, so that what is started here ends with the attempt.
     env: [...env, [attemptVariable, attempt.name]],
     // An image may begin elsewhere.
-    folder: isSandboxed ? (new Map(env).get('PWD') ?? '/work') : work,
+    directory: isSandboxed ? (new Map(env).get('PWD') ?? '/work') : work,
     command: isWhole ? await commandBeside(pid) : command,
     isSandboxed,
   });
@@ -70,14 +70,14 @@ export async function enterAttempt(
   return {
     argv: [sh, '-c', outside, 'sh', ...way, '/bin/sh', '-c', 'eval "$(cat <&3)"'],
     env: { PATH: programPath },
-    folder: '/',
+    directory: '/',
     ...(isSandboxed && { within: { pid, uid: attempt.facts.uid ?? process.getuid?.() ?? 0 } }),
     ...(isWhole && { isWhole }),
     descriptors: isSandboxed
       ? [
           text,
           { kind: 'parent-user-namespace', pid },
-          { kind: 'file', path: join(host.attemptsFolder, enterFilterFile) },
+          { kind: 'file', path: join(host.attemptsDirectory, enterFilterFile) },
         ]
       : [text],
   };
@@ -259,15 +259,15 @@ async function rlimitsOf(pid: number): Promise<Rlimits> {
 /** What a shell inside is told: to let go of what led it there, and to become the command. */
 function renderInside(settings: {
   readonly env: readonly (readonly [string, string])[];
-  readonly folder: string;
+  readonly directory: string;
   readonly command: readonly string[];
   readonly isSandboxed: boolean;
 }): string {
-  const { env, folder, command, isSandboxed } = settings;
+  const { env, directory, command, isSandboxed } = settings;
   return [
     'exec 3<&-',
     ...(isSandboxed ? ['cd /work'] : []),
-    `cd ${shellQuote(folder)}`,
+    `cd ${shellQuote(directory)}`,
     ...env.map(([name, value]) => `export ${name}=${shellQuote(value)}`),
     'export TERM=xterm-256color',
     ...commandLines(command.map(shellQuote).join(' '), isSandboxed),

@@ -33,7 +33,7 @@ import {
   supervisorPid,
 } from './attempt.ts';
 import {
-  type AttemptEndingParts,
+  type AttemptEndingDeps,
   type AttemptSignal,
   endAttempt,
   letSave,
@@ -50,20 +50,20 @@ import { enterAttempt } from './enter-attempt.ts';
 import { type ExecHost, openSlots, prepareHost, uidsPerDaemon } from './host.ts';
 import {
   checkLaunch,
-  folderName,
+  directoryName,
   networkOf,
   type PreparedAttempt,
   prepareAttempt,
 } from './launch-attempt.ts';
 import { findLeavers, LeftoverWatch, removeLeftovers } from './orphans.ts';
 import { OutputPipes } from './output-pipes.ts';
-import { closeFolder } from './prepare-directory.ts';
+import { closeDirectory } from './prepare-directory.ts';
 import { leaseEnd, type Runner, startRunner, writeLease } from './runner.ts';
 import { RunnerPool } from './runner-pool.ts';
 import { removeForgottenSecrets, removeSecrets } from './secret-files.ts';
 import { selfTest } from './self-test.ts';
 import { outputReason } from './settle-attempt.ts';
-import { VolumeFolders } from './volumes.ts';
+import { VolumeDirectories } from './volumes.ts';
 
 /** How long an attempt waits for the services that it is to reach. */
 const linkMsMax = 5000;
@@ -74,9 +74,9 @@ export interface ExecDriverOptions {
    * Folder of all attempts: every `Launch.folder` lies below it. The driver makes it if needed, lets
    * other users go through it (0711) and keeps its own files in `.exec` in it.
    */
-  readonly attemptsFolder: string;
+  readonly attemptsDirectory: string;
   /** Shared with who else shows them to programs; default: its own. */
-  readonly volumes?: VolumeFolders;
+  readonly volumes?: VolumeDirectories;
   readonly clock: Clock;
   readonly log: Log;
   /** The highest isolation level the owner allows; default 2. */
@@ -87,11 +87,11 @@ export interface ExecDriverOptions {
    */
   readonly uidBase?: number;
   /** Folders that a sandboxed attempt must not see, wherever they are; e.g. MUSTER_HOME. */
-  readonly hiddenFolders?: readonly string[];
+  readonly hiddenDirectories?: readonly string[];
   /** Knows where attempts listen that have a network of their own; absent: none has. */
   readonly networks?: OwnNetworks;
   /** Where programs are looked for; default: the usual folders of a Linux. */
-  readonly programFolders?: readonly string[];
+  readonly programDirectories?: readonly string[];
 }
 
 /** What it has on this machine once it is started. */
@@ -102,7 +102,7 @@ interface Bench {
   readonly watch: AttemptWatch;
   /** Absent where no pipes can be made. */
   readonly outputs: OutputPipes | undefined;
-  readonly ending: AttemptEndingParts;
+  readonly ending: AttemptEndingDeps;
 }
 
 /**
@@ -124,7 +124,7 @@ export class ExecDriver implements Driver {
   readonly #options: ExecDriverOptions;
   readonly #clock: Clock;
   readonly #log: Log;
-  readonly #volumes: VolumeFolders;
+  readonly #volumes: VolumeDirectories;
   readonly #attempts = new Map<string, Attempt>();
   /** Names of attempts that are being launched or adopted. */
   readonly #coming = new Set<string>();
@@ -140,15 +140,21 @@ export class ExecDriver implements Driver {
     this.#options = options;
     this.#clock = options.clock;
     this.#log = options.log;
-    this.#volumes = options.volumes ?? new VolumeFolders(resolve(options.attemptsFolder));
+    this.#volumes = options.volumes ?? new VolumeDirectories(resolve(options.attemptsDirectory));
   }
 
   async start(events: DriverEvents): Promise<DriverCapabilities> {
-    const { uidBase, programFolders, clock, hiddenFolders = [], networks } = this.#options;
-    const attemptsFolder = resolve(this.#options.attemptsFolder);
+    const { uidBase, programDirectories, clock, hiddenDirectories = [], networks } = this.#options;
+    const attemptsDirectory = resolve(this.#options.attemptsDirectory);
     let host: ExecHost;
     try {
-      host = await prepareHost({ attemptsFolder, uidBase, hiddenFolders, programFolders, clock });
+      host = await prepareHost({
+        attemptsDirectory,
+        uidBase,
+        hiddenDirectories,
+        programDirectories,
+        clock,
+      });
     } catch (error) {
       return this.#incapable(toMusterError(error));
     }
@@ -367,7 +373,7 @@ export class ExecDriver implements Driver {
     return new Attempt({
       ...prepared,
       key: launch.key,
-      folder: launch.folder,
+      directory: launch.directory,
       events,
       slot: runner.slot,
       uid: this.#uidOf(runner.slot),
@@ -381,9 +387,9 @@ export class ExecDriver implements Driver {
   }
 
   #execute(attempt: Attempt, runner: Runner): void {
-    const { key, folder, record, events, begun } = attempt.facts;
+    const { key, directory, record, events, begun } = attempt.facts;
     const flags = record.leased ? 'l' : '-';
-    runner.execute(folderName(this.#here.host, folder), flags, attempt.name, {
+    runner.execute(directoryName(this.#here.host, directory), flags, attempt.name, {
       started: (mainPid) => {
         attempt.mainPid = mainPid;
         attempt.begin(this.#clock);
@@ -402,15 +408,15 @@ export class ExecDriver implements Driver {
     });
   }
 
-  async adopt(key: AttemptKey, folder: string): Promise<'running' | 'unknown'> {
+  async adopt(key: AttemptKey, directory: string): Promise<'running' | 'unknown'> {
     const name = attemptName(key);
     return this.#exclusively(name, async () => {
-      const found = await findAttempt(folder, this.#clock);
+      const found = await findAttempt(directory, this.#clock);
       if (!found) {
-        await this.#clearUnknown(folder);
+        await this.#clearUnknown(directory);
         return 'unknown';
       }
-      const attempt = await this.#adoptFound(key, folder, found);
+      const attempt = await this.#adoptFound(key, directory, found);
       this.#attempts.set(name, attempt);
       this.#here.watch.wakeForAdopted();
       // The caller learns first that it was found.
@@ -420,17 +426,17 @@ export class ExecDriver implements Driver {
   }
 
   /** A command without a sandbox could have removed its runner's claim: then it ends here. */
-  async #clearUnknown(folder: string): Promise<void> {
-    await removeSecrets((await readLaunchRecord(folder))?.secretsFolder);
-    const slot = await this.#slotOfFolder(folder);
+  async #clearUnknown(directory: string): Promise<void> {
+    await removeSecrets((await readLaunchRecord(directory))?.secretsFolder);
+    const slot = await this.#slotOfDirectory(directory);
     if (slot === undefined) return;
     await this.#here.pool.clean(slot);
-    await closeFolder(folder);
+    await closeDirectory(directory);
   }
 
-  async #adoptFound(key: AttemptKey, folder: string, found: FoundAttempt): Promise<Attempt> {
+  async #adoptFound(key: AttemptKey, directory: string, found: FoundAttempt): Promise<Attempt> {
     const { record, claim } = found;
-    const slot = await this.#slotOfFolder(folder);
+    const slot = await this.#slotOfDirectory(directory);
     if (slot !== undefined) this.#here.pool.reserve(slot);
     const uid = slot === undefined ? undefined : this.#uidOf(slot);
     if (record.cpuIds) this.#here.host.cpuPins.keep(attemptName(key), record.cpuIds);
@@ -439,7 +445,7 @@ export class ExecDriver implements Driver {
     begun.resolve();
     return new Attempt({
       key,
-      folder,
+      directory,
       events: this.#here.events,
       record,
       slot,
@@ -481,7 +487,7 @@ export class ExecDriver implements Driver {
     // In this order: a runner that ends between the two looks has written its report before.
     const isAlive = supervisorPid(attempt, this.#here.host.bootId) !== undefined;
     // What cannot be read is not there: its end is then not known.
-    const reported = await findReport(attempt.facts.folder).catch(() => undefined);
+    const reported = await findReport(attempt.facts.directory).catch(() => undefined);
     if (reported) return this.#end(attempt, reported);
     if (!isAlive) this.#endOfSupervisor(attempt);
   }
@@ -489,7 +495,7 @@ export class ExecDriver implements Driver {
   /** The runner is gone. It may have reported before, or its guard may have ended it. */
   #endOfSupervisor(attempt: Attempt): void {
     const endedAt = attempt.wallNow(this.#clock);
-    void findEnd(attempt.facts.folder, endedAt)
+    void findEnd(attempt.facts.directory, endedAt)
       .catch((): FoundEnd => ({ report: undefined, endedAt }))
       .then((end) => {
         if (!end.report) attempt.interruptedBecause ??= this.#lostBecause(attempt);
@@ -506,8 +512,8 @@ export class ExecDriver implements Driver {
   }
 
   async #boundOutput(attempt: Attempt): Promise<void> {
-    const { folder, record } = attempt.facts;
-    const isBounded = record.losesOldest && (await forgetOldest(folder, record.outputBytes));
+    const { directory, record } = attempt.facts;
+    const isBounded = record.losesOldest && (await forgetOldest(directory, record.outputBytes));
     if (!isBounded) this.#endFor(attempt, outputReason(record.outputBytes));
   }
 
@@ -588,7 +594,7 @@ export class ExecDriver implements Driver {
     const attempt = this.#attempts.get(attemptName(key));
     if (!attempt || attempt.hasEnded || !attempt.facts.record.leased) return;
     const endsAt = leaseEnd(remainingMs);
-    const renewed = attempt.renewing.then(() => writeLease(attempt.facts.folder, endsAt));
+    const renewed = attempt.renewing.then(() => writeLease(attempt.facts.directory, endsAt));
     attempt.renewing = renewed.catch(() => undefined);
     await renewed;
   }
@@ -634,9 +640,9 @@ export class ExecDriver implements Driver {
   }
 
   /** With own uids: the slot whose uid may enter the folder, undefined once it was closed. */
-  async #slotOfFolder(folder: string): Promise<number | undefined> {
+  async #slotOfDirectory(directory: string): Promise<number | undefined> {
     const { uidBase } = this.#here.host;
-    const found = await stat(folder).catch(() => undefined);
+    const found = await stat(directory).catch(() => undefined);
     if (uidBase === undefined || !found) return undefined;
     const slot = found.gid - uidBase;
     return slot >= 0 && slot < uidsPerDaemon ? slot : undefined;

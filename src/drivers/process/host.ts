@@ -31,13 +31,13 @@ import { renderUlimits } from './launch-script.ts';
 import runnerScript from './runner.sh' with { type: 'text' };
 
 /** The driver's own files, in the folder of all attempts so that runners can reach them. */
-export const ownFolderName = '.exec';
+export const ownDirectoryName = '.exec';
 
 /** The seccomp filter for commands that enter a sandbox, relative to the folder of all attempts. */
-export const enterFilterFile = `${ownFolderName}/seccomp-enter`;
+export const enterFilterFile = `${ownDirectoryName}/seccomp-enter`;
 
 /** Root folders for sandboxes. */
-export const imagesFolder = `${ownFolderName}/images`;
+export const imagesDirectory = `${ownDirectoryName}/images`;
 
 /** Where runners see the attempts when a folder above them is closed to other users. */
 const mountPoint = '/run/muster-attempts';
@@ -49,7 +49,7 @@ export interface SandboxHost {
   readonly seccompFile: string;
   /** For who has a network of its own, with a way out: as the runners see it. */
   readonly resolverFile: string;
-  readonly hiddenFolders: readonly string[];
+  readonly hiddenDirectories: readonly string[];
   /** Can runners live in an empty network? Else each sandbox makes one, which takes longer. */
   readonly hasEmptyNetworks: boolean;
   /**
@@ -63,9 +63,9 @@ export interface SandboxHost {
 
 /** This machine as the driver uses it. What works of it is for the self-test to show. */
 export interface ExecHost {
-  readonly attemptsFolder: string;
+  readonly attemptsDirectory: string;
   /** The same folder as the runners see it. */
-  readonly visibleFolder: string;
+  readonly visibleDirectory: string;
   /** Program and arguments that show it there to another program; empty: everybody sees it. */
   readonly showAttempts: readonly string[];
   /** First uid of the attempts, or undefined when they run as the daemon's user. */
@@ -86,17 +86,17 @@ export interface ExecHost {
 
 interface HostSettings {
   /** Absolute. */
-  readonly attemptsFolder: string;
+  readonly attemptsDirectory: string;
   readonly uidBase: number | undefined;
-  readonly hiddenFolders: readonly string[];
+  readonly hiddenDirectories: readonly string[];
   /** Where programs are looked for; undefined: in the usual folders. */
-  readonly programFolders: readonly string[] | undefined;
+  readonly programDirectories: readonly string[] | undefined;
   readonly clock: Clock;
 }
 
 /** The control groups of the daemon with that folder; undefined where it may make none. */
-export function groupsOf(attemptsFolder: string, clock: Clock): Promise<Cgroups | undefined> {
-  return findCgroups(`muster-${folderDigest(attemptsFolder).toString('hex', 0, 6)}`, clock);
+export function groupsOf(attemptsDirectory: string, clock: Clock): Promise<Cgroups | undefined> {
+  return findCgroups(`muster-${directoryDigest(attemptsDirectory).toString('hex', 0, 6)}`, clock);
 }
 
 /**
@@ -105,29 +105,29 @@ export function groupsOf(attemptsFolder: string, clock: Clock): Promise<Cgroups 
  * @throws UNAVAILABLE when attempts cannot run here at all, e.g. without a shell.
  */
 export async function prepareHost(settings: HostSettings): Promise<ExecHost> {
-  const { attemptsFolder } = settings;
+  const { attemptsDirectory } = settings;
   const isRoot = process.getuid?.() === 0;
-  const programs = await findPrograms(settings.programFolders);
+  const programs = await findPrograms(settings.programDirectories);
   const sh = required(programs.sh, 'sh', 'install a POSIX shell');
-  await makeFolder(attemptsFolder);
-  const ownFolder = join(attemptsFolder, ownFolderName);
-  await makeFolder(ownFolder);
-  await replaceFile(join(ownFolder, 'runner.sh'), runnerScript);
+  await makeDirectory(attemptsDirectory);
+  const ownDirectory = join(attemptsDirectory, ownDirectoryName);
+  await makeDirectory(ownDirectory);
+  await replaceFile(join(ownDirectory, 'runner.sh'), runnerScript);
   const common = {
-    attemptsFolder,
-    firstSlot: await nextFirstSlot(join(ownFolder, 'generation')),
+    attemptsDirectory,
+    firstSlot: await nextFirstSlot(join(ownDirectory, 'generation')),
     bootId: await readBootId(),
     programs,
-    images: new ImageStore(join(attemptsFolder, imagesFolder), settings.clock),
+    images: new ImageStore(join(attemptsDirectory, imagesDirectory), settings.clock),
     cpuPins: new CpuPins(programs.taskset === undefined ? [] : usableCpus()),
-    cgroups: await groupsOf(attemptsFolder, settings.clock),
+    cgroups: await groupsOf(attemptsDirectory, settings.clock),
   };
   if (!isRoot) {
-    const { sandbox, notes } = await prepareSandbox(settings, programs, attemptsFolder);
-    const runnerCommand = () => [sh, `${ownFolderName}/runner.sh`, ''] as const;
+    const { sandbox, notes } = await prepareSandbox(settings, programs, attemptsDirectory);
+    const runnerCommand = () => [sh, `${ownDirectoryName}/runner.sh`, ''] as const;
     return {
       ...common,
-      visibleFolder: attemptsFolder,
+      visibleDirectory: attemptsDirectory,
       showAttempts: [],
       uidBase: undefined,
       runnerCommand,
@@ -135,14 +135,14 @@ export async function prepareHost(settings: HostSettings): Promise<ExecHost> {
       notes,
     };
   }
-  const isClosed = await hasClosedParent(await realpath(attemptsFolder));
-  const visibleFolder = isClosed ? mountPoint : attemptsFolder;
-  if (isClosed) await makeFolder(mountPoint);
-  const uidBase = settings.uidBase ?? (await claimUidRange(attemptsFolder));
-  const showAttempts = isClosed ? wayToAttempts({ programs, sh, attemptsFolder }) : [];
+  const isClosed = await hasClosedParent(await realpath(attemptsDirectory));
+  const visibleDirectory = isClosed ? mountPoint : attemptsDirectory;
+  if (isClosed) await makeDirectory(mountPoint);
+  const uidBase = settings.uidBase ?? (await claimUidRange(attemptsDirectory));
+  const showAttempts = isClosed ? wayToAttempts({ programs, sh, attemptsDirectory }) : [];
   const runnerCommand = uidRunnerCommand({ programs, sh, uidBase, showAttempts });
-  const { sandbox, notes } = await prepareSandbox(settings, programs, visibleFolder);
-  return { ...common, visibleFolder, showAttempts, uidBase, runnerCommand, sandbox, notes };
+  const { sandbox, notes } = await prepareSandbox(settings, programs, visibleDirectory);
+  return { ...common, visibleDirectory, showAttempts, uidBase, runnerCommand, sandbox, notes };
 }
 
 function required(program: string | undefined, name: string, suggestion: string): string {
@@ -153,7 +153,7 @@ function required(program: string | undefined, name: string, suggestion: string)
 }
 
 /** Other users may go through it and see nothing, whatever the daemon's umask. */
-async function makeFolder(path: string): Promise<void> {
+async function makeDirectory(path: string): Promise<void> {
   await mkdir(path, { recursive: true });
   await chmod(path, 0o711);
 }
@@ -166,21 +166,21 @@ async function replaceFile(path: string, content: string | Uint8Array): Promise<
 }
 
 /** Is there a folder on the way to this one that other users may not enter? */
-async function hasClosedParent(folder: string): Promise<boolean> {
-  for (let path = dirname(folder); ; path = dirname(path)) {
+async function hasClosedParent(directory: string): Promise<boolean> {
+  for (let path = dirname(directory); ; path = dirname(path)) {
     const { mode } = await lstat(path);
     if ((mode & 0o001) === 0) return true;
     if (path === dirname(path)) return false;
   }
 }
 
-type RunnerSettings = Pick<ExecHost, 'programs' | 'attemptsFolder'> & { readonly sh: string };
+type RunnerSettings = Pick<ExecHost, 'programs' | 'attemptsDirectory'> & { readonly sh: string };
 
 /** A mount namespace in which other users see the attempts, too. */
-function wayToAttempts({ programs, sh, attemptsFolder }: RunnerSettings): readonly string[] {
+function wayToAttempts({ programs, sh, attemptsDirectory }: RunnerSettings): readonly string[] {
   const unshare = required(programs.unshare, 'unshare', 'apt install util-linux');
   const enter = 'mount --bind "$1" "$2" && cd "$2" && shift 2 && exec "$@"';
-  return [unshare, '--mount', '--', sh, '-c', enter, 'sh', attemptsFolder, mountPoint];
+  return [unshare, '--mount', '--', sh, '-c', enter, 'sh', attemptsDirectory, mountPoint];
 }
 
 /** Starts a runner as its own uid, where it sees the attempts. */
@@ -189,7 +189,7 @@ function uidRunnerCommand({
   sh,
   uidBase,
   showAttempts,
-}: Omit<RunnerSettings, 'attemptsFolder'> & {
+}: Omit<RunnerSettings, 'attemptsDirectory'> & {
   readonly uidBase: number;
   readonly showAttempts: readonly string[];
 }): ExecHost['runnerCommand'] {
@@ -197,16 +197,16 @@ function uidRunnerCommand({
   return (slot) => {
     const uid = String(uidBase + slot);
     const ids = ['--reuid', uid, '--regid', uid, '--clear-groups', '--no-new-privs'];
-    const runner = [sh, `${ownFolderName}/runner.sh`, uid];
+    const runner = [sh, `${ownDirectoryName}/runner.sh`, uid];
     const [program, ...others] = [...showAttempts, setpriv];
     return [program, ...others, ...ids, '--', ...runner];
   };
 }
 
 async function prepareSandbox(
-  { attemptsFolder, hiddenFolders }: HostSettings,
+  { attemptsDirectory, hiddenDirectories }: HostSettings,
   programs: Programs,
-  visibleFolder: string,
+  visibleDirectory: string,
 ): Promise<{ sandbox: SandboxHost | undefined; notes: string[] }> {
   const none = (note: string) => ({ sandbox: undefined, notes: [note] });
   const { bwrap } = programs;
@@ -216,13 +216,13 @@ async function prepareSandbox(
   if (!isSeccompArchitecture(process.arch)) {
     return none(`sandbox: there is no system call filter for ${process.arch}`);
   }
-  const ownFolder = join(attemptsFolder, ownFolderName);
-  await replaceFile(join(ownFolder, 'seccomp'), seccompFilter(process.arch, release()));
+  const ownDirectory = join(attemptsDirectory, ownDirectoryName);
+  await replaceFile(join(ownDirectory, 'seccomp'), seccompFilter(process.arch, release()));
   const enterFilter = seccompFilter(process.arch, release(), { allowSetns: true });
-  await replaceFile(join(attemptsFolder, enterFilterFile), enterFilter);
-  await replaceFile(join(ownFolder, 'resolv.conf'), `nameserver ${wayOutResolver}\n`);
-  const system = await prepareSystemView(join(ownFolder, 'etc'));
-  const visibleOwn = join(visibleFolder, ownFolderName);
+  await replaceFile(join(attemptsDirectory, enterFilterFile), enterFilter);
+  await replaceFile(join(ownDirectory, 'resolv.conf'), `nameserver ${wayOutResolver}\n`);
+  const system = await prepareSystemView(join(ownDirectory, 'etc'));
+  const visibleOwn = join(visibleDirectory, ownDirectoryName);
   const countedAnew = await findCountedAnew(programs);
   const hasSizes = await run(bwrap, ['--help']).then(
     ({ stdout }) => stdout.includes('--size '),
@@ -232,10 +232,10 @@ async function prepareSandbox(
   return {
     sandbox: {
       bwrap,
-      system: { ...system, etcFolder: join(visibleOwn, 'etc') },
+      system: { ...system, etcDirectory: join(visibleOwn, 'etc') },
       seccompFile: join(visibleOwn, 'seccomp'),
       resolverFile: join(visibleOwn, 'resolv.conf'),
-      hiddenFolders: [...hiddenFolders, attemptsFolder],
+      hiddenDirectories: [...hiddenDirectories, attemptsDirectory],
       hasEmptyNetworks: await canMakeNetworks(programs),
       countedAnew,
       hasSizes,
@@ -373,11 +373,11 @@ export const uidsPerDaemon = 2 * openSlots;
 const rangeCount = Math.floor((lastUid - firstUid) / uidsPerDaemon);
 
 /** Several daemons on one machine must not share uids: each claims its range here. Gone after a reboot. */
-const claimsFolder = '/run/muster-uids';
+const claimsDirectory = '/run/muster-uids';
 
 /** A short name for this daemon's attempts on this machine, the same after every restart. */
-function folderDigest(attemptsFolder: string): Buffer {
-  return createHash('sha256').update(attemptsFolder).digest();
+function directoryDigest(attemptsDirectory: string): Buffer {
+  return createHash('sha256').update(attemptsDirectory).digest();
 }
 
 /**
@@ -386,36 +386,36 @@ function folderDigest(attemptsFolder: string): Buffer {
  * machine has that one.
  */
 export async function claimUidRange(
-  attemptsFolder: string,
-  folder = claimsFolder,
+  attemptsDirectory: string,
+  directory = claimsDirectory,
 ): Promise<number> {
-  const preferred = folderDigest(attemptsFolder).readUInt32BE(0) % rangeCount;
+  const preferred = directoryDigest(attemptsDirectory).readUInt32BE(0) % rangeCount;
   const baseOf = (range: number) => firstUid + (range % rangeCount) * uidsPerDaemon;
-  const canClaim = await succeeds(mkdir(folder, { recursive: true, mode: 0o700 }));
+  const canClaim = await succeeds(mkdir(directory, { recursive: true, mode: 0o700 }));
   if (!canClaim) return baseOf(preferred);
-  await dropClaimsOfGone(folder);
+  await dropClaimsOfGone(directory);
   for (let range = preferred; range < preferred + rangeCount; range++) {
     const base = baseOf(range);
-    if (await claim(join(folder, String(base)), attemptsFolder)) return base;
+    if (await claim(join(directory, String(base)), attemptsDirectory)) return base;
   }
   return baseOf(preferred);
 }
 
 /** A daemon whose folder was deleted has no attempts any more. */
-async function dropClaimsOfGone(folder: string): Promise<void> {
-  for (const name of await readdir(folder)) {
-    const owner = await readFile(join(folder, name), 'utf8').catch(() => undefined);
+async function dropClaimsOfGone(directory: string): Promise<void> {
+  for (const name of await readdir(directory)) {
+    const owner = await readFile(join(directory, name), 'utf8').catch(() => undefined);
     if (owner === undefined) continue;
-    await access(owner).catch(() => rm(join(folder, name), { force: true }));
+    await access(owner).catch(() => rm(join(directory, name), { force: true }));
   }
 }
 
-async function claim(file: string, attemptsFolder: string): Promise<boolean> {
+async function claim(file: string, attemptsDirectory: string): Promise<boolean> {
   try {
-    await writeFile(file, attemptsFolder, { flag: 'wx', mode: 0o600 });
+    await writeFile(file, attemptsDirectory, { flag: 'wx', mode: 0o600 });
     return true;
   } catch {
-    return (await readFile(file, 'utf8').catch(() => undefined)) === attemptsFolder;
+    return (await readFile(file, 'utf8').catch(() => undefined)) === attemptsDirectory;
   }
 }
 
@@ -428,7 +428,7 @@ async function nextFirstSlot(file: string): Promise<number> {
 }
 
 /** Where system programs are on a Linux, on an Android with Termux, and on NixOS. */
-export const usualFolders = [
+export const usualDirectories = [
   '/usr/local/bin',
   '/usr/bin',
   '/bin',
@@ -458,10 +458,10 @@ const names = [
 export type Programs = Readonly<Record<(typeof names)[number], string | undefined>>;
 
 /** Looks for them in these folders, in this order. */
-async function findPrograms(folders: readonly string[] = usualFolders): Promise<Programs> {
+async function findPrograms(directories: readonly string[] = usualDirectories): Promise<Programs> {
   const find = async (name: string) => {
-    for (const folder of folders) {
-      const candidate = join(folder, name);
+    for (const directory of directories) {
+      const candidate = join(directory, name);
       const isThere = await succeeds(access(candidate, constants.X_OK));
       if (isThere) return candidate;
     }

@@ -11,7 +11,7 @@ import { diskBytesDefault } from './disk-usage.ts';
 import type { ExecHost } from './host.ts';
 import type { LaunchRecord, Rlimits } from './launch-script.ts';
 import type { OutputPipes } from './output-pipes.ts';
-import { closeFolder, openFolder, wrappersOf, writeStartFiles } from './prepare-directory.ts';
+import { closeDirectory, openDirectory, wrappersOf, writeStartFiles } from './prepare-directory.ts';
 import { leaseEnd, type Runner, type RunnerNetwork, writeLease } from './runner.ts';
 import { removeSecrets, writeSecrets } from './secret-files.ts';
 import { StdinStream } from './stdin-stream.ts';
@@ -26,7 +26,7 @@ export interface PreparedAttempt {
   readonly stdin: StdinStream | undefined;
 }
 
-export interface PrepareParts {
+export interface PrepareDeps {
   readonly host: ExecHost;
   readonly cgroups: Cgroups | undefined;
   readonly outputs: OutputPipes | undefined;
@@ -40,16 +40,16 @@ export interface PrepareParts {
  * @throws the system's error, or CONFLICT when the folder was launched before; nothing is left behind.
  */
 export async function prepareAttempt(
-  { host, cgroups, outputs }: PrepareParts,
+  { host, cgroups, outputs }: PrepareDeps,
   launch: Launch,
   runner: Runner,
   begun: Promise<void>,
 ): Promise<PreparedAttempt> {
   const uid = host.uidBase === undefined ? undefined : host.uidBase + runner.slot;
-  const { folder } = launch;
-  if (!(await isUnclaimed(folder))) {
+  const { directory } = launch;
+  if (!(await isUnclaimed(directory))) {
     throw new MusterError('CONFLICT', 'this attempt was started before', {
-      details: folder,
+      details: directory,
       suggestion: 'adopt it, or use a new folder',
     });
   }
@@ -60,8 +60,8 @@ export async function prepareAttempt(
   try {
     const wanted = cgroups && groupLimits(launch);
     if (wanted) group = cgroups.create(attemptName(launch.key), wanted, uid);
-    await openFolder(folder, uid, outputs !== undefined);
-    output = outputs?.open(folder, runner, uid);
+    await openDirectory(directory, uid, outputs !== undefined);
+    output = outputs?.open(directory, runner, uid);
     if (launch.secrets) secretsFolder = await writeSecrets(launch, uid);
     const record = {
       ...recordOf(host, launch, runner, group !== undefined, output?.name),
@@ -69,9 +69,9 @@ export async function prepareAttempt(
       ...(secretsFolder === undefined ? {} : { secretsFolder }),
     };
     const rlimits = await processLimits(host, launch, group !== undefined, uid);
-    if (launch.stdin) stdin = await StdinStream.create(folder, host.programs.mkfifo, begun);
-    if (launch.leased) await writeLease(folder, leaseEnd(launch.leaseMs ?? firstLeaseMs));
-    const name = folderName(host, folder);
+    if (launch.stdin) stdin = await StdinStream.create(directory, host.programs.mkfifo, begun);
+    if (launch.leased) await writeLease(directory, leaseEnd(launch.leaseMs ?? firstLeaseMs));
+    const name = directoryName(host, directory);
     const { network } = runner;
     await writeStartFiles({ host, launch, network, record, name, group, rlimits });
     await output?.ready;
@@ -82,7 +82,7 @@ export async function prepareAttempt(
     host.cpuPins.release(attemptName(launch.key));
     await group?.remove();
     await removeSecrets(secretsFolder).catch(() => undefined);
-    if (uid !== undefined) await closeFolder(folder).catch(() => undefined);
+    if (uid !== undefined) await closeDirectory(directory).catch(() => undefined);
     throw error;
   }
 }
@@ -112,7 +112,7 @@ function recordOf(
   const meteredBefore = readMeter(host, runner);
   const uptimeMs = readUptimeMs();
   const cpuIds = host.cpuPins.take(attemptName(launch.key), launch.cpus);
-  const diskBytes = launch.diskBytes ?? diskBytesDefault(launch.folder);
+  const diskBytes = launch.diskBytes ?? diskBytesDefault(launch.directory);
   return {
     isolationLevel,
     stdin,
@@ -134,15 +134,15 @@ function recordOf(
   };
 }
 
-async function ofImage({ images }: ExecHost, { image, folder }: Launch) {
+async function ofImage({ images }: ExecHost, { image, directory }: Launch) {
   if (image === undefined) return {};
-  const { config } = await images.use(image, folder);
+  const { config } = await images.use(image, directory);
   return { stopSignal: stopSignalOf(config.config?.StopSignal) };
 }
 
 /** The attempt's folder below the folder of all attempts. */
-export function folderName({ attemptsFolder }: ExecHost, folder: string): string {
-  return relative(attemptsFolder, folder);
+export function directoryName({ attemptsDirectory }: ExecHost, directory: string): string {
+  return relative(attemptsDirectory, directory);
 }
 
 /**
@@ -154,13 +154,13 @@ export function checkLaunch(host: ExecHost, launch: Launch): void {
   const refuse = (message: string, details: string) => {
     throw new MusterError('INVALID_ARGUMENT', message, { details });
   };
-  const name = folderName(host, launch.folder);
+  const name = directoryName(host, launch.directory);
   if (isAbsolute(name) || !/^[\w.-]+(\/[\w.-]+)*$/.test(name) || name.split('/').includes('..')) {
-    refuse('an attempt needs a folder below the folder of all attempts', launch.folder);
+    refuse('an attempt needs a folder below the folder of all attempts', launch.directory);
   }
   const key = attemptName(launch.key);
   if (!/^[\w.-]+$/.test(key)) refuse('a task id consists of letters, digits, _, - and .', key);
-  if (launch.command.length === 0 && !launch.image) refuse('there is no command', launch.folder);
+  if (launch.command.length === 0 && !launch.image) refuse('there is no command', launch.directory);
   if (launch.image !== undefined && launch.isolationLevel < 2) {
     refuse('an image needs a sandbox', `isolation level ${launch.isolationLevel}`);
   }

@@ -15,19 +15,19 @@ const text = fc
 /** What UTF-8 can carry: a lone surrogate cannot be written to a file. */
 const sayable = text.map((value) => value.toWellFormed());
 
-function makeFolder(t: TestContext): string {
-  const folder = mkdtempSync(join(tmpdir(), "muster-it's-"));
-  mkdirSync(join(folder, 'work'));
-  mkdirSync(join(folder, 'runner'));
-  t.after(() => rmSync(folder, { recursive: true }));
-  return folder;
+function makeDirectory(t: TestContext): string {
+  const directory = mkdtempSync(join(tmpdir(), "muster-it's-"));
+  mkdirSync(join(directory, 'work'));
+  mkdirSync(join(directory, 'runner'));
+  t.after(() => rmSync(directory, { recursive: true }));
+  return directory;
 }
 
-function settingsOf(folder: string, extra: Partial<LaunchSettings>): LaunchSettings {
+function settingsOf(directory: string, extra: Partial<LaunchSettings>): LaunchSettings {
   return {
     record: { isolationLevel: 0, stdin: false, leased: false, outputBytes: 1, grouped: false },
-    folder,
-    outputs: [`${folder}/stdout`, `${folder}/stderr`],
+    directory,
+    outputs: [`${directory}/stdout`, `${directory}/stderr`],
     command: ['true'],
     env: {},
     marker: 'task.1',
@@ -39,42 +39,42 @@ function settingsOf(folder: string, extra: Partial<LaunchSettings>): LaunchSetti
 }
 
 /** Sources the script as a runner does, and gives what the command wrote. */
-function source(shell: TestShell, folder: string, settings: LaunchSettings) {
-  writeFileSync(join(folder, 'start'), renderLaunchScript(settings));
-  writeFileSync(join(folder, 'stdout'), '');
+function source(shell: TestShell, directory: string, settings: LaunchSettings) {
+  writeFileSync(join(directory, 'start'), renderLaunchScript(settings));
+  writeFileSync(join(directory, 'stdout'), '');
   const command = '(. "$1/start"); echo "status $?"';
-  const words = [...shell.options, '-c', command, 'sh', folder];
+  const words = [...shell.options, '-c', command, 'sh', directory];
   const { stdout: said } = spawnSync(shell.program, words, {
     argv0: shell.argv0,
     env: { PATH: process.env['PATH'] ?? '' },
     encoding: 'utf8',
   });
-  return { said, stdout: readFileSync(join(folder, 'stdout'), 'utf8') };
+  return { said, stdout: readFileSync(join(directory, 'stdout'), 'utf8') };
 }
 
 for (const shell of testShells) {
   const { name, skip } = shell;
 
   test(`in ${name}, any argument arrives as it is`, { skip }, (t) => {
-    const folder = makeFolder(t);
+    const directory = makeDirectory(t);
     fc.assert(
       fc.property(fc.array(sayable, { minLength: 1, maxLength: 20 }), (words) => {
-        const settings = settingsOf(folder, { command: ['printf', '%s\\0', ...words] });
-        assert.deepEqual(source(shell, folder, settings).stdout.split('\0').slice(0, -1), words);
+        const settings = settingsOf(directory, { command: ['printf', '%s\\0', ...words] });
+        assert.deepEqual(source(shell, directory, settings).stdout.split('\0').slice(0, -1), words);
       }),
       { numRuns: 40 },
     );
   });
 
   test(`in ${name}, any variable arrives as it is`, { skip }, (t) => {
-    const folder = makeFolder(t);
+    const directory = makeDirectory(t);
     const variables = fc.dictionary(fc.stringMatching(/^[A-Z][a-z_0-9]{0,8}$/), sayable, {
       maxKeys: 20,
     });
     fc.assert(
       fc.property(variables, (env) => {
-        const settings = settingsOf(folder, { command: ['/usr/bin/env', '-0'], env });
-        const lines = source(shell, folder, settings).stdout.split('\0').slice(0, -1);
+        const settings = settingsOf(directory, { command: ['/usr/bin/env', '-0'], env });
+        const lines = source(shell, directory, settings).stdout.split('\0').slice(0, -1);
         // PATH is exported by this test's shell already.
         const seen = lines.filter((line) => !/^(MUSTER_ATTEMPT|PATH)=/.test(line)).sort();
         assert.deepEqual(
@@ -93,24 +93,24 @@ for (const shell of testShells) {
       { command: ['no-such-program'] },
       { command: ['/etc/services'] },
       { joinFiles: ['/no/such/group/cgroup.procs'] },
-      { folder: '/no/such/folder' },
+      { directory: '/no/such/folder' },
     ];
     for (const extra of attempts) {
-      const folder = makeFolder(t);
-      const settings = settingsOf(folder, extra);
-      writeFileSync(join(folder, 'stdout'), '');
-      const { said } = source(shell, folder, settings);
+      const directory = makeDirectory(t);
+      const settings = settingsOf(directory, extra);
+      writeFileSync(join(directory, 'stdout'), '');
+      const { said } = source(shell, directory, settings);
       assert.doesNotMatch(said, /status 0/);
-      if (extra.folder) continue;
-      const isMarked = existsSync(join(folder, 'runner', 'failed'));
-      const complaint = readFileSync(join(folder, 'stderr'), 'utf8');
+      if (extra.directory) continue;
+      const isMarked = existsSync(join(directory, 'runner', 'failed'));
+      const complaint = readFileSync(join(directory, 'stderr'), 'utf8');
       // bash names its script but leaves no mark when a program may not be executed.
       assert.ok(isMarked || (name === 'bash' && /^\S+\/start: line/.test(complaint)), complaint);
     }
   });
 
   test(`in ${name}, limits are set and told in the units of the shell`, { skip }, (t) => {
-    const folder = makeFolder(t);
+    const directory = makeDirectory(t);
     const rlimits = { fileSizeBytes: 1_000_000, dataBytes: 64 << 20, processes: 5000 };
     const command = [
       'grep',
@@ -118,7 +118,7 @@ for (const shell of testShells) {
       '^Max (file size|data size|processes|core)',
       '/proc/self/limits',
     ];
-    const { stdout } = source(shell, folder, settingsOf(folder, { command, rlimits }));
+    const { stdout } = source(shell, directory, settingsOf(directory, { command, rlimits }));
     const limit = (row: string) => Number(new RegExp(`^Max ${row} +(\\d+)`, 'm').exec(stdout)?.[1]);
     assert.deepEqual(['file size', 'data size', 'processes', 'core file size'].map(limit), [
       1_000_448,

@@ -4,13 +4,13 @@ import type { UidMeter } from '../../lib/linux/cgroups.ts';
 import { attemptVariable } from '../../lib/system/process-table.ts';
 import type { StopSignal } from '../images/model/documents.ts';
 import type { SandboxHost } from './host.ts';
-import { runnerFolder, shellQuote } from './runner.ts';
+import { runnerDirectory, shellQuote } from './runner.ts';
 import { secretFiles } from './secret-files.ts';
 
 /** Everything the start script of one attempt says. Paths as the runner sees them. */
 export interface LaunchSettings {
   readonly record: LaunchRecord;
-  readonly folder: string;
+  readonly directory: string;
   /** Files or pipes for stdout and stderr. */
   readonly outputs: readonly [string, string];
   readonly command: readonly string[];
@@ -65,7 +65,7 @@ function checkLease(file: (name: string) => string): string[] {
     `read -r lease <${file('lease')}`,
     'read -r uptime idle </proc/uptime',
     // As in the guard: a lease that cannot be read has ended.
-    `[ $((\${lease:-0} - \${uptime%.*}\${uptime#*.})) -gt 0 ] || { echo lease >${file(`${runnerFolder}/expired`)}; exit 1; }`,
+    `[ $((\${lease:-0} - \${uptime%.*}\${uptime#*.})) -gt 0 ] || { echo lease >${file(`${runnerDirectory}/expired`)}; exit 1; }`,
   ];
 }
 
@@ -87,13 +87,13 @@ const announcement = [
  * leaves the file `failed`, so that it is not taken for the command's own exit status.
  */
 export function renderLaunchScript(settings: LaunchSettings): string {
-  const { folder, record, sandbox, outputs, rlimits } = settings;
+  const { directory, record, sandbox, outputs, rlimits } = settings;
   const [stdout, stderr] = outputs;
-  const file = (name: string) => shellQuote(`${folder}/${name}`);
+  const file = (name: string) => shellQuote(`${directory}/${name}`);
   const shellEnv = sandbox ? {} : settings.env;
   return [
     renderLaunchRecord(record).trimEnd(),
-    `trap ${shellQuote(`echo "$?" >${file(`${runnerFolder}/failed`)}`)} EXIT`,
+    `trap ${shellQuote(`echo "$?" >${file(`${runnerDirectory}/failed`)}`)} EXIT`,
     ...(record.stdin ? openFifo(file('stdin')) : ['exec </dev/null']),
     `exec 3>&1 >>${shellQuote(stdout)}`,
     ...announcement,
@@ -156,14 +156,14 @@ function executed({ sandbox, command, wrapper, record, rlimits }: LaunchSettings
 }
 
 function sandboxRedirects(
-  { folder, command, record }: LaunchSettings,
+  { directory, command, record }: LaunchSettings,
   seccompFile: string,
 ): string {
   const { status, seccomp, options } = sandboxFds;
   const secrets = secretVariables(record).map((path) => ` ${sandboxFds.secrets}<${path}`);
-  const path = (name: string) => shellQuote(`${folder}/${name}`);
+  const path = (name: string) => shellQuote(`${directory}/${name}`);
   const long = command.length > sandboxWordsMax ? ` ${commandFd}<${path('command')}` : '';
-  return `${long}${secrets.join('')} ${status}>${path(`${runnerFolder}/sandbox`)} ${seccomp}<${shellQuote(seccompFile)} ${options}<${path('sandbox-options')}`;
+  return `${long}${secrets.join('')} ${status}>${path(`${runnerDirectory}/sandbox`)} ${seccomp}<${shellQuote(seccompFile)} ${options}<${path('sandbox-options')}`;
 }
 
 /** What a later daemon must know of an attempt; the first line of its start script, as a comment. */

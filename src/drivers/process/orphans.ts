@@ -3,10 +3,10 @@ import { once } from 'node:events';
 import { lstatSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { lstat, readdir } from 'node:fs/promises';
 import type { Clock } from '../../lib/ports/clock.ts';
-import { type ExecHost, usualFolders } from './host.ts';
+import { type ExecHost, usualDirectories } from './host.ts';
 
 /** Where everybody may write: temporary files, memory that is shared by name, queues, locks. */
-const openFolders = ['/tmp', '/var/tmp', '/dev/shm', '/dev/mqueue', '/run/lock'];
+const openDirectories = ['/tmp', '/var/tmp', '/dev/shm', '/dev/mqueue', '/run/lock'];
 
 /**
  * Where no uid is given to two attempts without this, the second would find what the first has left. It runs
@@ -41,11 +41,11 @@ exec find -H "$@" -xdev -mindepth 1 -maxdepth 2 -uid "$uid" -prune '(' \\
 export async function removeLeftovers({ programs }: ExecHost, uid: number): Promise<boolean> {
   const { setpriv = 'setpriv', sh = 'sh' } = programs;
   const ids = ['--reuid', `${uid}`, '--regid', `${uid}`, '--clear-groups', '--no-new-privs'];
-  const command = [sh, '-c', script, `${uid}`, ...openFolders];
+  const command = [sh, '-c', script, `${uid}`, ...openDirectories];
   try {
     const child = spawn(setpriv, [...ids, '--', ...command], {
       cwd: '/',
-      env: { PATH: usualFolders.join(':') },
+      env: { PATH: usualDirectories.join(':') },
       stdio: 'ignore',
       // Millions of files take their time, also when the daemon has ended.
       detached: true,
@@ -59,11 +59,11 @@ export async function removeLeftovers({ programs }: ExecHost, uid: number): Prom
 }
 
 /** A folder of this many bytes has a thousand names or more, whatever the file system. */
-const folderBytesMax = 64 << 10;
+const directoryBytesMax = 64 << 10;
 /** What changed so short ago may change again, and show the same time: clocks of files go in steps. */
 const settledMs = 50;
 
-interface SeenFolder {
+interface SeenDirectory {
   readonly changedMs: number;
   /** Whose files are in it; null: nobody has looked at all of them. */
   readonly uids: ReadonlySet<number> | null;
@@ -77,34 +77,34 @@ interface SeenFolder {
  */
 export class LeftoverWatch {
   readonly #clock: Clock;
-  readonly #folders: readonly string[];
-  readonly #seen = new Map<string, SeenFolder>();
+  readonly #directories: readonly string[];
+  readonly #seen = new Map<string, SeenDirectory>();
 
-  constructor(clock: Clock, folders = openFolders) {
+  constructor(clock: Clock, directories = openDirectories) {
     this.#clock = clock;
-    this.#folders = folders;
+    this.#directories = directories;
   }
 
   /** False: nothing of it is there. True: there is, or there is too much to be looked at. */
   mayHaveLeft(uid: number): boolean {
     const kinds = ['shm', 'sem', 'msg'];
-    return kinds.some((kind) => hasShared(kind, uid)) || this.#isAt(this.#folders, uid);
+    return kinds.some((kind) => hasShared(kind, uid)) || this.#isAt(this.#directories, uid);
   }
 
-  #isAt(folders: readonly string[], uid: number, isInside = false): boolean {
-    return folders.some((path) => {
+  #isAt(directories: readonly string[], uid: number, isInside = false): boolean {
+    return directories.some((path) => {
       const { uids, open } = this.#look(path);
       return uids === null || uids.has(uid) || (!isInside && this.#isAt(open, uid, true));
     });
   }
 
-  #look(path: string): SeenFolder {
+  #look(path: string): SeenDirectory {
     const { mtimeMs: changedMs = 0, size = 0 } = statSync(path, { throwIfNoEntry: false }) ?? {};
     const known = this.#seen.get(path);
     if (known?.changedMs === changedMs) return known;
     const uids = new Set<number>();
     const open: string[] = [];
-    const seen = { changedMs, uids: size > folderBytesMax ? null : uids, open };
+    const seen = { changedMs, uids: size > directoryBytesMax ? null : uids, open };
     for (const name of seen.uids === null ? [] : namesIn(path)) {
       const entry = lstatSync(`${path}/${name}`, { throwIfNoEntry: false });
       // It is gone, or its name is no text.
@@ -140,9 +140,9 @@ function hasShared(kind: string, uid: number): boolean {
 /** The uids among these that have left something there, e.g. because the daemon did not see them end. */
 export async function findLeavers(firstUid: number, count: number): Promise<ReadonlySet<number>> {
   const uids = new Set<number>();
-  for (const folder of openFolders) {
-    for (const name of await readdir(folder, { encoding: 'buffer' }).catch(() => [])) {
-      const path = Buffer.concat([Buffer.from(`${folder}/`), name]);
+  for (const directory of openDirectories) {
+    for (const name of await readdir(directory, { encoding: 'buffer' }).catch(() => [])) {
+      const path = Buffer.concat([Buffer.from(`${directory}/`), name]);
       const { uid = -1 } = (await lstat(path).catch(() => undefined)) ?? {};
       if (uid >= firstUid && uid < firstUid + count) uids.add(uid);
     }

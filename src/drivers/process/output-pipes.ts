@@ -3,17 +3,17 @@ import { closeSync, constants, existsSync, openSync } from 'node:fs';
 import { readdir, rm } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
-import { lastingEnvironment, partArguments } from '../../lib/executable.ts';
+import { longRunningEnvironment, subprocessArguments } from '../../lib/executable.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import { pause } from '../../lib/system/clock.ts';
 import { readProcessStat, sendSignal } from '../../lib/system/process-table.ts';
-import { type ExecHost, ownFolderName } from './host.ts';
+import { type ExecHost, ownDirectoryName } from './host.ts';
 import { endsOf, type FromCopier, type OutputRequest, type ToCopier } from './output-protocol.ts';
 import type { Runner } from './runner.ts';
 
 /** Each copying process has a folder for its pipes, named after its pid and start. */
-const folderPattern = /^pipes-(\d+)-(\d+)$/;
+const directoryPattern = /^pipes-(\d+)-(\d+)$/;
 /** How long the copying process of an earlier daemon may take for the last bytes. */
 const lastBytesMsMax = 5000;
 const lookMs = 10;
@@ -32,7 +32,7 @@ interface Use {
 interface Copier {
   readonly child: ChildProcess;
   /** Of its pipes, below the folder of all attempts. */
-  readonly folder: string;
+  readonly directory: string;
   hasServed: boolean;
 }
 
@@ -58,10 +58,10 @@ export class OutputPipes {
 
   /** Removes the pipes of copying processes that were killed. */
   async clean(): Promise<void> {
-    const ownFolder = join(this.#host.attemptsFolder, ownFolderName);
-    for (const name of await readdir(ownFolder)) {
-      if (!folderPattern.test(name) || isCopierAlive(name)) continue;
-      await rm(join(ownFolder, name), { recursive: true, force: true });
+    const ownDirectory = join(this.#host.attemptsDirectory, ownDirectoryName);
+    for (const name of await readdir(ownDirectory)) {
+      if (!directoryPattern.test(name) || isCopierAlive(name)) continue;
+      await rm(join(ownDirectory, name), { recursive: true, force: true });
     }
   }
 
@@ -70,18 +70,18 @@ export class OutputPipes {
    *
    * @returns their name below the folder of all attempts; `ready` resolves when they can be opened
    */
-  open(folder: string, runner: Runner, uid: number | undefined) {
+  open(directory: string, runner: Runner, uid: number | undefined) {
     this.#copier ??= this.#start();
-    const { folder: pipesFolder } = this.#copier;
+    const { directory: pipesDirectory } = this.#copier;
     // Those of attempts that have ended are used again.
     let number = 0;
-    while (this.#uses.has(this.#pathOf(join(pipesFolder, String(number))))) number += 1;
-    const name = join(pipesFolder, String(number));
+    while (this.#uses.has(this.#pathOf(join(pipesDirectory, String(number))))) number += 1;
+    const name = join(pipesDirectory, String(number));
     const use: Use = {
       request: {
         kind: 'serve',
         pipes: this.#pathOf(name),
-        folder,
+        directory,
         uid,
         runnerPid: runner.pid,
         mkfifo: this.#mkfifo,
@@ -117,7 +117,7 @@ export class OutputPipes {
   async #untilGone(pipes: string): Promise<void> {
     const deadlineMs = this.#clock.now() + lastBytesMsMax;
     const [path] = endsOf(pipes);
-    const [, pid] = folderPattern.exec(basename(dirname(path))) ?? [];
+    const [, pid] = directoryPattern.exec(basename(dirname(path))) ?? [];
     if (isCopierAlive(dirname(path))) sendSignal(Number(pid), 'SIGCONT');
     while (existsSync(path) && isCopierAlive(dirname(path)) && this.#clock.now() < deadlineMs) {
       await pause(this.#clock, lookMs);
@@ -140,10 +140,10 @@ export class OutputPipes {
   }
 
   #start(): Copier {
-    const child = spawn(process.execPath, partArguments('__output', import.meta.url), {
+    const child = spawn(process.execPath, subprocessArguments('__output', import.meta.url), {
       cwd: '/',
       // Nothing of the daemon's environment concerns it.
-      env: lastingEnvironment,
+      env: longRunningEnvironment,
       // Signals for the daemon's group are not for it.
       detached: true,
       stdio: ['ignore', 'ignore', 'ignore', 'ipc'],
@@ -152,8 +152,8 @@ export class OutputPipes {
     child.unref();
     const { pid = 0 } = child;
     const startTicks = readProcessStat(pid)?.startTicks ?? 0;
-    const folder = join(ownFolderName, `pipes-${pid}-${startTicks}`);
-    const copier: Copier = { child, folder, hasServed: false };
+    const directory = join(ownDirectoryName, `pipes-${pid}-${startTicks}`);
+    const copier: Copier = { child, directory, hasServed: false };
     const gone = () => {
       if (this.#copier === copier) this.#replace(copier);
     };
@@ -186,7 +186,7 @@ export class OutputPipes {
 
   #fail(use: Use, problem: string): void {
     this.#log.error('some of what an attempt has printed may be missing', {
-      folder: use.request.folder,
+      directory: use.request.directory,
       problem,
     });
     use.ready.reject(
@@ -223,7 +223,7 @@ export class OutputPipes {
   }
 
   #pathOf(name: string): string {
-    return join(this.#host.attemptsFolder, name);
+    return join(this.#host.attemptsDirectory, name);
   }
 }
 
@@ -236,9 +236,9 @@ function openReader(pipe: string): number[] {
   }
 }
 
-/** @param folder of its pipes */
-function isCopierAlive(folder: string): boolean {
-  const [, pid, startTicks] = folderPattern.exec(basename(folder)) ?? [];
+/** @param directory of its pipes */
+function isCopierAlive(directory: string): boolean {
+  const [, pid, startTicks] = directoryPattern.exec(basename(directory)) ?? [];
   const stat = readProcessStat(Number(pid));
   return stat !== undefined && !stat.isZombie && stat.startTicks === Number(startTicks);
 }

@@ -4,7 +4,7 @@ export interface OutputRequest {
   /** Absolute path of the pipes, without their endings: they are asked for and told of by it. */
   readonly pipes: string;
   /** The attempt's, with both files in it. */
-  readonly folder: string;
+  readonly directory: string;
   /** Of the attempt, if it has one of its own. */
   readonly uid: number | undefined;
   readonly runnerPid: number;

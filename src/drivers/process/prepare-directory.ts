@@ -10,9 +10,9 @@ import { ownAccount } from '../../lib/system/unix-accounts.ts';
 import { commandOf, environmentOf } from '../images/model/documents.ts';
 import { redactHostPaths } from '../images/model/redact-host-paths.ts';
 import {
-  copyOwnFolders,
+  copyOwnDirectories,
   isWithin,
-  ownFolder,
+  ownDirectory,
   placesToCopy,
 } from '../images/writable-directories.ts';
 import { hostsOf } from '../network/network-namespaces.ts';
@@ -20,7 +20,7 @@ import type { Launch } from '../ports.ts';
 import { bubblewrapArguments } from '../sandbox/bubblewrap.ts';
 import { sandboxUser } from '../sandbox/system-view.ts';
 import { attemptName } from './attempt.ts';
-import { type ExecHost, imagesFolder } from './host.ts';
+import { type ExecHost, imagesDirectory } from './host.ts';
 import {
   type LaunchRecord,
   type Rlimits,
@@ -31,7 +31,7 @@ import {
   waitBeside,
 } from './launch-script.ts';
 import { endsOf } from './output-protocol.ts';
-import { type RunnerNetwork, runnerFolder } from './runner.ts';
+import { type RunnerNetwork, runnerDirectory } from './runner.ts';
 import { secretFiles, secretsPlace } from './secret-files.ts';
 import { volumeFiles } from './volumes.ts';
 
@@ -40,7 +40,7 @@ const outputFlags = constants.O_WRONLY | constants.O_CREAT | constants.O_NOFOLLO
 /** Looked in for programs when the task names no PATH. */
 const defaultPath = '/usr/local/bin:/usr/bin:/bin';
 
-export interface FolderSettings {
+export interface DirectorySettings {
   readonly host: ExecHost;
   readonly launch: Launch;
   /** Of its runner. */
@@ -60,31 +60,31 @@ export interface FolderSettings {
  *
  * @param uid undefined: it has none of its own
  */
-export async function openFolder(
-  folder: string,
+export async function openDirectory(
+  directory: string,
   uid: number | undefined,
   hasPipes: boolean,
 ): Promise<void> {
-  const notes = join(folder, runnerFolder);
-  const outputs = hasPipes ? [] : ['stdout', 'stderr'].map((stream) => join(folder, stream));
+  const notes = join(directory, runnerDirectory);
+  const outputs = hasPipes ? [] : ['stdout', 'stderr'].map((stream) => join(directory, stream));
   const made = outputs.map(async (path) => (await open(path, outputFlags, 0o600)).close());
-  const temporary = join(folder, 'tmp');
-  const folders = [notes, temporary];
-  const makeFolder = (path: string) => mkdir(path, { recursive: true, mode: 0o700 });
-  await Promise.all([...folders.map(makeFolder), ...made]);
+  const temporary = join(directory, 'tmp');
+  const directories = [notes, temporary];
+  const makeDirectory = (path: string) => mkdir(path, { recursive: true, mode: 0o700 });
+  await Promise.all([...directories.map(makeDirectory), ...made]);
   if (uid === undefined) return;
   await Promise.all([
-    ...[...folders, ...outputs].map((path) => lchown(path, uid, uid)),
-    giveAway(join(folder, 'work'), uid),
+    ...[...directories, ...outputs].map((path) => lchown(path, uid, uid)),
+    giveAway(join(directory, 'work'), uid),
   ]);
-  await chown(folder, 0, uid);
+  await chown(directory, 0, uid);
   // What the daemon adds belongs to the group, too.
-  await chmod(folder, 0o2750);
+  await chmod(directory, 0o2750);
 }
 
 /** Takes the folder back: a later attempt on the same uid must not get in. */
-export async function closeFolder(folder: string): Promise<void> {
-  await chown(folder, 0, 0);
+export async function closeDirectory(directory: string): Promise<void> {
+  await chown(directory, 0, 0);
 }
 
 async function giveAway(path: string | Buffer, uid: number): Promise<void> {
@@ -98,22 +98,24 @@ async function giveAway(path: string | Buffer, uid: number): Promise<void> {
 }
 
 /** Writes what the runner and bwrap read. The folder must be open to the attempt's uid already. */
-export async function writeStartFiles(settings: FolderSettings): Promise<void> {
+export async function writeStartFiles(settings: DirectorySettings): Promise<void> {
   const { host, launch, record, name, group, rlimits } = settings;
   const sandbox = record.isolationLevel >= 2 ? host.sandbox : undefined;
-  const visibleFolder = join(host.visibleFolder, name);
+  const visibleDirectory = join(host.visibleDirectory, name);
   const marker = attemptName(launch.key);
-  const image = await imageOf(host, launch, visibleFolder).catch(throwRedacted);
-  const work = sandbox ? (launch.workdir ?? image?.folder ?? '/work') : join(visibleFolder, 'work');
+  const image = await imageOf(host, launch, visibleDirectory).catch(throwRedacted);
+  const work = sandbox
+    ? (launch.workdir ?? image?.directory ?? '/work')
+    : join(visibleDirectory, 'work');
   // Without an account, programs that ask who they are go by these.
   const account = host.uidBase === undefined && !sandbox ? ownAccount().username : sandboxUser;
   const user = image?.user.name ?? account;
   const env = {
     PATH: defaultPath,
-    HOME: image?.home ?? (sandbox ? '/work' : join(visibleFolder, 'work')),
+    HOME: image?.home ?? (sandbox ? '/work' : join(visibleDirectory, 'work')),
     USER: user,
     LOGNAME: user,
-    TMPDIR: sandbox ? '/tmp' : join(visibleFolder, 'tmp'),
+    TMPDIR: sandbox ? '/tmp' : join(visibleDirectory, 'tmp'),
     ...image?.env,
     ...launch.env,
     PWD: work,
@@ -122,11 +124,11 @@ export async function writeStartFiles(settings: FolderSettings): Promise<void> {
   const command = executed(launch, image?.command);
   const script = renderLaunchScript({
     record,
-    folder: visibleFolder,
+    directory: visibleDirectory,
     outputs:
       record.pipes === undefined
-        ? [join(visibleFolder, 'stdout'), join(visibleFolder, 'stderr')]
-        : endsOf(join(host.visibleFolder, record.pipes)),
+        ? [join(visibleDirectory, 'stdout'), join(visibleDirectory, 'stderr')]
+        : endsOf(join(host.visibleDirectory, record.pipes)),
     command,
     env,
     marker,
@@ -141,21 +143,21 @@ export async function writeStartFiles(settings: FolderSettings): Promise<void> {
     const options = bubblewrapArguments({
       system: sandbox.system,
       image,
-      workFolder: join(visibleFolder, 'work'),
-      temporaryFolder: join(visibleFolder, 'tmp'),
-      groupFolder: group?.shownFolder,
+      workDirectory: join(visibleDirectory, 'work'),
+      temporaryDirectory: join(visibleDirectory, 'tmp'),
+      groupDirectory: group?.shownDirectory,
       env,
       network: launch.network,
       resolverFile: settings.network === 'online' ? sandbox.resolverFile : undefined,
-      hostsFile: launch.links && join(visibleFolder, 'hosts'),
+      hostsFile: launch.links && join(visibleDirectory, 'hosts'),
       newNetwork: !launch.network && settings.network === 'host',
-      devices: await openDevices(settings, visibleFolder),
-      shown: shownFolders(record),
-      ...placedFolders(settings),
+      devices: await openDevices(settings, visibleDirectory),
+      shown: shownDirectories(record),
+      ...placedDirectories(settings),
       hasSizes: sandbox.hasSizes,
       memoryBytes: launch.memoryBytes,
       workdir: work,
-      hiddenFolders: sandbox.hiddenFolders,
+      hiddenDirectories: sandbox.hiddenDirectories,
       seccompFd: sandboxFds.seccomp,
       statusFd: sandboxFds.status,
     });
@@ -164,8 +166,8 @@ export async function writeStartFiles(settings: FolderSettings): Promise<void> {
     if (longCommand !== undefined) texts.set('command', longCommand);
   }
   await Promise.all([
-    ...[...texts].map(([file, text]) => writeForGroup(join(launch.folder, file), text)),
-    ...(launch.links ? [writeHosts(join(launch.folder, 'hosts'), launch.links)] : []),
+    ...[...texts].map(([file, text]) => writeForGroup(join(launch.directory, file), text)),
+    ...(launch.links ? [writeHosts(join(launch.directory, 'hosts'), launch.links)] : []),
   ]);
 }
 
@@ -193,23 +195,23 @@ const run = promisify(execFile);
  * attempts are not in it: with a uid of its own one gets files of its own for the same devices.
  */
 async function openDevices(
-  { host, launch, record }: FolderSettings,
-  visibleFolder: string,
+  { host, launch, record }: DirectorySettings,
+  visibleDirectory: string,
 ): Promise<readonly (readonly [string, string])[]> {
   const { mknod } = host.programs;
-  const uid = host.uidBase === undefined ? undefined : (await stat(launch.folder)).gid;
+  const uid = host.uidBase === undefined ? undefined : (await stat(launch.directory)).gid;
   const opened = (launch.devices ?? []).map(async (path): Promise<[string, string]> => {
     const found = await stat(path).catch(() => undefined);
     const isOpen = found === undefined || (found.mode & 0o006) === 0o006;
     if (isOpen || !found.isCharacterDevice() || !mknod || !uid || record.isolationLevel < 2)
       return [path, path];
     const name = `device-${basename(path)}`;
-    const own = join(launch.folder, name);
+    const own = join(launch.directory, name);
     try {
       const { major, minor } = numbersOf(found.rdev);
       await run(mknod, ['-m', '600', own, 'c', String(major), String(minor)]);
       await lchown(own, uid, uid);
-      return [join(visibleFolder, name), path];
+      return [join(visibleDirectory, name), path];
     } catch {
       // A container may make no devices: then it depends on the group.
       return [path, path];
@@ -230,17 +232,19 @@ function numbersOf(device: number): { readonly major: number; readonly minor: nu
 }
 
 /** Folders that have a place in the sandbox, to write and to read. */
-function placedFolders({ host, launch, record }: FolderSettings) {
+function placedDirectories({ host, launch, record }: DirectorySettings) {
   const { volumes = {} } = record;
-  const filesOf = (volume: string) => join(host.visibleFolder, volumeFiles(volume));
+  const filesOf = (volume: string) => join(host.visibleDirectory, volumeFiles(volume));
   return {
     volumes: Object.entries(volumes).map(([place, name]) => [filesOf(name), place] as const),
-    mounts: Object.entries(launch.mounts ?? {}).map(([place, folder]) => [folder, place] as const),
+    mounts: Object.entries(launch.mounts ?? {}).map(
+      ([place, directory]) => [directory, place] as const,
+    ),
   };
 }
 
 /** What a sandbox shows besides the system and the attempt's own folder, by where. */
-function shownFolders({ secretsFolder }: LaunchRecord): Readonly<Record<string, string>> {
+function shownDirectories({ secretsFolder }: LaunchRecord): Readonly<Record<string, string>> {
   if (secretsFolder === undefined) return {};
   return { [secretsPlace]: join(secretsFolder, secretFiles.files) };
 }
@@ -273,27 +277,37 @@ async function fillVolume(source: string, files: string, uid: number | undefined
 }
 
 /** The root folder of its sandbox, with what its image says of the command. */
-async function imageOf(host: ExecHost, launch: Launch, visibleFolder: string) {
-  const { image, folder, command, entrypoint, volumes, mounts } = launch;
+async function imageOf(host: ExecHost, launch: Launch, visibleDirectory: string) {
+  const { image, directory, command, entrypoint, volumes, mounts } = launch;
   if (image === undefined) return undefined;
-  const used = await host.images.use(image, folder);
-  const { root, config, user, folder: begins, written } = used;
-  const imageRoot = join(host.attemptsFolder, imagesFolder, root);
+  const used = await host.images.use(image, directory);
+  const { root, config, user, directory: begins, written } = used;
+  const imageRoot = join(host.attemptsDirectory, imagesDirectory, root);
   const given = Object.keys({ ...volumes, ...mounts });
   for (const place of given) {
     // The work folder is the attempt's own.
     if (place.startsWith('/work/')) continue;
     await makePlace(imageRoot, place);
   }
-  const uid = host.uidBase === undefined ? undefined : (await stat(folder)).gid;
+  const uid = host.uidBase === undefined ? undefined : (await stat(directory)).gid;
   for (const [place, volume] of Object.entries(volumes ?? {})) {
     if (place.startsWith('/work/')) continue;
-    await fillVolume(join(imageRoot, place), join(host.attemptsFolder, volumeFiles(volume)), uid);
+    await fillVolume(
+      join(imageRoot, place),
+      join(host.attemptsDirectory, volumeFiles(volume)),
+      uid,
+    );
   }
-  const copies = join(folder, ownFolder);
-  const { copied, shown } = await copyOwnFolders(imageRoot, placesToCopy(written, given), copies);
+  const copies = join(directory, ownDirectory);
+  const { copied, shown } = await copyOwnDirectories(
+    imageRoot,
+    placesToCopy(written, given),
+    copies,
+  );
   if (uid !== undefined) await giveAway(copies, uid);
-  const own = copied.map(([name, place]) => [join(visibleFolder, ownFolder, name), place] as const);
+  const own = copied.map(
+    ([name, place]) => [join(visibleDirectory, ownDirectory, name), place] as const,
+  );
   const isHome = [...copied.map(([, place]) => place), ...given].some((place) =>
     isWithin(user.home, place),
   );
@@ -304,12 +318,12 @@ async function imageOf(host: ExecHost, launch: Launch, visibleFolder: string) {
     });
   }
   return {
-    root: join(host.visibleFolder, imagesFolder, root),
+    root: join(host.visibleDirectory, imagesDirectory, root),
     user,
     own: { copied: own, shown },
     // Where images look for files of root, an attempt has its own.
     ...(isHome && { home: user.home }),
-    folder: begins ?? '/work',
+    directory: begins ?? '/work',
     command: words,
     env: environmentOf(config),
   };

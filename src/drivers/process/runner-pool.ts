@@ -17,7 +17,7 @@ const closeMsMax = 1000;
 /** How long the end of an attempt waits for its leftovers to go. Millions of files go on going. */
 const leaveMsMax = 1000;
 
-export interface RunnerPoolParts {
+export interface RunnerPoolDeps {
   /** Starts a runner; `onGone` is its constructor's. */
   start(slot: number, network: RunnerNetwork, onGone: (runner: Runner) => void): Promise<Runner>;
   readonly clock: Clock;
@@ -59,7 +59,7 @@ interface IdleRunner {
 
 /** The runners of a daemon: started when needed, reused, and let go when idle. */
 export class RunnerPool {
-  readonly #parts: RunnerPoolParts;
+  readonly #deps: RunnerPoolDeps;
   /** Longest idle first. */
   #idle: IdleRunner[] = [];
   readonly #accounts = new WeakMap<Runner, string>();
@@ -73,8 +73,8 @@ export class RunnerPool {
   #cancelTimer: (() => void) | null = null;
   #isClosed = false;
 
-  constructor(parts: RunnerPoolParts) {
-    this.#parts = parts;
+  constructor(deps: RunnerPoolDeps) {
+    this.#deps = deps;
   }
 
   /** Keeps a slot free of runners: an earlier daemon's attempt runs on it. */
@@ -104,14 +104,14 @@ export class RunnerPool {
     const leaving = this.#leaving.get(slot);
     if (!leaving) return;
     const late = Promise.withResolvers<void>();
-    const cancel = this.#parts.clock.after(leaveMsMax, late.resolve);
+    const cancel = this.#deps.clock.after(leaveMsMax, late.resolve);
     await Promise.race([late.promise, leaving]);
     cancel();
   }
 
   #vacate(slot: number, holder: Holder): void {
     if (this.#holders.get(slot) !== holder) return;
-    const { openSlots } = this.#parts;
+    const { openSlots } = this.#deps;
     if (openSlots > 0 && slot >= openSlots) void this.#removeLeftovers(slot);
     else this.#holders.delete(slot);
   }
@@ -119,7 +119,7 @@ export class RunnerPool {
   /** Until they are gone, nobody gets the slot: they would be the next one's, too. Never rejects. */
   async #removeLeftovers(slot: number): Promise<void> {
     this.#holders.set(slot, 'leftovers');
-    const leaving = this.#parts.removeLeftovers(slot).then((isDone) => {
+    const leaving = this.#deps.removeLeftovers(slot).then((isDone) => {
       if (!isDone) this.#littered.add(slot);
     });
     this.#leaving.set(slot, leaving);
@@ -140,7 +140,7 @@ export class RunnerPool {
   }
 
   async #take(network: RunnerNetwork, { isSandboxed, account }: RunnerUser): Promise<Runner> {
-    const first = this.#parts.firstSlot + (isSandboxed ? 0 : this.#parts.openSlots);
+    const first = this.#deps.firstSlot + (isSandboxed ? 0 : this.#deps.openSlots);
     const isMeant = ({ runner }: IdleRunner) => isAmong(runner.slot, first);
     const at = this.#idle.findLastIndex(
       (idle) =>
@@ -184,14 +184,14 @@ export class RunnerPool {
     if (runner.isGone) return this.#vacate(runner.slot, runner);
     if (this.#isClosed) return runner.retire();
     const { network, pid } = runner;
-    const { firstSlot, openSlots } = this.#parts;
+    const { firstSlot, openSlots } = this.#deps;
     const isExposed = openSlots > 0 && isAmong(runner.slot, firstSlot + openSlots);
     const account = isExposed ? this.#accounts.get(runner) : undefined;
     const isAtRest = network === 'host' || (network === 'empty' && isNetworkAtRest(pid));
     // What it has left goes at once, and the runner with it.
-    const isSpent = isExposed && (account === undefined || this.#parts.mayHaveLeft(runner.slot));
+    const isSpent = isExposed && (account === undefined || this.#deps.mayHaveLeft(runner.slot));
     if (isSpent || !isAtRest) return this.#letGo(runner);
-    this.#idle.push({ runner, since: this.#parts.clock.now(), account });
+    this.#idle.push({ runner, since: this.#deps.clock.now(), account });
     this.#arm();
   }
 
@@ -204,7 +204,7 @@ export class RunnerPool {
     if (holder !== 'earlier' && (typeof holder !== 'object' || !holder.isGone)) return;
     const runner = await this.#start(slot, 'host');
     const { promise: tooLate, reject } = Promise.withResolvers<never>();
-    const cancel = this.#parts.clock.after(cleanMsMax, () => {
+    const cancel = this.#deps.clock.after(cleanMsMax, () => {
       reject(new MusterError('TIMEOUT', 'processes of a killed attempt could not be ended'));
     });
     try {
@@ -230,14 +230,14 @@ export class RunnerPool {
     const idle = this.#idle.splice(0).map(({ runner }) => runner);
     for (const runner of idle) runner.retire();
     const late = Promise.withResolvers<void>();
-    const cancel = this.#parts.clock.after(closeMsMax, late.resolve);
+    const cancel = this.#deps.clock.after(closeMsMax, late.resolve);
     await Promise.race([late.promise, Promise.all(idle.map(({ gone }) => gone))]);
     cancel();
   }
 
   /** The slots of earlier daemons are used for nothing new. */
   #isOurs(slot: number): boolean {
-    const { firstSlot, openSlots } = this.#parts;
+    const { firstSlot, openSlots } = this.#deps;
     return isAmong(slot, firstSlot) || isAmong(slot, firstSlot + openSlots);
   }
 
@@ -249,8 +249,8 @@ export class RunnerPool {
     this.#starting = turn.promise;
     await before;
     try {
-      if (this.#littered.delete(slot)) await this.#parts.removeLeftovers(slot);
-      const runner = await this.#parts.start(slot, network, (gone) => this.#gone(gone));
+      if (this.#littered.delete(slot)) await this.#deps.removeLeftovers(slot);
+      const runner = await this.#deps.start(slot, network, (gone) => this.#gone(gone));
       this.#holders.set(slot, runner);
       return runner;
     } catch (error) {
@@ -271,9 +271,9 @@ export class RunnerPool {
 
   #arm(): void {
     if (this.#cancelTimer || this.#idle.length <= warmRunners) return;
-    this.#cancelTimer = this.#parts.clock.after(idleMs, () => {
+    this.#cancelTimer = this.#deps.clock.after(idleMs, () => {
       this.#cancelTimer = null;
-      const old = this.#parts.clock.now() - idleMs;
+      const old = this.#deps.clock.now() - idleMs;
       while (this.#idle.length > warmRunners && (this.#idle[0]?.since ?? Infinity) <= old) {
         this.#letGo(this.#idle.shift()?.runner);
       }

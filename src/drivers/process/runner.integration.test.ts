@@ -15,7 +15,7 @@ import {
   parseRunnerReport,
   Runner,
   readRunnerFile,
-  runnerFolder,
+  runnerDirectory,
 } from './runner.ts';
 
 const script = join(import.meta.dirname, 'runner.sh');
@@ -43,10 +43,10 @@ class BareRunner {
 
   /** Makes the attempt's folder with this start script. */
   async prepare(name: string, start: string): Promise<string> {
-    const folder = join(this.root, name);
-    await mkdir(join(folder, 'runner'), { recursive: true });
-    await writeFile(join(folder, 'start'), start);
-    return folder;
+    const directory = join(this.root, name);
+    await mkdir(join(directory, 'runner'), { recursive: true });
+    await writeFile(join(directory, 'start'), start);
+    return directory;
   }
 
   async report(): Promise<string> {
@@ -74,32 +74,32 @@ for (const shell of testShells) {
   }, async (t) => {
     const runner = await makeRunner(t, shell);
     for (const status of [0, 7, 255]) {
-      const folder = await runner.prepare(`a${status}`, `exec sh -c 'exit ${status}'\n`);
+      const directory = await runner.prepare(`a${status}`, `exec sh -c 'exit ${status}'\n`);
       runner.child.stdin.write(`a${status} - mark\n`);
       const told = parseRunnerReport(await runner.report());
       assert.equal(told?.status, status);
-      const kept = parseRunnerReport(await readFile(join(folder, 'runner', 'status'), 'utf8'));
+      const kept = parseRunnerReport(await readFile(join(directory, 'runner', 'status'), 'utf8'));
       // The CPU time is taken once for each of the two, and goes on between them.
       assert.deepEqual(kept && { ...kept, childrenCpuMs: told?.childrenCpuMs }, told);
-      const claim = parseRunnerClaim(await readFile(join(folder, 'runner', 'claim'), 'utf8'));
+      const claim = parseRunnerClaim(await readFile(join(directory, 'runner', 'claim'), 'utf8'));
       assert.equal(claim?.identity.pid, runner.child.pid);
     }
   });
 
   test(`in ${name}, it has the room for a status before the command runs`, { skip }, async (t) => {
     const runner = await makeRunner(t, shell);
-    const folder = await runner.prepare('a', 'exec cp a/runner/status a/room\n');
+    const directory = await runner.prepare('a', 'exec cp a/runner/status a/room\n');
     runner.child.stdin.write('a - mark\n');
     await runner.report();
-    const room = await stat(join(folder, 'room'));
+    const room = await stat(join(directory, 'room'));
     assert.ok(room.size > 100);
-    assert.equal((await stat(join(folder, 'runner', 'status'))).size, room.size);
+    assert.equal((await stat(join(directory, 'runner', 'status'))).size, room.size);
   });
 
   test(`in ${name}, it refuses what was claimed before, and goes on`, { skip }, async (t) => {
     const runner = await makeRunner(t, shell);
-    const folder = await runner.prepare('a', 'echo ran >ran\n');
-    await writeFile(join(folder, 'runner', 'claim'), 'revoked\n');
+    const directory = await runner.prepare('a', 'echo ran >ran\n');
+    await writeFile(join(directory, 'runner', 'claim'), 'revoked\n');
     runner.child.stdin.write('a - mark\nmissing - mark\n');
     assert.equal(await runner.line(), 'refused');
     assert.equal(await runner.line(), 'refused');
@@ -111,16 +111,16 @@ for (const shell of testShells) {
 
   test(`in ${name}, it ends its attempt although nobody listens any more`, { skip }, async (t) => {
     const runner = await makeRunner(t, shell);
-    const folder = await runner.prepare('a', 'until [ -e a/go ]; do sleep 0.01; done; exit 4\n');
+    const directory = await runner.prepare('a', 'until [ -e a/go ]; do sleep 0.01; done; exit 4\n');
     runner.child.stdin.write('a - mark\n');
-    while (!(await readFile(join(folder, 'runner', 'claim'), 'utf8').catch(() => ''))) continue;
+    while (!(await readFile(join(directory, 'runner', 'claim'), 'utf8').catch(() => ''))) continue;
     const gone = once(runner.child, 'exit');
     runner.child.stdin.destroy();
     runner.child.stdout.destroy();
-    await writeFile(join(folder, 'go'), '');
+    await writeFile(join(directory, 'go'), '');
     await gone;
     assert.equal(
-      parseRunnerReport(await readFile(join(folder, 'runner', 'status'), 'utf8'))?.status,
+      parseRunnerReport(await readFile(join(directory, 'runner', 'status'), 'utf8'))?.status,
       4,
     );
   });
@@ -195,22 +195,22 @@ test('any text is either understood or refused', () => {
 });
 
 test('only a small regular file is read', async (t) => {
-  const folder = await mkdtemp(join(tmpdir(), 'muster-files-'));
-  t.after(() => rm(folder, { recursive: true }));
-  const path = join(folder, runnerFolder, 'status');
-  await mkdir(join(folder, runnerFolder));
+  const directory = await mkdtemp(join(tmpdir(), 'muster-files-'));
+  t.after(() => rm(directory, { recursive: true }));
+  const path = join(directory, runnerDirectory, 'status');
+  await mkdir(join(directory, runnerDirectory));
   await writeFile(path, 'text');
-  assert.equal((await readRunnerFile(folder, 'status'))?.text, 'text');
+  assert.equal((await readRunnerFile(directory, 'status'))?.text, 'text');
   const others: Record<string, () => unknown> = {
     large: () => writeFile(path, 'x'.repeat(10_000)),
     link: () => symlink('/etc/hostname', path),
     fifo: () => execFileSync('mkfifo', [path]),
     missing: () => undefined,
-    folder: () => mkdir(path),
+    directory: () => mkdir(path),
   };
   for (const [kind, make] of Object.entries(others)) {
     await rm(path, { recursive: true, force: true });
     await make();
-    assert.equal(await readRunnerFile(folder, 'status'), undefined, kind);
+    assert.equal(await readRunnerFile(directory, 'status'), undefined, kind);
   }
 });

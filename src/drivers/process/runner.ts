@@ -102,12 +102,12 @@ export class Runner {
   }
 
   /** Executes the attempt in `folder` (relative to the folder of all attempts). */
-  execute(folder: string, flags: string, marker: string, listener: RunnerListener): void {
+  execute(directory: string, flags: string, marker: string, listener: RunnerListener): void {
     if (this.#isGone) return listener.died();
     this.#listener = listener;
     this.#hasStarted = false;
     this.#reportLines = '';
-    this.#stdin.write(`${folder} ${flags} ${marker}\n`);
+    this.#stdin.write(`${directory} ${flags} ${marker}\n`);
   }
 
   /** Ends it, whatever it does. */
@@ -224,17 +224,17 @@ interface RunnerFile {
 }
 
 /** What a runner writes about an attempt; a command without a sandbox can write there, too. */
-export const runnerFolder = 'runner';
+export const runnerDirectory = 'runner';
 
 /**
  * Reads a file of a runner by its name in `runnerFolder`. The attempt could have put anything in its place,
  * so nothing but a small regular file is read. Undefined when there is none.
  */
 export async function readRunnerFile(
-  folder: string,
+  directory: string,
   name: 'claim' | 'status' | 'expired',
 ): Promise<RunnerFile | undefined> {
-  await using file = await openUntrusted(join(folder, runnerFolder, name));
+  await using file = await openUntrusted(join(directory, runnerDirectory, name));
   if (!file) return undefined;
   const stat = await file.stat();
   if (stat.size > fileBytesMax) return undefined;
@@ -252,11 +252,11 @@ export function leaseEnd(remainingMs: number): number {
  * Sets the end of the attempt's lease, which `runner.sh` and the start script read. The file is replaced, so
  * that they never read half; one writer at a time.
  */
-export async function writeLease(folder: string, endsAt: number): Promise<void> {
-  const next = join(folder, 'lease.next');
+export async function writeLease(directory: string, endsAt: number): Promise<void> {
+  const next = join(directory, 'lease.next');
   await writeFile(next, `${endsAt}\n`);
   await chmod(next, 0o640);
-  await rename(next, join(folder, 'lease'));
+  await rename(next, join(directory, 'lease'));
 }
 
 /** The text as one word of a POSIX shell, whatever it contains but NUL. */
@@ -316,7 +316,7 @@ function giveUpFirst(pid: number): void {
 /** Throws when the process has too few file descriptors. */
 function startShell(host: ExecHost, [program, ...args]: readonly [string, ...string[]]) {
   return spawn(program, args, {
-    cwd: host.attemptsFolder,
+    cwd: host.attemptsDirectory,
     // Nothing of the daemon's environment may reach an attempt. Of its descriptors none is passed on.
     env: {},
     detached: true,

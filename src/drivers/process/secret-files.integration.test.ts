@@ -9,16 +9,16 @@ import { removeForgottenSecrets, removeSecrets, writeSecrets } from './secret-fi
 test('secrets go with the data folder of their attempt, and not before', async () => {
   const attempt = await mkdtemp(join(tmpdir(), 'secrets-'));
   const key = { taskId: 't', attempt: 1 };
-  const launch = { key, folder: attempt, command: ['x'], env: {}, secrets: { A: 'b' } };
+  const launch = { key, directory: attempt, command: ['x'], env: {}, secrets: { A: 'b' } };
   const more = { stdin: false, isolationLevel: 2, network: false, outputBytes: 1, leased: false };
-  const folder = await writeSecrets({ ...launch, ...more }, undefined);
+  const directory = await writeSecrets({ ...launch, ...more }, undefined);
   try {
     await removeForgottenSecrets();
-    assert.ok(existsSync(folder));
+    assert.ok(existsSync(directory));
     await rm(attempt, { recursive: true });
     await removeForgottenSecrets();
-    assert.ok(!existsSync(folder));
+    assert.ok(!existsSync(directory));
   } finally {
-    await removeSecrets(folder);
+    await removeSecrets(directory);
   }
 });

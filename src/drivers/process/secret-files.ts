@@ -17,7 +17,7 @@ import type { Launch } from '../ports.ts';
 import { shellQuote } from './runner.ts';
 
 /** In memory, on every Linux. Elsewhere secrets lie in the attempt's folder while it runs. */
-const memoryFolder = '/dev/shm';
+const memoryDirectory = '/dev/shm';
 const prefix = 'muster-secrets-';
 
 /** Names the folder of the attempt. */
@@ -37,18 +37,20 @@ export const secretFiles = { variables: 'variables', files: 'files' } as const;
  * @returns the folder
  */
 export async function writeSecrets(
-  { secrets = {}, folder: attempt, isolationLevel }: Launch,
+  { secrets = {}, directory: attempt, isolationLevel }: Launch,
   uid: number | undefined,
 ): Promise<string> {
-  const folder = await mkdtemp(join(existsSync(memoryFolder) ? memoryFolder : attempt, prefix));
-  await writeFile(join(folder, attemptFile), attempt, { mode: 0o600 });
-  const files = join(folder, secretFiles.files);
+  const directory = await mkdtemp(
+    join(existsSync(memoryDirectory) ? memoryDirectory : attempt, prefix),
+  );
+  await writeFile(join(directory, attemptFile), attempt, { mode: 0o600 });
+  const files = join(directory, secretFiles.files);
   const isContainer = isolationLevel > 2;
   await mkdir(files, { mode: 0o750 });
   const places = Object.entries(secrets);
   const variables = places.filter(([place]) => !place.startsWith('/'));
   await writeOnce(
-    join(folder, secretFiles.variables),
+    join(directory, secretFiles.variables),
     isolationLevel === 2 ? optionsOf(variables) : exportsOf(variables),
     uid,
   );
@@ -59,32 +61,32 @@ export async function writeSecrets(
   if (isContainer) {
     await chmod(files, 0o755);
     for (const name of await readdir(files)) await chmod(join(files, name), 0o444);
-    await chmod(join(folder, secretFiles.variables), 0o444);
+    await chmod(join(directory, secretFiles.variables), 0o444);
   }
-  if (uid === undefined) return folder;
-  for (const path of [files, folder]) {
+  if (uid === undefined) return directory;
+  for (const path of [files, directory]) {
     await chown(path, 0, uid);
     await chmod(path, 0o750);
   }
-  return folder;
+  return directory;
 }
 
 /** Removes what is left of attempts whose daemon is gone for good, with its data folder. */
 export async function removeForgottenSecrets(): Promise<void> {
-  for (const name of await readdir(memoryFolder).catch(() => [])) {
-    const folder = join(memoryFolder, name);
+  for (const name of await readdir(memoryDirectory).catch(() => [])) {
+    const directory = join(memoryDirectory, name);
     if (!name.startsWith(prefix)) continue;
-    const found = await lstat(folder).catch(() => undefined);
+    const found = await lstat(directory).catch(() => undefined);
     // Anybody may put something there under such a name.
     if (!found?.isDirectory() || found.uid !== process.getuid?.()) continue;
-    const attempt = await readFile(join(folder, attemptFile), 'utf8').catch(() => undefined);
-    if (attempt && !existsSync(attempt)) await removeSecrets(folder);
+    const attempt = await readFile(join(directory, attemptFile), 'utf8').catch(() => undefined);
+    if (attempt && !existsSync(attempt)) await removeSecrets(directory);
   }
 }
 
 /** Idempotent. */
-export async function removeSecrets(folder: string | undefined): Promise<void> {
-  if (folder?.includes(`/${prefix}`)) await rm(folder, { recursive: true, force: true });
+export async function removeSecrets(directory: string | undefined): Promise<void> {
+  if (directory?.includes(`/${prefix}`)) await rm(directory, { recursive: true, force: true });
 }
 
 /** For `bwrap --args`. */

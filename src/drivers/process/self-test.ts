@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { DriverCapabilities, DriverExit, Launch } from '../ports.ts';
 import type { ExecDriver } from './exec-driver.ts';
-import { type ExecHost, ownFolderName } from './host.ts';
+import { type ExecHost, ownDirectoryName } from './host.ts';
 
 /**
  * How long one probe may take. A few ms do, but a small board that has just booted needs many seconds, and
@@ -105,7 +105,7 @@ async function testLimits(run: Run, host: ExecHost): Promise<LimitResult> {
 }
 
 async function testSandbox(run: Run, host: ExecHost): Promise<string | null> {
-  const hostFile = join(host.attemptsFolder, ownFolderName, 'runner.sh');
+  const hostFile = join(host.attemptsDirectory, ownDirectoryName, 'runner.sh');
   const { exit, stdout, stderr } = await run(2, ['sh', '-c', sandboxProbe, 'sh', hostFile], false);
   if (exit.exitCode === 0 && stdout === sandboxAnswer) return null;
   if (exit.exitCode !== 0)
@@ -118,17 +118,17 @@ function explain({ exitCode, signal, reason }: DriverExit, stderr: string): stri
 }
 
 async function runProbe(
-  parts: { driver: ExecDriver; host: ExecHost; clock: Clock },
+  deps: { driver: ExecDriver; host: ExecHost; clock: Clock },
   level: number,
   command: readonly string[],
   limited: boolean,
 ): Promise<Probe> {
-  const { driver, host, clock } = parts;
+  const { driver, host, clock } = deps;
   const key = { taskId: `self-test-${randomUUID()}`, attempt: 1 };
-  const folder = join(host.attemptsFolder, ownFolderName, key.taskId);
+  const directory = join(host.attemptsDirectory, ownDirectoryName, key.taskId);
   const launch: Launch = {
     key,
-    folder,
+    directory,
     command,
     env: {},
     stdin: false,
@@ -144,20 +144,20 @@ async function runProbe(
     driver.signal(key, 'SIGKILL').catch(() => undefined);
   });
   try {
-    await mkdir(join(folder, 'work'), { recursive: true, mode: 0o700 });
+    await mkdir(join(directory, 'work'), { recursive: true, mode: 0o700 });
     await driver.launchUnchecked(launch, {
       started: () => undefined,
       exited: (_key, exit) => exited.resolve(exit),
     });
     const exit = await exited.promise;
-    const read = (name: string) => readFile(join(folder, name), 'utf8').catch(() => '');
+    const read = (name: string) => readFile(join(directory, name), 'utf8').catch(() => '');
     return { exit, stdout: await read('stdout'), stderr: await read('stderr') };
   } catch (error) {
     return { exit: notStarted(level, String(error)), stdout: '', stderr: '' };
   } finally {
     cancelDeadline();
     // After the deadline the probe may still be writing there: no reason for a node not to start.
-    await rm(folder, { recursive: true, force: true }).catch(() => undefined);
+    await rm(directory, { recursive: true, force: true }).catch(() => undefined);
   }
 }
 

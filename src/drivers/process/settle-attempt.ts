@@ -12,7 +12,7 @@ import { commandRan } from '../sandbox/bubblewrap.ts';
 import type { Attempt } from './attempt.ts';
 import type { LaunchRecord } from './launch-script.ts';
 import { unwrittenFile } from './output-protocol.ts';
-import { type RunnerReport, runnerFolder } from './runner.ts';
+import { type RunnerReport, runnerDirectory } from './runner.ts';
 
 /** Longest complaint of a shell or bwrap that goes into a reason. */
 const complaintBytesMax = 500;
@@ -34,18 +34,18 @@ export async function settleAttempt(
   metered: UidMeter | undefined,
   unreadBytes: number,
 ): Promise<DriverExit> {
-  const { folder, record, group: limited } = attempt.facts;
+  const { directory, record, group: limited } = attempt.facts;
   const group = limited?.usage();
   // The shell's own count does for the others. It misses a sandbox: bwrap does not wait for its init.
   const cpuMs = record.isolationLevel >= 2 ? metered?.cpuMs : undefined;
-  const isUnwritten = existsSync(join(folder, unwrittenFile));
+  const isUnwritten = existsSync(join(directory, unwrittenFile));
   const oomKills = Math.max(group?.oomKills ?? 0, metered?.oomKills ?? 0);
   const [isExceeded, problem] = await Promise.all([
-    boundOutputs(folder, record.losesOldest ? Number.POSITIVE_INFINITY : record.outputBytes),
+    boundOutputs(directory, record.losesOldest ? Number.POSITIVE_INFINITY : record.outputBytes),
     report && startProblem(attempt, report, isUnwritten),
   ]);
   // It belongs to the command, which has written nothing. The reason says the same in words.
-  if (problem !== undefined) await truncate(join(folder, 'stderr'), 0);
+  if (problem !== undefined) await truncate(join(directory, 'stderr'), 0);
   const endedBecause =
     attempt.endedBecause ?? (isExceeded ? outputReason(record.outputBytes) : undefined);
   const interruptedBecause =
@@ -105,15 +105,15 @@ function finalUsage(
 
 /** Why the command was never executed, or undefined if it was. */
 async function startProblem(
-  { facts: { folder, record } }: Attempt,
+  { facts: { directory, record } }: Attempt,
   report: RunnerReport,
   isUnwritten: boolean,
 ): Promise<string | undefined> {
-  const complaint = async () => (await readHead(join(folder, 'stderr'))).trim();
+  const complaint = async () => (await readHead(join(directory, 'stderr'))).trim();
   if (report.failed) return (await complaint()).replace(scriptPosition, '');
   // Who executes a command for the shell fails with a status that the command itself may have, too.
   if (record.isolationLevel >= 2 && (report.status === 1 || isUnwritten)) {
-    const told = await readHead(join(folder, runnerFolder, 'sandbox'));
+    const told = await readHead(join(directory, runnerDirectory, 'sandbox'));
     if (commandRan(told)) return undefined;
     const text = await complaint();
     // A command that has filled the disk leaves no room for the end of what bwrap tells.
@@ -139,10 +139,10 @@ async function readHead(path: string): Promise<string> {
  * Cuts stdout and stderr to their bound and makes sure that they are files that can be read: a command of
  * the daemon's own user could have put a link in their place. Resolves to whether one was too long.
  */
-async function boundOutputs(folder: string, outputBytes: number): Promise<boolean> {
+async function boundOutputs(directory: string, outputBytes: number): Promise<boolean> {
   const exceeded = await Promise.all(
     ['stdout', 'stderr'].map(async (stream) => {
-      const path = join(folder, stream);
+      const path = join(directory, stream);
       // No disk is asked: it was written a moment ago. A trip through the thread pool costs 30 times as much.
       const found = lstatSync(path, { throwIfNoEntry: false });
       if (!found?.isFile()) {
@@ -244,12 +244,12 @@ function whyKilled({ memoryBytes }: LaunchRecord): string {
 
 /** What bwrap and engines complain of, in words for who has sent the task. */
 function plainly(complaint: string): string {
-  const folder =
+  const directory =
     /^bwrap: Can't chdir to (?<path>.*): (?<why>.*)$/.exec(complaint) ??
     /chdir to cwd \("(?<path>[^"]*)"\).*?: (?<why>[^:]+)/.exec(complaint);
-  if (folder?.groups) {
-    const { path = '', why = '' } = folder.groups;
-    return `its working folder ${path} ${aboutFolder[why.toLowerCase()] ?? `fails: ${why}`}`;
+  if (directory?.groups) {
+    const { path = '', why = '' } = directory.groups;
+    return `its working folder ${path} ${aboutDirectory[why.toLowerCase()] ?? `fails: ${why}`}`;
   }
   const program =
     /^bwrap: execvp (?<name>.*): (?<why>Permission denied)$/.exec(complaint) ??
@@ -263,7 +263,7 @@ function plainly(complaint: string): string {
     : `${name} may not be executed: it is a folder, or no program (chmod +x makes it one)`;
 }
 
-const aboutFolder: Readonly<Record<string, string>> = {
+const aboutDirectory: Readonly<Record<string, string>> = {
   'no such file or directory':
     'is not there: name one of its image or its machine, or one that --input brings to /work',
   'not a directory': 'is a file, and no folder',

@@ -21,14 +21,14 @@ const pipeBytes = 64 << 10;
 export class StdinStream {
   readonly stream: Writable;
   readonly #pipe: Fifo;
-  readonly #folder: string;
+  readonly #directory: string;
   #fedBytes = 0;
   /** Once all of it was handed over: a reading end that shows what nobody has read. */
   #rest: number | undefined;
 
-  private constructor(pipe: Fifo, folder: string, isOpened: Promise<void>) {
+  private constructor(pipe: Fifo, directory: string, isOpened: Promise<void>) {
     this.#pipe = pipe;
-    this.#folder = folder;
+    this.#directory = directory;
     this.stream = new Writable({
       write: (chunk: Buffer, _encoding, done) => {
         this.#fedBytes += chunk.length;
@@ -44,7 +44,7 @@ export class StdinStream {
   async #finish(isOpened: Promise<void>): Promise<void> {
     await isOpened;
     if (this.#pipe.isClosed) return;
-    await writeFile(join(this.#folder, stdinCompleteFile), '');
+    await writeFile(join(this.#directory, stdinCompleteFile), '');
     this.#rest = this.#pipe.openReader();
     this.#pipe.close();
   }
@@ -67,7 +67,7 @@ export class StdinStream {
    * @throws UNAVAILABLE without mkfifo(1)
    */
   static async create(
-    folder: string,
+    directory: string,
     mkfifo: string | undefined,
     isOpened: Promise<void>,
   ): Promise<StdinStream> {
@@ -76,9 +76,9 @@ export class StdinStream {
         suggestion: 'apt install coreutils',
       });
     }
-    const path = join(folder, 'stdin');
+    const path = join(directory, 'stdin');
     await run(mkfifo, ['-m', '660', path]);
-    return new StdinStream(new Fifo(path), folder, isOpened);
+    return new StdinStream(new Fifo(path), directory, isOpened);
   }
 
   /**
@@ -87,7 +87,7 @@ export class StdinStream {
    */
   async close(): Promise<void> {
     this.abandon();
-    await writeFile(join(this.#folder, stdinCompleteFile), '');
+    await writeFile(join(this.#directory, stdinCompleteFile), '');
   }
 
   /** The daemon stops: an attempt whose stdin is not complete will be found cut off. */

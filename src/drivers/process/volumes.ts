@@ -9,10 +9,10 @@ import { removeTree } from '../../lib/system/remove-tree.ts';
 const run = promisify(execFile);
 
 /** In the folder of all attempts, so that runners can reach them. */
-const volumesFolder = 'volumes';
-const filesFolder = 'files';
+const volumesDirectory = 'volumes';
+const filesDirectory = 'files';
 /** Their name while they change their owner: what was cut short is done again. */
-const changingFolder = 'changing';
+const changingDirectory = 'changing';
 
 /** No volume that people name begins so: nobody gets at a cache but by `claimCaches`. */
 const cachePrefix = '_';
@@ -24,20 +24,20 @@ export function isCache(name: string): boolean {
 
 /** The folder with the files of a volume, below the folder of all attempts. */
 export function volumeFiles(name: string): string {
-  return join(volumesFolder, name, filesFolder);
+  return join(volumesDirectory, name, filesDirectory);
 }
 
 /**
  * Folders that outlive attempts. Each attempt has another uid, so the files are given to it before it starts:
  * nobody else uses them then, and no link in them is followed.
  */
-export class VolumeFolders {
-  readonly #attemptsFolder: string;
+export class VolumeDirectories {
+  readonly #attemptsDirectory: string;
   /** By name, the attempt that uses it. */
   readonly #users = new Map<string, string>();
 
-  constructor(attemptsFolder: string) {
-    this.#attemptsFolder = attemptsFolder;
+  constructor(attemptsDirectory: string) {
+    this.#attemptsDirectory = attemptsDirectory;
   }
 
   /** An earlier daemon has opened them. */
@@ -54,7 +54,7 @@ export class VolumeFolders {
     if (taken !== undefined) throw inUse(taken, this.#users.get(taken));
     this.adopt(names, attempt);
     for (const name of names)
-      await this.#give(join(this.#attemptsFolder, volumesFolder, name), uid);
+      await this.#give(join(this.#attemptsDirectory, volumesDirectory, name), uid);
   }
 
   /**
@@ -75,17 +75,17 @@ export class VolumeFolders {
 
   /** Deletes caches that nobody needs any more; while the disk is nearly full, the oldest as well. */
   async tidyCaches(wallMs: number): Promise<void> {
-    const folder = join(this.#attemptsFolder, volumesFolder);
-    const names = (await readdir(folder).catch(unlessMissing)) ?? [];
+    const directory = join(this.#attemptsDirectory, volumesDirectory);
+    const names = (await readdir(directory).catch(unlessMissing)) ?? [];
     const all = names.filter(isCache).map(async (name) => {
       // It changes hands at the start and at the end of each attempt. After a restart of the daemon, that it
       // belongs to somebody is all there is to say that an attempt uses it.
-      const { ctimeMs: usedAt, gid } = await lstat(join(folder, name));
+      const { ctimeMs: usedAt, gid } = await lstat(join(directory, name));
       return { name, usedAt, isHeld: process.getuid?.() === 0 && gid !== 0 };
     });
     const oldestFirst = (await Promise.all(all)).toSorted((a, b) => a.usedAt - b.usedAt);
     for (const { name, usedAt, isHeld } of oldestFirst) {
-      const { blocks, bavail } = await statfs(folder);
+      const { blocks, bavail } = await statfs(directory);
       const isUnused = wallMs - usedAt > limits.cacheDaysMax * dayMs;
       const isFull = bavail < blocks * limits.cachesFreeShareMin;
       if ((isUnused || (isFull && !isHeld)) && !this.#users.has(name)) await this.remove(name);
@@ -94,16 +94,16 @@ export class VolumeFolders {
 
   /** Where the files of a volume are. */
   filesOf(name: string): string {
-    return join(this.#attemptsFolder, volumeFiles(name));
+    return join(this.#attemptsDirectory, volumeFiles(name));
   }
 
   /** The processes of the attempt must be gone. */
   async close(names: readonly string[], attempt: string): Promise<void> {
     for (const name of names) {
       if (this.#users.get(name) !== attempt) continue;
-      const folder = join(this.#attemptsFolder, volumesFolder, name);
+      const directory = join(this.#attemptsDirectory, volumesDirectory, name);
       // A later attempt on the same uid must not get in.
-      if (process.getuid?.() === 0) await chown(folder, 0, 0);
+      if (process.getuid?.() === 0) await chown(directory, 0, 0);
       this.#users.delete(name);
     }
   }
@@ -111,14 +111,14 @@ export class VolumeFolders {
   /** Deletes it. Rejects with CONFLICT while an attempt uses it. */
   async remove(name: string): Promise<void> {
     if (this.#users.has(name)) throw inUse(name, this.#users.get(name));
-    const folder = join(this.#attemptsFolder, volumesFolder, name);
-    await removeTree(folder);
+    const directory = join(this.#attemptsDirectory, volumesDirectory, name);
+    await removeTree(directory);
   }
 
   /** Deletes all copies of a cache. Rejects with UNAVAILABLE while an attempt uses one. */
   async removeCache(cache: string): Promise<void> {
     const all =
-      (await readdir(join(this.#attemptsFolder, volumesFolder)).catch(unlessMissing)) ?? [];
+      (await readdir(join(this.#attemptsDirectory, volumesDirectory)).catch(unlessMissing)) ?? [];
     const start = `${cachePrefix}${cache}.`;
     const copies = all.filter((it) => it.startsWith(start) && /^\d+$/.test(it.slice(start.length)));
     const used = copies.find((copy) => this.#users.has(copy));
@@ -126,31 +126,31 @@ export class VolumeFolders {
     for (const copy of copies) await this.remove(copy);
   }
 
-  async #give(folder: string, uid: number | undefined): Promise<void> {
-    const [files, changing] = [join(folder, filesFolder), join(folder, changingFolder)];
-    await mkdir(folder, { recursive: true });
-    await chmod(join(this.#attemptsFolder, volumesFolder), 0o711);
+  async #give(directory: string, uid: number | undefined): Promise<void> {
+    const [files, changing] = [join(directory, filesDirectory), join(directory, changingDirectory)];
+    await mkdir(directory, { recursive: true });
+    await chmod(join(this.#attemptsDirectory, volumesDirectory), 0o711);
     const owner = (await ownerOf(files)) ?? (await ownerOf(changing));
     if (owner === undefined) await mkdir(files, { mode: 0o755 });
-    if (uid === undefined) return await chmod(folder, 0o700);
+    if (uid === undefined) return await chmod(directory, 0o700);
     if ((await ownerOf(files)) !== uid) {
       await rename(files, changing).catch(unlessMissing);
       await giveFiles(changing, uid);
       await rename(changing, files);
     }
-    await chown(folder, 0, uid);
-    await chmod(folder, 0o750);
+    await chown(directory, 0, uid);
+    await chmod(directory, 0o750);
   }
 }
 
 /** The folder, and all in it. No link is followed. */
-export async function giveFiles(folder: string, uid: number): Promise<void> {
-  await run('chown', ['-hR', `${uid}:${uid}`, folder]);
+export async function giveFiles(directory: string, uid: number): Promise<void> {
+  await run('chown', ['-hR', `${uid}:${uid}`, directory]);
 }
 
 /** Lets everybody write there who gets in: what stands above it is closed. No link is followed. */
-export async function openFiles(folder: string): Promise<void> {
-  await run('chmod', ['-R', 'a+rwX', folder]);
+export async function openFiles(directory: string): Promise<void> {
+  await run('chmod', ['-R', 'a+rwX', directory]);
 }
 
 /** The uid; undefined: there is no such folder. */

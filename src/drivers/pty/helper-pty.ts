@@ -1,7 +1,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import type { Readable, Writable } from 'node:stream';
 import { MusterError } from '../../lib/errors.ts';
-import { partArguments } from '../../lib/executable.ts';
+import { subprocessArguments } from '../../lib/executable.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { ownAccount } from '../../lib/system/unix-accounts.ts';
 import type { FromHelper, ToHelper } from './helper-protocol.ts';
@@ -12,7 +12,7 @@ const environment = { PATH: '/usr/bin:/bin:/usr/local/bin:/data/data/com.termux/
 /** What a helper that was told to end may take before it is killed. */
 const closeMs = 10_000;
 
-export interface PtyOpenerParts {
+export interface PtyOpenerDeps {
   readonly clock: Clock;
   /** Unguessable and unique: by it the processes of a terminal are found. */
   newMark(): string;
@@ -20,11 +20,11 @@ export interface PtyOpenerParts {
 
 /** Terminals that belong to a helper process each: a crash of native code is the end of one terminal. */
 export class HelperPtys implements PtyOpener {
-  readonly #parts: PtyOpenerParts;
+  readonly #deps: PtyOpenerDeps;
   readonly #names = new Set<string>();
 
-  constructor(parts: PtyOpenerParts) {
-    this.#parts = parts;
+  constructor(deps: PtyOpenerDeps) {
+    this.#deps = deps;
   }
 
   /** Those that are open, as `pts/5`. */
@@ -33,9 +33,9 @@ export class HelperPtys implements PtyOpener {
   }
 
   async open(command: TerminalCommand, size: TerminalSize): Promise<Pty> {
-    const pty = new HelperPty(this.#parts.clock);
+    const pty = new HelperPty(this.#deps.clock);
     try {
-      const name = await pty.run({ kind: 'run', command, size, mark: this.#parts.newMark() });
+      const name = await pty.run({ kind: 'run', command, size, mark: this.#deps.newMark() });
       this.#names.add(name);
       void pty.ended.then(() => this.#names.delete(name));
       return pty;
@@ -57,7 +57,7 @@ class HelperPty implements Pty {
 
   constructor(clock: Clock) {
     this.#clock = clock;
-    const child = spawn(process.execPath, partArguments('__terminal', import.meta.url), {
+    const child = spawn(process.execPath, subprocessArguments('__terminal', import.meta.url), {
       cwd: '/',
       // Nothing of the daemon's environment concerns it.
       env: environment,
@@ -144,6 +144,6 @@ export function loginCommand(command: readonly string[]): TerminalCommand {
       LANG: 'C.UTF-8',
       TERM: 'xterm-256color',
     },
-    folder: homedir,
+    directory: homedir,
   };
 }

@@ -69,11 +69,11 @@ async function start(
   slaveFd: number,
   opened: readonly (number | 'pipe')[],
 ): Promise<ChildProcess> {
-  const { argv, env, folder } = command;
+  const { argv, env, directory } = command;
   const stdio: StdioOptions = [slaveFd, slaveFd, slaveFd, ...opened];
   // It makes a session of its own, of which the terminal is the controlling one.
   const child = spawn('setsid', ['-c', ...argv], {
-    cwd: folder,
+    cwd: directory,
     env: { ...env, [terminalVariable]: mark },
     stdio,
   });

@@ -20,7 +20,7 @@ export interface TerminalCommand {
   readonly argv: readonly [string, ...string[]];
   /** Its environment, complete. */
   readonly env: Readonly<Record<string, string>>;
-  readonly folder: string;
+  readonly directory: string;
   /** Descriptors 3, 4, …; every other one is closed. */
   readonly descriptors?: readonly CommandDescriptor[];
   /** Its terminal is one of the sandbox that this process is in, so that it has a name there: see tty(1). */

@@ -50,7 +50,7 @@ export async function runCommand(
   const opened = openDescriptors(command);
   const { promise, resolve, reject } = Promise.withResolvers<string | null>();
   const child = spawn(program, args, {
-    cwd: command.folder,
+    cwd: command.directory,
     env: command.env,
     // A new session keeps the command from signalling the daemon's process group or opening its terminal.
     detached: true,

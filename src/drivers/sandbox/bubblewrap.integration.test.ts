@@ -5,16 +5,16 @@ import { bubblewrapArguments, commandRan, type SandboxSettings } from './bubblew
 const settings: SandboxSettings = {
   image: undefined,
   system: {
-    folders: ['/usr', '/opt'],
+    directories: ['/usr', '/opt'],
     links: [{ path: '/bin', target: 'usr/bin' }],
-    etcFolder: '/attempts/.exec/etc',
+    etcDirectory: '/attempts/.exec/etc',
     etc: ['/etc/alternatives'],
     etcForNetwork: ['/etc/resolv.conf'],
     forDevices: ['/sys/devices'],
   },
-  workFolder: '/attempts/a.1/work',
-  temporaryFolder: '/attempts/a.1/tmp',
-  groupFolder: undefined,
+  workDirectory: '/attempts/a.1/work',
+  temporaryDirectory: '/attempts/a.1/tmp',
+  groupDirectory: undefined,
   env: { TOKEN: 'a b', EMPTY: '' },
   network: false,
   newNetwork: true,
@@ -25,7 +25,7 @@ const settings: SandboxSettings = {
   hasSizes: true,
   memoryBytes: undefined,
   workdir: '/work',
-  hiddenFolders: ['/opt/muster', '/opt/muster/attempts', '/home/muster', '/usr'],
+  hiddenDirectories: ['/opt/muster', '/opt/muster/attempts', '/home/muster', '/usr'],
   resolverFile: undefined,
   hostsFile: undefined,
   seccompFd: 8,
@@ -68,7 +68,7 @@ test('who has a device sees what its libraries look for, read-only', () => {
 });
 
 test('its limits stand where programs look for them', () => {
-  const options = bubblewrapArguments({ ...settings, groupFolder: '/sys/fs/cgroup/muster/a.1' });
+  const options = bubblewrapArguments({ ...settings, groupDirectory: '/sys/fs/cgroup/muster/a.1' });
   assert.ok(indexOf(options, '--ro-bind', '/sys/fs/cgroup/muster/a.1', '/sys/fs/cgroup') > 0);
 });
 

@@ -1,5 +1,5 @@
 import { imageNetworkFiles } from '../images/image-store.ts';
-import type { OwnFolders } from '../images/writable-directories.ts';
+import type { OwnDirectories } from '../images/writable-directories.ts';
 import { type SystemView, sandboxUid } from './system-view.ts';
 
 /** What a sandbox shows instead of this machine's system. */
@@ -8,18 +8,18 @@ export interface SandboxImage {
   readonly root: string;
   readonly user: { readonly uid: number; readonly gid: number };
   /** Folders that it may write, instead of those of the image. */
-  readonly own: OwnFolders;
+  readonly own: OwnDirectories;
 }
 
 export interface SandboxSettings {
   readonly system: SystemView;
   readonly image: SandboxImage | undefined;
   /** The attempt's work folder on the host; it is /work inside. */
-  readonly workFolder: string;
+  readonly workDirectory: string;
   /** The same for /tmp: on the disk, since a file in memory counts as memory of the attempt. */
-  readonly temporaryFolder: string;
+  readonly temporaryDirectory: string;
   /** Its control group, where programs read how much memory and CPU they have. */
-  readonly groupFolder: string | undefined;
+  readonly groupDirectory: string | undefined;
   readonly env: Readonly<Record<string, string>>;
   /** May it use the network? Then it sees the settings for it. */
   readonly network: boolean;
@@ -34,9 +34,9 @@ export interface SandboxSettings {
   /** Folders of the host that it may read, by where it finds them. */
   readonly shown: Readonly<Record<string, string>>;
   /** Folders of the host that it may write, each with where it finds it. */
-  readonly volumes: readonly (readonly [folder: string, place: string])[];
+  readonly volumes: readonly (readonly [directory: string, place: string])[];
   /** The same that it may only read, with all that is mounted in them. */
-  readonly mounts: readonly (readonly [folder: string, place: string])[];
+  readonly mounts: readonly (readonly [directory: string, place: string])[];
   /** Can files in memory be bounded? Only then are there few places for them. */
   readonly hasSizes: boolean;
   /** How much of them each such place takes; undefined: what the kernel allows, half of the memory. */
@@ -44,7 +44,7 @@ export interface SandboxSettings {
   /** Where the command begins. */
   readonly workdir: string;
   /** Host folders that must stay hidden even when they lie below one that is shown. */
-  readonly hiddenFolders: readonly string[];
+  readonly hiddenDirectories: readonly string[];
   /** Descriptors, open in bwrap: where it reads the seccomp program, and where it reports the start. */
   readonly seccompFd: number;
   readonly statusFd: number;
@@ -59,7 +59,7 @@ export interface SandboxSettings {
  */
 export function bubblewrapArguments(settings: SandboxSettings): string[] {
   const { image, newNetwork } = settings;
-  const groupFolder = settings.groupFolder === undefined ? [] : [settings.groupFolder];
+  const groupDirectory = settings.groupDirectory === undefined ? [] : [settings.groupDirectory];
   const forDevices = image || settings.devices.length === 0 ? [] : settings.system.forDevices;
   const { uid, gid } = image?.user ?? { uid: sandboxUid, gid: sandboxUid };
   return [
@@ -73,13 +73,17 @@ export function bubblewrapArguments(settings: SandboxSettings): string[] {
     ...settings.devices.flatMap(([file, place]) => ['--dev-bind-try', file, place]),
     ...forDevices.flatMap((path) => ['--ro-bind-try', path, path]),
     ...(settings.hasSizes ? ['--perms', '1777', ...filesInMemory('/dev/shm', settings)] : []),
-    ...['--bind', settings.temporaryFolder, '/tmp'],
-    ...groupFolder.flatMap((path) => ['--ro-bind', path, '/sys/fs/cgroup']),
-    ...Object.entries(settings.shown).flatMap(([place, folder]) => ['--ro-bind', folder, place]),
-    ...['--bind', settings.workFolder, '/work', '--chdir', settings.workdir],
+    ...['--bind', settings.temporaryDirectory, '/tmp'],
+    ...groupDirectory.flatMap((path) => ['--ro-bind', path, '/sys/fs/cgroup']),
+    ...Object.entries(settings.shown).flatMap(([place, directory]) => [
+      '--ro-bind',
+      directory,
+      place,
+    ]),
+    ...['--bind', settings.workDirectory, '/work', '--chdir', settings.workdir],
     // These come last so that no other mount point is resolved inside them. `checkMounts` rejects nesting.
-    ...settings.volumes.flatMap(([folder, place]) => ['--bind', folder, place]),
-    ...settings.mounts.flatMap(([folder, place]) => ['--ro-bind', folder, place]),
+    ...settings.volumes.flatMap(([directory, place]) => ['--bind', directory, place]),
+    ...settings.mounts.flatMap(([directory, place]) => ['--ro-bind', directory, place]),
     ...(settings.hasSizes ? ['--remount-ro', '/dev'] : []),
     ...['--remount-ro', '/'],
     ...['--seccomp', String(settings.seccompFd)],
@@ -90,16 +94,16 @@ export function bubblewrapArguments(settings: SandboxSettings): string[] {
 }
 
 function filesOfSystem(settings: SandboxSettings): string[] {
-  const { system, network, hiddenFolders } = settings;
+  const { system, network, hiddenDirectories } = settings;
   const hosts = settings.hostsFile === undefined ? [] : ['/etc/hosts'];
   const etc = [...system.etc, ...(network ? system.etcForNetwork : hosts)];
   return [
-    ...system.folders.flatMap((path) => ['--ro-bind', path, path]),
+    ...system.directories.flatMap((path) => ['--ro-bind', path, path]),
     ...system.links.flatMap(({ path, target }) => ['--symlink', target, path]),
-    ...['--ro-bind', system.etcFolder, '/etc'],
+    ...['--ro-bind', system.etcDirectory, '/etc'],
     ...etc.flatMap((path) => ['--ro-bind-try', sourceOf(path, settings), path]),
     ...['--dir', '/run', '--dir', '/var', '--symlink', '../tmp', '/var/tmp'],
-    ...hiddenBelow(system.folders, hiddenFolders).flatMap((path) =>
+    ...hiddenBelow(system.directories, hiddenDirectories).flatMap((path) =>
       filesInMemory(path, { ...settings, memoryBytes: 1 }),
     ),
   ];
@@ -110,10 +114,10 @@ function filesOfImage({ root, own }: SandboxImage, settings: SandboxSettings): s
   const network = settings.network ? imageNetworkFiles : hosts;
   return [
     ...['--ro-bind', root, '/'],
-    ...own.copied.flatMap(([folder, place]) => ['--bind', folder, place]),
+    ...own.copied.flatMap(([directory, place]) => ['--bind', directory, place]),
     ...own.shown.flatMap((place) => ['--ro-bind', `${root}${place}`, place]),
     ...filesInMemory('/run', settings),
-    ...['--bind', settings.temporaryFolder, '/var/tmp'],
+    ...['--bind', settings.temporaryDirectory, '/var/tmp'],
     ...network.flatMap((path) => ['--ro-bind-try', sourceOf(path, settings), path]),
   ];
 }
@@ -132,8 +136,8 @@ function sourceOf(path: string, settings: SandboxSettings): string {
 
 /** Those that would be seen, and are not inside one that is hidden anyway. */
 function hiddenBelow(shown: readonly string[], hidden: readonly string[]): string[] {
-  const isBelow = (path: string, folders: readonly string[]) =>
-    folders.some((folder) => path.startsWith(`${folder}/`));
+  const isBelow = (path: string, directories: readonly string[]) =>
+    directories.some((directory) => path.startsWith(`${directory}/`));
   return hidden.filter((path) => isBelow(path, shown) && !isBelow(path, hidden));
 }
 

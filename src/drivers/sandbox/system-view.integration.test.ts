@@ -16,18 +16,18 @@ import { join } from 'node:path';
 import test, { type TestContext } from 'node:test';
 import { copySettings, prepareSystemView } from './system-view.ts';
 
-async function makeFolder(t: TestContext): Promise<string> {
-  const folder = await mkdtemp(join(tmpdir(), 'muster-view-'));
-  t.after(() => rm(folder, { recursive: true }));
-  return folder;
+async function makeDirectory(t: TestContext): Promise<string> {
+  const directory = await mkdtemp(join(tmpdir(), 'muster-view-'));
+  t.after(() => rm(directory, { recursive: true }));
+  return directory;
 }
 
 test('programs and libraries are shown, homes and secrets are not', async (t) => {
-  const etcFolder = join(await makeFolder(t), 'etc');
-  const view = await prepareSystemView(etcFolder);
-  assert.ok(view.folders.includes('/usr'));
+  const etcDirectory = join(await makeDirectory(t), 'etc');
+  const view = await prepareSystemView(etcDirectory);
+  assert.ok(view.directories.includes('/usr'));
   const shown = [
-    ...view.folders,
+    ...view.directories,
     ...view.links.map(({ path }) => path),
     ...view.etc,
     ...view.etcForNetwork,
@@ -40,37 +40,37 @@ test('programs and libraries are shown, homes and secrets are not', async (t) =>
     ),
     [],
   );
-  const names = await readdir(etcFolder);
+  const names = await readdir(etcDirectory);
   assert.ok(!names.some((name) => /shadow|sudoers|ssh|hostname|fstab|crypttab/.test(name)));
-  assert.match(await readFile(join(etcFolder, 'passwd'), 'utf8'), /^muster:x:1000:1000:/m);
+  assert.match(await readFile(join(etcDirectory, 'passwd'), 'utf8'), /^muster:x:1000:1000:/m);
 });
 
 test('each mounted part of /etc has something to be mounted on', async (t) => {
-  const etcFolder = join(await makeFolder(t), 'etc');
-  const { etc, etcForNetwork } = await prepareSystemView(etcFolder);
+  const etcDirectory = join(await makeDirectory(t), 'etc');
+  const { etc, etcForNetwork } = await prepareSystemView(etcDirectory);
   for (const path of [...etc, ...etcForNetwork]) {
-    const [own, host] = await Promise.all([stat(path.replace('/etc', etcFolder)), stat(path)]);
+    const [own, host] = await Promise.all([stat(path.replace('/etc', etcDirectory)), stat(path)]);
     assert.equal(own.isDirectory(), host.isDirectory(), path);
   }
 });
 
 test('a second preparation writes nothing', async (t) => {
-  const etcFolder = join(await makeFolder(t), 'etc');
-  const first = await prepareSystemView(etcFolder);
-  const before = await stat(join(etcFolder, 'passwd'));
-  assert.deepEqual(await prepareSystemView(etcFolder), first);
-  assert.equal((await stat(join(etcFolder, 'passwd'))).mtimeMs, before.mtimeMs);
+  const etcDirectory = join(await makeDirectory(t), 'etc');
+  const first = await prepareSystemView(etcDirectory);
+  const before = await stat(join(etcDirectory, 'passwd'));
+  assert.deepEqual(await prepareSystemView(etcDirectory), first);
+  assert.equal((await stat(join(etcDirectory, 'passwd'))).mtimeMs, before.mtimeMs);
 });
 
 test('settings are copied with their links, and without what is not for everyone', async (t) => {
-  const folder = await makeFolder(t);
-  const source = join(folder, 'source');
+  const directory = await makeDirectory(t);
+  const source = join(directory, 'source');
   await mkdir(join(source, 'deep'), { recursive: true });
   await writeFile(join(source, 'deep', 'open'), 'text');
   await writeFile(join(source, 'secret'), 'text', { mode: 0o640 });
   await chmod(join(source, 'secret'), 0o640);
   await symlink('deep/open', join(source, 'link'));
-  const target = join(folder, 'target');
+  const target = join(directory, 'target');
   await copySettings(source, target);
   assert.equal(await readFile(join(target, 'deep', 'open'), 'utf8'), 'text');
   assert.equal(await readlink(join(target, 'link')), 'deep/open');

@@ -16,11 +16,11 @@ import { basename, join } from 'node:path';
 /** What of this machine's system a sandboxed attempt sees, read-only. */
 export interface SystemView {
   /** Folders shown as they are. */
-  readonly folders: readonly string[];
+  readonly directories: readonly string[];
   /** Links of a merged /usr: `/bin` → `usr/bin`. */
   readonly links: readonly { readonly path: string; readonly target: string }[];
   /** Shown as /etc: made up, with mount points for the parts below. */
-  readonly etcFolder: string;
+  readonly etcDirectory: string;
   /** Files and folders below /etc shown as they are. */
   readonly etc: readonly string[];
   /** The same, only for attempts that may use the network: resolver and certificates. */
@@ -33,7 +33,7 @@ export interface SystemView {
  * Programs, libraries and interpreters, and how many processors and how much memory there are; never /home,
  * /root, /var, /srv, /mnt.
  */
-const systemFolders = [
+const systemDirectories = [
   '/usr',
   '/bin',
   '/sbin',
@@ -53,7 +53,7 @@ const systemFolders = [
  * Where the libraries of GPUs look for the driver, for the cards and for how they are connected. The links in
  * the others lead to /sys/devices.
  */
-const deviceFolders = [
+const deviceDirectories = [
   '/sys/devices',
   '/sys/bus/pci',
   '/sys/class/drm',
@@ -99,34 +99,34 @@ const madeUp = () => ({
  *
  * @throws the system's error when `etcFolder` cannot be written.
  */
-export async function prepareSystemView(etcFolder: string): Promise<SystemView> {
-  const folders: string[] = [];
+export async function prepareSystemView(etcDirectory: string): Promise<SystemView> {
+  const directories: string[] = [];
   const links: { path: string; target: string }[] = [];
-  for (const path of systemFolders) {
+  for (const path of systemDirectories) {
     const found = await lstat(path).catch(() => undefined);
     if (found?.isSymbolicLink()) links.push({ path, target: await readlink(path) });
-    else if (found?.isDirectory()) folders.push(path);
+    else if (found?.isDirectory()) directories.push(path);
   }
-  await ensureFolder(etcFolder);
+  await ensureDirectory(etcDirectory);
   for (const [name, text] of Object.entries(madeUp())) {
-    await ensureFile(Buffer.from(text), join(etcFolder, name));
+    await ensureFile(Buffer.from(text), join(etcDirectory, name));
   }
   const names = await readdir('/etc').catch(() => []);
   for (const name of names.filter((candidate) => copiedEtc.test(candidate))) {
-    await copySettings(join('/etc', name), join(etcFolder, name));
+    await copySettings(join('/etc', name), join(etcDirectory, name));
   }
-  const etc = await withMountPoints(livePaths, etcFolder);
-  const etcForNetwork = await withMountPoints(networkPaths, etcFolder);
-  return { folders, links, etcFolder, etc, etcForNetwork, forDevices: deviceFolders };
+  const etc = await withMountPoints(livePaths, etcDirectory);
+  const etcForNetwork = await withMountPoints(networkPaths, etcDirectory);
+  return { directories, links, etcDirectory, etc, etcForNetwork, forDevices: deviceDirectories };
 }
 
 /** Those of the paths below /etc that exist, each with something in `etcFolder` to mount it on. */
-async function withMountPoints(paths: readonly string[], etcFolder: string): Promise<string[]> {
+async function withMountPoints(paths: readonly string[], etcDirectory: string): Promise<string[]> {
   const mountable: string[] = [];
   for (const path of paths) {
-    const place = join(etcFolder, basename(path));
+    const place = join(etcDirectory, basename(path));
     const found = await stat(path).catch(() => undefined);
-    if (found?.isDirectory()) await ensureFolder(place);
+    if (found?.isDirectory()) await ensureDirectory(place);
     else if (found?.isFile()) await writeFile(place, '', { flag: 'a' });
     else continue;
     mountable.push(path);
@@ -152,13 +152,13 @@ export async function copySettings(source: string, target: string, depth = 0): P
     return ensureFile(await readFile(source), target);
   }
   if (!found.isDirectory() || !isForAll || depth === depthMax) return;
-  await ensureFolder(target);
+  await ensureDirectory(target);
   for (const name of (await readdir(source)).slice(0, entriesMax)) {
     await copySettings(join(source, name), join(target, name), depth + 1);
   }
 }
 
-async function ensureFolder(path: string): Promise<void> {
+async function ensureDirectory(path: string): Promise<void> {
   await mkdir(path, { recursive: true });
   await chmod(path, 0o755);
 }

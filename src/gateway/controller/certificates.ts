@@ -13,7 +13,7 @@ import type { Operations } from '../../platform/http/api/endpoint.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import { Collection, noSuch } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
-import type { CertificateView, certificates as verbs } from '../api.ts';
+import type { CertificateView, certificates as endpoints } from '../api.ts';
 import { hostLengthMax, type OwnCertificates } from '../model/custom-certificates.ts';
 
 /** One as the store keeps it. Times are wall-clock milliseconds since 1970. */
@@ -29,7 +29,7 @@ interface CertificateRecord {
   readonly sealed: string;
 }
 
-interface CertificatesParts {
+interface CertificatesDeps {
   readonly store: Store;
   readonly clock: Clock;
   readonly box: SecretBox;
@@ -39,21 +39,21 @@ interface CertificatesParts {
 
 /** Certificates that people bring for their own domains: every gateway shows them. */
 export class Certificates {
-  readonly #parts: CertificatesParts;
+  readonly #deps: CertificatesDeps;
   readonly #all = new Collection<CertificateRecord>('certificates');
 
-  constructor(parts: CertificatesParts) {
-    this.#parts = parts;
+  constructor(deps: CertificatesDeps) {
+    this.#deps = deps;
   }
 
   async start(): Promise<void> {
-    await this.#all.load(this.#parts.store);
+    await this.#all.load(this.#deps.store);
   }
 
   /** What gateways show. Those whose key cannot be read, after a restore without it, are left out. */
   get shown(): OwnCertificates {
     const certificates = this.#all.all().flatMap(([, { name, hosts, certificatePem, sealed }]) => {
-      const keyPem = this.#parts.box.open(sealName(name), sealed);
+      const keyPem = this.#deps.box.open(sealName(name), sealed);
       if (keyPem === null) return [];
       return [{ hosts: [...hosts], certificate_pem: certificatePem, key_pem: keyPem }];
     });
@@ -66,7 +66,7 @@ export class Certificates {
     readonly until: string;
     readonly isSoon: boolean;
   }[] {
-    const now = this.#parts.clock.wallNow();
+    const now = this.#deps.clock.wallNow();
     return this.#all.all().map(([, record]) => ({
       name: record.name,
       until: isoTime(record.notAfter).slice(0, 10),
@@ -74,28 +74,28 @@ export class Certificates {
     }));
   }
 
-  readonly verbs: Operations<typeof verbs, Call> = {
+  readonly endpoints: Operations<typeof endpoints, Call> = {
     list: () =>
       this.#all
         .all()
         .map(([, record]) => viewOf(record))
         .toSorted((a, b) => compareNames(a.name, b.name)),
     set: async ({ name, certificate_pem: pem, key_pem: keyPem }, { commit }) => {
-      const { store, clock, box } = this.#parts;
+      const { store, clock, box } = this.#deps;
       if (!this.#all.get(name) && this.#all.size >= limits.ownCertificatesMax) throw tooMany();
       const changedAt = clock.wallNow();
       const read = readCertificate(pem, keyPem, changedAt);
       const record = { name, ...read, changedAt, sealed: box.seal(sealName(name), keyPem) };
       await commit.commit(store, [], [this.#all.put(name, record)]);
-      this.#parts.tell(this.shown);
+      this.#deps.tell(this.shown);
       return viewOf(record);
     },
     remove: async ({ id }, { commit }) => {
       const record = this.#all.get(id);
       const names = this.#all.all().map(([name]) => name);
       if (record === undefined) throw noSuch('certificate', id, names);
-      await commit.commit(this.#parts.store, [], [this.#all.delete(id)]);
-      this.#parts.tell(this.shown);
+      await commit.commit(this.#deps.store, [], [this.#all.delete(id)]);
+      this.#deps.tell(this.shown);
       return viewOf(record);
     },
   };
@@ -197,7 +197,7 @@ function tooMany(): MusterError {
 /** To ask the network who has a name takes a second: for this long the answer counts for all nodes. */
 const namesMs = 10 * 60_000;
 
-interface ServiceCertificatesParts {
+interface ServiceCertificatesDeps {
   readonly authority: Authority;
   readonly clock: Clock;
   readonly neighbourhood: Neighbourhood;
@@ -208,16 +208,16 @@ interface ServiceCertificatesParts {
 
 /** Certifies the keys under which gateways show services. */
 export class ServiceCertificates {
-  readonly #parts: ServiceCertificatesParts;
+  readonly #deps: ServiceCertificatesDeps;
   readonly #names = new Map<string, { readonly at: number; readonly names: Promise<string[]> }>();
 
-  constructor(parts: ServiceCertificatesParts) {
-    this.#parts = parts;
+  constructor(deps: ServiceCertificatesDeps) {
+    this.#deps = deps;
   }
 
   /** Rejects with NOT_FOUND, CONFLICT for the name of a machine, INVALID_ARGUMENT. */
   async certify({ name, csr_pem: request }: DataOf<'certify_service'>) {
-    const { authority, nodes, isService } = this.#parts;
+    const { authority, nodes, isService } = this.#deps;
     if (!isService(name)) throw new MusterError('NOT_FOUND', `there is no service ${name}`);
     // Its pages would share a host with the console of that machine.
     if (nodes().some((node) => node.name === name)) {
@@ -232,7 +232,7 @@ export class ServiceCertificates {
 
   /** Those that lead to no stranger, such as a printer: browsers that trust the cluster would be deceived. */
   #freeNames(service: string): Promise<string[]> {
-    const { clock, neighbourhood, nodes } = this.#parts;
+    const { clock, neighbourhood, nodes } = this.#deps;
     const now = clock.now();
     for (const [name, { at }] of this.#names) if (now - at > namesMs) this.#names.delete(name);
     const known = this.#names.get(service);

@@ -30,7 +30,8 @@ function gatewaysWith(reports: Record<string, GatewayReport | null>, clock: Pick
         return Object.keys(reports);
       },
       // The only question that is asked.
-      ask: (async (nodeId: string) => reports[nodeId] ?? (await new Promise(() => {}))) as never,
+      request: (async (nodeId: string) =>
+        reports[nodeId] ?? (await new Promise(() => {}))) as never,
     },
     clock: clock as Clock,
     nameOf: (nodeId) => `name-${nodeId}`,

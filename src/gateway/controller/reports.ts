@@ -7,7 +7,7 @@ import type { GatewayReport, ServiceCounts } from '../model/access-log.ts';
 /** One that hangs must not hold up the figures of all. */
 const answerMs = 2000;
 
-interface GatewaysParts {
+interface GatewaysDeps {
   readonly links: Pick<Links, 'nodeIds' | 'ask'>;
   readonly clock: Clock;
   nameOf(nodeId: string): string | undefined;
@@ -23,18 +23,18 @@ export interface GatewayFigures {
 
 /** What is asked of services, through the gateways of all nodes. */
 export class Gateways {
-  readonly #parts: GatewaysParts;
+  readonly #deps: GatewaysDeps;
   /** What each has counted when it was asked last, by node. */
   readonly #last = new Map<string, GatewayReport['services']>();
   readonly #totals = new Map<string, ServiceCounts>();
 
-  constructor(parts: GatewaysParts) {
-    this.#parts = parts;
+  constructor(deps: GatewaysDeps) {
+    this.#deps = deps;
   }
 
   /** Sums only grow, whichever gateway begins anew or is away. */
   async figures(): Promise<GatewayFigures> {
-    const { isService } = this.#parts;
+    const { isService } = this.#deps;
     const connections = new Map<string, number>();
     for (const [nodeId, node, report] of await this.#reports({ lines: 0 })) {
       connections.set(node, report.connections);
@@ -81,11 +81,11 @@ export class Gateways {
 
   /** Of those that answer. */
   async #reports(asked: { readonly lines: number; readonly service?: string }) {
-    const { links, clock, nameOf } = this.#parts;
+    const { links, clock, nameOf } = this.#deps;
     const reports = links.nodeIds.map(async (nodeId) => {
       const late = Promise.withResolvers<null>();
       const cancel = clock.after(answerMs, () => late.resolve(null));
-      const answer = links.ask(nodeId, 'gateway_asked', asked).catch(() => null);
+      const answer = links.request(nodeId, 'gateway_asked', asked).catch(() => null);
       const report = await Promise.race([answer, late.promise]).finally(cancel);
       return report === null ? [] : [[nodeId, nameOf(nodeId) ?? nodeId, report] as const];
     });

@@ -13,7 +13,7 @@ const hidden = 'x'.charCodeAt(0);
  * passed on as it is: to http://127.0.0.1 and http://localhost browsers send it, too. Its length stays, so
  * that nothing else of the request has to be understood.
  */
-export class SessionHider {
+export class CookieRedactor {
   /** How much of the mark the last bytes were. */
   #marked = 0;
 

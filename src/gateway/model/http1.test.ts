@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../tests/support/properties.ts';
 import { BodyReader } from './body-reader.ts';
-import { SessionHider, sessionCookieName } from './cookie-redactor.ts';
+import { CookieRedactor, sessionCookieName } from './cookie-redactor.ts';
 import { fieldsOf, HeadProblem, readAnswer, readRequest } from './http1.ts';
 import { readMdns } from './mdns.ts';
 import { chooseReplica, type ServiceReplica, serviceOfHost } from './routes.ts';
@@ -109,7 +109,7 @@ test('a session is hidden wherever the bytes are cut, and all else passes', () =
   fc.assert(
     fc.property(around, around, cuts, (before, after, places) => {
       const bytes = Buffer.from(`${before}${mark}aZ09-_;${after}`);
-      const hider = new SessionHider();
+      const hider = new CookieRedactor();
       let from = 0;
       for (const to of [...places.toSorted((a, b) => a - b), bytes.length]) {
         hider.hide(bytes.subarray(from, to));

@@ -4,7 +4,7 @@ import { fieldsOf, type RequestHead } from './http1.ts';
 /** Cookies ignore ports, and a service is not to have the one that signs people in to Muster. */
 const ownCookie = new RegExp(`(?:^|;[ \\t]*)${sessionCookieName}=[^;]*`, 'g');
 
-export interface Visitor {
+export interface ClientInfo {
   /** Its IP address. */
   readonly address: string;
 }
@@ -25,7 +25,7 @@ function linesForReplica({ lines }: RequestHead): string {
 }
 
 /** The head of a request as a replica gets it. */
-export function forReplica(request: RequestHead, { address }: Visitor): string {
+export function forReplica(request: RequestHead, { address }: ClientInfo): string {
   const { method, target, host, framing, isWebSocket } = request;
   const forwarded = `\r\nx-forwarded-for: ${address}\r\nx-forwarded-proto: https\r\nx-forwarded-host: ${host}`;
   const encoding = framing.kind === 'chunked' ? '\r\ntransfer-encoding: chunked' : '';
@@ -37,7 +37,7 @@ export function forReplica(request: RequestHead, { address }: Visitor): string {
 /** The same where HTTP/2 is spoken with the replica. */
 export function headersForReplica(
   request: RequestHead,
-  { address }: Visitor,
+  { address }: ClientInfo,
 ): Record<string, string | string[]> {
   const told = { 'x-forwarded-for': address, 'x-forwarded-proto': 'https' };
   return { ...headersOf(linesForReplica(request)), ...told, 'x-forwarded-host': request.host };

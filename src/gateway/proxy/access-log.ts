@@ -8,7 +8,7 @@ import {
 } from '../model/access-log.ts';
 
 /** A request, and what became of it. */
-export interface Visit {
+export interface AccessRecord {
   /** Null: of none that there is. */
   readonly service: string | null;
   readonly method: string;
@@ -31,15 +31,15 @@ export interface Visit {
 }
 
 /** What was asked of services: the last requests, and counts of all. */
-export class Visits {
+export class AccessLog {
   /** A ring: `#next` is the oldest once it is full. */
-  readonly #last: Visit[] = [];
+  readonly #last: AccessRecord[] = [];
   #next = 0;
   /** Of all there were. */
   #count = 0;
   readonly #counts = new Map<string, ServiceCounts>();
 
-  add(visit: Visit, now: number): void {
+  add(visit: AccessRecord, now: number): void {
     const { service, status, bytes, isCut } = visit;
     if (service === null) return;
     visit.ms = now - visit.startedMs;
@@ -86,7 +86,7 @@ function classOf(status: number): AnswerClass {
   return answerClasses[Math.floor(status / 100) - 1] ?? 'cut';
 }
 
-function lineOf(visit: Visit): AccessLine {
+function lineOf(visit: AccessRecord): AccessLine {
   const { number, at, service, address, status, bytes, ms } = visit;
   const method = visit.method.slice(0, limits.accessMethodLengthMax);
   // What follows the question mark is often secret.

@@ -91,7 +91,7 @@ function streamOver(socket: Socket, handlers: StreamHandlers): PlainStream {
   };
 }
 
-export interface ReplicaConnectionsParts {
+export interface ReplicaConnectionsDeps {
   readonly clock: Clock;
   readonly ownNodeId: string;
   readonly loopback: Loopback;
@@ -101,18 +101,18 @@ export interface ReplicaConnectionsParts {
 
 /** Connections to replicas, kept for the next request. */
 export class ReplicaConnections {
-  readonly #parts: ReplicaConnectionsParts;
+  readonly #deps: ReplicaConnectionsDeps;
   /** By replica; the one used last comes first. */
   readonly #idle = new Map<string, ReplicaConnection[]>();
 
-  constructor(parts: ReplicaConnectionsParts) {
-    this.#parts = parts;
+  constructor(deps: ReplicaConnectionsDeps) {
+    this.#deps = deps;
   }
 
   /** One that is open already. @param idleMs how long it may have waited: its server may be closing it */
   takeIdle(replica: ServiceReplica, idleMs: number): ReplicaConnection | undefined {
     const idle = this.#idle.get(replica.id);
-    const now = this.#parts.clock.now();
+    const now = this.#deps.clock.now();
     for (let kept = idle?.pop(); kept !== undefined; kept = idle?.pop()) {
       if (!kept.isOpen) continue;
       if (now - kept.idleSince <= idleMs) {
@@ -126,11 +126,11 @@ export class ReplicaConnections {
 
   /** Rejects when the replica cannot be reached. */
   async open(replica: ServiceReplica): Promise<ReplicaConnection> {
-    if (replica.node_id !== this.#parts.ownNodeId) {
+    if (replica.node_id !== this.#deps.ownNodeId) {
       return new ReplicaConnection(replica.id, await this.openSocket(replica));
     }
     const connection = new ReplicaConnection(replica.id, null);
-    const { clock, loopback } = this.#parts;
+    const { clock, loopback } = this.#deps;
     const { promise: isLate, reject } = Promise.withResolvers<never>();
     // A server that is overrun takes no connections, and refuses none.
     const cancel = clock.after(connectMs, () => reject(new Error('no answer in time')));
@@ -146,7 +146,7 @@ export class ReplicaConnections {
 
   /** The same as a socket of Node, for what is no exchange of requests. */
   async openSocket(replica: ServiceReplica): Promise<Socket> {
-    const { ownNodeId, loopback, openTunnel } = this.#parts;
+    const { ownNodeId, loopback, openTunnel } = this.#deps;
     if (replica.node_id !== ownNodeId) return await openTunnel(replica, connectMs);
     const socket = loopback.socket(replica.port);
     return socket.connecting ? await opened(socket, 'connect', connectMs) : socket;
@@ -154,7 +154,7 @@ export class ReplicaConnections {
 
   giveBack(connection: ReplicaConnection): void {
     connection.user = null;
-    connection.idleSince = this.#parts.clock.now();
+    connection.idleSince = this.#deps.clock.now();
     const idle = this.#idle.get(connection.replicaId);
     if (idle === undefined) this.#idle.set(connection.replicaId, [connection]);
     else if (idle.length < idleConnectionsMax) idle.push(connection);
@@ -163,7 +163,7 @@ export class ReplicaConnections {
 
   /** Closes what nobody used for long, and all to replicas that are no more. Returns how many are left. */
   sweep(isRouted: (replicaId: string) => boolean): number {
-    const now = this.#parts.clock.now();
+    const now = this.#deps.clock.now();
     let count = 0;
     for (const [replicaId, idle] of this.#idle) {
       const idleMs = idle[0]?.socket instanceof TLSSocket ? idleTunnelMsMax : idleMsMax;

@@ -7,7 +7,7 @@ import { type AnswerHead, HeadProblem, type RequestHead, readAnswer } from '../m
 import type { ServiceReplica } from '../model/routes.ts';
 import { ReplicaConnection } from './connection-pool.ts';
 import type { Refusal } from './error-response.ts';
-import type { Replicas } from './load-balancer.ts';
+import type { LoadBalancer } from './load-balancer.ts';
 
 /** A connection that waited longer is not used where the request could not be sent again. */
 const surelyOpenMs = 1000;
@@ -40,7 +40,7 @@ export interface Asker {
 
 /** One request on its way to a replica, and its answer on the way back. */
 export class Exchange implements StreamHandlers {
-  readonly #replicas: Replicas;
+  readonly #replicas: LoadBalancer;
   readonly #service: string;
   readonly #request: RequestHead;
   /** The head as the replica gets it. */
@@ -66,7 +66,7 @@ export class Exchange implements StreamHandlers {
   place = 0;
 
   constructor(
-    replicas: Replicas,
+    replicas: LoadBalancer,
     about: {
       readonly service: string;
       readonly request: RequestHead;

@@ -24,12 +24,12 @@ import { coversHost, type OwnCertificates } from '../model/custom-certificates.t
 import type { RequestHead } from '../model/http1.ts';
 import { type ServiceRoutes, serviceOfHost } from '../model/routes.ts';
 import type { ServiceCertificate } from '../ports.ts';
-import { type Visit, Visits } from './access-log.ts';
+import { AccessLog, type AccessRecord } from './access-log.ts';
 import { ReplicaConnections } from './connection-pool.ts';
 import type { Refusal } from './error-response.ts';
-import { Http1Visitor } from './http1-connection.ts';
-import type { Http2Visitors } from './http2-connections.ts';
-import { Replicas } from './load-balancer.ts';
+import { Http1Connection } from './http1-connection.ts';
+import type { Http2Connections } from './http2-connections.ts';
+import { LoadBalancer } from './load-balancer.ts';
 import { LinkedPorts, PublishedPorts } from './published-ports.ts';
 import { Tunnels, tunnelProtocol } from './tunnels.ts';
 
@@ -39,7 +39,7 @@ const sweepMs = 1000;
 /** Certificates are renewed every few weeks: so often it is asked whether there is another one. */
 const askAgainMs = 3600_000;
 
-export interface GatewayParts {
+export interface GatewayDeps {
   readonly clock: Clock;
   readonly nodeId: string;
   readonly credentials: TlsCredentials;
@@ -62,16 +62,16 @@ interface BesideIt {
   readonly published: readonly number[];
 }
 
-interface OpenVisitor {
+interface OpenClient {
   check(now: number): void;
   retire(): void;
 }
 
 /** The way in to the services of a cluster, on one node. */
 export class Gateway {
-  readonly replicas: Replicas;
-  readonly visits = new Visits();
-  readonly #parts: GatewayParts;
+  readonly replicas: LoadBalancer;
+  readonly visits = new AccessLog();
+  readonly #deps: GatewayDeps;
   #credentials: TlsCredentials;
   #ownContext: SecureContext;
   /** What is shown to visitors, by service. */
@@ -81,8 +81,8 @@ export class Gateway {
   readonly #asking = new Map<string, Promise<SecureContext | null>>();
   readonly #connections = new FairShare<Socket>(limits.gatewayConnectionsMax);
   readonly #sockets = new Set<Socket>();
-  readonly #visitors = new Map<object, OpenVisitor>();
-  #http2: Http2Visitors | null = null;
+  readonly #visitors = new Map<object, OpenClient>();
+  #http2: Http2Connections | null = null;
   #server: Server | null = null;
   #plainServer: PlainServer | null = null;
   readonly #tunnels: Tunnels;
@@ -91,25 +91,25 @@ export class Gateway {
   #cancelSweep: (() => void) | null = null;
   #whenEmpty: (() => void) | null = null;
 
-  constructor(parts: GatewayParts) {
-    this.#parts = parts;
-    this.#credentials = parts.credentials;
-    this.#ownContext = contextOf(parts.credentials);
-    this.#tunnels = new Tunnels(parts.credentials);
-    const { clock, nodeId: ownNodeId, loopback } = parts;
+  constructor(deps: GatewayDeps) {
+    this.#deps = deps;
+    this.#credentials = deps.credentials;
+    this.#ownContext = contextOf(deps.credentials);
+    this.#tunnels = new Tunnels(deps.credentials);
+    const { clock, nodeId: ownNodeId, loopback } = deps;
     const connections = new ReplicaConnections({
       clock,
       ownNodeId,
       loopback,
       openTunnel: (replica, timeoutMs) => this.#tunnels.open(replica, timeoutMs),
     });
-    this.replicas = new Replicas({ clock, ownNodeId, connections });
+    this.replicas = new LoadBalancer({ clock, ownNodeId, connections });
     const arrived = (socket: Socket) => this.#arrived(socket);
     const shared = { clock, replicas: this.replicas, arrived };
     this.#published = new PublishedPorts({
       ...shared,
-      failed: parts.publishFailed,
-      isPortTaken: parts.isPortTaken,
+      failed: deps.publishFailed,
+      isPortTaken: deps.isPortTaken,
       isOwnHost: (host) =>
         new X509Certificate(this.#credentials.certificatePem).checkHost(host) !== undefined,
       sendBack: (browser, heard) => {
@@ -117,7 +117,7 @@ export class Gateway {
         if (this.#server?.emit('connection', browser) !== true) browser.destroy();
       },
     });
-    this.#linked = new LinkedPorts(shared, parts.networks);
+    this.#linked = new LinkedPorts(shared, deps.networks);
   }
 
   get port(): number {
@@ -211,7 +211,7 @@ export class Gateway {
    * @param isReplaced another gateway listens at the same ports
    */
   async retire(isReplaced: boolean): Promise<void> {
-    if (isReplaced) await this.#parts.passPortsOn(this.#servers);
+    if (isReplaced) await this.#deps.passPortsOn(this.#servers);
     this.#stopListening();
     for (const visitor of this.#visitors.values()) visitor.retire();
     this.#http2?.retire();
@@ -253,12 +253,12 @@ export class Gateway {
   }
 
   now(): number {
-    return this.#parts.clock.now();
+    return this.#deps.clock.now();
   }
 
   /** Somebody asks for something. The service is null: there is none at that host. */
-  visited(service: string | null, { method, target }: RequestHead, address: string): Visit {
-    const { clock } = this.#parts;
+  visited(service: string | null, { method, target }: RequestHead, address: string): AccessRecord {
+    const { clock } = this.#deps;
     return {
       service: service !== null && this.replicas.has(service) ? service : null,
       method,
@@ -274,7 +274,7 @@ export class Gateway {
     };
   }
 
-  left(visit: Visit): void {
+  left(visit: AccessRecord): void {
     this.visits.add(visit, this.now());
   }
 
@@ -329,7 +329,7 @@ export class Gateway {
   #ask(service: string): Promise<SecureContext | null> {
     const asking =
       this.#asking.get(service) ??
-      this.#parts.certificateFor(service).then((found) => {
+      this.#deps.certificateFor(service).then((found) => {
         this.#asking.delete(service);
         if (found === null) return null;
         const context = contextOf({ ...this.#credentials, ...found });
@@ -367,19 +367,19 @@ export class Gateway {
   }
 
   #speakHttp1(socket: Socket): void {
-    const visitor = new Http1Visitor(this, socket, addressOf(socket));
+    const visitor = new Http1Connection(this, socket, addressOf(socket));
     this.#visitors.set(visitor, visitor);
   }
 
   async #speakHttp2(socket: TLSSocket): Promise<void> {
-    const { Http2Visitors } = await import('./http2-connections.ts');
-    this.#http2 ??= new Http2Visitors(this, this.#parts.clock);
+    const { Http2Connections } = await import('./http2-connections.ts');
+    this.#http2 ??= new Http2Connections(this, this.#deps.clock);
     this.#http2.accept(socket, addressOf(socket));
   }
 
   /** Nothing to look after costs nothing. */
   #sweepLater(): void {
-    this.#cancelSweep ??= this.#parts.clock.after(sweepMs, () => {
+    this.#cancelSweep ??= this.#deps.clock.after(sweepMs, () => {
       this.#cancelSweep = null;
       const now = this.now();
       for (const visitor of this.#visitors.values()) visitor.check(now);

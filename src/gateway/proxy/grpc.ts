@@ -8,7 +8,7 @@ import {
 import { TLSSocket } from 'node:tls';
 import type { ServiceReplica } from '../model/routes.ts';
 import { headersForReplica } from '../model/upstream-request.ts';
-import type { Visit } from './access-log.ts';
+import type { AccessRecord } from './access-log.ts';
 import type { Gateway } from './gateway.ts';
 import type { Http2Request } from './http2-connections.ts';
 
@@ -121,7 +121,7 @@ function isGone(stream: ServerHttp2Stream): boolean {
 }
 
 /** There is no answer: UNAVAILABLE, which is no status of HTTP but stands in an answer like any other. */
-function failed(stream: ServerHttp2Stream, visit: Visit, message: string): void {
+function failed(stream: ServerHttp2Stream, visit: AccessRecord, message: string): void {
   visit.status = 503;
   if (stream.destroyed) return;
   const fields = { 'grpc-status': '14', 'grpc-message': encodeURIComponent(message) };

@@ -14,7 +14,7 @@ import {
 } from '../model/http1.ts';
 import { serviceOfHost } from '../model/routes.ts';
 import { forReplica } from '../model/upstream-request.ts';
-import type { Visit } from './access-log.ts';
+import type { AccessRecord } from './access-log.ts';
 import { type Refusal, refusalAnswer, refusalOf } from './error-response.ts';
 import { type Asker, Exchange } from './exchange.ts';
 import type { Gateway } from './gateway.ts';
@@ -27,7 +27,7 @@ const lastChunk = Buffer.from('0\r\n\r\n');
 const lingerMs = 1000;
 
 /** A connection on which HTTP/1.1 is spoken: one request after the other. */
-export class Http1Visitor implements Asker {
+export class Http1Connection implements Asker {
   readonly #gateway: Gateway;
   readonly #socket: Socket;
   readonly #address: string;
@@ -42,7 +42,7 @@ export class Http1Visitor implements Asker {
   #request: RequestHead | null = null;
   #body: BodyReader | null = null;
   #exchange: Exchange | null = null;
-  #visit: Visit | null = null;
+  #visit: AccessRecord | null = null;
   /** Of the answer, until its first piece leaves with it. */
   #head = '';
   #framing: 'as it is' | 'chunks' | 'open' = 'as it is';

@@ -21,14 +21,14 @@ import {
 } from '../model/http1.ts';
 import { serviceOfHost } from '../model/routes.ts';
 import { forReplica, headersOf } from '../model/upstream-request.ts';
-import type { Visit } from './access-log.ts';
+import type { AccessRecord } from './access-log.ts';
 import { type Refusal, refusalAnswer, refusalOf } from './error-response.ts';
 import { type Asker, Exchange } from './exchange.ts';
 import type { Gateway } from './gateway.ts';
 import { Grpc } from './grpc.ts';
 
 /** HTTP/2 on connections that have agreed on it. Load it with the first of them: it takes memory. */
-export class Http2Visitors {
+export class Http2Connections {
   readonly #gateway: Gateway;
   readonly #server: Http2Server;
   readonly #sessions = new Set<ServerHttp2Session>();
@@ -91,7 +91,7 @@ export class Http2Visitors {
       void grpc.pass(stream, { service: visit.service, request, visit, address });
     } else {
       const about = { service: visit.service, request, visit, address };
-      new Http2Visitor(this.#gateway, stream, about).start();
+      new Http2Connection(this.#gateway, stream, about).start();
     }
   }
 }
@@ -99,12 +99,12 @@ export class Http2Visitors {
 export interface Http2Request {
   readonly service: string;
   readonly request: RequestHead;
-  readonly visit: Visit;
+  readonly visit: AccessRecord;
   readonly address: string;
 }
 
 /** One request, in the words of HTTP/1.1 towards its replica. */
-class Http2Visitor implements Asker {
+class Http2Connection implements Asker {
   readonly #stream: ServerHttp2Stream;
   readonly #about: Http2Request;
   readonly #exchange: Exchange;

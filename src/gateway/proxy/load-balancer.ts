@@ -28,7 +28,7 @@ interface Use extends ReplicaUse {
 }
 
 /** The replicas of all services, and what is under way to them. */
-export class Replicas {
+export class LoadBalancer {
   readonly connections: ReplicaConnections;
   readonly #clock: Clock;
   readonly #ownNodeId: string;
@@ -47,14 +47,14 @@ export class Replicas {
   readonly #lookedAt = new Map<string, number>();
   #turn = 0;
 
-  constructor(parts: {
+  constructor(deps: {
     readonly clock: Clock;
     readonly ownNodeId: string;
     readonly connections: ReplicaConnections;
   }) {
-    this.connections = parts.connections;
-    this.#clock = parts.clock;
-    this.#ownNodeId = parts.ownNodeId;
+    this.connections = deps.connections;
+    this.#clock = deps.clock;
+    this.#ownNodeId = deps.ownNodeId;
   }
 
   now(): number {

@@ -3,9 +3,9 @@ import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { LinkedNetwork, LinkedNetworks } from '../../lib/ports/network.ts';
 import { ClientHelloReader, showsSession } from '../model/client-hello.ts';
-import { SessionHider } from '../model/cookie-redactor.ts';
+import { CookieRedactor } from '../model/cookie-redactor.ts';
 import type { ServiceReplica } from '../model/routes.ts';
-import { publishedAt, type Replicas } from './load-balancer.ts';
+import { type LoadBalancer, publishedAt } from './load-balancer.ts';
 import { splice } from './splice.ts';
 
 /** Until a port is tried again that could not be had. */
@@ -16,9 +16,9 @@ const restartMs = 5 * 60_000;
 /** How often it is looked for attempts that have ended. */
 const lookMs = 10_000;
 
-export interface PublishedPortsParts {
+export interface PublishedPortsDeps {
   readonly clock: Clock;
-  readonly replicas: Replicas;
+  readonly replicas: LoadBalancer;
   /** Counts a connection, and ends others where there are too many. */
   arrived(socket: Socket): void;
   failed(port: number, problem: string): void;
@@ -32,7 +32,7 @@ export interface PublishedPortsParts {
 
 /** Ports that lead to a service each, whatever is spoken there: one connection to one replica. */
 export class PublishedPorts {
-  readonly #parts: PublishedPortsParts;
+  readonly #deps: PublishedPortsDeps;
   readonly #servers = new Map<number, Server>();
   /** Why they cannot be had, as it was told. */
   readonly #failed = new Map<number, string>();
@@ -46,8 +46,8 @@ export class PublishedPorts {
   #shared: readonly number[] = [];
   #cancelRetry = () => {};
 
-  constructor(parts: PublishedPortsParts) {
-    this.#parts = parts;
+  constructor(deps: PublishedPortsDeps) {
+    this.#deps = deps;
   }
 
   get servers(): readonly Server[] {
@@ -94,7 +94,7 @@ export class PublishedPorts {
     const host = this.#host;
     if (host === null) return;
     if (this.#ownPorts.includes(port)) return this.#fail(port, 'Muster itself uses it');
-    const { clock } = this.#parts;
+    const { clock } = this.#deps;
     const options = { noDelay: true, keepAlive: true, keepAliveInitialDelay: 30_000 };
     const server = createServer({ ...options, allowHalfOpen: true, pauseOnConnect: true });
     // All of them together have a bound, too: see `arrived`.
@@ -102,11 +102,11 @@ export class PublishedPorts {
     this.#servers.set(port, server);
     server
       .on('connection', (socket) => {
-        this.#parts.arrived(socket);
+        this.#deps.arrived(socket);
         void lead(
           socket,
-          this.#parts.replicas,
-          (tried) => this.#parts.replicas.choose(publishedAt(port), tried),
+          this.#deps.replicas,
+          (tried) => this.#deps.replicas.choose(publishedAt(port), tried),
           this.#browserGuard(port, socket),
         );
       })
@@ -119,7 +119,7 @@ export class PublishedPorts {
     // Beside the gateway that it takes over from. Others who share their ports would lose visitors to it.
     const listen = () => void server.listen({ host, port, reusePort: true });
     if (this.#shared.includes(port)) return listen();
-    void this.#parts.isPortTaken(host, port).then((isTaken) => {
+    void this.#deps.isPortTaken(host, port).then((isTaken) => {
       if (this.#servers.get(port) !== server) return;
       if (isTaken) this.#takenMs.set(port, clock.now());
       const freeMs = clock.now() - (this.#takenMs.get(port) ?? Number.NEGATIVE_INFINITY);
@@ -134,7 +134,7 @@ export class PublishedPorts {
 
   /** Looks at how a visitor begins: it may be a browser that would show the service who is signed in here. */
   #browserGuard(port: number, visitor: Socket): Guard {
-    const { replicas, isOwnHost, sendBack } = this.#parts;
+    const { replicas, isOwnHost, sendBack } = this.#deps;
     let reader: ClientHelloReader | null = new ClientHelloReader();
     return (bytes, part) => {
       if (reader === null) return true;
@@ -151,10 +151,10 @@ export class PublishedPorts {
   }
 
   #fail(port: number, problem: string): void {
-    if (!this.#failed.has(port)) this.#parts.failed(port, problem);
+    if (!this.#failed.has(port)) this.#deps.failed(port, problem);
     this.#failed.set(port, problem);
     this.#cancelRetry();
-    this.#cancelRetry = this.#parts.clock.after(retryMs, () => this.follow(this.#wanted));
+    this.#cancelRetry = this.#deps.clock.after(retryMs, () => this.follow(this.#wanted));
   }
 }
 
@@ -164,7 +164,7 @@ type Guard = (bytes: Buffer, part: () => void) => boolean;
 /** To one replica that is ready. Never rejects. */
 async function lead(
   visitor: Socket,
-  replicas: Replicas,
+  replicas: LoadBalancer,
   choose: (tried: readonly string[]) => ServiceReplica | undefined,
   guard: Guard = () => true,
 ): Promise<void> {
@@ -177,7 +177,7 @@ async function lead(
       if (visitor.destroyed) return void socket.destroy();
       replicas.took(replica.id);
       socket.once('close', () => replicas.gaveBack(replica.id));
-      const hider = new SessionHider();
+      const hider = new CookieRedactor();
       const part = splice(visitor, socket, (bytes) => {
         hider.hide(bytes);
         return guard(bytes, () => {
@@ -195,17 +195,17 @@ async function lead(
 
 /** Services that attempts of this node reach by name: opened in the network of each that is to. */
 export class LinkedPorts {
-  readonly #parts: Pick<PublishedPortsParts, 'clock' | 'replicas' | 'arrived'>;
+  readonly #deps: Pick<PublishedPortsDeps, 'clock' | 'replicas' | 'arrived'>;
   readonly #networks: LinkedNetworks;
   readonly #servers = new Map<string, readonly Server[]>();
   #cancelLook = () => {};
   #isClosed = false;
 
   constructor(
-    parts: Pick<PublishedPortsParts, 'clock' | 'replicas' | 'arrived'>,
+    deps: Pick<PublishedPortsDeps, 'clock' | 'replicas' | 'arrived'>,
     networks: LinkedNetworks,
   ) {
-    this.#parts = parts;
+    this.#deps = deps;
     this.#networks = networks;
   }
 
@@ -238,11 +238,11 @@ export class LinkedPorts {
     }
     this.#cancelLook();
     // An open port keeps the network of an attempt that has ended.
-    if (networks.size > 0) this.#cancelLook = this.#parts.clock.after(lookMs, () => this.#look());
+    if (networks.size > 0) this.#cancelLook = this.#deps.clock.after(lookMs, () => this.#look());
   }
 
   #open(network: LinkedNetwork): readonly Server[] {
-    const { arrived, replicas } = this.#parts;
+    const { arrived, replicas } = this.#deps;
     const servers = network.links.map(({ service, address: host, port }) => ({
       server: createServer(
         { noDelay: true, allowHalfOpen: true, pauseOnConnect: true },

@@ -6,7 +6,7 @@ import { checkNodeIdentity, readPeerCertificate } from '../../cluster/pki/model/
 import { limits } from '../../lib/limits.ts';
 import type { ServiceReplica } from '../model/routes.ts';
 import { opened } from './connection-pool.ts';
-import type { Replicas } from './load-balancer.ts';
+import type { LoadBalancer } from './load-balancer.ts';
 import { splice } from './splice.ts';
 
 /**
@@ -48,7 +48,7 @@ export class Tunnels {
   }
 
   /** The other end of one. */
-  async serve(socket: TLSSocket, replicas: Replicas): Promise<void> {
+  async serve(socket: TLSSocket, replicas: LoadBalancer): Promise<void> {
     if (this.#keep(socket)) await serveTunnel(socket, replicas);
   }
 
@@ -99,7 +99,7 @@ async function openTunnel(
   return socket;
 }
 
-async function serveTunnel(socket: TLSSocket, replicas: Replicas): Promise<void> {
+async function serveTunnel(socket: TLSSocket, replicas: LoadBalancer): Promise<void> {
   const asked = await firstLine(socket, limits.gatewayHeadMsMax);
   const replica = asked === null ? undefined : replicas.here(asked.line.trimEnd());
   if (replica === undefined || asked === null) return void socket.destroy();

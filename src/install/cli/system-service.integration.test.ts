@@ -7,26 +7,26 @@ import { musterProgram } from '../../../tests/support/muster-program.ts';
 import { runCli } from '../../cli/testing/run-cli.ts';
 
 test('the unit for the node here can be seen without any change to the machine', async (t) => {
-  const folder = await mkdtemp(join(tmpdir(), 'muster-service-'));
-  t.after(() => rm(folder, { recursive: true }));
-  const options = { home: join(folder, 'a home'), env: { XDG_CONFIG_HOME: folder } };
+  const directory = await mkdtemp(join(tmpdir(), 'muster-service-'));
+  t.after(() => rm(directory, { recursive: true }));
+  const options = { home: join(directory, 'a home'), env: { XDG_CONFIG_HOME: directory } };
 
   const printed = await runCli(['service', 'install', '--user', '--print'], options);
   assert.deepEqual([printed.code, printed.stderr], [0, '']);
-  assert.ok(printed.stdout.includes(`\nEnvironment="MUSTER_HOME=${folder}/a home"\n`));
+  assert.ok(printed.stdout.includes(`\nEnvironment="MUSTER_HOME=${directory}/a home"\n`));
   assert.ok(printed.stdout.includes(`\nExecStart="${musterProgram.join('" "')}" "__daemon"\n`));
 
   const status = await runCli(['service', 'status', '--user', '--format', 'json'], options);
   assert.equal(status.code, 1);
   // What the command prints is what is to be seen.
   const shown = JSON.parse(status.stdout) as Record<string, unknown>;
-  assert.equal(shown['unit'], join(folder, 'systemd/user/muster.service'));
+  assert.equal(shown['unit'], join(directory, 'systemd/user/muster.service'));
   assert.equal(shown['state'], 'not installed');
 
   const uninstalled = await runCli(['service', 'uninstall', '--user'], options);
   assert.deepEqual([uninstalled.code, uninstalled.stdout], [0, '']);
   assert.match(uninstalled.stderr, /there is no service to remove/);
-  assert.deepEqual(await readdir(folder), []);
+  assert.deepEqual(await readdir(directory), []);
 });
 
 test('a service is of the system or of a user, not both', async () => {

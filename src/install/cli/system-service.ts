@@ -4,7 +4,7 @@ import { isAbsolute, join } from 'node:path';
 import { type Cli, commandName } from '../../cli/cli.ts';
 import { viewOf } from '../../cli/render/column.ts';
 import { MusterError, succeeds } from '../../lib/errors.ts';
-import { partArguments } from '../../lib/executable.ts';
+import { subprocessArguments } from '../../lib/executable.ts';
 import {
   createSystemctl,
   examineUnit,
@@ -15,7 +15,7 @@ import {
   type ServicePlace,
   type ServiceScope,
   uninstallUnit,
-  unitFolder,
+  unitDirectory,
   unitName,
 } from './systemd.ts';
 
@@ -46,7 +46,7 @@ export async function installService(
     replaced: 'replaced; the node restarts',
     unchanged: 'as it was',
   };
-  await cli.note(`${join(place.folder, unitName)}: ${what[result]}`);
+  await cli.note(`${join(place.directory, unitName)}: ${what[result]}`);
   await tellNext(cli, scope);
 }
 
@@ -76,7 +76,7 @@ export async function ownService(cli: Cli): Promise<readonly Removal[]> {
   const scope = scopeOf({});
   const place = placeOf(cli, scope);
   if (!(await hasUnit(place, unitText(cli, scope)))) return [];
-  return [{ what: join(place.folder, unitName), remove: () => uninstallUnit(place) }];
+  return [{ what: join(place.directory, unitName), remove: () => uninstallUnit(place) }];
 }
 
 /** Where the node here runs as a service. Resolves with whether it does. */
@@ -134,13 +134,13 @@ function scopeOf({ system, user }: ScopeOptions): ServiceScope {
 }
 
 function placeOf(cli: Cli, scope: ServiceScope): ServicePlace {
-  return { folder: unitFolder(scope, cli.env), systemctl: createSystemctl(scope) };
+  return { directory: unitDirectory(scope, cli.env), systemctl: createSystemctl(scope) };
 }
 
 /** The daemon itself, not the launcher: a service installs nothing and shows nobody a sign-in link. */
 const daemonCommand = (): readonly [string, ...string[]] => [
   process.execPath,
-  ...partArguments('__daemon', import.meta.url),
+  ...subprocessArguments('__daemon', import.meta.url),
 ];
 
 function unitText(cli: Cli, scope: ServiceScope): string {
@@ -158,7 +158,7 @@ function requireRight(scope: ServiceScope): void {
 async function requireNoOtherNode(cli: Cli, scope: ServiceScope): Promise<void> {
   const { state } = await examineUnit(placeOf(cli, scope));
   if (state?.activeState === 'active') return;
-  const isUp = await succeeds((await cli.localClient()).ask('GET /status'));
+  const isUp = await succeeds((await cli.localClient()).request('GET /status'));
   if (!isUp) return;
   throw new MusterError('CONFLICT', 'the node runs already, and not as a service', {
     details: cli.home,

@@ -13,7 +13,7 @@ import {
   renderUnit,
   type UnitFacts,
   uninstallUnit,
-  unitFolder,
+  unitDirectory,
   unitName,
 } from './systemd.ts';
 
@@ -33,11 +33,11 @@ async function setup(t: TestContext, { isBooted = true, script = '' } = {}) {
       `ActiveState=active\\nSubState=running\\nUnitFileState=enabled\\n' ;; esac\n`,
   );
   await chmod(program, 0o755);
-  const folder = join(root, 'units', 'user');
+  const directory = join(root, 'units', 'user');
   const systemctl = createSystemctl('user', program, isBooted ? root : join(root, 'missing'));
   return {
-    place: { folder, systemctl },
-    path: join(folder, 'muster.service'),
+    place: { directory, systemctl },
+    path: join(directory, 'muster.service'),
     /** The changes that were asked for since the last call. */
     async changes(): Promise<readonly string[]> {
       const lines = (await readFile(callsFile, 'utf8')).trimEnd().split('\n');
@@ -66,7 +66,7 @@ test('a service is installed once, replaced when its unit differs, and removed',
 
   assert.equal(await uninstallUnit(place), true);
   assert.deepEqual(await changes(), ['disable --now muster.service', 'daemon-reload']);
-  assert.deepEqual(await readdir(place.folder), []);
+  assert.deepEqual(await readdir(place.directory), []);
   assert.equal(await uninstallUnit(place), false);
   assert.deepEqual(await changes(), []);
 });
@@ -107,7 +107,7 @@ test('where there is no systemd, that is said and nothing is written', async (t)
   const { place } = await setup(t, { isBooted: false });
   const expected = { code: 'UNAVAILABLE', message: 'there is no systemd on this machine' };
   await assert.rejects(installUnit(place, unit('/a')), expected);
-  await assert.rejects(readdir(place.folder), { code: 'ENOENT' });
+  await assert.rejects(readdir(place.directory), { code: 'ENOENT' });
 });
 
 test('what systemctl complains about reaches the user', async (t) => {
@@ -119,11 +119,11 @@ test('what systemctl complains about reaches the user', async (t) => {
 });
 
 test("a user's units stand in the configuration folder of that user", () => {
-  assert.equal(unitFolder('system', {}), '/etc/systemd/system');
-  assert.equal(unitFolder('user', { HOME: '/home/ada' }), '/home/ada/.config/systemd/user');
+  assert.equal(unitDirectory('system', {}), '/etc/systemd/system');
+  assert.equal(unitDirectory('user', { HOME: '/home/ada' }), '/home/ada/.config/systemd/user');
   const given = { HOME: '/home/ada', XDG_CONFIG_HOME: '/cfg' };
-  assert.equal(unitFolder('user', given), '/cfg/systemd/user');
-  assert.throws(() => unitFolder('user', {}), { code: 'INVALID_CONFIG' });
+  assert.equal(unitDirectory('user', given), '/cfg/systemd/user');
+  assert.throws(() => unitDirectory('user', {}), { code: 'INVALID_CONFIG' });
 });
 
 const system: UnitFacts = {
@@ -207,14 +207,14 @@ for (const scope of ['system', 'user'] as const) {
   test(`systemd finds nothing wrong with the unit (${scope})`, {
     skip: hasAnalyze ? false : 'systemd-analyze is not installed',
   }, async (t) => {
-    const folder = await mkdtemp(join(tmpdir(), 'muster-unit-'));
-    t.after(() => rm(folder, { recursive: true }));
-    const path = join(folder, unitName);
+    const directory = await mkdtemp(join(tmpdir(), 'muster-unit-'));
+    t.after(() => rm(directory, { recursive: true }));
+    const path = join(directory, unitName);
     const text = renderUnit({ ...system, scope, command: [process.execPath, '/x.js'] });
     // Older than 254 it does not know this one.
     await writeFile(path, text.replace(/^DelegateSubgroup=.*\n/m, ''));
     const args = ['verify', `--${scope}`, '--man=no', '--recursive-errors=no', path];
-    const env = { ...process.env, XDG_RUNTIME_DIR: folder };
+    const env = { ...process.env, XDG_RUNTIME_DIR: directory };
     const { status, stderr } = spawnSync('systemd-analyze', args, { encoding: 'utf8', env });
     assert.deepEqual([status, stderr], [0, '']);
   });
@@ -225,14 +225,14 @@ test('who installs a service for root learns that others can change its program'
 }, async (t) => {
   const root = await mkdtemp(join(tmpdir(), 'muster-service-'));
   t.after(() => rm(root, { recursive: true }));
-  const folder = join(root, 'clone');
-  const program = join(folder, 'muster');
-  await mkdir(folder);
+  const directory = join(root, 'clone');
+  const program = join(directory, 'muster');
+  await mkdir(directory);
   await writeFile(program, '');
   assert.equal(await isOpenToOthers(program), false);
-  await chown(folder, 65534, 65534);
+  await chown(directory, 65534, 65534);
   assert.equal(await isOpenToOthers(program), true);
-  await chown(folder, 0, 0);
+  await chown(directory, 0, 0);
   await chmod(program, 0o666);
   assert.equal(await isOpenToOthers(program), true);
 });

@@ -3,19 +3,19 @@ import { mkdir, readFile, realpath, rename, rm, stat, writeFile } from 'node:fs/
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { MusterError } from '../../lib/errors.ts';
-import { lastingEnvironment } from '../../lib/executable.ts';
+import { longRunningEnvironment } from '../../lib/executable.ts';
 
 /** Where a unit stands, and who looks after it. */
 export interface ServicePlace {
   /** Folder of units, absolute. */
-  readonly folder: string;
+  readonly directory: string;
   readonly systemctl: Systemctl;
 }
 
 type InstallResult = 'installed' | 'replaced' | 'unchanged';
 
 /** systemd's folder for units that an administrator, or a user, adds. */
-export function unitFolder(
+export function unitDirectory(
   scope: ServiceScope,
   env: Readonly<Record<string, string | undefined>>,
 ): string {
@@ -35,13 +35,13 @@ export function unitFolder(
  * @throws CONFLICT when there is a unit of this name that is not ours, or one for another MUSTER_HOME.
  */
 export async function installUnit(place: ServicePlace, text: string): Promise<InstallResult> {
-  const path = join(place.folder, unitName);
+  const path = join(place.directory, unitName);
   const before = await readUnit(path);
   if (before !== undefined) refuseForeign(path, before, text);
   // Before anything is written: where there is no systemd, nothing shall stay behind.
   await place.systemctl.state();
   if (before !== text) {
-    await mkdir(place.folder, { recursive: true });
+    await mkdir(place.directory, { recursive: true });
     const fresh = `${path}.${process.pid}.new`;
     await writeFile(fresh, text, { mode: 0o644 });
     await rename(fresh, path);
@@ -59,8 +59,8 @@ export async function installUnit(place: ServicePlace, text: string): Promise<In
  *
  * @throws CONFLICT as `installUnit`
  */
-export async function hasUnit({ folder }: ServicePlace, text: string): Promise<boolean> {
-  const path = join(folder, unitName);
+export async function hasUnit({ directory }: ServicePlace, text: string): Promise<boolean> {
+  const path = join(directory, unitName);
   const there = await readUnit(path);
   if (there !== undefined) refuseForeign(path, there, text);
   return there !== undefined;
@@ -85,8 +85,8 @@ function homeLine(text: string): string {
  * @returns false when there was none
  * @throws CONFLICT when the unit of this name is not ours.
  */
-export async function uninstallUnit({ folder, systemctl }: ServicePlace): Promise<boolean> {
-  const path = join(folder, unitName);
+export async function uninstallUnit({ directory, systemctl }: ServicePlace): Promise<boolean> {
+  const path = join(directory, unitName);
   const text = await readUnit(path);
   if (text === undefined) return false;
   if (!isOurUnit(text)) throw foreign(path);
@@ -98,10 +98,10 @@ export async function uninstallUnit({ folder, systemctl }: ServicePlace): Promis
 
 /** What is there; `state` is undefined when no unit of ours is. */
 export async function examineUnit({
-  folder,
+  directory,
   systemctl,
 }: ServicePlace): Promise<{ path: string; state: UnitState | undefined }> {
-  const path = join(folder, unitName);
+  const path = join(directory, unitName);
   const text = await readUnit(path);
   if (text === undefined || !isOurUnit(text)) return { path, state: undefined };
   return { path, state: await systemctl.state() };
@@ -159,13 +159,13 @@ interface Systemctl {
 
 const timeoutMs = 90_000;
 /** sd_booted(3): this folder is there exactly when systemd is process 1. */
-const bootedFolder = '/run/systemd/system';
+const bootedDirectory = '/run/systemd/system';
 
 /** @param program systemctl, by its name or path */
 export function createSystemctl(
   scope: ServiceScope,
   program = 'systemctl',
-  bootedMark = bootedFolder,
+  bootedMark = bootedDirectory,
 ): Systemctl {
   const call = async (...args: readonly string[]): Promise<string> => {
     await requireSystemd(bootedMark);
@@ -265,7 +265,7 @@ export function renderUnit({ scope, home, command }: UnitFacts): string {
   const variables = {
     MUSTER_HOME: home,
     ...(isSystem ? { PATH: systemPath } : {}),
-    ...lastingEnvironment,
+    ...longRunningEnvironment,
   };
   const lines = [
     mark,

@@ -10,10 +10,10 @@ import { runCli } from '../../cli/testing/run-cli.ts';
 
 /** The command that takes Muster away, on a controller and a worker of it. */
 
-let folder = '';
+let directory = '';
 let bin = '';
 const address = (last: number) => `127.22.${process.pid % 256}.${last}`;
-const homeOf = (name: string) => join(folder, name);
+const homeOf = (name: string) => join(directory, name);
 
 async function on(name: string, line: string, env: Readonly<Record<string, string>> = {}) {
   const PATH = `${bin}:${process.env['PATH']}`;
@@ -33,8 +33,8 @@ async function expect(name: string, line: string, env = {}): Promise<string> {
 }
 
 before(async () => {
-  folder = await mkdtemp(join(tmpdir(), 'cli-uninstall-'));
-  bin = join(folder, 'bin');
+  directory = await mkdtemp(join(tmpdir(), 'cli-uninstall-'));
+  bin = join(directory, 'bin');
   await mkdir(bin);
   if (musterProgram.length > 1) await symlink(resolve('muster'), join(bin, 'muster'));
   await expect('first', `up --detach --name first --bind ${address(1)}`);
@@ -44,7 +44,7 @@ before(async () => {
 
 after(async () => {
   for (const name of ['first', 'second']) await on(name, 'down --kill-tasks');
-  await rm(folder, { recursive: true, force: true });
+  await rm(directory, { recursive: true, force: true });
 });
 
 test('a controller that others need, and a machine with tasks, are not taken away by chance', async () => {

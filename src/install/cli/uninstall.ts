@@ -8,7 +8,7 @@ import { trustIn } from '../../cluster/pki/cli/actions.ts';
 import { down, leave, type Membership, ownMembership } from '../../daemon/cli/up-down.ts';
 import { shellWords } from '../../lib/command-text.ts';
 import { MusterError, succeeds, toMusterError } from '../../lib/errors.ts';
-import { isOneFile } from '../../lib/executable.ts';
+import { isSingleExecutable } from '../../lib/executable.ts';
 import { printable } from '../../lib/printable.ts';
 import type { TaskView } from '../../tasks/api/tasks.ts';
 import { ownService, type Removal } from './system-service.ts';
@@ -78,7 +78,7 @@ async function nodeHere(cli: Cli, membership: Membership | null): Promise<NodeHe
   const client = await cli.localClient();
   try {
     // Every node answers this one by itself.
-    await client.ask('GET /members');
+    await client.request('GET /members');
   } catch (error) {
     if (toMusterError(error).code !== 'UNAVAILABLE') throw error;
     return { ...unknown, isUp: false };
@@ -176,25 +176,25 @@ interface Program {
 
 /** Only one file is Muster's own to delete: npm keeps books, and a clone may hold somebody's work. */
 async function programHere(): Promise<Program> {
-  if (isOneFile(import.meta.url)) {
+  if (isSingleExecutable(import.meta.url)) {
     const path = await realpath(process.execPath);
     if (await succeeds(access(dirname(path), constants.W_OK)))
       return { path, removals: [programOf(path)], stays: [] };
     return { path, removals: [], stays: [`the program: sudo rm ${shellWords([path])}`] };
   }
-  const folder = resolve(import.meta.dirname, '../../..');
-  const how = folder.includes('/node_modules/')
+  const directory = resolve(import.meta.dirname, '../../..');
+  const how = directory.includes('/node_modules/')
     ? 'npm uninstall --global musterd'
-    : `rm -r ${shellWords([folder])}`;
-  return { path: join(folder, 'muster'), removals: [], stays: [`the program: ${how}`] };
+    : `rm -r ${shellWords([directory])}`;
+  return { path: join(directory, 'muster'), removals: [], stays: [`the program: ${how}`] };
 }
 
 /** So that `muster` is found, people link to it. */
 async function linksTo({ env }: Cli, path: string): Promise<readonly Removal[]> {
   const program = await realpath(path).catch(() => null);
   const links: Removal[] = [];
-  for (const folder of new Set(env['PATH']?.split(':'))) {
-    const link = join(folder, 'muster');
+  for (const directory of new Set(env['PATH']?.split(':'))) {
+    const link = join(directory, 'muster');
     const isLink = await succeeds(readlink(link));
     if (!isLink || (await realpath(link).catch(() => '')) !== program) continue;
     if (await succeeds(access(dirname(link), constants.W_OK))) links.push(fileOf(link));

@@ -14,7 +14,7 @@ import { onDiskOf, saveOutput } from '../../client/files.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { MusterError } from '../../lib/errors.ts';
 import {
-  isOneFile,
+  isSingleExecutable,
   type Platform,
   programName,
   programSeal,
@@ -41,7 +41,7 @@ export async function upgrade(
   [path]: readonly string[],
   { older: mayBeOlder }: { readonly older?: boolean },
 ): Promise<void> {
-  if (!isOneFile(import.meta.url)) throw installedOtherwise();
+  if (!isSingleExecutable(import.meta.url)) throw installedOtherwise();
   const own = await realpath(process.execPath);
   const offer = await (path === undefined ? offerOfCluster(cli) : offerOfFile(resolve(path)));
   if (offer.sha256 === (await hashOf(own))) {
@@ -61,12 +61,12 @@ async function replace(cli: Cli, own: string, offer: Offer, signal: AbortSignal)
   const { sha256, sizeBytes: size_bytes } = offer;
   const file = { path: basename(own), sha256, size_bytes, mode: 0o755 };
   await removeLeftovers(own);
-  const folder = `${own}.new-${process.pid}`;
-  await mkdir(folder, { mode: 0o700 });
+  const directory = `${own}.new-${process.pid}`;
+  await mkdir(directory, { mode: 0o700 });
   const bar = showTransfer(cli, 'fetching', size_bytes);
-  const fresh = join(folder, file.path);
+  const fresh = join(directory, file.path);
   try {
-    await saveOutput(() => offer.read(), file, folder, { onBytes: bar.add, signal });
+    await saveOutput(() => offer.read(), file, directory, { onBytes: bar.add, signal });
     await versionOf(fresh);
     const written = await open(fresh, 'r');
     try {
@@ -79,7 +79,7 @@ async function replace(cli: Cli, own: string, offer: Offer, signal: AbortSignal)
   } catch (error) {
     throw onDiskOf(dirname(own), error);
   } finally {
-    await rm(folder, { recursive: true, force: true });
+    await rm(directory, { recursive: true, force: true });
     await bar.end();
   }
 }
@@ -121,7 +121,7 @@ type MadeProgram = ProgramView & { readonly sha256: string; readonly size_bytes:
 /** Each question is answered within seconds, also while the file is still being made. */
 async function made(cli: Cli, client: MusterClient, platform: Platform): Promise<MadeProgram> {
   for (;;) {
-    const program = await client.ask('GET /programs/:platform', { platform });
+    const program = await client.request('GET /programs/:platform', { platform });
     const { sha256, size_bytes: sizeBytes } = program;
     if (sha256 !== null && sizeBytes !== null) return { ...program, sha256, size_bytes: sizeBytes };
     await cli.note('the controller is making it …');

@@ -23,7 +23,7 @@ import {
 type Controller = 'memory' | 'cpu' | 'pids';
 
 /** The folder of each controller in which this daemon may make groups. */
-export type ControllerFolders = Readonly<Record<Controller, string>> & {
+export type ControllerDirectories = Readonly<Record<Controller, string>> & {
   /** Where CPU time is counted; absent where this daemon may not. */
   readonly cpuacct?: string;
 };
@@ -31,23 +31,23 @@ export type ControllerFolders = Readonly<Record<Controller, string>> & {
 /** Control groups of version 1: one tree of groups per controller. */
 export class CgroupsV1 implements Cgroups {
   readonly kind = 'cgroup-v1';
-  readonly #folders: ControllerFolders;
+  readonly #directories: ControllerDirectories;
   readonly #clock: Clock;
 
-  /** @param folders this daemon's own folder per controller; made when the first group is. */
-  constructor(folders: ControllerFolders, clock: Clock) {
-    this.#folders = folders;
+  /** @param directories this daemon's own folder per controller; made when the first group is. */
+  constructor(directories: ControllerDirectories, clock: Clock) {
+    this.#directories = directories;
     this.#clock = clock;
   }
 
   create(name: string, limits: GroupLimits, ownerUid?: number): AttemptGroup {
     const group = this.#group(name, limitedControllers(limits));
     try {
-      for (const [controller, folder] of group.folders) {
-        makeGroup(this.#folders[controller]);
-        makeGroup(folder);
+      for (const [controller, directory] of group.directories) {
+        makeGroup(this.#directories[controller]);
+        makeGroup(directory);
       }
-      this.#limit(group.folders, limits);
+      this.#limit(group.directories, limits);
       if (ownerUid !== undefined) {
         for (const file of group.joinFiles) chownSync(file, ownerUid, ownerUid);
       }
@@ -58,14 +58,14 @@ export class CgroupsV1 implements Cgroups {
     }
   }
 
-  #limit(folders: ReadonlyMap<Controller, string>, limits: GroupLimits): void {
+  #limit(directories: ReadonlyMap<Controller, string>, limits: GroupLimits): void {
     const set = (controller: Controller, file: string, value: number) =>
-      writeFileSync(join(folders.get(controller) ?? '', file), String(value));
+      writeFileSync(join(directories.get(controller) ?? '', file), String(value));
     if (limits.memoryBytes !== undefined) {
       set('memory', 'memory.limit_in_bytes', limits.memoryBytes);
       // Without this bound the rest would go to swap; absent where swap is not counted.
       const swap = 'memory.memsw.limit_in_bytes';
-      const counted = readControl(folders.get('memory') ?? '', swap);
+      const counted = readControl(directories.get('memory') ?? '', swap);
       if (counted !== undefined) set('memory', swap, limits.memoryBytes);
     }
     if (limits.cpus !== undefined) {
@@ -77,29 +77,31 @@ export class CgroupsV1 implements Cgroups {
 
   open(name: string): AttemptGroup | undefined {
     const present = (['memory', 'cpu', 'pids'] as const).filter((controller) =>
-      existsSync(join(this.#folders[controller], name)),
+      existsSync(join(this.#directories[controller], name)),
     );
     return present.length === 0 ? undefined : this.#group(name, present);
   }
 
   #group(name: string, controllers: readonly Controller[]): V1Group {
     return new V1Group(
-      new Map(controllers.map((controller) => [controller, join(this.#folders[controller], name)])),
+      new Map(
+        controllers.map((controller) => [controller, join(this.#directories[controller], name)]),
+      ),
       this.#clock,
     );
   }
 
   /** Only meters: to enter a group, it is enough to be allowed to write its `cgroup.procs`. */
   admitRunner(pid: number, uid: number): void {
-    const { cpuacct } = this.#folders;
+    const { cpuacct } = this.#directories;
     if (cpuacct === undefined) return;
-    const folder = join(cpuacct, `uid-${uid}`);
-    makeGroup(folder);
-    writeFileSync(join(folder, 'cgroup.procs'), String(pid));
+    const directory = join(cpuacct, `uid-${uid}`);
+    makeGroup(directory);
+    writeFileSync(join(directory, 'cgroup.procs'), String(pid));
   }
 
   meterOfUid(uid: number): UidMeter | undefined {
-    const { cpuacct } = this.#folders;
+    const { cpuacct } = this.#directories;
     if (cpuacct === undefined) return undefined;
     const cpuMs = nanosecondsAsMs(readControl(join(cpuacct, `uid-${uid}`), 'cpuacct.usage'));
     return cpuMs === undefined ? undefined : { cpuMs, oomKills: 0 };
@@ -107,26 +109,28 @@ export class CgroupsV1 implements Cgroups {
 
   async clean(): Promise<void> {
     await Promise.all(
-      Object.values(this.#folders).map((folder) => removeEmptyGroups(folder, this.#clock)),
+      Object.values(this.#directories).map((directory) =>
+        removeEmptyGroups(directory, this.#clock),
+      ),
     );
   }
 }
 
 class V1Group implements AttemptGroup {
-  readonly folders: ReadonlyMap<Controller, string>;
+  readonly directories: ReadonlyMap<Controller, string>;
   readonly joinFiles: readonly string[];
   readonly #clock: Clock;
 
-  constructor(folders: ReadonlyMap<Controller, string>, clock: Clock) {
-    this.folders = folders;
+  constructor(directories: ReadonlyMap<Controller, string>, clock: Clock) {
+    this.directories = directories;
     this.#clock = clock;
-    this.joinFiles = [...folders.values()].map((folder) => join(folder, 'cgroup.procs'));
+    this.joinFiles = [...directories.values()].map((directory) => join(directory, 'cgroup.procs'));
   }
 
   usage(): GroupUsage {
     const read = (controller: Controller, file: string) => {
-      const folder = this.folders.get(controller);
-      return folder === undefined ? undefined : readControl(folder, file);
+      const directory = this.directories.get(controller);
+      return directory === undefined ? undefined : readControl(directory, file);
     };
     const memory = read('memory', 'memory.usage_in_bytes');
     const peak = read('memory', 'memory.max_usage_in_bytes');
@@ -144,12 +148,14 @@ class V1Group implements AttemptGroup {
   }
 
   async kill(): Promise<void> {
-    const [folder] = this.folders.values();
-    if (folder !== undefined) await killGroup(folder, this.#clock);
+    const [directory] = this.directories.values();
+    if (directory !== undefined) await killGroup(directory, this.#clock);
   }
 
   async remove(): Promise<void> {
-    await Promise.all([...this.folders.values()].map((folder) => removeGroup(folder, this.#clock)));
+    await Promise.all(
+      [...this.directories.values()].map((directory) => removeGroup(directory, this.#clock)),
+    );
   }
 }
 
@@ -179,21 +185,21 @@ export async function findCgroupsV1(
   name: string,
   clock: Clock,
 ): Promise<CgroupsV1 | undefined> {
-  const folders: Partial<Record<Controller, string>> = {};
+  const directories: Partial<Record<Controller, string>> = {};
   for (const controller of ['memory', 'cpu', 'pids'] as const) {
-    const parent = await writableFolder(mounts, membership, controller);
+    const parent = await writableDirectory(mounts, membership, controller);
     if (parent === undefined) return undefined;
-    folders[controller] = join(parent, name);
+    directories[controller] = join(parent, name);
   }
-  const { memory, cpu, pids } = folders;
+  const { memory, cpu, pids } = directories;
   if (!memory || !cpu || !pids) return undefined;
-  const cpuacct = await writableFolder(mounts, membership, 'cpuacct');
+  const cpuacct = await writableDirectory(mounts, membership, 'cpuacct');
   const meter = cpuacct === undefined ? {} : { cpuacct: join(cpuacct, name) };
   return new CgroupsV1({ memory, cpu, pids, ...meter }, clock);
 }
 
 /** The daemon's own group, so that limits above it hold for its attempts too; else the root. */
-async function writableFolder(
+async function writableDirectory(
   mounts: string,
   membership: string,
   controller: Controller | 'cpuacct',
@@ -201,9 +207,9 @@ async function writableFolder(
   const place = placeInTree(mounts, membership, controller);
   if (place === undefined) return undefined;
   const { mountPoint, path = '' } = place;
-  for (const folder of [join(mountPoint, path), mountPoint]) {
-    const writable = await succeeds(access(folder, constants.W_OK));
-    if (writable) return folder;
+  for (const directory of [join(mountPoint, path), mountPoint]) {
+    const writable = await succeeds(access(directory, constants.W_OK));
+    if (writable) return directory;
   }
   return undefined;
 }

@@ -36,20 +36,20 @@ const enableControllers = controllers.map((controller) => `+${controller}`).join
  */
 export class CgroupsV2 implements Cgroups {
   readonly kind = 'cgroup-v2';
-  readonly #folder: string;
+  readonly #directory: string;
   readonly #clock: Clock;
 
-  /** @param folder this daemon's own group; its parent has the controllers enabled for its children. */
-  constructor(folder: string, clock: Clock) {
-    this.#folder = folder;
+  /** @param directory this daemon's own group; its parent has the controllers enabled for its children. */
+  constructor(directory: string, clock: Clock) {
+    this.#directory = directory;
     this.#clock = clock;
   }
 
   create(name: string, limits: GroupLimits, ownerUid?: number): AttemptGroup {
     const group = new V2Group(join(this.#parent(ownerUid), name), this.#clock);
     try {
-      makeBase(this.#folder);
-      makeGroup(group.folder);
+      makeBase(this.#directory);
+      makeGroup(group.directory);
       group.limit(limits);
       if (ownerUid !== undefined) {
         for (const file of group.joinFiles) chownSync(file, ownerUid, ownerUid);
@@ -62,13 +62,13 @@ export class CgroupsV2 implements Cgroups {
   }
 
   open(name: string, ownerUid?: number): AttemptGroup | undefined {
-    const folder = join(this.#parent(ownerUid), name);
-    return existsSync(folder) ? new V2Group(folder, this.#clock) : undefined;
+    const directory = join(this.#parent(ownerUid), name);
+    return existsSync(directory) ? new V2Group(directory, this.#clock) : undefined;
   }
 
   admitRunner(pid: number, uid: number): void {
     const parent = this.#parent(uid);
-    makeBase(this.#folder);
+    makeBase(this.#directory);
     makeGroup(parent);
     makeGroup(join(parent, 'runner'));
     writeFileSync(join(parent, 'runner', 'cgroup.procs'), String(pid));
@@ -84,33 +84,33 @@ export class CgroupsV2 implements Cgroups {
   }
 
   async clean(): Promise<void> {
-    await removeEmptyGroups(this.#folder, this.#clock);
+    await removeEmptyGroups(this.#directory, this.#clock);
   }
 
   #parent(ownerUid: number | undefined): string {
-    return ownerUid === undefined ? this.#folder : join(this.#folder, `uid-${ownerUid}`);
+    return ownerUid === undefined ? this.#directory : join(this.#directory, `uid-${ownerUid}`);
   }
 }
 
 class V2Group implements AttemptGroup {
-  readonly folder: string;
-  readonly shownFolder: string;
+  readonly directory: string;
+  readonly shownDirectory: string;
   readonly joinFiles: readonly string[];
   readonly #clock: Clock;
 
-  constructor(folder: string, clock: Clock) {
-    this.folder = folder;
-    this.shownFolder = folder;
+  constructor(directory: string, clock: Clock) {
+    this.directory = directory;
+    this.shownDirectory = directory;
     this.#clock = clock;
-    this.joinFiles = [join(folder, 'cgroup.procs')];
+    this.joinFiles = [join(directory, 'cgroup.procs')];
   }
 
   limit(limits: GroupLimits): void {
-    const set = (file: string, value: string) => writeFileSync(join(this.folder, file), value);
+    const set = (file: string, value: string) => writeFileSync(join(this.directory, file), value);
     if (limits.memoryBytes !== undefined) {
       set('memory.max', String(limits.memoryBytes));
       // Without this bound the rest would go to swap; absent where the kernel has no swap.
-      const swap = readControl(this.folder, 'memory.swap.max');
+      const swap = readControl(this.directory, 'memory.swap.max');
       if (swap !== undefined) set('memory.swap.max', '0');
     }
     if (limits.cpus !== undefined) {
@@ -120,11 +120,11 @@ class V2Group implements AttemptGroup {
   }
 
   usage(): GroupUsage {
-    const cpu = readControl(this.folder, 'cpu.stat');
-    const current = readControl(this.folder, 'memory.current');
-    const peak = readControl(this.folder, 'memory.peak');
-    const memory = readControl(this.folder, 'memory.events');
-    const pids = readControl(this.folder, 'pids.events');
+    const cpu = readControl(this.directory, 'cpu.stat');
+    const current = readControl(this.directory, 'memory.current');
+    const peak = readControl(this.directory, 'memory.peak');
+    const memory = readControl(this.directory, 'memory.events');
+    const pids = readControl(this.directory, 'pids.events');
     return {
       ...(cpu === undefined ? {} : { cpuMs: countOf(cpu, 'usage_usec') / 1000 }),
       ...(current === undefined ? {} : { memoryBytes: Number(current) }),
@@ -136,14 +136,14 @@ class V2Group implements AttemptGroup {
 
   async kill(): Promise<void> {
     try {
-      writeFileSync(join(this.folder, 'cgroup.kill'), '1');
+      writeFileSync(join(this.directory, 'cgroup.kill'), '1');
     } catch {
-      await killGroup(this.folder, this.#clock);
+      await killGroup(this.directory, this.#clock);
     }
   }
 
   async remove(): Promise<void> {
-    await removeGroup(this.folder, this.#clock);
+    await removeGroup(this.directory, this.#clock);
   }
 }
 
@@ -168,11 +168,11 @@ export async function findCgroupsV2(
   const { mountPoint, path = '/' } = place;
   for (const parent of [await privateGroup(join(mountPoint, path)), mountPoint]) {
     if (parent === undefined || !offersControllers(parent)) continue;
-    const folder = join(parent, name);
+    const directory = join(parent, name);
     try {
       writeFileSync(join(parent, 'cgroup.subtree_control'), enableControllers);
-      makeBase(folder);
-      return new CgroupsV2(folder, clock);
+      makeBase(directory);
+      return new CgroupsV2(directory, clock);
     } catch {
       // Not delegated to this user, or read-only: the next place may do.
     }
@@ -185,9 +185,9 @@ function offersControllers(parent: string): boolean {
   return controllers.every((controller) => offered.includes(controller));
 }
 
-function makeBase(folder: string): void {
-  makeGroup(folder);
-  writeFileSync(join(folder, 'cgroup.subtree_control'), enableControllers);
+function makeBase(directory: string): void {
+  makeGroup(directory);
+  writeFileSync(join(directory, 'cgroup.subtree_control'), enableControllers);
 }
 
 /**

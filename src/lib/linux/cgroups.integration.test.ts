@@ -12,30 +12,30 @@ const clock = createSystemClock();
 const limits = { memoryBytes: 64 << 20, cpus: 0.5, pids: 20 };
 
 async function makeTree(t: TestContext): Promise<string> {
-  const folder = await mkdtemp(join(tmpdir(), 'muster-cgroup-'));
-  t.after(() => rm(folder, { recursive: true }));
-  return folder;
+  const directory = await mkdtemp(join(tmpdir(), 'muster-cgroup-'));
+  t.after(() => rm(directory, { recursive: true }));
+  return directory;
 }
 
 test('a group of version 2 gets its limits in the files of the kernel', async (t) => {
-  const folder = join(await makeTree(t), 'muster');
-  const group = new CgroupsV2(folder, clock).create('task.1', limits);
-  const read = (name: string) => readFile(join(folder, 'task.1', name), 'utf8');
+  const directory = join(await makeTree(t), 'muster');
+  const group = new CgroupsV2(directory, clock).create('task.1', limits);
+  const read = (name: string) => readFile(join(directory, 'task.1', name), 'utf8');
   assert.equal(await read('memory.max'), String(64 << 20));
   assert.equal(await read('cpu.max'), '50000 100000');
   assert.equal(await read('pids.max'), '20');
-  assert.deepEqual(group.joinFiles, [join(folder, 'task.1', 'cgroup.procs')]);
+  assert.deepEqual(group.joinFiles, [join(directory, 'task.1', 'cgroup.procs')]);
   assert.equal(
-    await readFile(join(folder, 'cgroup.subtree_control'), 'utf8'),
+    await readFile(join(directory, 'cgroup.subtree_control'), 'utf8'),
     '+memory +cpu +pids',
   );
 });
 
 test('what a group of version 2 used is read from its counters', async (t) => {
-  const folder = join(await makeTree(t), 'muster');
-  const group = new CgroupsV2(folder, clock).create('task.1', {});
+  const directory = join(await makeTree(t), 'muster');
+  const group = new CgroupsV2(directory, clock).create('task.1', {});
   assert.deepEqual(group.usage(), { oomKills: 0, forksRefused: 0 });
-  const write = (name: string, text: string) => writeFile(join(folder, 'task.1', name), text);
+  const write = (name: string, text: string) => writeFile(join(directory, 'task.1', name), text);
   await write('cpu.stat', 'usage_usec 1500000\nuser_usec 1000000\n');
   await write('memory.peak', '67108864\n');
   await write('memory.events', 'low 0\nhigh 0\nmax 12\noom 2\noom_kill 1\noom_group_kill 0\n');
@@ -47,21 +47,21 @@ test('what a group of version 2 used is read from its counters', async (t) => {
     forksRefused: 3,
   });
   await group.kill();
-  assert.equal(await readFile(join(folder, 'task.1', 'cgroup.kill'), 'utf8'), '1');
+  assert.equal(await readFile(join(directory, 'task.1', 'cgroup.kill'), 'utf8'), '1');
 });
 
 test('with own uids, a group of version 2 stands beside its runner below the uid', async (t) => {
-  const folder = join(await makeTree(t), 'muster');
+  const directory = join(await makeTree(t), 'muster');
   const uid = process.getuid?.() ?? 0;
-  const cgroups = new CgroupsV2(folder, clock);
+  const cgroups = new CgroupsV2(directory, clock);
   // A kernel makes this file with the folder.
-  await mkdir(join(folder, `uid-${uid}`), { recursive: true });
-  await writeFile(join(folder, `uid-${uid}`, 'cgroup.procs'), '');
+  await mkdir(join(directory, `uid-${uid}`), { recursive: true });
+  await writeFile(join(directory, `uid-${uid}`, 'cgroup.procs'), '');
   cgroups.admitRunner(1234, uid);
-  const runner = join(folder, `uid-${uid}`, 'runner');
+  const runner = join(directory, `uid-${uid}`, 'runner');
   assert.equal(await readFile(join(runner, 'cgroup.procs'), 'utf8'), '1234');
-  await writeFile(join(folder, `uid-${uid}`, 'cpu.stat'), 'usage_usec 2500\n');
-  await writeFile(join(folder, `uid-${uid}`, 'memory.events'), 'oom 1\noom_kill 2\n');
+  await writeFile(join(directory, `uid-${uid}`, 'cpu.stat'), 'usage_usec 2500\n');
+  await writeFile(join(directory, `uid-${uid}`, 'memory.events'), 'oom 1\noom_kill 2\n');
   assert.deepEqual(cgroups.meterOfUid(uid), { cpuMs: 2.5, oomKills: 2 });
   assert.equal(cgroups.open('task.1', uid), undefined);
 });
@@ -131,12 +131,12 @@ test('the group of a systemd service stays one that it can be started in again',
 
 test('a group of version 1 stands in the tree of each controller that it needs', async (t) => {
   const root = await makeTree(t);
-  const folders = {
+  const directories = {
     memory: join(root, 'memory'),
     cpu: join(root, 'cpu'),
     pids: join(root, 'pids'),
   };
-  const cgroups = new CgroupsV1(folders, clock);
+  const cgroups = new CgroupsV1(directories, clock);
   const group = cgroups.create('task.1', { memoryBytes: 1 << 20, cpus: 2 });
   const read = (path: string) => readFile(join(root, path), 'utf8');
   assert.equal(await read('memory/task.1/memory.limit_in_bytes'), String(1 << 20));

@@ -40,7 +40,7 @@ export interface AttemptGroup {
   /** The attempt's first process enters the group by writing `0` to each of these files. */
   readonly joinFiles: readonly string[];
   /** What to show as `/sys/fs/cgroup` to programs that look for their limits; undefined in version 1. */
-  readonly shownFolder?: string;
+  readonly shownDirectory?: string;
   usage(): GroupUsage;
   /** SIGKILL to every process in it, until none is left. */
   kill(): Promise<void>;
@@ -91,24 +91,24 @@ const removeRetryMs = 20;
 const killRounds = 100;
 
 /** Makes a group that other users may look into, whatever the daemon's umask. */
-export function makeGroup(folder: string): void {
-  mkdirSync(folder, { recursive: true });
-  chmodSync(folder, 0o755);
+export function makeGroup(directory: string): void {
+  mkdirSync(directory, { recursive: true });
+  chmodSync(directory, 0o755);
 }
 
 /** Text of a control file; undefined where the kernel does not offer it or the group is gone. */
-export function readControl(folder: string, name: string): string | undefined {
+export function readControl(directory: string, name: string): string | undefined {
   try {
-    return readFileSync(join(folder, name), 'latin1');
+    return readFileSync(join(directory, name), 'latin1');
   } catch {
     return undefined;
   }
 }
 
 /** SIGKILL to every process in the group until it is empty (bounded). */
-export async function killGroup(folder: string, clock: Clock): Promise<void> {
+export async function killGroup(directory: string, clock: Clock): Promise<void> {
   for (let round = 0; round < killRounds; round++) {
-    const pids = readControl(folder, 'cgroup.procs')?.split('\n').filter(Boolean) ?? [];
+    const pids = readControl(directory, 'cgroup.procs')?.split('\n').filter(Boolean) ?? [];
     if (pids.length === 0) return;
     for (const pid of pids) sendSignal(Number(pid), 'SIGKILL');
     await pause(clock, 1);
@@ -116,10 +116,10 @@ export async function killGroup(folder: string, clock: Clock): Promise<void> {
 }
 
 /** Removes a group and tries again while it is busy. A group that is gone is fine. */
-export async function removeGroup(folder: string, clock: Clock): Promise<void> {
+export async function removeGroup(directory: string, clock: Clock): Promise<void> {
   for (let attempt = 0; attempt < removeTries; attempt++) {
     try {
-      return await rmdir(folder);
+      return await rmdir(directory);
     } catch (error) {
       const code = error instanceof Error && 'code' in error ? error.code : undefined;
       if (code === 'ENOENT') return;
@@ -130,17 +130,17 @@ export async function removeGroup(folder: string, clock: Clock): Promise<void> {
 }
 
 /** Removes, innermost first, every group below `folder` that has no process, and `folder` if it can. */
-export async function removeEmptyGroups(folder: string, clock: Clock): Promise<void> {
-  const entries = await readdir(folder, { withFileTypes: true }).catch(() => undefined);
+export async function removeEmptyGroups(directory: string, clock: Clock): Promise<void> {
+  const entries = await readdir(directory, { withFileTypes: true }).catch(() => undefined);
   if (!entries) return;
   for (const entry of entries) {
-    if (entry.isDirectory()) await removeEmptyGroups(join(folder, entry.name), clock);
+    if (entry.isDirectory()) await removeEmptyGroups(join(directory, entry.name), clock);
   }
-  const isInUse = readControl(folder, 'cgroup.procs')?.trim() !== '';
-  const isBranch = (await readdir(folder, { withFileTypes: true }).catch(() => [])).some((entry) =>
-    entry.isDirectory(),
+  const isInUse = readControl(directory, 'cgroup.procs')?.trim() !== '';
+  const isBranch = (await readdir(directory, { withFileTypes: true }).catch(() => [])).some(
+    (entry) => entry.isDirectory(),
   );
-  if (!isInUse && !isBranch) await removeGroup(folder, clock);
+  if (!isInUse && !isBranch) await removeGroup(directory, clock);
 }
 
 /**
@@ -170,19 +170,20 @@ export function placeInTree(
 export function usageOfGroupOf(pid: number): Partial<GroupUsage> {
   const read = (path: string) => readControl('/', path) ?? '';
   const [mounts, membership] = [read('proc/self/mounts'), read(`proc/${pid}/cgroup`)];
-  const folderOf = (controller: string): string => {
+  const directoryOf = (controller: string): string => {
     const { mountPoint = '', path } = placeInTree(mounts, membership, controller) ?? {};
     return path === undefined ? '' : join(mountPoint, path);
   };
-  const number = (folder: string, file: string) => Number(readControl(folder, file) ?? Number.NaN);
-  const unified = folderOf('');
+  const number = (directory: string, file: string) =>
+    Number(readControl(directory, file) ?? Number.NaN);
+  const unified = directoryOf('');
   const cpu = readControl(unified, 'cpu.stat');
   const isUnified = readControl(unified, 'memory.current') !== undefined;
-  const memory = isUnified ? unified : folderOf('memory');
+  const memory = isUnified ? unified : directoryOf('memory');
   const counted = {
     cpuMs: isUnified
       ? countOf(cpu ?? '', 'usage_usec') / 1000
-      : number(folderOf('cpuacct'), 'cpuacct.usage') / 1e6,
+      : number(directoryOf('cpuacct'), 'cpuacct.usage') / 1e6,
     memoryBytes: number(memory, isUnified ? 'memory.current' : 'memory.usage_in_bytes'),
     memoryPeakBytes: number(memory, isUnified ? 'memory.peak' : 'memory.max_usage_in_bytes'),
   };

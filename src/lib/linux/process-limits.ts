@@ -21,8 +21,8 @@ export interface OwnLimits {
  * a service or a session may be limited anywhere above it.
  */
 export function readOwnLimits(read: ReadFile = ofThisMachine): OwnLimits {
-  const groups = ownGroups(read).map(({ folder, ...has }) => {
-    const readHere: ReadFile = (name) => read(join(folder, name));
+  const groups = ownGroups(read).map(({ directory, ...has }) => {
+    const readHere: ReadFile = (name) => read(join(directory, name));
     return {
       cpus: has.cpu ? cpusOf(readHere, has.version) : Number.POSITIVE_INFINITY,
       ...(has.memory ? memoryOf(readHere, has.version) : anyMemory),
@@ -37,7 +37,7 @@ export function readOwnLimits(read: ReadFile = ofThisMachine): OwnLimits {
 
 /** A control group, and what it may limit: files that cannot be there are not looked for. */
 interface Group {
-  readonly folder: string;
+  readonly directory: string;
   readonly version: 1 | 2;
   readonly cpu: boolean;
   readonly memory: boolean;
@@ -88,8 +88,8 @@ function ownGroups(read: ReadFile): readonly Group[] {
     const names = own?.slice(2).join(':').split('/').filter(Boolean) ?? [];
     // In a container the last of them may be the mount itself: then those below it are not there.
     return [...names.keys(), names.length].map((depth) => {
-      const folder = join(mountPoint, ...names.slice(0, depth));
-      return { folder, version, cpu: cpu === true, memory: memory === true } as const;
+      const directory = join(mountPoint, ...names.slice(0, depth));
+      return { directory, version, cpu: cpu === true, memory: memory === true } as const;
     });
   });
 }

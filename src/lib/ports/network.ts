@@ -93,7 +93,7 @@ export interface OwnPorts {
     others?: ReadonlySet<number>,
   ): Promise<Readonly<Record<string, number>>>;
   /** Null: none of these ports was taken by somebody else than the attempt with this folder. Else which. */
-  strangerAt(ports: readonly number[], folder: string): Promise<string | null>;
+  strangerAt(ports: readonly number[], directory: string): Promise<string | null>;
   /** Rejects with UNAVAILABLE when nobody listens. Either side may end before the other. */
   connect(port: number): Promise<Duplex>;
   /**

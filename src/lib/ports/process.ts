@@ -81,7 +81,7 @@ export interface ConsoleFiles {
 }
 
 /** A part of Muster that runs as a process of its own and outlives the daemon. */
-export interface LastingProcess<To, From> {
+export interface DetachedProcess<To, From> {
   tell(message: To): void;
   /** The last thing that it is told. It hears that also when somebody has stopped it. */
   end(message: To): void;
@@ -98,9 +98,9 @@ export interface UncaughtErrorReport {
   readonly error: string;
 }
 
-export interface LastingProcesses<To, From> {
+export interface DetachedProcesses<To, From> {
   /** Those that an earlier daemon has left. */
-  find(): Promise<readonly LastingProcess<To, From>[]>;
+  find(): Promise<readonly DetachedProcess<To, From>[]>;
   /** Rejects when there can be none. */
-  start(): Promise<LastingProcess<To, From>>;
+  start(): Promise<DetachedProcess<To, From>>;
 }

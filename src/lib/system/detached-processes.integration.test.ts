@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
-import { lastingProcesses } from './detached-processes.ts';
+import { detachedProcesses } from './detached-processes.ts';
 
 /** Listens as such a process does, and says so. */
 const listener = `require('node:net').createServer().listen(
@@ -24,7 +24,7 @@ test('one that dies in the moment in which it is found leaves nothing behind', a
   await once(child.stdout, 'data');
   // It no longer takes connections, but the system does for it.
   child.kill('SIGSTOP');
-  const [found, ...others] = await lastingProcesses(home, 'mem').find();
+  const [found, ...others] = await detachedProcesses(home, 'mem').find();
   assert.ok(found);
   assert.equal(others.length, 0);
   child.kill('SIGKILL');
@@ -35,7 +35,7 @@ for (const kind of ['gw', 'mem'] as const) {
   test(`the ${kind} process reports an uncaught exception and keeps running`, async (context) => {
     const home = await mkdtemp(join(tmpdir(), 'lasting-'));
     context.after(() => rm(home, { recursive: true, force: true }));
-    const processes = lastingProcesses<unknown, { kind: string; error?: string }>(home, kind);
+    const processes = detachedProcesses<unknown, { kind: string; error?: string }>(home, kind);
     const child = await processes.start();
     context.after(() => child.end({ kind: 'end' }));
     const report = Promise.withResolvers<string | undefined>();

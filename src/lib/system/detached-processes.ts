@@ -5,9 +5,9 @@ import { connect, createServer, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { clearInterval, setInterval } from 'node:timers';
 import { MusterError } from '../errors.ts';
-import { lastingEnvironment, partArguments } from '../executable.ts';
+import { longRunningEnvironment, subprocessArguments } from '../executable.ts';
 import type { Clock } from '../ports/clock.ts';
-import type { LastingProcess, LastingProcesses, UncaughtErrorReport } from '../ports/process.ts';
+import type { DetachedProcess, DetachedProcesses, UncaughtErrorReport } from '../ports/process.ts';
 import { survive } from './current-process.ts';
 import { sendSignal } from './process-table.ts';
 
@@ -46,11 +46,11 @@ function socketPath(home: string, kind: Kind, pid: number): string {
  * Processes of this kind of the node with this folder.
  * @param libraries folders of libraries that are at no usual place, as LD_LIBRARY_PATH has them
  */
-export function lastingProcesses<To, From>(
+export function detachedProcesses<To, From>(
   home: string,
   kind: Kind,
   libraries?: string,
-): LastingProcesses<To, From> {
+): DetachedProcesses<To, From> {
   const { part, name } = kinds[kind];
   const pattern = new RegExp(`^${kind}-\\d{1,7}$`);
   return {
@@ -60,18 +60,22 @@ export function lastingProcesses<To, From>(
       return found.filter((each) => each !== null);
     },
     async start() {
-      const child = spawn(process.execPath, [...partArguments(part, import.meta.url), home, kind], {
-        cwd: '/',
-        // Nothing else that the daemon was told by its environment is its business.
-        env: {
-          ...lastingEnvironment,
-          ...calmEnvironment,
-          ...(part === '__memory' && memoryEnvironment),
-          ...(libraries && { LD_LIBRARY_PATH: libraries }),
+      const child = spawn(
+        process.execPath,
+        [...subprocessArguments(part, import.meta.url), home, kind],
+        {
+          cwd: '/',
+          // Nothing else that the daemon was told by its environment is its business.
+          env: {
+            ...longRunningEnvironment,
+            ...calmEnvironment,
+            ...(part === '__memory' && memoryEnvironment),
+            ...(libraries && { LD_LIBRARY_PATH: libraries }),
+          },
+          stdio: ['ignore', 'pipe', 'ignore'],
+          detached: true,
         },
-        stdio: ['ignore', 'pipe', 'ignore'],
-        detached: true,
-      });
+      );
       // It says a word once it hears.
       const isReady = once(child.stdout, 'data').then(() => true);
       const isGone = Promise.race([once(child, 'exit'), once(child, 'error')]).then(() => false);
@@ -92,14 +96,14 @@ export async function outliveDaemon(
   home: string,
   kind: Kind,
   clock: Clock,
-  parts: { readonly ended: Promise<void>; heard(daemon: Socket): void },
+  deps: { readonly ended: Promise<void>; heard(daemon: Socket): void },
 ): Promise<void> {
   const path = socketPath(home, kind, process.pid);
   const daemons = new Set<Socket>();
   const server = createServer((socket) => {
     daemons.add(socket);
     socket.once('close', () => daemons.delete(socket));
-    parts.heard(socket);
+    deps.heard(socket);
   });
   server.maxConnections = daemonsMax;
   await rm(path, { force: true });
@@ -121,12 +125,12 @@ export async function outliveDaemon(
   const gone = Promise.withResolvers<void>();
   const look = () => void clock.after(lookMs, () => void lstat(path).then(look, gone.resolve));
   look();
-  await Promise.race([parts.ended, gone.promise]);
+  await Promise.race([deps.ended, gone.promise]);
   await rm(path, { force: true });
 }
 
 /** Null: nobody is there any more, or somebody else is. */
-async function reach<To, From>(path: string): Promise<LastingProcess<To, From> | null> {
+async function reach<To, From>(path: string): Promise<DetachedProcess<To, From> | null> {
   try {
     const found = await lstat(path);
     if (!found.isSocket() || found.uid !== process.getuid?.()) return null;

@@ -55,11 +55,11 @@ export async function ownSecret(path: string, random: RandomSource): Promise<str
 
 /** Makes durable what a file, or a folder of names, holds now. */
 export async function syncPath(path: string): Promise<void> {
-  await using folder = await open(path, 'r');
-  await folder.sync();
+  await using directory = await open(path, 'r');
+  await directory.sync();
 }
 
-const folderName = 'ca';
+const directoryName = 'ca';
 const keyExtension = '.key';
 const certificateExtension = '.pem';
 
@@ -70,13 +70,13 @@ interface NamedAuthorityFiles extends AuthorityFiles {
 
 /** None on a node that is no controller; more than one only after a crash while the CA was replaced. */
 export async function readAuthorityFiles(home: string): Promise<readonly NamedAuthorityFiles[]> {
-  const folder = join(home, folderName);
-  const names = (await namesIn(folder)).filter((name) => name.endsWith(certificateExtension));
+  const directory = join(home, directoryName);
+  const names = (await namesIn(directory)).filter((name) => name.endsWith(certificateExtension));
   const found = await Promise.all(
     names.toSorted().map(async (fileName) => {
       const name = fileName.slice(0, -certificateExtension.length);
-      const keyPem = await readPrivateFile(join(folder, name + keyExtension));
-      const certificatePem = await readPrivateFile(join(folder, fileName));
+      const keyPem = await readPrivateFile(join(directory, name + keyExtension));
+      const certificatePem = await readPrivateFile(join(directory, fileName));
       return keyPem && certificatePem ? [{ name, keyPem, certificatePem }] : [];
     }),
   );
@@ -88,34 +88,34 @@ export async function writeAuthorityFiles(
   home: string,
   { name, keyPem, certificatePem }: NamedAuthorityFiles,
 ): Promise<void> {
-  const folder = join(home, folderName);
-  await mkdir(folder, { recursive: true, mode: 0o700 });
-  await writePrivateFile(join(folder, name + keyExtension), keyPem);
-  await writePrivateFile(join(folder, name + certificateExtension), certificatePem);
+  const directory = join(home, directoryName);
+  await mkdir(directory, { recursive: true, mode: 0o700 });
+  await writePrivateFile(join(directory, name + keyExtension), keyPem);
+  await writePrivateFile(join(directory, name + certificateExtension), certificatePem);
   await syncPath(home);
 }
 
 /** Destroys the key, and forgets the certificate. */
 export async function removeAuthorityFiles(home: string, name: string): Promise<void> {
-  const folder = join(home, folderName);
-  await rm(join(folder, name + keyExtension), { force: true });
-  await rm(join(folder, name + certificateExtension), { force: true });
-  await syncPath(folder);
+  const directory = join(home, directoryName);
+  await rm(join(directory, name + keyExtension), { force: true });
+  await rm(join(directory, name + certificateExtension), { force: true });
+  await syncPath(directory);
 }
 
-async function namesIn(folder: string): Promise<readonly string[]> {
-  return await readdir(folder).catch((error: unknown) => {
+async function namesIn(directory: string): Promise<readonly string[]> {
+  return await readdir(directory).catch((error: unknown) => {
     if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return [];
     throw error;
   });
 }
 
-export function serviceKeysIn(folder: string): ServiceKeys {
-  const pathOf = (service: string) => join(folder, `${service}.pem`);
+export function serviceKeysIn(directory: string): ServiceKeys {
+  const pathOf = (service: string) => join(directory, `${service}.pem`);
   return {
     read: (service) => readPrivateFile(pathOf(service)),
     async write(service, pem) {
-      await mkdir(folder, { recursive: true, mode: 0o700 });
+      await mkdir(directory, { recursive: true, mode: 0o700 });
       await writePrivateFile(pathOf(service), pem);
     },
   };

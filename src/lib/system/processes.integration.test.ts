@@ -71,13 +71,13 @@ test('a process is found again by its environment', async (t) => {
 });
 
 test('a process is found while it executes one program after the other', async (t) => {
-  const folder = await mkdtemp(join(tmpdir(), 'muster-process-'));
-  const script = join(folder, 'again');
+  const directory = await mkdtemp(join(tmpdir(), 'muster-process-'));
+  const script = join(directory, 'again');
   await writeFile(script, `exec sh ${script}\n`);
   const child = spawn('sh', [script], { env: { ...process.env, MUSTER_TEST_MARK: 'again' } });
   t.after(async () => {
     child.kill('SIGKILL');
-    await rm(folder, { recursive: true });
+    await rm(directory, { recursive: true });
   });
   await once(child, 'spawn');
   const { pid = 0 } = child;

@@ -26,14 +26,14 @@ const Query = Type.Object(
 /** `/mcp`: the Model Context Protocol over HTTP, for assistants. */
 export function mcpRoutes(
   app: App,
-  parts: {
+  deps: {
     readonly operations: Operations;
     readonly version: string;
     readonly log: Log;
     readonly stopping: AbortSignal;
   },
 ): void {
-  const { operations, version, log, stopping } = parts;
+  const { operations, version, log, stopping } = deps;
   app.post(
     path,
     // Each tool asks for the scope of the route that does the same.

@@ -7,7 +7,11 @@ import {
 } from '@modelcontextprotocol/client';
 import * as fc from '../../../tests/support/properties.ts';
 import type { ApiRole } from '../../accounts/model/roles.ts';
-import { type TestCluster, testCluster, testForwardingDoor } from '../../daemon/testing/cluster.ts';
+import {
+  type TestCluster,
+  testCluster,
+  testForwardingServer,
+} from '../../daemon/testing/cluster.ts';
 import { outputTail, TestWorker } from '../../daemon/testing/worker.ts';
 import { limits } from '../../lib/limits.ts';
 import type { Caller } from '../../platform/http/api/caller.ts';
@@ -182,7 +186,7 @@ test('a key that is limited to a part of the API finds only the tools of that pa
 });
 
 test('a node that is no controller passes it on, with what its own people may do', async () => {
-  const forwarding = await testForwardingDoor(cluster, await cluster.join('pi', 'viewer'));
+  const forwarding = await testForwardingServer(cluster, await cluster.join('pi', 'viewer'));
   const there = new TestClient(forwarding.door);
   const local = new TestClient(forwarding.socketPath);
   const list = {

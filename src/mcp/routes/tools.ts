@@ -1,4 +1,4 @@
-import type { At, InputAt, OutputAt } from '../../api.ts';
+import type { InputOf, OutputOf, Route } from '../../api.ts';
 import type { HistoryView } from '../../cluster/nodes/api.ts';
 import { nodeStates } from '../../cluster/nodes/model/liveness.ts';
 import type { Operations } from '../../daemon/controller/operations.ts';
@@ -427,7 +427,7 @@ export interface ToolContext {
   readonly operations: Operations;
   readonly caller: KnownCaller;
   /** Answers a verb for the caller. */
-  ask<Where extends At>(at: Where, input: InputAt<Where>): Promise<OutputAt<Where>>;
+  ask<Where extends Route>(at: Where, input: InputOf<Where>): Promise<OutputOf<Where>>;
   readonly log: Log;
   /** Aborts when the caller is gone. */
   readonly life: AbortSignal;

@@ -101,7 +101,7 @@ function endOf(lease: string, seconds: number): string {
 }
 
 export async function list(cli: Cli): Promise<void> {
-  const nodes: readonly NodeMemoryView[] = await cli.ask('GET /memory');
+  const nodes: readonly NodeMemoryView[] = await cli.request('GET /memory');
   const all = nodes.flatMap(({ node, is_gpu, regions }) =>
     regions.map(({ handle, owner, lease, seconds, ...region }) => ({
       ...region,

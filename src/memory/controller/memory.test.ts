@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { MusterError } from '../../lib/errors.ts';
 import { Memory, namedByHandles } from './memory.ts';
 
-type MemoryParts = ConstructorParameters<typeof Memory>[0];
+type MemoryDeps = ConstructorParameters<typeof Memory>[0];
 type MemoryList = ReturnType<Memory['operations']>['list'];
 
 test('nobody gets the memory of another node by an id that begins like its own', () => {
@@ -26,7 +26,7 @@ test('a machine that refuses to say what it has keeps nobody from seeing the mem
     return { lent_bytes: 5, used_bytes: 0, regions: [] };
   };
   // Nothing else of them is looked at.
-  const parts = { queue: { nodes: () => nodes }, links: { ask } } as unknown as MemoryParts;
+  const parts = { queue: { nodes: () => nodes }, links: { ask } } as unknown as MemoryDeps;
   const list = new Memory(parts).operations().list({}, {} as Parameters<MemoryList>[1]);
   assert.deepEqual(
     (await list).map(({ node }) => node),
@@ -46,7 +46,7 @@ test('a region is not said to be gone because its machine does not answer', asyn
     const ask = () => Promise.reject(new MusterError(said, 'no memory here now'));
     const known = { queue: { nodes: () => nodes }, links: { ask }, replicas: { get: () => null } };
     // Nothing else of them is looked at.
-    const memory = new Memory(known as unknown as MemoryParts);
+    const memory = new Memory(known as unknown as MemoryDeps);
     await assert.rejects(memory.find('abcd000000000001', 0, null, 'local', false), { code });
   }
 });

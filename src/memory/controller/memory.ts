@@ -15,10 +15,10 @@ import type { Links } from '../../platform/link/controller/links.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { DispatcherView, Queue } from '../../tasks/controller/queue.ts';
 import type { NodeStatus } from '../../tasks/model/scheduler/fleet-node.ts';
-import type { MemoryAccessView, memory as verbs } from '../api.ts';
+import type { memory as endpoints, MemoryAccessView } from '../api.ts';
 import { gpuKeyMin, parseHandle } from '../model/frames.ts';
 import { type ReplicaClaim, replicaMark } from '../model/replica-record.ts';
-import type { Replicas } from './replica-records.ts';
+import type { ReplicaRecords } from './replica-records.ts';
 
 /** Another machine takes over in a few seconds, unless that one is gone, too. */
 const takeOverMs = 15_000;
@@ -28,12 +28,12 @@ const answerMs = 2000;
 /** So many nodes with most free memory are asked, when one is looked for. */
 const askedMax = 8;
 
-interface MemoryParts {
+interface MemoryDeps {
   readonly tasks: Pick<DispatcherView, 'task'>;
   readonly queue: Pick<Queue, 'nodes'>;
   readonly links: Pick<Links, 'ask'>;
   readonly identities: Pick<Identities, 'ofKey' | 'roleOfOwner'>;
-  readonly replicas: Replicas;
+  readonly replicas: ReplicaRecords;
   readonly clock: Clock;
   record(nodeId: string): NodeRecord | undefined;
   members(): readonly NodeRecord[];
@@ -48,14 +48,14 @@ interface Found {
 
 /** Leads programs to the memory that nodes lend. What they do there, no controller hears of. */
 export class Memory {
-  readonly #parts: MemoryParts;
+  readonly #deps: MemoryDeps;
   /** Regions whose machine does not answer, until one does. */
   readonly #coming = new Map<string, Promise<void>>();
   /** Who has come to the memory of which node: no node has regions copied for anybody else. */
   readonly #guests = new Set<string>();
 
-  constructor(parts: MemoryParts) {
-    this.#parts = parts;
+  constructor(deps: MemoryDeps) {
+    this.#deps = deps;
   }
 
   /** Who shows this key, or which node that is, as owners are called; with a name, whether they may still. */
@@ -63,9 +63,9 @@ export class Memory {
     { key, node_id: nodeId, name }: DataOf<'caller_asked'>,
     at: string,
   ): AnswerTo<'caller_asked'> {
-    const { identities, members } = this.#parts;
+    const { identities, members } = this.#deps;
     const primary = name?.startsWith(replicaMark) ? name.slice(replicaMark.length) : '';
-    if (name !== undefined && this.#parts.record(primary)?.state === 'active') return { name };
+    if (name !== undefined && this.#deps.record(primary)?.state === 'active') return { name };
     if (name !== undefined && hasRole(roleOfAnyOwner(name, identities, members()), 'submitter'))
       return { name };
     const identity = key === undefined ? undefined : identities.ofKey(key);
@@ -75,7 +75,7 @@ export class Memory {
       this.#letIn(owner, at);
       return { name: owner };
     }
-    const node = nodeId === undefined ? undefined : this.#parts.record(nodeId);
+    const node = nodeId === undefined ? undefined : this.#deps.record(nodeId);
     const isMember = node?.state === 'active' && node.localRole !== 'none';
     if (isMember && hasRole(node.localRole, 'submitter')) return { name: `node:${node.name}` };
     throw new MusterError('PERMISSION_DENIED', 'who asks may not use memory of the cluster', {
@@ -107,7 +107,7 @@ export class Memory {
     { task_id: taskId, attempt, handle, size_bytes: size }: DataOf<'region_asked'>,
     nodeId: string,
   ): Promise<MemoryAccessView> {
-    const task = this.#parts.tasks.task(taskId);
+    const task = this.#deps.tasks.task(taskId);
     const { memory_inputs: inputs = {}, memory_outputs: outputs } = task?.spec ?? {};
     const isNamed =
       handle === undefined ? outputs !== undefined : Object.values(inputs).includes(handle);
@@ -122,7 +122,7 @@ export class Memory {
     { handle, size_bytes: size, owner: named }: DataOf<'backup_asked'>,
     nodeId: string,
   ): Promise<MemoryAccessView> {
-    const record = this.#parts.replicas.get(handle);
+    const record = this.#deps.replicas.get(handle);
     if (record === null) this.#checkNew(handle, named, nodeId);
     else if (record.primary !== nodeId) throw notItsOwn();
     const { epoch, owner } = record ?? { epoch: 0, owner: named };
@@ -136,7 +136,7 @@ export class Memory {
 
   /** Who may answer for a region that is on two machines. */
   async claim({ handle, ...asked }: DataOf<'replica_asked'>, nodeId: string) {
-    const { replicas } = this.#parts;
+    const { replicas } = this.#deps;
     const isNew = replicas.get(handle) === null && asked.kind === 'join' && asked.epoch === 0;
     const { kind, epoch, backup = '', owner = '' } = asked;
     if (isNew) this.#checkNew(handle, owner, nodeId);
@@ -161,13 +161,13 @@ export class Memory {
 
   /** Those that can have regions. */
   #nodes(): readonly NodeStatus[] {
-    return namedByHandles(this.#parts.queue.nodes()).filter(({ state }) => state === 'online');
+    return namedByHandles(this.#deps.queue.nodes()).filter(({ state }) => state === 'online');
   }
 
   #accessTo({ node, host, way: { port, ticket } }: Found): MemoryAccessView {
     return {
       ...{ node: node.name, node_id: node.id, host, port, ticket },
-      ca_pem: this.#parts.caPem(),
+      ca_pem: this.#deps.caPem(),
     };
   }
 
@@ -181,12 +181,12 @@ export class Memory {
     whom: string,
     isGpu: boolean,
   ): Promise<Found> {
-    if (handle !== null && this.#parts.replicas.get(handle) !== null)
+    if (handle !== null && this.#deps.replicas.get(handle) !== null)
       return await this.#findPrimary(handle, whom);
     const isMeant = ({ id }: NodeStatus) => only === null || only.id === id;
     const wanted = { whom, ...(isGpu && { is_gpu: true }) };
     if (handle !== null) {
-      const named = namedByHandles(this.#parts.queue.nodes()).filter(isMeant);
+      const named = namedByHandles(this.#deps.queue.nodes()).filter(isMeant);
       const home = named.find(({ id }) => id.startsWith(handle.slice(0, 4)));
       return await this.#findAt(home, wanted);
     }
@@ -201,7 +201,7 @@ export class Memory {
     if (node?.state === 'suspect') throw awayJustNow(node);
     if (node?.state !== 'online' || node.address === null) throw noSuchRegion();
     try {
-      const way = await this.#parts.links.ask(node.id, 'memory_asked', wanted);
+      const way = await this.#deps.links.request(node.id, 'memory_asked', wanted);
       return { node, host: node.address, way };
     } catch (error) {
       // Who is silent may have it all the same. Of a GPU this also says that none of it is lent.
@@ -226,7 +226,7 @@ export class Memory {
   }
 
   async #untilPrimary(handle: string): Promise<void> {
-    const { clock } = this.#parts;
+    const { clock } = this.#deps;
     const endMs = clock.now() + takeOverMs;
     while ((await this.#primaryOf(handle, '')) === null) {
       if (clock.now() >= endMs) throw lost(this.#holdersOf(handle), false);
@@ -236,7 +236,7 @@ export class Memory {
 
   /** Null: it does not answer now. Rejects with NOT_FOUND: the region is gone. */
   async #primaryOf(handle: string, whom: string): Promise<Found | null> {
-    const { replicas } = this.#parts;
+    const { replicas } = this.#deps;
     const record = replicas.get(handle);
     if (record === null) throw noSuchRegion();
     const nodes = this.#holdersOf(handle);
@@ -252,14 +252,14 @@ export class Memory {
   }
 
   #holdersOf(handle: string): readonly NodeStatus[] {
-    const { primary, backup } = this.#parts.replicas.get(handle) ?? {};
-    return this.#parts.queue.nodes().filter(({ id }) => id === primary || id === backup);
+    const { primary, backup } = this.#deps.replicas.get(handle) ?? {};
+    return this.#deps.queue.nodes().filter(({ id }) => id === primary || id === backup);
   }
 
   async #askSoon(node: NodeStatus, whom: string, handle: string): Promise<Found | null> {
     if (node.state !== 'online') return null;
     const { promise, resolve } = Promise.withResolvers<null>();
-    const cancel = this.#parts.clock.after(answerMs, () => resolve(null));
+    const cancel = this.#deps.clock.after(answerMs, () => resolve(null));
     return await Promise.race([this.#ask(node, { whom, handle }), promise]).finally(cancel);
   }
 
@@ -274,7 +274,7 @@ export class Memory {
 
   async #ask(node: NodeStatus, wanted: DataOf<'memory_asked'>): Promise<Found | null> {
     try {
-      const way = await this.#parts.links.ask(node.id, 'memory_asked', wanted);
+      const way = await this.#deps.links.request(node.id, 'memory_asked', wanted);
       return node.address === null ? null : { node, host: node.address, way };
     } catch {
       // It lends none, or is not there: others may.
@@ -282,8 +282,8 @@ export class Memory {
     }
   }
 
-  operations(): Operations<typeof verbs, Call> {
-    const { queue, links } = this.#parts;
+  operations(): Operations<typeof endpoints, Call> {
+    const { queue, links } = this.#deps;
     return {
       list: async (_input, { caller }) => {
         const nodes = queue
@@ -296,7 +296,7 @@ export class Memory {
         const asked = memories.map(async ({ id, name, isGpu }) => {
           try {
             const about = isGpu ? { is_gpu: true } : {};
-            const { regions, ...use } = await links.ask(id, 'regions_asked', about);
+            const { regions, ...use } = await links.request(id, 'regions_asked', about);
             const shown = regions.map((region) => {
               const isShown = maySee(caller, region.owner);
               const usual = {

@@ -2,14 +2,14 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { limits } from '../../lib/limits.ts';
 import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
-import { Replicas } from './replica-records.ts';
+import { ReplicaRecords } from './replica-records.ts';
 
 const join = { kind: 'join', epoch: 0, backup: 'b', owner: 'user:anna' } as const;
 
 test('a machine that says to have regions without end leaves room to others, and none when it is removed', async () => {
   const store = createMemoryStore();
   await store.open();
-  const replicas = new Replicas(store);
+  const replicas = new ReplicaRecords(store);
   for (let count = 0; count < limits.memoryReplicatedMax; count++)
     await replicas.claim(`aaaa${count}`, 'a', join);
   await assert.rejects(replicas.claim('aaaa', 'a', join), { code: 'RESOURCE_EXHAUSTED' });
@@ -21,7 +21,7 @@ test('a machine that says to have regions without end leaves room to others, and
   assert.notEqual(replicas.get('aaaa'), null);
   await replicas.forget((id) => id === 'c');
   assert.equal(replicas.get('aaaa'), null);
-  const again = new Replicas(store);
+  const again = new ReplicaRecords(store);
   await again.start();
   assert.deepEqual([again.get('aaaa1'), again.get('cccc')?.primary], [null, 'c']);
 });

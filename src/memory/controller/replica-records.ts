@@ -5,7 +5,7 @@ import type { Store } from '../../platform/store/ports.ts';
 import { afterClaim, type ReplicaClaim, type ReplicaRecord } from '../model/replica-record.ts';
 
 /** Which machines have the regions that are on two, by their handles. */
-export class Replicas {
+export class ReplicaRecords {
   readonly #store: Store;
   readonly #all = new Collection<ReplicaRecord>('replicas');
   /** For how many regions each machine answers. */

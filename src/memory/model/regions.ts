@@ -12,7 +12,7 @@ import { KeyIndex } from './key-index.ts';
 import { PersistentRegions, pieceBytes, type StoredRegion } from './persistent-regions.ts';
 import { type FarMemory, type Piece, RegionMemory } from './region-memory.ts';
 import { type RegionOwner, RegionOwners, type RegionUser } from './region-owners.ts';
-import type { FollowedFacts, Replicas } from './replication.ts';
+import type { FollowedFacts, Replication } from './replication.ts';
 import { slabUnitBytesMax, unitBytesFor } from './slabs.ts';
 
 /** What one region costs beside its bytes. */
@@ -45,7 +45,7 @@ interface Asleep {
   readonly waiting: (() => void)[];
 }
 
-export interface RegionsParts {
+export interface RegionsDeps {
   /** The first 16 bits of all handles. */
   readonly node: number;
   /** 48 random bits. */
@@ -64,7 +64,7 @@ export interface RegionsParts {
  * seconds on one clock.
  */
 export class Regions {
-  readonly #parts: RegionsParts;
+  readonly #deps: RegionsDeps;
   lentBytes = 0;
   readonly memory: RegionMemory;
   readonly #index = new KeyIndex((slot) => this.#keys[slot] ?? 0);
@@ -91,13 +91,13 @@ export class Regions {
   /** By slot. */
   readonly #replicated = new Map<number, Replicated>();
   /** Hears of their changes. Null: each region is on this machine alone. */
-  replicas: Replicas | null = null;
+  replicas: Replication | null = null;
   /** What is said of keys that are not known: CORRUPT where there were regions that are lost. */
   unknown: number = memoryErrors.NOTFOUND;
 
-  constructor(parts: RegionsParts) {
-    this.#parts = parts;
-    this.memory = new RegionMemory(parts.far);
+  constructor(deps: RegionsDeps) {
+    this.#deps = deps;
+    this.memory = new RegionMemory(deps.far);
   }
 
   get count(): number {
@@ -126,9 +126,9 @@ export class Regions {
     if (problem < 0) return problem;
     const piece = this.memory.take(size);
     if (piece === null) return memoryErrors.NOMEM;
-    let key = this.#parts.newKey();
+    let key = this.#deps.newKey();
     while (key === 0 || this.#index.find(key) >= 0 || this.#asleep.has(key))
-      key = this.#parts.newKey();
+      key = this.#deps.newKey();
     user.owner.uses += 1;
     const slot = this.#add(key, user.owner, size, label);
     this.memory.keep(slot, piece);
@@ -139,7 +139,7 @@ export class Regions {
       this.persistent.factsChanged(slot);
     }
     if (replicas > 1) {
-      this.#replicated.set(slot, { node: this.#parts.node, replicasNow: 1 });
+      this.#replicated.set(slot, { node: this.#deps.node, replicasNow: 1 });
       this.replicas?.begin(this.handleOf(slot));
     }
     return slot;
@@ -233,13 +233,13 @@ export class Regions {
 
   /** Others have handles of the machine that had them first. */
   #isHere({ node, key }: Handle): boolean {
-    if (this.#replicated.size === 0) return node === this.#parts.node;
-    return node === (this.#replicated.get(this.#slotOf(key))?.node ?? this.#parts.node);
+    if (this.#replicated.size === 0) return node === this.#deps.node;
+    return node === (this.#replicated.get(this.#slotOf(key))?.node ?? this.#deps.node);
   }
 
   /** Of a region that is not back from the disk, facts can be asked; one that is damaged can be freed. */
   #findAsleep({ node, key }: Handle, user: RegionUser, wanted: number): number {
-    if (node !== this.#parts.node) return memoryErrors.NOTFOUND;
+    if (node !== this.#deps.node) return memoryErrors.NOTFOUND;
     const found = this.#asleep.get(key);
     if (found && this.#replicated.has(found.slot)) return memoryErrors.NOTFOUND;
     if (!found) return this.#freed.has(key) ? memoryErrors.NOTFOUND : this.unknown;
@@ -250,7 +250,7 @@ export class Regions {
 
   /** Was there a region with this handle a while ago? */
   wasFreed({ node, key }: Handle): boolean {
-    return node === this.#parts.node && this.#freed.has(key);
+    return node === this.#deps.node && this.#freed.has(key);
   }
 
   rightsOf(slot: number, { owner: { name, number } }: RegionUser): number {
@@ -477,7 +477,7 @@ export class Regions {
 
   handleOf(slot: number): Handle {
     const node = this.#replicated.size > 0 ? this.#replicated.get(slot)?.node : undefined;
-    return { node: node ?? this.#parts.node, key: this.#keys[slot] ?? 0 };
+    return { node: node ?? this.#deps.node, key: this.#keys[slot] ?? 0 };
   }
 
   sizeOf(slot: number): number {
@@ -572,13 +572,13 @@ export class Regions {
     // Who frees and allocates does not have to wait in between.
     while (this.usedBytes + growth > this.lentBytes && this.memory.hurry());
     if (this.usedBytes + growth > this.lentBytes) return memoryErrors.NOMEM;
-    if (growth > 0 && !this.#parts.isFree(growth)) return memoryErrors.NOMEM;
+    if (growth > 0 && !this.#deps.isFree(growth)) return memoryErrors.NOMEM;
     const own = account.bytes - givenBack + costOf(size);
     return own > this.ownBytesMax ? memoryErrors.QUOTA : 0;
   }
 
   #diskProblem(size: number): number {
-    const isStorable = this.#parts.isStorable?.(size) ?? false;
+    const isStorable = this.#deps.isStorable?.(size) ?? false;
     if (!isStorable) return memoryErrors.NOMEM;
     return this.persistent.count < limits.memoryPersistentMax ? 0 : memoryErrors.QUOTA;
   }

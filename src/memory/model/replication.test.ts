@@ -23,8 +23,8 @@ import {
 import { Answers } from './outgoing.ts';
 import { Regions } from './regions.ts';
 import { afterClaim, type ReplicaRecord } from './replica-record.ts';
-import { type BackupEvents, type BackupWire, Replicas } from './replication.ts';
-import { Conversation } from './session.ts';
+import { type BackupEvents, type BackupWire, Replication } from './replication.ts';
+import { MemorySession } from './session.ts';
 
 const machines = 4;
 const sizeBytes = 200_000;
@@ -37,7 +37,7 @@ const anna = { since: 0, owner: 'user:anna' };
 interface Machine {
   readonly id: string;
   readonly regions: Regions;
-  readonly replicas: Replicas;
+  readonly replicas: Replication;
   isUp: boolean;
 }
 
@@ -86,8 +86,8 @@ class World {
     return true;
   }
 
-  until(what: string, isSo: () => boolean, patienceMs = 120_000): void {
-    const endMs = this.nowMs + patienceMs;
+  until(what: string, isSo: () => boolean, timeoutMs = 120_000): void {
+    const endMs = this.nowMs + timeoutMs;
     while (!isSo()) assert.ok(this.step() && this.nowMs < endMs, `${what}, in time`);
   }
 
@@ -107,7 +107,7 @@ class World {
       newKey: () => this.random.integer(1, 2 ** 31),
     });
     regions.lentBytes = 1 << 24;
-    const replicas = new Replicas({
+    const replicas = new Replication({
       ...{ regions, nodeId: id, nowMs: () => this.nowMs },
       after: (delayMs, run) => this.after(delayMs, () => machine.isUp && run()),
       claim: (_, claim, done) => {
@@ -205,7 +205,7 @@ class World {
       end: () => end(null),
     };
     const parts = { regions: machine.regions, guide, answers, wire };
-    const conversation = new Conversation(parts, 'user:anna', true);
+    const conversation = new MemorySession(parts, 'user:anna', true);
     conversation.received(frame, Math.floor(this.nowMs / 1000));
   }
 

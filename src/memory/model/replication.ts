@@ -28,7 +28,7 @@ const silentMs = 5000;
 /** A primary that only lost the connection comes first. */
 const closedMs = 1500;
 /** A request that is not answered by then is told so: it may have happened. */
-const patienceMs = 30_000;
+const timeoutMs = 30_000;
 /** Between two attempts to find another machine. */
 const seekMs = 5000;
 /** A backup that takes longer to confirm is given up, also while it says something: requests wait for it. */
@@ -69,7 +69,7 @@ export interface BackedRegion {
   readonly sizeBytes: number;
 }
 
-export interface ReplicasParts {
+export interface ReplicasDeps {
   readonly regions: Regions;
   readonly nodeId: string;
   nowMs(): number;
@@ -136,8 +136,8 @@ interface Followed {
  * so whoever was replaced unawares answers nothing. Who loses the other asks the cluster, which gives the
  * region to the first that asks. Nothing depends on clocks but how long that takes.
  */
-export class Replicas {
-  readonly #parts: ReplicasParts;
+export class Replication {
+  readonly #deps: ReplicasDeps;
   /** By key. */
   readonly #led = new Map<number, Led>();
   readonly #followed = new Map<number, Followed>();
@@ -147,8 +147,8 @@ export class Replicas {
   #removedNodes: readonly string[] = [];
   #isBeating = false;
 
-  constructor(parts: ReplicasParts) {
-    this.#parts = parts;
+  constructor(deps: ReplicasDeps) {
+    this.#deps = deps;
   }
 
   get isFull(): boolean {
@@ -228,7 +228,7 @@ export class Replicas {
     if (!led.isFresh && backup) this.#send(led, words.here);
     led.isFresh = false;
     const count = isNew ? Number.POSITIVE_INFINITY : (backup?.sent ?? Number.POSITIVE_INFINITY);
-    led.waiting.push({ count, sinceMs: this.#parts.nowMs(), done });
+    led.waiting.push({ count, sinceMs: this.#deps.nowMs(), done });
   }
 
   /** Bytes of a region are other ones. */
@@ -265,9 +265,9 @@ export class Replicas {
   /** Until the cluster has forgotten it, a backup that was cut off may still ask for it. */
   #giveUp(led: Led): void {
     const { handle, epoch } = led;
-    this.#parts.claim(handle, { kind: 'freed', epoch }, (record) => {
+    this.#deps.claim(handle, { kind: 'freed', epoch }, (record) => {
       if (record === undefined) this.#later(() => this.#giveUp(led));
-      else if (record?.primary === this.#parts.nodeId) {
+      else if (record?.primary === this.#deps.nodeId) {
         led.epoch = record.epoch;
         this.#giveUp(led);
       } else {
@@ -279,15 +279,15 @@ export class Replicas {
   }
 
   #later(run: () => void): void {
-    this.#parts.after(beatMs, run);
+    this.#deps.after(beatMs, run);
   }
 
   #seek(led: Led): void {
-    const { regions, open } = this.#parts;
+    const { regions, open } = this.#deps;
     const slot = regions.slotOf(led.handle);
     const backup: Backup = {
       ...{ nodeId: '', wire: null, sent: 0, confirmed: 0, isNeeded: false, isGone: false },
-      ...{ awaited: 0, awaitedMs: this.#parts.nowMs() },
+      ...{ awaited: 0, awaitedMs: this.#deps.nowMs() },
       // A new one is zero there, too.
       copiedBytes: led.epoch === 0 ? regions.sizeOf(slot) : 0,
     };
@@ -319,7 +319,7 @@ export class Replicas {
         led.waiting.shift()?.done(0);
     }
     if (led.isFreed || backup.isNeeded) return;
-    const { regions } = this.#parts;
+    const { regions } = this.#deps;
     const slot = regions.slotOf(led.handle);
     const size = regions.sizeOf(slot);
     while (backup.copiedBytes < size && backup.sent - backup.confirmed < piecesMax) {
@@ -339,7 +339,7 @@ export class Replicas {
   }
 
   #join(led: Led, backup: Backup): void {
-    const { nodeId, claim } = this.#parts;
+    const { nodeId, claim } = this.#deps;
     const wanted = { backup: backup.nodeId, owner: this.#ownerOf(led) };
     claim(led.handle, { kind: 'join', epoch: led.epoch, ...wanted }, (record) => {
       if (backup.isGone || led.isFreed) return;
@@ -371,18 +371,18 @@ export class Replicas {
   /** A new region that nobody else has room for. */
   #abandon(led: Led, code: number): void {
     this.#led.delete(led.handle.key);
-    this.#parts.regions.drop(led.handle);
+    this.#deps.regions.drop(led.handle);
     this.#release(led, code < 0 ? code : memoryErrors.TIMEOUT);
   }
 
   #seekLater(led: Led): void {
     led.backup = null;
     this.#tellCount(led);
-    led.cancelSeek = this.#parts.after(seekMs, () => this.#seek(led));
+    led.cancelSeek = this.#deps.after(seekMs, () => this.#seek(led));
   }
 
   #goAlone(led: Led): void {
-    const { nodeId, claim } = this.#parts;
+    const { nodeId, claim } = this.#deps;
     claim(led.handle, { kind: 'alone', epoch: led.epoch }, (record) => {
       if (led.isFreed) return;
       if (record === undefined) this.#later(() => led.isFreed || this.#goAlone(led));
@@ -404,7 +404,7 @@ export class Replicas {
     const { key } = led.handle;
     this.#led.delete(key);
     this.#moved(key);
-    this.#parts.regions.drop(led.handle);
+    this.#deps.regions.drop(led.handle);
     this.#release(led, elsewhere);
   }
 
@@ -420,16 +420,16 @@ export class Replicas {
   }
 
   #tellCount({ handle, backup }: Led): void {
-    this.#parts.regions.replicated(handle, backup?.isNeeded ? 2 : 1);
+    this.#deps.regions.replicated(handle, backup?.isNeeded ? 2 : 1);
   }
 
   #ownerOf({ handle }: Led): string {
-    const { regions } = this.#parts;
+    const { regions } = this.#deps;
     return regions.ownerNameOf(regions.slotOf(handle)) ?? '';
   }
 
   #factsOf(led: Led): Uint8Array {
-    const { regions, nowMs } = this.#parts;
+    const { regions, nowMs } = this.#deps;
     const slot = regions.slotOf(led.handle);
     const facts = regions.factsOf(slot, null, Math.floor(nowMs() / 1000));
     return encodeFacts({ ...facts, epoch: led.epoch + 1 });
@@ -456,7 +456,7 @@ export class Replicas {
    * @param from who that is: the cluster has let it in for this region
    */
   received(from: string, handle: Handle, message: Uint8Array, letIn: CopyGrant): number {
-    const { regions, nowMs } = this.#parts;
+    const { regions, nowMs } = this.#deps;
     const payload = message.subarray(1);
     const nowSeconds = Math.floor(nowMs() / 1000);
     if (message[0] === words.begin) return this.#follow(from, handle, payload, letIn);
@@ -491,7 +491,7 @@ export class Replicas {
   }
 
   #follow(from: string, handle: Handle, payload: Uint8Array, { since, owner }: CopyGrant): number {
-    const { regions, nowMs } = this.#parts;
+    const { regions, nowMs } = this.#deps;
     const facts = decodeFacts(payload);
     if (facts === null) return memoryErrors.INVALID;
     const before = this.#followed.get(handle.key);
@@ -519,11 +519,11 @@ export class Replicas {
 
   #forget({ handle }: Followed): void {
     this.#followed.delete(handle.key);
-    this.#parts.regions.drop(handle);
+    this.#deps.regions.drop(handle);
   }
 
   #take(followed: Followed): void {
-    const { nodeId, regions, claim } = this.#parts;
+    const { nodeId, regions, claim } = this.#deps;
     const { handle, epoch } = followed;
     followed.isAsking = true;
     claim(handle, { kind: 'take', epoch }, (record) => {
@@ -541,7 +541,7 @@ export class Replicas {
   }
 
   #lookAfter(backup: Backup): void {
-    const nowMs = this.#parts.nowMs();
+    const nowMs = this.#deps.nowMs();
     if (backup.nodeId !== '' && backup.confirmed >= backup.awaited) {
       backup.awaited = backup.sent;
       backup.awaitedMs = nowMs;
@@ -556,13 +556,13 @@ export class Replicas {
 
   #beat(): void {
     this.#isBeating = false;
-    const nowMs = this.#parts.nowMs();
+    const nowMs = this.#deps.nowMs();
     for (const led of this.#led.values()) {
       if (led.backup?.isGone === false) {
         this.#send(led, words.here);
         this.#lookAfter(led.backup);
       }
-      const isLate = ({ sinceMs }: Waiting) => nowMs - sinceMs >= patienceMs;
+      const isLate = ({ sinceMs }: Waiting) => nowMs - sinceMs >= timeoutMs;
       while (led.waiting[0] && isLate(led.waiting[0]))
         led.waiting.shift()?.done(memoryErrors.TIMEOUT);
     }

@@ -28,7 +28,7 @@ import {
 } from './frames.ts';
 import { Answers } from './outgoing.ts';
 import { Regions } from './regions.ts';
-import { Conversation, type MemoryGuide } from './session.ts';
+import { type MemoryGuide, MemorySession } from './session.ts';
 
 const { NOTFOUND, DENIED, OVERFLOW, INVALID, TIMEOUT } = memoryErrors;
 const usual = { size: 1024, lease: 0, seconds: 0, label: '' };
@@ -40,7 +40,7 @@ interface Answer {
 
 /** A client that takes what comes as it likes. */
 class Client {
-  readonly conversation: Conversation;
+  readonly conversation: MemorySession;
   readonly #said: Uint8Array[] = [];
   readonly #room: () => number;
   isEnded = false;
@@ -65,7 +65,7 @@ class Client {
       resume: () => void (this.isPaused = false),
       end: () => void (this.isEnded = true),
     };
-    this.conversation = new Conversation({ ...node, wire }, name, isOpenToAll);
+    this.conversation = new MemorySession({ ...node, wire }, name, isOpenToAll);
   }
 
   /** All that came since it was asked last. */

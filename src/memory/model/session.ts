@@ -128,14 +128,14 @@ interface Request {
   readonly isOpen?: true;
   /** It waits for others, and so stands in no batch. */
   readonly isAlone?: true;
-  readonly run: (it: Conversation, head: Header) => void;
+  readonly run: (it: MemorySession, head: Header) => void;
 }
 
 /**
  * One connection to the memory of a node: takes bytes as they come, and answers. Keeps little of what is not
  * complete, and reads no more while the other end does not take its answers.
  */
-export class Conversation {
+export class MemorySession {
   static readonly #requests = byCommand({
     [commands.PING]: {
       ...{ size: 0, isOpen: true },
@@ -156,14 +156,14 @@ export class Conversation {
     [commands.COPY]: { isOpen: true, isAlone: true, run: (it, head) => it.#follow(head) },
     [commands.ROUTE_REQUEST]: { isAlone: true, run: (it, head) => it.#route(head) },
     // Processes and GPUs are no matter of this node alone.
-    [commands.SPAWN]: Conversation.#forCluster(),
-    [commands.PROC_STATUS]: Conversation.#forCluster(0),
-    [commands.PROC_KILL]: Conversation.#forCluster(0),
-    [commands.PROC_STDOUT]: Conversation.#forCluster(12),
-    [commands.PROC_STDERR]: Conversation.#forCluster(12),
-    [commands.PROC_WAIT]: Conversation.#forCluster(4),
-    [commands.GPU_COUNT]: Conversation.#forCluster(0),
-    [commands.GPU_INFO]: Conversation.#forCluster(4),
+    [commands.SPAWN]: MemorySession.#forCluster(),
+    [commands.PROC_STATUS]: MemorySession.#forCluster(0),
+    [commands.PROC_KILL]: MemorySession.#forCluster(0),
+    [commands.PROC_STDOUT]: MemorySession.#forCluster(12),
+    [commands.PROC_STDERR]: MemorySession.#forCluster(12),
+    [commands.PROC_WAIT]: MemorySession.#forCluster(4),
+    [commands.GPU_COUNT]: MemorySession.#forCluster(0),
+    [commands.GPU_INFO]: MemorySession.#forCluster(4),
   });
 
   /** @param size of its payload; absent: SPAWN has what it needs */
@@ -213,15 +213,15 @@ export class Conversation {
 
   /** @param name who the other end is, if known; @param isOpenToAll who says nothing may have memory, too */
   constructor(
-    parts: { regions: Regions; guide: MemoryGuide; answers: Answers; wire: MemoryWire },
+    deps: { regions: Regions; guide: MemoryGuide; answers: Answers; wire: MemoryWire },
     name: string | null,
     isOpenToAll: boolean,
   ) {
-    this.#regions = parts.regions;
-    this.#memory = parts.regions.memory;
-    this.#guide = parts.guide;
-    this.#wire = parts.wire;
-    this.#out = new Outgoing(parts.answers, parts.wire);
+    this.#regions = deps.regions;
+    this.#memory = deps.regions.memory;
+    this.#guide = deps.guide;
+    this.#wire = deps.wire;
+    this.#out = new Outgoing(deps.answers, deps.wire);
     this.#isOpenToAll = isOpenToAll;
     this.user = this.#regions.owners.newUser(name);
   }
@@ -474,7 +474,7 @@ export class Conversation {
 
   /** A request of version 2. */
   #do(head: Header): void {
-    const request = Conversation.#requests[head.command];
+    const request = MemorySession.#requests[head.command];
     if (request?.isOpen !== true && !this.#isKnown(head)) return;
     if (request === undefined)
       return this.#out.refuse(head, memoryErrors.INVALID, 'this command is not known here');
@@ -967,7 +967,7 @@ export class Conversation {
   }
 
   #isForBatch({ version, command, flags }: Header): boolean {
-    return version === 2 && flags === 0 && !Conversation.#requests[command]?.isAlone;
+    return version === 2 && flags === 0 && !MemorySession.#requests[command]?.isAlone;
   }
 
   /** All of its frames are done before anybody else's, and answered in one frame. */

@@ -25,19 +25,19 @@ const rowsMax = 128;
 const logPagesMax = 4000;
 
 /** What is known of a region beside its bytes, as it can be read after a reboot. */
-export type LastingRegion = Omit<StoredRegion, 'seconds'> & {
+export type PersistedRegion = Omit<StoredRegion, 'seconds'> & {
   /** When its lease ends, since 1970: no other clock goes on over a reboot. */
   readonly endWallMs: number;
 };
 
 type PieceChange = Extract<StoredChange, { kind: 'piece' }>;
 type RegionChange = Extract<StoredChange, { kind: 'region' }>;
-export type LastingChange =
+export type PersistedChange =
   | PieceChange
-  | (Omit<RegionChange, 'region'> & { readonly region: LastingRegion });
+  | (Omit<RegionChange, 'region'> & { readonly region: PersistedRegion });
 
 /** What is stored of a region, sealed for its node. */
-type Facts = LastingRegion & {
+type Facts = PersistedRegion & {
   /** What its pieces are sealed with. */
   readonly dataKey: string;
 };
@@ -46,14 +46,14 @@ type Facts = LastingRegion & {
 export interface RegionsEngine {
   /** Regions from this row on. @returns `next`: null: that was all; `damaged`: how many cannot be read */
   regions(from: number): {
-    readonly regions: readonly LastingRegion[];
+    readonly regions: readonly PersistedRegion[];
     readonly damaged: number;
     readonly next: number | null;
   };
   /** Pieces of a region from this number on; without bytes: it is damaged. None: that was all. */
   pieces(key: number, from: number): readonly (readonly [number, Uint8Array | null])[];
   /** All or nothing; on stable storage when it returns. */
-  store(changes: readonly LastingChange[]): void;
+  store(changes: readonly PersistedChange[]): void;
   /** The same for regions that are gone. Also on a full disk. */
   free(keys: readonly number[]): void;
   /** Gives back some of the space of regions that are gone. False: there is no more. */
@@ -163,7 +163,7 @@ class SqliteRegions implements RegionsEngine {
     });
   }
 
-  store(changes: readonly LastingChange[]): void {
+  store(changes: readonly PersistedChange[]): void {
     const added: number[] = [];
     try {
       transact(this.#database, () => {
@@ -189,7 +189,7 @@ class SqliteRegions implements RegionsEngine {
     this.#sql.put.run(first + piece, row.seal.close(String(piece), bytes));
   }
 
-  #describe(region: LastingRegion, keptBytes: number): void {
+  #describe(region: PersistedRegion, keptBytes: number): void {
     const { id, dataKey } =
       this.#rows.get(region.key) ??
       this.#learn(region.key, Number(this.#sql.add.get()?.['id']), newDataKey());

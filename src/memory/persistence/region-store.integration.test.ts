@@ -17,7 +17,7 @@ import { RegionStore } from './region-store.ts';
 const megabyte = 1 << 20;
 const nodeId = '00070000';
 
-async function testFolder(context: TestContext): Promise<string> {
+async function testDirectory(context: TestContext): Promise<string> {
   const home = await mkdtemp(join(tmpdir(), 'regions-'));
   context.after(() => rm(home, { recursive: true, force: true }));
   return home;
@@ -66,14 +66,14 @@ async function startProcess(context: TestContext, home: string, clock = createSy
 
 /** All that is on the disk, as one text. */
 function diskOf(home: string): string {
-  const folder = join(home, 'memory');
-  return readdirSync(folder)
-    .map((name) => readFileSync(join(folder, name)).toString('latin1'))
+  const directory = join(home, 'memory');
+  return readdirSync(directory)
+    .map((name) => readFileSync(join(directory, name)).toString('latin1'))
     .join('');
 }
 
 test('what was stored comes back, is unreadable on the disk, and leaves it with its region', async (context) => {
-  const home = await testFolder(context);
+  const home = await testDirectory(context);
   const first = await startProcess(context, home);
   const [small, large] = [first.allocate(100), first.allocate(10 * megabyte)];
   first.write(small, 7, 'a small secret');
@@ -99,7 +99,7 @@ test('what was stored comes back, is unreadable on the disk, and leaves it with 
 });
 
 test('a damaged region is named, its neighbours are well, and so is who lost the key', async (context) => {
-  const home = await testFolder(context);
+  const home = await testDirectory(context);
   const first = await startProcess(context, home);
   const handles = [first.allocate(megabyte), first.allocate(megabyte)];
   for (const handle of handles) first.write(handle, 0, 'x'.repeat(megabyte));
@@ -126,7 +126,7 @@ test('a damaged region is named, its neighbours are well, and so is who lost the
 });
 
 test('a file that is none is reported, and whoever asks for what was in it hears of it', async (context) => {
-  const home = await testFolder(context);
+  const home = await testDirectory(context);
   const first = await startProcess(context, home);
   const handle = first.allocate(100);
   assert.equal(await first.stored(), 0);
@@ -145,13 +145,13 @@ const skip = whyNoDisks();
 test('on a full disk writes are refused, regions can be freed, and all is stored once there is room', {
   skip,
 }, async (context) => {
-  const { folder } = createDisk(context, 64);
-  const first = await startProcess(context, folder);
+  const { directory } = createDisk(context, 64);
+  const first = await startProcess(context, directory);
   const [ledger, other] = [first.allocate(8 * megabyte), first.allocate(8 * megabyte)];
   first.write(other, 0, 'y'.repeat(8 * megabyte));
   assert.equal(await first.stored(), 0);
-  const { bavail, frsize } = statfsSync(folder);
-  const ballast = join(folder, 'ballast');
+  const { bavail, frsize } = statfsSync(directory);
+  const ballast = join(directory, 'ballast');
   writeFileSync(ballast, Buffer.alloc(bavail * frsize - megabyte));
   first.write(ledger, 0, 'x'.repeat(8 * megabyte));
   assert.equal(await first.stored(), memoryErrors.NOMEM);
@@ -160,11 +160,11 @@ test('on a full disk writes are refused, regions can be freed, and all is stored
   assert.equal(first.regions.allocate(first.anna, wanted, '', 0), memoryErrors.NOMEM);
   rmSync(ballast);
   await until('it is stored', async () => (await first.stored()) === 0);
-  writeFileSync(ballast, Buffer.alloc(statfsSync(folder).bavail * frsize - 100_000));
+  writeFileSync(ballast, Buffer.alloc(statfsSync(directory).bavail * frsize - 100_000));
   first.regions.free(first.regions.find(other, first.anna, rights.own));
   assert.equal(await first.stored(), 0);
   await first.store.close();
-  const second = await startProcess(context, folder);
+  const second = await startProcess(context, directory);
   assert.equal(second.read(ledger, 0, 8 * megabyte), 'x'.repeat(8 * megabyte));
   assert.equal(second.regions.count, 1);
   await second.store.close();
@@ -174,7 +174,7 @@ test('what was stored is there after a power cut, and what was not does no harm'
   skip,
 }, async (context) => {
   const disk = createDisk(context, 64);
-  const first = await startProcess(context, disk.folder);
+  const first = await startProcess(context, disk.directory);
   const handle = first.allocate(4 * megabyte);
   first.write(handle, 0, 'x'.repeat(4 * megabyte));
   assert.equal(await first.stored(), 0);
@@ -183,7 +183,7 @@ test('what was stored is there after a power cut, and what was not does no harm'
   assert.equal(await first.stored(), memoryErrors.NOMEM);
   await first.store.close();
   disk.restart();
-  const second = await startProcess(context, disk.folder);
+  const second = await startProcess(context, disk.directory);
   assert.equal(second.read(handle, 0, megabyte), 'x'.repeat(megabyte));
   assert.match(String(second.read(handle, 0, 4 * megabyte)), /^x+(?:y+x+)?$/);
   assert.deepEqual(second.problems, []);
@@ -195,7 +195,7 @@ test('a clock that is wrong at a start ends no lease', async (context) => {
   const now = () => Math.floor(system.now() / 1000);
   const year = 365 * 24 * 3600 * 1000;
   for (const wrongMs of [year, -year]) {
-    const home = await testFolder(context);
+    const home = await testDirectory(context);
     const first = await startProcess(context, home);
     const handles = [3600, 1].map((seconds) => {
       const wanted = { size: 100, lease: leases.time, seconds, isPersistent: true };

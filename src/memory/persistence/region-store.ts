@@ -10,7 +10,7 @@ import { ThreadClient } from '../../platform/store/sqlite/thread-client.ts';
 import { leases, memoryErrors } from '../model/frames.ts';
 import type { StoredChange, Storing } from '../model/persistent-regions.ts';
 import type { Regions } from '../model/regions.ts';
-import type { LastingChange, LastingRegion, RegionsEngine, RegionsFile } from './engine.ts';
+import type { PersistedChange, PersistedRegion, RegionsEngine, RegionsFile } from './engine.ts';
 
 /** Stored at once: they are copied, and for so long nobody else is served. */
 const piecesMax = 128;
@@ -19,7 +19,7 @@ const settlesSeconds = limits.clockSettlesMs / 1000;
 /** Of the disk, regions leave this share free. */
 const keptFreeShare = 0.05;
 
-export interface RegionStoreParts {
+export interface RegionStoreDeps {
   /** MUSTER_HOME. */
   readonly home: string;
   readonly nodeId: string;
@@ -36,31 +36,31 @@ type Thread = ThreadClient<RegionsEngine>;
  * disk has taken what was before. Costs a thread, once there is such a region.
  */
 export class RegionStore {
-  readonly #parts: RegionStoreParts;
-  readonly #folder: string;
+  readonly #deps: RegionStoreDeps;
+  readonly #directory: string;
   readonly #path: string;
   #thread: Promise<Thread> | null = null;
   /** What was there when the thread began. */
-  #found: LastingRegion[] = [];
+  #found: PersistedRegion[] = [];
   #work: Promise<void> | null = null;
   #isSwept = true;
   #isClosing = false;
   #isWell = true;
   #stopTimer: () => void = () => undefined;
 
-  constructor(parts: RegionStoreParts) {
-    this.#parts = parts;
-    this.#folder = join(parts.home, 'memory');
-    this.#path = join(this.#folder, 'regions.sqlite');
-    parts.regions.persistent.changes.onDue = () => this.#begin();
+  constructor(deps: RegionStoreDeps) {
+    this.#deps = deps;
+    this.#directory = join(deps.home, 'memory');
+    this.#path = join(this.#directory, 'regions.sqlite');
+    deps.regions.persistent.changes.onDue = () => this.#begin();
   }
 
   /** Has the disk room for so much more, when all regions that survive a reboot are full? */
   hasRoomFor(bytes: number): boolean {
     try {
-      const { blocks, bavail, frsize } = statfsSync(this.#parts.home);
+      const { blocks, bavail, frsize } = statfsSync(this.#deps.home);
       const stored = statSync(this.#path, { throwIfNoEntry: false })?.size ?? 0;
-      const promised = this.#parts.regions.persistent.bytes + bytes - stored;
+      const promised = this.#deps.regions.persistent.bytes + bytes - stored;
       return bavail * frsize - Math.max(bytes, promised) > blocks * frsize * keptFreeShare;
     } catch {
       return false;
@@ -72,8 +72,8 @@ export class RegionStore {
    * when they cannot be read, that is reported, and said to whoever asks for one.
    */
   async open(): Promise<void> {
-    const { regions, clock, report } = this.#parts;
-    const restored = new Map<LastingRegion, number>();
+    const { regions, clock, report } = this.#deps;
+    const restored = new Map<PersistedRegion, number>();
     this.#stopTimer = clock.after(limits.clockSettlesMs, () => this.#correctLeases(restored));
     const isThere = await succeeds(stat(this.#path));
     if (!isThere) return;
@@ -98,28 +98,28 @@ export class RegionStore {
   }
 
   /** After a start the clock may be wrong, and is right by now if it ever is. */
-  #correctLeases(restored: ReadonlyMap<LastingRegion, number>): void {
-    const { regions } = this.#parts;
+  #correctLeases(restored: ReadonlyMap<PersistedRegion, number>): void {
+    const { regions } = this.#deps;
     const now = this.#now();
     for (const [region, end] of restored)
       regions.correctEnd(region.key, end, now + this.#secondsLeft(region));
     regions.persistent.storeLeasesAgain();
   }
 
-  #secondsLeft({ endWallMs }: LastingRegion): number {
-    return Math.ceil(Math.max(0, endWallMs - this.#parts.clock.wallNow()) / 1000);
+  #secondsLeft({ endWallMs }: PersistedRegion): number {
+    return Math.ceil(Math.max(0, endWallMs - this.#deps.clock.wallNow()) / 1000);
   }
 
-  readonly #lasting = (change: StoredChange): LastingChange => {
+  readonly #lasting = (change: StoredChange): PersistedChange => {
     if (change.kind === 'piece') return change;
     const { seconds, ...region } = change.region;
-    const endWallMs = this.#parts.clock.wallNow() + seconds * 1000;
+    const endWallMs = this.#deps.clock.wallNow() + seconds * 1000;
     return { ...change, region: { ...region, endWallMs } };
   };
 
   /** As regions count. */
   #now(): number {
-    return Math.floor(this.#parts.clock.now() / 1000);
+    return Math.floor(this.#deps.clock.now() / 1000);
   }
 
   /** Reads what is in them, one after the other. Never rejects. */
@@ -129,7 +129,7 @@ export class RegionStore {
   }
 
   async #load(key: number): Promise<void> {
-    const { regions, report } = this.#parts;
+    const { regions, report } = this.#deps;
     try {
       const thread = await this.#open();
       for (let from = 0; ; ) {
@@ -165,11 +165,11 @@ export class RegionStore {
   }
 
   async #start(): Promise<Thread> {
-    const { random, nodeId, report } = this.#parts;
-    await mkdir(this.#folder, { recursive: true });
+    const { random, nodeId, report } = this.#deps;
+    await mkdir(this.#directory, { recursive: true });
     // The mask of this process is for files: whoever may not enter the folder finds none.
-    await chmod(this.#folder, 0o700);
-    const key = Buffer.from(await ownSecret(join(this.#folder, 'key'), random), 'hex');
+    await chmod(this.#directory, 0o700);
+    const key = Buffer.from(await ownSecret(join(this.#directory, 'key'), random), 'hex');
     const file: RegionsFile = { path: this.#path, key, nodeId };
     const thread: Thread = new ThreadClient('memory/persistence/thread', file, () => {
       this.#thread = null;
@@ -183,7 +183,7 @@ export class RegionStore {
           from,
         );
         this.#found.push(...regions);
-        if (damaged > 0) report(unreadable(damaged, this.#folder));
+        if (damaged > 0) report(unreadable(damaged, this.#directory));
         from = next;
       }
       return thread;
@@ -199,7 +199,7 @@ export class RegionStore {
 
   /** Never rejects. */
   async #storeAll(): Promise<void> {
-    const { regions, clock } = this.#parts;
+    const { regions, clock } = this.#deps;
     // What else this turn changes is stored with it.
     await new Promise((resolve) => setImmediate(resolve));
     for (;;) {
@@ -237,16 +237,16 @@ export class RegionStore {
       this.#isWell = true;
       return 0;
     } catch (error) {
-      if (this.#isWell) this.#parts.report(toMusterError(error));
+      if (this.#isWell) this.#deps.report(toMusterError(error));
       this.#isWell = false;
       return memoryErrors.NOMEM;
     }
   }
 }
 
-function unreadable(count: number, folder: string): MusterError {
+function unreadable(count: number, directory: string): MusterError {
   return new MusterError('INTERNAL', `${count} regions on the disk cannot be read`, {
-    details: `they are damaged, or ${folder}/key is not the key that they were stored with`,
+    details: `they are damaged, or ${directory}/key is not the key that they were stored with`,
     suggestion: 'bring that file back, and start Muster again after `muster down --kill-tasks`',
   });
 }

@@ -45,7 +45,7 @@ export function connectBackup(
   void open().catch(() => close(memoryErrors.TIMEOUT));
   return {
     send: (payload) => {
-      client?.ask(commands.COPY, handle, payload).then(
+      client?.request(commands.COPY, handle, payload).then(
         () => isClosed || events.confirmed(),
         () => close(memoryErrors.NOMEM),
       );

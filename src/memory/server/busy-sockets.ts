@@ -192,9 +192,9 @@ export class BusySockets {
     this.#isTurning = false;
     const endMs = this.#clock.now() + turnMs;
     for (let isAlone = true; isAlone && this.#lines.size > 0; ) {
-      const patienceMs = this.#postponed.length > 0 ? 0 : turnMs;
-      const found = this.#system.epoll_wait(this.#poll, this.#events, eventsMax, patienceMs);
-      if (found <= 0 && patienceMs > 0) {
+      const timeoutMs = this.#postponed.length > 0 ? 0 : turnMs;
+      const found = this.#system.epoll_wait(this.#poll, this.#events, eventsMax, timeoutMs);
+      if (found <= 0 && timeoutMs > 0) {
         for (const line of [...this.#lines.values()]) line.giveBack();
         return;
       }

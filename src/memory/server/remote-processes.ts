@@ -71,9 +71,9 @@ export class RemoteProcesses {
     const view = new DataView(payload.buffer, payload.byteOffset, payload.length);
     switch (command) {
       case commands.PROC_STATUS:
-        return stateOf(await client.ask('GET /tasks/:id', { id }));
+        return stateOf(await client.request('GET /tasks/:id', { id }));
       case commands.PROC_KILL:
-        await client.ask('POST /tasks/:id/cancel', { id });
+        await client.request('POST /tasks/:id/cancel', { id });
         return new Uint8Array(0);
       case commands.PROC_WAIT:
         return stateOf(await client.waitTask(id, Math.min(view.getUint32(0), waitMsMax)));
@@ -258,9 +258,9 @@ class OutputReader {
   }
 
   /** Null: there is nothing new for now; false: nothing will come. */
-  async #more(patienceMs: number): Promise<boolean | null> {
+  async #more(timeoutMs: number): Promise<boolean | null> {
     this.#next ??= this.#events?.next() ?? null;
-    const event = await Promise.race([this.#next, delay(patienceMs, null)]);
+    const event = await Promise.race([this.#next, delay(timeoutMs, null)]);
     if (event === null) return null;
     if (event.done) return false;
     // What comes next is on its way while this is.

@@ -21,14 +21,14 @@ import {
   viewOf,
 } from '../model/frames.ts';
 import { Regions } from '../model/regions.ts';
-import { MemoryDoor } from './server.ts';
+import { MemoryServer } from './server.ts';
 
-async function testDoor(context: TestContext, socketsMax: number, name?: string) {
+async function testServer(context: TestContext, socketsMax: number, name?: string) {
   const clock = new ManualClock();
   let key = 0;
   const regions = new Regions({ node: 1, newKey: () => ++key, isFree: () => true });
   regions.lentBytes = 1 << 30;
-  const door = new MemoryDoor({
+  const door = new MemoryServer({
     regions,
     clock,
     socketsMax,
@@ -44,7 +44,7 @@ async function testDoor(context: TestContext, socketsMax: number, name?: string)
 }
 
 test('who begins with TLS and does not say who they are is cut off in time', async (context) => {
-  const { door, clock } = await testDoor(context, 1000);
+  const { door, clock } = await testServer(context, 1000);
   const socket = connect(door.port, '127.0.0.1').on('error', () => {});
   socket.resume().write(Buffer.from([0x16, 3, 1, 0xff]));
   const closed = new Promise((resolve) => void socket.once('close', resolve));
@@ -54,7 +54,7 @@ test('who begins with TLS and does not say who they are is cut off in time', asy
 });
 
 test('who opens connections without end takes no more sockets than there are', async (context) => {
-  const { door } = await testDoor(context, 30);
+  const { door } = await testServer(context, 30);
   let closed = 0;
   const begun = Array.from({ length: 60 }, () => {
     const socket = connect(door.port, '127.0.0.1').on('error', () => {});
@@ -66,7 +66,7 @@ test('who opens connections without end takes no more sockets than there are', a
 });
 
 test('who goes away while much is on its way to them by TLS is gone at once', async (context) => {
-  const { door } = await testDoor(context, 1000, 'key:ci');
+  const { door } = await testServer(context, 1000, 'key:ci');
   const size = 1 << 20;
   const allocation = { size, lease: 0, seconds: 0, label: '' };
   const ask = (command: number, payload: Uint8Array, handle = noHandle) =>
@@ -94,29 +94,29 @@ test('who goes away while much is on its way to them by TLS is gone at once', as
 });
 
 test('what comes by TLS behind a request that has to wait is written whole, however it is cut', async (context) => {
-  const { access } = await testDoor(context, 1000, 'key:ci');
+  const { access } = await testServer(context, 1000, 'key:ci');
   const client = await MemoryClient.open(access);
   context.after(() => client.close());
   const data = randomBytes(4 << 20);
   const allocation = { size: data.length, lease: 0, seconds: 0, label: '' };
-  const { handle } = await client.ask(commands.ALLOC, noHandle, encodeAllocation(allocation));
+  const { handle } = await client.request(commands.ALLOC, noHandle, encodeAllocation(allocation));
   // A long record and a short one behind it are decrypted as one large piece.
   for (let at = 0, size = 16_400; at < data.length; at += size, size += 97) {
     const write = (from: number, to: number) =>
-      client.ask(commands.WRITE, handle, encodeWrite(from, data.subarray(from, to)));
+      client.request(commands.WRITE, handle, encodeWrite(from, data.subarray(from, to)));
     const middle = Math.min(at + 1000, data.length);
     await Promise.all([
       write(at, middle),
-      client.ask(commands.ROUTE_REQUEST, handle),
+      client.request(commands.ROUTE_REQUEST, handle),
       write(middle, at + size),
     ]);
   }
-  const { payload } = await client.ask(commands.READ, handle, encodeRead(0, data.length));
+  const { payload } = await client.request(commands.READ, handle, encodeRead(0, data.length));
   assert.ok(data.equals(payload));
 });
 
 test('TLS 1.2 is accepted only with AEAD cipher suites', async (context) => {
-  const { door } = await testDoor(context, 1000);
+  const { door } = await testServer(context, 1000);
   const handshake = async (ciphers: string) => {
     const options = { host: '127.0.0.1', port: door.port, rejectUnauthorized: false };
     const socket = connectByTls({ ...options, maxVersion: 'TLSv1.2', ciphers });

@@ -9,7 +9,7 @@ import { memoryErrors, viewOf } from '../model/frames.ts';
 import { copyBytes } from '../model/incoming.ts';
 import { Answers, gatheredBytesMax } from '../model/outgoing.ts';
 import type { Regions } from '../model/regions.ts';
-import { Conversation, type MemoryGuide } from '../model/session.ts';
+import { type MemoryGuide, MemorySession } from '../model/session.ts';
 import { type MemoryQuestion, ticketMark } from '../ports.ts';
 import { BusySockets } from './busy-sockets.ts';
 import { TlsLayer } from './tls-layer.ts';
@@ -34,7 +34,7 @@ interface Visitor {
 }
 type Socket = Bun.Socket<Visitor | null>;
 
-export interface MemoryDoorParts {
+export interface MemoryServerDeps {
   readonly regions: Regions;
   readonly clock: Clock;
   ask(question: MemoryQuestion, done: (answer: string | number) => void): void;
@@ -48,8 +48,8 @@ export interface MemoryDoorParts {
  * Lets clients to the regions of this node, on the sockets of the runtime itself. By TLS from anywhere; on
  * the loopback also without, where both come to one port.
  */
-export class MemoryDoor {
-  readonly #parts: MemoryDoorParts;
+export class MemoryServer {
+  readonly #parts: MemoryServerDeps;
   readonly #answers = new Answers();
   /** What each takes of the sockets that there can be. */
   readonly #connections: FairShare<Socket>;
@@ -75,7 +75,7 @@ export class MemoryDoor {
   /** Null: this system has no such means. */
   readonly #busySockets: BusySockets | null;
 
-  constructor(parts: MemoryDoorParts) {
+  constructor(parts: MemoryServerDeps) {
     this.#parts = parts;
     this.#busySockets = openBusySockets(parts.clock);
     this.#connections = new FairShare(Math.min(limits.memoryConnectionsMax, parts.socketsMax));
@@ -214,7 +214,7 @@ export class MemoryDoor {
     };
     const guide = this.#guideOf(socket, tls);
     const parts = { regions, guide, answers: this.#answers, wire };
-    const conversation = new Conversation(parts, null, tls === null);
+    const conversation = new MemorySession(parts, null, tls === null);
     const look = () => {
       const unsentBytes = tls?.unsentBytes ?? 0;
       const keptBytes = conversation.keptBytes + unsentBytes;

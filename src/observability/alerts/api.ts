@@ -1,7 +1,14 @@
 import { formatDuration } from '../../lib/duration.ts';
 import { limits } from '../../lib/limits.ts';
 import { Count, nullable, Time, Type, type Wire } from '../../lib/schema.ts';
-import { Id, named, namedObject, refTo, verb, verbsOf } from '../../platform/http/api/endpoint.ts';
+import {
+  defineEndpoints,
+  endpoint,
+  Id,
+  named,
+  namedObject,
+  refTo,
+} from '../../platform/http/api/endpoint.ts';
 import { AlertSchema } from './model/alert.ts';
 import { alertRuleNames } from './model/rules.ts';
 
@@ -57,35 +64,35 @@ export const AlertTrial = namedObject('AlertTrial', {
 });
 export type AlertTrialView = Wire<typeof AlertTrial>;
 
-export const alerts = verbsOf('cluster', {
-  list: verb({
-    at: 'GET /alerts',
-    does: 'List alerts: what fires, what may soon, what did',
-    more: 'Of each the newest first.',
-    needs: 'viewer',
-    gives: Type.Array(refTo(Alert)),
+export const alerts = defineEndpoints('cluster', {
+  list: endpoint({
+    route: 'GET /alerts',
+    summary: 'List alerts: what fires, what may soon, what did',
+    description: 'Of each the newest first.',
+    role: 'viewer',
+    output: Type.Array(refTo(Alert)),
   }),
-  acknowledge: verb({
-    at: 'POST /alerts/:id/acknowledge',
-    does: 'Acknowledge an alert: somebody looks after it',
-    more: 'Channels are only told when it is over.',
-    needs: 'operator',
-    takes: { id: Type.String({ pattern: '^[0-9]{1,15}$' }), note: Note },
-    gives: refTo(Alert),
+  acknowledge: endpoint({
+    route: 'POST /alerts/:id/acknowledge',
+    summary: 'Acknowledge an alert: somebody looks after it',
+    description: 'Channels are only told when it is over.',
+    role: 'operator',
+    input: { id: Type.String({ pattern: '^[0-9]{1,15}$' }), note: Note },
+    output: refTo(Alert),
     audit: ({ id }) => ({ action: 'alert.acknowledge', subject: id }),
   }),
-  rules: verb({
-    at: 'GET /alerts/rules',
-    does: 'List the rules of alerts',
-    needs: 'viewer',
-    gives: Type.Array(refTo(AlertRule)),
+  rules: endpoint({
+    route: 'GET /alerts/rules',
+    summary: 'List the rules of alerts',
+    role: 'viewer',
+    output: Type.Array(refTo(AlertRule)),
   }),
-  setRule: verb({
-    at: 'POST /alerts/rules/:name',
-    does: 'Change a rule of alerts',
-    more: 'What is absent stays.',
-    needs: 'admin',
-    takes: {
+  setRule: endpoint({
+    route: 'POST /alerts/rules/:name',
+    summary: 'Change a rule of alerts',
+    description: 'What is absent stays.',
+    role: 'admin',
+    input: {
       name: RuleName,
       enabled: Type.Optional(Type.Boolean()),
       threshold: Type.Optional(Type.Number({ minimum: 0, description: 'above it is bad' })),
@@ -97,7 +104,7 @@ export const alerts = verbsOf('cluster', {
         }),
       ),
     },
-    gives: refTo(AlertRule),
+    output: refTo(AlertRule),
     audit: ({ name, enabled, threshold, hold_ms: holdMs }) => ({
       action: 'alert.rule',
       subject: name,
@@ -110,36 +117,36 @@ export const alerts = verbsOf('cluster', {
         .join(', '),
     }),
   }),
-  resetRule: verb({
-    at: 'DELETE /alerts/rules/:name',
-    does: 'Make a rule of alerts what it was at first',
-    needs: 'admin',
-    takes: { name: RuleName },
-    gives: refTo(AlertRule),
+  resetRule: endpoint({
+    route: 'DELETE /alerts/rules/:name',
+    summary: 'Make a rule of alerts what it was at first',
+    role: 'admin',
+    input: { name: RuleName },
+    output: refTo(AlertRule),
     audit: ({ name }) => ({
       action: 'alert.rule',
       subject: name,
       details: 'as it is built in',
     }),
   }),
-  silences: verb({
-    at: 'GET /alerts/silences',
-    does: 'List what nobody is told of for now',
-    needs: 'viewer',
-    gives: Type.Array(refTo(Silence)),
+  silences: endpoint({
+    route: 'GET /alerts/silences',
+    summary: 'List what nobody is told of for now',
+    role: 'viewer',
+    output: Type.Array(refTo(Silence)),
   }),
-  silence: verb({
-    at: 'POST /alerts/silences',
-    does: 'Silence a rule, a node, or all of them, for a while',
-    more: 'Alerts fire all the same; what still does when it ends is told then.',
-    needs: 'operator',
-    takes: {
+  silence: endpoint({
+    route: 'POST /alerts/silences',
+    summary: 'Silence a rule, a node, or all of them, for a while',
+    description: 'Alerts fire all the same; what still does when it ends is told then.',
+    role: 'operator',
+    input: {
       rule: Type.Optional(RuleName),
       node: Type.Optional(Type.String({ maxLength: 128, description: 'name or id; default: all' })),
       for_ms: Type.Integer({ minimum: 1000, maximum: limits.alertSilenceMsMax }),
       note: Note,
     },
-    gives: refTo(Silence),
+    output: refTo(Silence),
     creates: true,
     audit: ({ rule = 'all', node = 'all nodes', for_ms: forMs }) => ({
       action: 'alert.silence',
@@ -147,26 +154,26 @@ export const alerts = verbsOf('cluster', {
       details: `for ${formatDuration(forMs)}`,
     }),
   }),
-  endSilence: verb({
-    at: 'DELETE /alerts/silences/:id',
-    does: 'End a silence',
-    needs: 'operator',
-    takes: { id: Id },
-    gives: refTo(Silence),
+  endSilence: endpoint({
+    route: 'DELETE /alerts/silences/:id',
+    summary: 'End a silence',
+    role: 'operator',
+    input: { id: Id },
+    output: refTo(Silence),
     audit: ({ id }) => ({ action: 'alert.unsilence', subject: id }),
   }),
-  channels: verb({
-    at: 'GET /alerts/channels',
-    does: 'List the ways by which people are told, and how they do',
-    more: 'They are set in `muster.toml` of the controller.',
-    needs: 'viewer',
-    gives: Type.Array(refTo(AlertChannel)),
+  channels: endpoint({
+    route: 'GET /alerts/channels',
+    summary: 'List the ways by which people are told, and how they do',
+    description: 'They are set in `muster.toml` of the controller.',
+    role: 'viewer',
+    output: Type.Array(refTo(AlertChannel)),
   }),
-  test: verb({
-    at: 'POST /alerts/test',
-    does: 'Send a trial message through every channel',
-    needs: 'admin',
-    gives: Type.Array(refTo(AlertTrial)),
+  test: endpoint({
+    route: 'POST /alerts/test',
+    summary: 'Send a trial message through every channel',
+    role: 'admin',
+    output: Type.Array(refTo(AlertTrial)),
     audit: () => ({ action: 'alert.test', subject: 'channels' }),
   }),
 });

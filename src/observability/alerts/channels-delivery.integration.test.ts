@@ -147,9 +147,9 @@ test('nobody waits longer than they want for a mail server that always has more 
 });
 
 test('a command gets the message as its stdin, each argument as it is, and little of our environment', async (t) => {
-  const folder = await mkdtemp(join(tmpdir(), 'alerts-command-'));
-  t.after(() => rm(folder, { recursive: true }));
-  const path = join(folder, 'told');
+  const directory = await mkdtemp(join(tmpdir(), 'alerts-command-'));
+  t.after(() => rm(directory, { recursive: true }));
+  const path = join(directory, 'told');
   const script = 'cat > "$1"; printf "%s|" "$2" "$MUSTER_SECRET" >> "$1"';
   const args = ['/bin/sh', '-c', script, 'sh', path, 'a, $(b) "c"'];
   await createCommandChannel({ command: args, env }).send(message, never);

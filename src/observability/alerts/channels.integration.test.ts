@@ -21,9 +21,9 @@ async function targets(...lines: readonly string[]): Promise<readonly string[]> 
 }
 
 test('the settings name the channels, and their targets hold no secret', async (t) => {
-  const folder = await mkdtemp(join(tmpdir(), 'alert-channels-'));
-  t.after(() => rm(folder, { recursive: true }));
-  const secret = join(folder, 'secret');
+  const directory = await mkdtemp(join(tmpdir(), 'alert-channels-'));
+  t.after(() => rm(directory, { recursive: true }));
+  const secret = join(directory, 'secret');
   await writeFile(secret, 's3cret\nnot this\n', { mode: 0o600 });
   assert.deepEqual(await targets(), []);
   const all = await targets(

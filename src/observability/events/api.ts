@@ -1,6 +1,6 @@
 import { limits } from '../../lib/limits.ts';
 import { nullable, Time, Type, type Wire } from '../../lib/schema.ts';
-import { namedObject, refTo, verb, verbsOf } from '../../platform/http/api/endpoint.ts';
+import { defineEndpoints, endpoint, namedObject, refTo } from '../../platform/http/api/endpoint.ts';
 import { eventKinds } from './model/event-log.ts';
 
 /** Something that happened in the cluster. */
@@ -23,18 +23,19 @@ export const EventKind = Type.Enum([...eventKinds], {
 /** How many are listed unless somebody says. */
 export const countDefault = 100;
 
-export const events = verbsOf('cluster', {
-  list: verb({
-    at: 'GET /events',
-    does: 'List what happened, the oldest first',
-    more: 'As far as the controller remembers: it keeps the newest, and forgets them when it ends.',
-    needs: 'viewer',
-    takes: {
+export const events = defineEndpoints('cluster', {
+  list: endpoint({
+    route: 'GET /events',
+    summary: 'List what happened, the oldest first',
+    description:
+      'As far as the controller remembers: it keeps the newest, and forgets them when it ends.',
+    role: 'viewer',
+    input: {
       limit: Type.Optional(
         Type.Integer({ minimum: 1, maximum: limits.taskEventsMax, default: countDefault }),
       ),
       kind: Type.Optional(EventKind),
     },
-    gives: Type.Array(refTo(Event)),
+    output: Type.Array(refTo(Event)),
   }),
 });

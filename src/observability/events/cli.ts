@@ -23,7 +23,7 @@ export async function showEvents(
 ): Promise<void> {
   const { follow = false, limit = follow ? 10 : limitDefault, kind } = options;
   const client = await cli.client();
-  const past = limit === 0 ? [] : await client.ask('GET /events', { limit, kind });
+  const past = limit === 0 ? [] : await client.request('GET /events', { limit, kind });
   if (!follow) {
     // Programs get everything.
     const shown = cli.format === 'table' ? tellingEvents(past) : past;

@@ -1,11 +1,11 @@
 import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
-import { Changes } from '../../lib/notifier.ts';
+import { Notifier } from '../../lib/notifier.ts';
 import { isoTime } from '../../lib/wall-time.ts';
 import type { KnownCaller } from '../../platform/http/api/caller.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
-import { Places } from '../../platform/http/controller/caller-quota.ts';
-import { countDefault, type EventView, type events as verbs } from './api.ts';
+import { CallerQuota } from '../../platform/http/controller/caller-quota.ts';
+import { countDefault, type EventView, type events as endpoints } from './api.ts';
 import {
   type ClusterEvent,
   type EventKind,
@@ -43,7 +43,7 @@ export class Events {
     alert: limits.alertEventsMax,
     cluster: limits.clusterEventsMax,
   });
-  readonly #changes = new Changes();
+  readonly #changes = new Notifier();
   readonly #counts = new Map<string, EventCount>();
   /** Tells the events of this start of the controller from those of others. */
   readonly boot: string;
@@ -133,13 +133,13 @@ export type FollowedView =
 /** What happens in the cluster. */
 export class EventOperations {
   readonly #events: Events;
-  readonly #places = new Places(limits.eventFollowersMax);
+  readonly #places = new CallerQuota(limits.eventFollowersMax);
 
   constructor(events: Events) {
     this.#events = events;
   }
 
-  readonly verbs: Operations<typeof verbs, unknown> = {
+  readonly endpoints: Operations<typeof endpoints, unknown> = {
     /** The newest, oldest first. */
     list: ({ limit = countDefault, kind }) =>
       this.#events.newest(kindsOf(kind), limit).map((event) => this.#view(event)),

@@ -36,7 +36,7 @@ async function take(count: number, options: Parameters<MusterClient['followEvent
 
 test('what happened is listed, and a follower gets what it missed before what comes', async () => {
   const worker = new TestWorker(cluster, await cluster.join('pi'));
-  const [joined, ...later] = await client.ask('GET /events', { limit: 10, kind: 'node' });
+  const [joined, ...later] = await client.request('GET /events', { limit: 10, kind: 'node' });
   assert.equal(joined?.type, 'node.joined');
   assert.deepEqual(
     later.map(({ type, node, cause }) => [type, node, cause]),
@@ -46,8 +46,8 @@ test('what happened is listed, and a follower gets what it missed before what co
   await cluster.join('box');
   const nas = await cluster.join('nas');
   assert.deepEqual(await following, ['node.online pi', 'node.joined box', 'node.joined nas']);
-  await client.ask('DELETE /nodes/:id', { id: nas.nodeId });
-  assert.equal((await client.ask('GET /events', { limit: 1 }))[0]?.type, 'node.removed');
+  await client.request('DELETE /nodes/:id', { id: nas.nodeId });
+  assert.equal((await client.request('GET /events', { limit: 1 }))[0]?.type, 'node.removed');
   await worker.http.close();
 });
 

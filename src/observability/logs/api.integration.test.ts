@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { testForwardingDoor } from '../../daemon/testing/cluster.ts';
+import { testForwardingServer } from '../../daemon/testing/cluster.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { TestWorker } from '../../daemon/testing/worker.ts';
 import { TestClient } from '../../platform/http/testing/client.ts';
@@ -39,7 +39,7 @@ test('a node that is not connected has a log that is read on it', async () => {
 });
 
 test('whoever asks a node over the network for its own log gets that of no other', async () => {
-  const { door } = await testForwardingDoor(cluster, await cluster.join('asked'));
+  const { door } = await testForwardingServer(cluster, await cluster.join('asked'));
   const there = new TestClient(door);
   try {
     const answer = await there.call('GET', '/api/v1/node/logs', { key });
@@ -52,7 +52,7 @@ test('whoever asks a node over the network for its own log gets that of no other
 
 test('at its own socket a node shows its own log, also without a controller', async () => {
   const member = await cluster.join('alone');
-  const { door, socketPath } = await testForwardingDoor(cluster, member, () => []);
+  const { door, socketPath } = await testForwardingServer(cluster, member, () => []);
   const local = new TestClient(socketPath);
   try {
     const answer = await local.call('GET', '/api/v1/node/logs?level=warn');

@@ -3,7 +3,7 @@ import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import type { NodeLog } from '../../lib/ports/log.ts';
 import type { KnownCaller } from '../../platform/http/api/caller.ts';
-import type { Places } from '../../platform/http/controller/caller-quota.ts';
+import type { CallerQuota } from '../../platform/http/controller/caller-quota.ts';
 import type { Logs } from '../../tasks/controller/logs/logs.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
 import { type LogLinesWanted, type LogLineView, parseLogLine } from './model/log-line.ts';
@@ -32,24 +32,24 @@ export class OwnLogOperations {
 
 /** The logs of all daemons. */
 export class NodeLogOperations {
-  readonly #parts: {
+  readonly #deps: {
     readonly queue: Queue;
     readonly logs: Logs;
-    readonly places: Places;
+    readonly places: CallerQuota;
     readonly ownId: string;
   };
   readonly own: OwnLogOperations;
 
-  constructor(parts: {
+  constructor(deps: {
     readonly queue: Queue;
     readonly logs: Logs;
     readonly nodeLog: NodeLog;
     node(): { readonly id: string };
     /** For all who read logs. */
-    readonly places: Places;
+    readonly places: CallerQuota;
   }) {
-    this.#parts = { ...parts, ownId: parts.node().id };
-    this.own = new OwnLogOperations(parts.nodeLog);
+    this.#deps = { ...deps, ownId: deps.node().id };
+    this.own = new OwnLogOperations(deps.nodeLog);
   }
 
   /** Rejects with NOT_FOUND, UNAVAILABLE (it is not connected, or does not answer). */
@@ -59,7 +59,7 @@ export class NodeLogOperations {
     wanted: LogLinesWanted,
     reader: LogLineReader,
   ): Promise<void> {
-    const { queue, logs, places, ownId } = this.#parts;
+    const { queue, logs, places, ownId } = this.#deps;
     const { id } = findNode(queue, nameOrId);
     if (id === ownId) return await this.own.read(wanted, reader);
     await places.during(caller, () => readNodeLog(logs, id, wanted, reader));

@@ -7,21 +7,21 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { createPinoLog, isStandardOutput, LogRotation } from './pino-log.ts';
 
-async function makeFolder(t: TestContext): Promise<string> {
-  const folder = await mkdtemp(join(tmpdir(), 'muster-log-'));
-  t.after(() => rm(folder, { recursive: true }));
-  return folder;
+async function makeDirectory(t: TestContext): Promise<string> {
+  const directory = await mkdtemp(join(tmpdir(), 'muster-log-'));
+  t.after(() => rm(directory, { recursive: true }));
+  return directory;
 }
 
 test('a log and what is kept of it stay within their bounds, and no line is lost between them', async (t) => {
-  const folder = await makeFolder(t);
-  const path = join(folder, 'muster.log');
+  const directory = await makeDirectory(t);
+  const path = join(directory, 'muster.log');
   await writeFile(path, '', { mode: 0o600 });
   const log = createPinoLog('info', path, new LogRotation(path, { bytesMax: 1000, kept: 2 }));
   for (let number = 0; number < 100; number++) log.info('a line', { number });
-  const names = (await readdir(folder)).sort();
+  const names = (await readdir(directory)).sort();
   assert.deepEqual(names, ['muster.log', 'muster.log.1', 'muster.log.2']);
-  const files = ['muster.log.2', 'muster.log.1', 'muster.log'].map((name) => join(folder, name));
+  const files = ['muster.log.2', 'muster.log.1', 'muster.log'].map((name) => join(directory, name));
   const texts = await Promise.all(files.map((file) => readFile(file, 'utf8')));
   const numbers = [...texts.join('').matchAll(/"number":(\d+)/g)].map(([, digits]) =>
     Number(digits),
@@ -39,7 +39,7 @@ test('a log and what is kept of it stay within their bounds, and no line is lost
 });
 
 test('what an earlier daemon has written counts', async (t) => {
-  const path = join(await makeFolder(t), 'muster.log');
+  const path = join(await makeDirectory(t), 'muster.log');
   await writeFile(path, 'x'.repeat(999));
   new LogRotation(path, { bytesMax: 1000, kept: 2 }).wrote(1);
   assert.equal((await stat(path)).size, 0);
@@ -47,7 +47,7 @@ test('what an earlier daemon has written counts', async (t) => {
 });
 
 test('a log that cannot be copied is emptied all the same', async (t) => {
-  const path = join(await makeFolder(t), 'muster.log');
+  const path = join(await makeDirectory(t), 'muster.log');
   await writeFile(path, 'x'.repeat(2000));
   // Nothing can be copied to a folder that is not empty, nor can that be removed as a file.
   await mkdir(join(`${path}.1`, 'inside'), { recursive: true });
@@ -56,7 +56,7 @@ test('a log that cannot be copied is emptied all the same', async (t) => {
 });
 
 test('a process knows whether a file is its standard output', async (t) => {
-  const path = join(await makeFolder(t), 'muster.log');
+  const path = join(await makeDirectory(t), 'muster.log');
   const file = await open(path, 'a');
   const script =
     `import { isStandardOutput } from ${JSON.stringify(import.meta.resolve('./pino-log.ts'))};` +

@@ -15,9 +15,9 @@ const wanted: LogLinesWanted = { level: 'debug', sinceMs: null, lines: 1000, fol
 const never = new AbortController().signal;
 
 async function logIn(t: TestContext, bytesMax: number | null) {
-  const folder = await mkdtemp(join(tmpdir(), 'own-log-'));
-  t.after(() => rm(folder, { recursive: true }));
-  const path = join(folder, 'muster.log');
+  const directory = await mkdtemp(join(tmpdir(), 'own-log-'));
+  t.after(() => rm(directory, { recursive: true }));
+  const path = join(directory, 'muster.log');
   await writeFile(path, '');
   const rotation = new LogRotation(path, { bytesMax: bytesMax ?? 1e9, kept: 3 });
   const log = createTappedLog(createPinoLog('info', path, rotation), clock, 5);

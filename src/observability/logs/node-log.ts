@@ -11,7 +11,7 @@ import {
   parseLogLine,
 } from './model/log-line.ts';
 
-interface OwnLogParts {
+interface OwnLogDeps {
   readonly tap: LogTap;
   /** The log file; null: somebody else keeps the log, and only the newest lines are known. */
   readonly path: string | null;
@@ -20,14 +20,14 @@ interface OwnLogParts {
 
 /** The log of this daemon: its file and the ones before it, or else what it remembers, and what comes. */
 export class OwnLog implements NodeLog {
-  readonly #parts: OwnLogParts;
+  readonly #deps: OwnLogDeps;
 
-  constructor(parts: OwnLogParts) {
-    this.#parts = parts;
+  constructor(deps: OwnLogDeps) {
+    this.#deps = deps;
   }
 
   async *read(wanted: LogLinesWanted, signal: AbortSignal): AsyncGenerator<LogLineView> {
-    const { tap, clock } = this.#parts;
+    const { tap, clock } = this.#deps;
     const isWanted = (line: LogLineView) => isLineWanted(line, wanted, clock.wallNow());
     const coming = new Coming(signal);
     const stop = wanted.follow ? tap.follow((line) => coming.add(viewOf(line))) : () => {};
@@ -44,7 +44,7 @@ export class OwnLog implements NodeLog {
 
   /** Pieces of the past, the newest first, each with its lines in order. */
   #past(): AsyncIterable<readonly LogLineView[]> {
-    const { path, tap } = this.#parts;
+    const { path, tap } = this.#deps;
     const size = path === null ? undefined : statSync(path, { throwIfNoEntry: false })?.size;
     if (path === null || size === undefined) return inOrder([tap.recent().map(viewOf)]);
     return filePieces(path, size);

@@ -16,7 +16,7 @@ import type { ExportedMetric, Labels, Sample } from './model/exposition.ts';
 /** Counts that services keep by name, as they are now. */
 export type Counts = Readonly<Record<string, number>>;
 
-export interface PrometheusOperationsParts {
+export interface PrometheusOperationsDeps {
   status(): Promise<StatusView>;
   readonly queue: Queue;
   readonly services: Services;
@@ -35,17 +35,17 @@ export interface PrometheusOperationsParts {
 
 /** The cluster in figures, for Prometheus. */
 export class PrometheusOperations {
-  readonly #parts: PrometheusOperationsParts;
+  readonly #deps: PrometheusOperationsDeps;
 
-  constructor(parts: PrometheusOperationsParts) {
-    this.#parts = parts;
+  constructor(deps: PrometheusOperationsDeps) {
+    this.#deps = deps;
   }
 
   async samples(): Promise<readonly Sample[]> {
-    const { queue, services, events, alerts, live } = this.#parts;
-    const { gossipCounts, linkCounts, ownProcess, clock } = this.#parts;
-    const gateways = await this.#parts.gateways.figures();
-    const status = await this.#parts.status();
+    const { queue, services, events, alerts, live } = this.#deps;
+    const { gossipCounts, linkCounts, ownProcess, clock } = this.#deps;
+    const gateways = await this.#deps.gateways.figures();
+    const status = await this.#deps.status();
     const members = queue.nodes().filter(({ state }) => state !== 'removed');
     return [
       ...clusterSamples(status),

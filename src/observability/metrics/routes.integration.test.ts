@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { audit } from '../../cluster/enrolment/testing/cluster.ts';
-import { testForwardingDoor } from '../../daemon/testing/cluster.ts';
+import { testForwardingServer } from '../../daemon/testing/cluster.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { TestWorker } from '../../daemon/testing/worker.ts';
 import { TestClient } from '../../platform/http/testing/client.ts';
@@ -42,7 +42,7 @@ test('a browser that is signed in may look', async () => {
 });
 
 test('a node that is no controller passes it on', async () => {
-  const { door } = await testForwardingDoor(cluster, await cluster.join('other'));
+  const { door } = await testForwardingServer(cluster, await cluster.join('other'));
   const there = new TestClient(door);
   assert.match((await there.call('GET', '/metrics', { key })).text, /^muster_store_healthy 1$/m);
   await there.close();

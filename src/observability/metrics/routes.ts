@@ -63,13 +63,13 @@ export class RequestMetrics {
   }
 }
 
-interface MetricsRoutesParts {
+interface MetricsRoutesDeps {
   readonly prometheus: PrometheusOperations;
   readonly requests: RequestMetrics;
 }
 
 /** `/metrics`, below whatever the app's prefix is: docs/metrics.md. */
-export function metricsRoutes(app: App, { prometheus, requests }: MetricsRoutesParts) {
+export function metricsRoutes(app: App, { prometheus, requests }: MetricsRoutesDeps) {
   app.get(
     '/metrics',
     {

@@ -15,7 +15,7 @@ import { limits } from '../../lib/limits.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { Forwarder } from './forwarder.ts';
 import { type HttpRequest, Reply } from './request.ts';
-import { Door, doorTiming } from './server.ts';
+import { ApiServer, serverTiming } from './server.ts';
 import { clientLife } from './streams.ts';
 import { RawHttp2 } from './testing/http2.ts';
 
@@ -26,14 +26,14 @@ before(async () => {
 after(() => cluster.stop());
 
 /** A door whose requests wait until the test answers them. */
-async function waitingDoor(t: TestContext) {
+async function waitingServer(t: TestContext) {
   const asked: ServerResponse[] = [];
   const socketPath = join(cluster.home, 'waiting.sock');
-  const door = new Door({
+  const door = new ApiServer({
     makeApp: async () => ({ answer: (_, response) => void asked.push(response) }),
     ...{ isLazy: false, clock: createSystemClock(), host: '127.0.0.1', port: 0, socketPath },
     credentials: cluster.credentials,
-    timing: { ...doorTiming, stopMs: 1 },
+    timing: { ...serverTiming, stopMs: 1 },
     stopping: new AbortController(),
     close: async () => {},
   });
@@ -51,7 +51,7 @@ const gets = (length: number) => Array.from({ length }, (_, n) => get(n)).join('
 
 for (const way of ['TLS', 'the local socket'] as const) {
   test(`requests that come in one piece by ${way} are begun one after the other`, async (t) => {
-    const { asked, ways } = await waitingDoor(t);
+    const { asked, ways } = await waitingServer(t);
     const count = 1 + limits.pipelinedRequestsMax;
     const socket = ways[way]();
     let heard = '';
@@ -73,7 +73,7 @@ for (const way of ['TLS', 'the local socket'] as const) {
   });
 
   test(`one more than may wait ends the connection by ${way}, and none of them is begun`, async (t) => {
-    const { asked, ways } = await waitingDoor(t);
+    const { asked, ways } = await waitingServer(t);
     const socket = ways[way]()
       .on('error', () => {})
       .resume();
@@ -85,7 +85,7 @@ for (const way of ['TLS', 'the local socket'] as const) {
 
 for (const version of ['1.1', '2']) {
   test(`what is begun for a client of HTTP/${version} that has gone meanwhile is ended`, async (t) => {
-    const { door, asked, ways } = await waitingDoor(t);
+    const { door, asked, ways } = await waitingServer(t);
     const http2 = version === '2' ? await RawHttp2.open(door) : null;
     const socket = http2?.socket ?? ways.TLS();
     if (http2) http2.request(1, { ':path': '/' });

@@ -3,7 +3,7 @@ import type { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Static, TSchema } from '../../lib/schema.ts';
 import type { Caller } from './api/caller.ts';
-import type { Needs } from './api/endpoint.ts';
+import type { RoleRequirement } from './api/endpoint.ts';
 import type { BodyReader } from './read-body.ts';
 import type { HttpRequest, Reply } from './request.ts';
 
@@ -16,7 +16,7 @@ export interface RouteSchema {
   readonly description?: string;
   readonly security?: readonly object[];
   /** Who may call it. Only of an open route it need not be said. */
-  readonly needs?: Needs;
+  readonly needs?: RoleRequirement;
   readonly params?: TSchema;
   readonly querystring?: TSchema;
   readonly headers?: TSchema;

@@ -31,7 +31,7 @@ interface RequestCounter {
   answered(request: HttpRequest, status: number): void;
 }
 
-export interface AppParts {
+export interface AppDeps {
   readonly authenticator: Authenticator;
   readonly bodies: BodyDeadline;
   readonly clock: Clock;
@@ -41,14 +41,14 @@ export interface AppParts {
 }
 
 /** What all routes have in common: who calls, how bodies are read and checked, how errors are answered. */
-export function createApp(parts: AppParts): App {
+export function createApp(deps: AppDeps): App {
   const table: RouteTable = {
     routes: [],
     router: new Router(pathPartLengthMax),
     methods: new Map(),
     nextId: requestIds(),
   };
-  return new HttpApp(parts, table, createErrorHandler(parts.log, parts.bodies), {
+  return new HttpApp(deps, table, createErrorHandler(deps.log, deps.bodies), {
     prefix: '',
     showError: showEnvelope,
   });
@@ -70,25 +70,25 @@ interface RouteTable {
 }
 
 class HttpApp implements App {
-  readonly #parts: AppParts;
+  readonly #deps: AppDeps;
   readonly #table: RouteTable;
   readonly #handleError: ErrorHandler;
   readonly #common: { readonly prefix: string; readonly showError: ShowError };
 
   constructor(
-    parts: AppParts,
+    deps: AppDeps,
     table: RouteTable,
     handleError: ErrorHandler,
     common: { readonly prefix: string; readonly showError: ShowError },
   ) {
-    this.#parts = parts;
+    this.#deps = deps;
     this.#table = table;
     this.#handleError = handleError;
     this.#common = common;
   }
 
   get clock(): Clock {
-    return this.#parts.clock;
+    return this.#deps.clock;
   }
 
   get routes(): readonly Route[] {
@@ -108,7 +108,7 @@ class HttpApp implements App {
 
   within({ prefix = '', showError = this.#common.showError }: Parameters<App['within']>[0]): App {
     const common = { prefix: this.#common.prefix + prefix, showError };
-    return new HttpApp(this.#parts, this.#table, this.#handleError, common);
+    return new HttpApp(this.#deps, this.#table, this.#handleError, common);
   }
 
   route<Schema extends RouteSchema>(
@@ -141,10 +141,10 @@ class HttpApp implements App {
     const reply = new Reply({
       request,
       raw: response,
-      sent: () => this.#parts.counter?.sent(request),
+      sent: () => this.#deps.counter?.sent(request),
       fail: (failed, error) => this.#handleError(error, request, failed),
     });
-    const { counter } = this.#parts;
+    const { counter } = this.#deps;
     if (counter) response.once('finish', () => counter.answered(request, response.statusCode));
     this.#serve(request, reply).catch((error: unknown) => {
       // Whoever answers has to say it there.
@@ -159,7 +159,7 @@ class HttpApp implements App {
     requireSeal(raw);
     requireHost(raw);
     if (found === null) {
-      request.caller = this.#parts.authenticator.anonymous(raw);
+      request.caller = this.#deps.authenticator.anonymous(raw);
       return this.#answerUnknown(request, reply, path);
     }
     const { route, params } = found;
@@ -180,7 +180,7 @@ class HttpApp implements App {
 
   /** Strangers are refused before their body is read. */
   #authenticate(request: HttpRequest, route: Served): void {
-    const { authenticator } = this.#parts;
+    const { authenticator } = this.#deps;
     const { raw } = request;
     if (route.open) {
       request.caller = authenticator.anonymous(raw);
@@ -197,7 +197,7 @@ class HttpApp implements App {
     if (caller.principal === null) return true;
     const { role } = caller.principal;
     try {
-      const { principal, mayStill } = this.#parts.authenticator.caller(raw);
+      const { principal, mayStill } = this.#deps.authenticator.caller(raw);
       // Of a call within this process, who made it knows.
       if (mayStill?.() === false) return false;
       return principal !== null && (role === null || hasRole(principal.role, role));
@@ -208,7 +208,7 @@ class HttpApp implements App {
 
   /** In time, and not more at once than whoever sends it may. */
   async #readBody(request: HttpRequest, route: Served): Promise<unknown> {
-    const { bodies } = this.#parts;
+    const { bodies } = this.#deps;
     const { raw, caller } = request;
     const most = route.open ? limits.strangersRequestBytesMax : limits.requestBytesMax;
     const bytesMax = route.bodyBytesMax ?? most;

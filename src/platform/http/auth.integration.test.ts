@@ -154,7 +154,7 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['POST', '/api/v1/alerts/test', 'admin'],
   ['GET', '/text/alerts', 'viewer'],
   ['POST', '/api/v1/signin-links', 'admin', {}],
-  ['POST', '/api/v1/backup', 'local', { folder: '/b' }],
+  ['POST', '/api/v1/backup', 'local', { directory: '/b' }],
   ['POST', '/api/v1/node/shutdown', 'local', {}],
   ['POST', '/api/v1/node/leave', 'local', {}],
   ['GET', '/api/v1/node/lending', 'local'],
@@ -232,7 +232,7 @@ test('the list above names every route of the document, with the role that it st
     await cluster.key('viewer'),
   )) {
     if (description.startsWith('Open')) continue;
-    const listed = routes.find(([verb, url]) => verb === method && pattern(path).test(url));
+    const listed = routes.find(([endpoint, url]) => endpoint === method && pattern(path).test(url));
     assert.ok(listed, `${method} ${path} is not in the matrix`);
     assert.match(description, stated[listed[2]] ?? /none/, `${method} ${path}`);
   }
@@ -553,7 +553,7 @@ test('members of the group submit work, have what is theirs, and nothing of this
   const other: TaskView = (await root.call('POST', '/api/v1/tasks', { json: spec })).json.data;
   assert.equal((await group.call('POST', `/api/v1/tasks/${other.id}/cancel`)).status, 403);
   assert.equal(
-    (await group.call('POST', '/api/v1/backup', { json: { folder: '/x' } })).status,
+    (await group.call('POST', '/api/v1/backup', { json: { directory: '/x' } })).status,
     403,
   );
   assert.equal((await group.call('GET', '/api/v1/node/lending')).status, 403);

@@ -16,7 +16,7 @@ import { forwardedForHeader, localRoleHeader } from './forwarder.ts';
 import { requireSameOrigin } from './request.ts';
 import type { FailedSignins } from './signin-throttle.ts';
 
-interface AuthenticatorParts {
+interface AuthenticatorDeps {
   readonly clock: Clock;
   readonly peers: Peers;
   readonly failedSignins: FailedSignins;
@@ -32,10 +32,10 @@ const local: Caller = {
 
 /** Finds out who calls. */
 export class Authenticator {
-  readonly #parts: AuthenticatorParts;
+  readonly #deps: AuthenticatorDeps;
 
-  constructor(parts: AuthenticatorParts) {
-    this.#parts = parts;
+  constructor(deps: AuthenticatorDeps) {
+    this.#deps = deps;
   }
 
   /** For routes that anybody may call: only where the call comes from. */
@@ -58,7 +58,7 @@ export class Authenticator {
     const forwarder = this.#forwarder(request);
     const source = this.#source(request, forwarder);
     const session = sessionOf(headers.cookie);
-    const found = session === undefined ? undefined : this.#parts.identities.ofSession(session);
+    const found = session === undefined ? undefined : this.#deps.identities.ofSession(session);
     if (found !== undefined) {
       requireSameOrigin(request);
       const principal = {
@@ -71,21 +71,21 @@ export class Authenticator {
       } as const;
       return { principal, source };
     }
-    if (session !== undefined) this.#parts.refused(source, 'session');
+    if (session !== undefined) this.#deps.refused(source, 'session');
     if (forwarder !== null) return { principal: vouchedFor(forwarder, headers), source };
     return { principal: this.#byCertificate(request), source };
   }
 
   #byKey(request: IncomingMessage, key: string): Caller {
     const source = this.#source(request, this.#forwarder(request));
-    const found = this.#parts.identities.ofKey(key);
+    const found = this.#deps.identities.ofKey(key);
     if (found !== undefined) {
       const { name, keyId, role, user, scopes } = found;
       const principal = { kind: 'key', actor: `key:${name}`, keyId, role, user, scopes } as const;
       return { principal, source };
     }
-    this.#parts.refused(source, 'key');
-    this.#parts.failedSignins.count(source);
+    this.#deps.refused(source, 'key');
+    this.#deps.failedSignins.count(source);
     throw new MusterError('UNAUTHENTICATED', 'the API key is not good', {
       details: 'it is unknown, was removed, or has expired',
       suggestion: 'make one with: muster keys create --role viewer --name NAME',
@@ -95,7 +95,7 @@ export class Authenticator {
   /** The node that passes this call on for somebody else. */
   #forwarder(request: IncomingMessage): NodeRecord | null {
     if (request.headers[forwardedForHeader] === undefined) return null;
-    return this.#parts.peers.of(request.socket, this.#parts.clock.wallNow());
+    return this.#deps.peers.of(request.socket, this.#deps.clock.wallNow());
   }
 
   /** A bad certificate is no reason to refuse what is open to all: its word just does not count. */
@@ -108,7 +108,7 @@ export class Authenticator {
   }
 
   #byCertificate(request: IncomingMessage): Principal | null {
-    const node = this.#parts.peers.of(request.socket, this.#parts.clock.wallNow());
+    const node = this.#deps.peers.of(request.socket, this.#deps.clock.wallNow());
     if (node === null) return null;
     return { kind: 'node', actor: `node:${node.name}`, role: null, nodeId: node.id };
   }

@@ -1,5 +1,5 @@
 import { type TSchema, Type } from '../../lib/schema.ts';
-import { closed, type Page, type Verb } from './api/endpoint.ts';
+import { type ApiEndpoint, closed, type Page } from './api/endpoint.ts';
 import type { Asked } from './api/handlers.ts';
 import type { App } from './app-types.ts';
 import { type PageWanted, success, successPage } from './envelope.ts';
@@ -9,7 +9,7 @@ import { lifeOf } from './streams.ts';
 
 /** Who answers the verbs. */
 export interface Answerer {
-  verbs(): readonly Verb[];
+  endpoints(): readonly ApiEndpoint[];
   answer(at: string, input: object, asked: Asked): Promise<unknown>;
 }
 
@@ -24,15 +24,15 @@ export type Around = Readonly<
 >;
 
 /** A route for each verb. */
-export function verbRoutes(
+export function endpointRoutes(
   app: App,
   answerer: Answerer,
   stopping: AbortSignal,
   around: Around = {},
 ): void {
-  for (const it of answerer.verbs()) {
-    const [method = '', url = ''] = it.at.split(' ');
-    const ask = around[it.at] ?? ((_request, _input, answer) => answer());
+  for (const it of answerer.endpoints()) {
+    const [method = '', url = ''] = it.route.split(' ');
+    const ask = around[it.route] ?? ((_request, _input, answer) => answer());
     app.route(
       [method],
       url,
@@ -43,7 +43,7 @@ export function verbRoutes(
         const input = Object.assign({}, method === 'POST' ? body : query, params);
         const life = () => lifeOf(reply, stopping);
         const data = await ask(request, input, () =>
-          answerer.answer(it.at, input, { caller, life }),
+          answerer.answer(it.route, input, { caller, life }),
         );
         if (it.creates) reply.statusCode = 201;
         if (!it.isPaged) return success(request, data);
@@ -54,17 +54,17 @@ export function verbRoutes(
   }
 }
 
-function schemaOf(it: Verb, method: string, url: string) {
-  const fields = Object.entries<TSchema>(it.takes);
+function schemaOf(it: ApiEndpoint, method: string, url: string) {
+  const fields = Object.entries<TSchema>(it.input);
   const isInPath = ([name]: readonly [string, TSchema]) => url.split('/').includes(`:${name}`);
   const inPath = Object.fromEntries(fields.filter(isInPath));
   const others = Object.fromEntries(fields.filter((field) => !isInPath(field)));
   const rest = Type.Object(others, closed);
   return {
-    ...about(it.part, it.does, it.needs, it.more),
+    ...about(it.part, it.summary, it.role, it.description),
     ...(Object.keys(inPath).length > 0 && { params: Type.Object(inPath) }),
     // Also where there is nothing to say: what no schema names was checked by nobody.
     ...(method === 'POST' ? { body: rest } : { querystring: rest }),
-    response: it.isPaged ? answersPage(it.gives) : answers(it.creates ? 201 : 200, it.gives),
+    response: it.isPaged ? answersPage(it.output) : answers(it.creates ? 201 : 200, it.output),
   };
 }

@@ -17,7 +17,7 @@ import { limits } from '../../lib/limits.ts';
 import { tlsError } from '../../lib/tls-errors.ts';
 import type { Upgrade } from './upgrade.ts';
 
-interface ForwarderParts {
+interface ForwarderDeps {
   /** The certificate of this node. */
   credentials(): TlsCredentials;
   /** In the order they are to be tried. */
@@ -41,16 +41,16 @@ const notAsked = /^content-length$/i;
 
 /** Passes calls on to a controller, with this node's certificate. Bodies and answers are streamed. */
 export class Forwarder {
-  readonly #parts: ForwarderParts;
+  readonly #deps: ForwarderDeps;
   readonly #agents = new Map<string, Agent>();
   readonly #seal = randomUUID();
   /** Each takes a connection to a controller, and a stranger can make over a hundred on one of theirs. */
   readonly #calls: FairShare<AbortController>;
   #credentials = '';
 
-  constructor(parts: ForwarderParts) {
-    this.#parts = parts;
-    this.#calls = new FairShare(parts.callsMax ?? limits.forwardedCallsMax);
+  constructor(deps: ForwarderDeps) {
+    this.#deps = deps;
+    this.#calls = new FairShare(deps.callsMax ?? limits.forwardedCallsMax);
   }
 
   /** Cuts what is under way. */
@@ -76,7 +76,7 @@ export class Forwarder {
     const body = new UntakenBody(request);
     const headers = [...this.#headers(request, source, extra), ...body.framing];
     const failures: Failure[] = [];
-    const targets = this.#parts.controllers();
+    const targets = this.#deps.controllers();
     for (const target of targets) {
       const exchange = new Exchange(target, {
         timeout: target === targets.at(-1) ? lastConnectMs : connectMs,
@@ -106,9 +106,9 @@ export class Forwarder {
   ): Promise<UpgradeAnswer> {
     const headers = this.#headers(request, source, extra);
     const failures: Failure[] = [];
-    for (const target of this.#parts.controllers()) {
+    for (const target of this.#deps.controllers()) {
       try {
-        const credentials = this.#parts.credentials();
+        const credentials = this.#deps.credentials();
         return await askUpgrade(target, request.url ?? '/', headers, credentials, headersMs);
       } catch (error) {
         failures.push({ at: target.https, error: tlsError(error) ?? toMusterError(error) });
@@ -138,7 +138,7 @@ export class Forwarder {
 
   /** One per controller and certificate. */
   #agent({ id, https }: ForwardTarget): Agent {
-    const { keyPem: key, certificatePem: cert, caPem: ca } = this.#parts.credentials();
+    const { keyPem: key, certificatePem: cert, caPem: ca } = this.#deps.credentials();
     if (`${cert}${ca}` !== this.#credentials) {
       // What is under way may end with the old certificate.
       this.#agents.clear();

@@ -23,19 +23,19 @@ import {
   type TestCluster,
   type TestMember,
   testCluster,
-  testForwardingDoor,
+  testForwardingServer,
   testGroup,
   testMember,
 } from '../../daemon/testing/cluster.ts';
 import { untilStdinComes } from '../../daemon/testing/setup.ts';
 import { outputTail, TestWorker } from '../../daemon/testing/worker.ts';
 import type { TaskView } from '../../tasks/api/tasks.ts';
-import type { Door } from './server.ts';
+import type { ApiServer } from './server.ts';
 import { TestClient } from './testing/client.ts';
 
 let cluster: TestCluster;
 let member: TestMember;
-let door: Door;
+let door: ApiServer;
 let hostCalls: string[];
 let socketPath: string;
 /** Over HTTPS to the node that is no controller. */
@@ -48,7 +48,7 @@ let key: string;
 before(async () => {
   cluster = await testCluster();
   member = await cluster.join('pi', 'operator');
-  const forwarding = await testForwardingDoor(cluster, member);
+  const forwarding = await testForwardingServer(cluster, member);
   ({ door, hostCalls, socketPath } = forwarding);
   client = new TestClient(door);
   local = new TestClient(socketPath);
@@ -83,7 +83,7 @@ test('members of the group at that node are told apart from its root', async () 
 });
 
 test('who is a member of gossip is answered at the machine itself, also without a controller', async () => {
-  const alone = await testForwardingDoor(cluster, await cluster.join('alone'), () => []);
+  const alone = await testForwardingServer(cluster, await cluster.join('alone'), () => []);
   const person = new TestClient(alone.socketPath);
   const stranger = new TestClient(alone.door);
   const { status, json } = await person.call('GET', '/api/v1/members');
@@ -103,7 +103,7 @@ test('a person at the node has the role that the cluster gave the node', async (
   worker.end(await worker.run());
   assert.equal((await local.call('GET', '/api/v1/keys')).status, 403);
   assert.equal(
-    (await local.call('POST', '/api/v1/backup', { json: { folder: '/x' } })).status,
+    (await local.call('POST', '/api/v1/backup', { json: { directory: '/x' } })).status,
     403,
   );
   assert.deepEqual(cluster.hostCalls, []);
@@ -271,7 +271,7 @@ test('what concerns the machine itself is for nobody elsewhere, however good the
 
 test('without a controller every call says which were tried and why they failed', async () => {
   const https = '127.0.0.1:1';
-  const nowhere = await testForwardingDoor(cluster, member, () => [{ id: 'x', https }]);
+  const nowhere = await testForwardingServer(cluster, member, () => [{ id: 'x', https }]);
   const caller = new TestClient(nowhere.door);
   const answer = await caller.call('POST', '/api/v1/tasks', { key, json: spec });
   assert.deepEqual([answer.status, answer.json['error_code']], [503, 'UNAVAILABLE']);
@@ -284,7 +284,7 @@ test('without a controller every call says which were tried and why they failed'
 
 test('the next controller is tried with the same body', async () => {
   const targets = () => [{ id: cluster.controller.id, https: '127.0.0.1:1' }, cluster.controller];
-  const second = await testForwardingDoor(cluster, member, targets);
+  const second = await testForwardingServer(cluster, member, targets);
   const caller = new TestClient(second.door);
   const json = { ...spec, name: 'second', queue_if_unsatisfiable: true };
   const answer = await caller.call('POST', '/api/v1/tasks', { key, json });
@@ -304,7 +304,7 @@ test('a controller that is slow to answer is passed over, but not when there is 
   const { controller } = cluster;
   const clientOf = async (...addresses: readonly string[]) => {
     const targets = addresses.map((https) => ({ ...controller, https }));
-    const forwarding = await testForwardingDoor(cluster, await cluster.join('x'), () => targets);
+    const forwarding = await testForwardingServer(cluster, await cluster.join('x'), () => targets);
     return { ...forwarding, http: new TestClient(forwarding.door) };
   };
   const [choosing, waiting] = [
@@ -327,7 +327,7 @@ test('a controller that is slow to answer is passed over, but not when there is 
 
 test('another machine at the address of a controller gets nothing', async () => {
   const impostor = () => [{ id: cluster.controller.id, https: `127.0.0.1:${door.port}` }];
-  const deceived = await testForwardingDoor(cluster, member, impostor);
+  const deceived = await testForwardingServer(cluster, member, impostor);
   const caller = new TestClient(deceived.door);
   const answer = await caller.call('GET', '/api/v1/status', { key });
   assert.equal(answer.status, 503);
@@ -363,7 +363,7 @@ test('a body is never taken for a request of the node that passes it on', async 
   // It listens on a port, as asked for above.
   const { port } = controller.address() as AddressInfo;
   const { id } = cluster.controller;
-  const between = await testForwardingDoor(cluster, member, () => [
+  const between = await testForwardingServer(cluster, member, () => [
     { id, https: `127.0.0.1:${port}` },
   ]);
   const caller = new TestClient(between.door);
@@ -419,7 +419,7 @@ test('a call that was hidden in another one has no rights, and ends its connecti
 });
 
 test('stopping the node ends what it passes on', async () => {
-  const stopping = await testForwardingDoor(cluster, member);
+  const stopping = await testForwardingServer(cluster, member);
   const caller = new TestClient(stopping.door);
   const parked = { ...spec, queue_if_unsatisfiable: true, requirements: { node: 'none' } };
   const made = await caller.call('POST', '/api/v1/tasks', { key, json: parked });
@@ -435,7 +435,7 @@ test('stopping the node ends what it passes on', async () => {
 });
 
 test('a call that waits for the controller when its node stops is told so, and to try again', async () => {
-  const stopping = await testForwardingDoor(cluster, member);
+  const stopping = await testForwardingServer(cluster, member);
   const caller = new TestClient(stopping.door);
   const parked = { ...spec, queue_if_unsatisfiable: true, requirements: { node: 'none' } };
   const made = await caller.call('POST', '/api/v1/tasks', { key, json: parked });

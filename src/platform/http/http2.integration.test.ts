@@ -12,17 +12,21 @@ import { text } from 'node:stream/consumers';
 import { after, before, test } from 'node:test';
 import { createServer, TLSSocket } from 'node:tls';
 import type { TlsCredentials } from '../../cluster/identity/ports.ts';
-import { type TestCluster, testCluster, testForwardingDoor } from '../../daemon/testing/cluster.ts';
+import {
+  type TestCluster,
+  testCluster,
+  testForwardingServer,
+} from '../../daemon/testing/cluster.ts';
 import { untilStdinComes } from '../../daemon/testing/setup.ts';
 import { limits } from '../../lib/limits.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import type { TaskView } from '../../tasks/api/tasks.ts';
 import { Http2Sessions } from './http2-sessions.ts';
-import { type Door, doorTiming } from './server.ts';
+import { type ApiServer, serverTiming } from './server.ts';
 import { frameTypes, packed, RawHttp2 } from './testing/http2.ts';
 
 /** For those who are to be cut off; on a busy machine, anybody may be so slow. */
-const impatient = { ...doorTiming, headMs: 1000, bodyMs: 1000, idleMs: 2000, checkMs: 50 };
+const impatient = { ...serverTiming, headMs: 1000, bodyMs: 1000, idleMs: 2000, checkMs: 50 };
 const parked = {
   command: ['x'],
   stdin: 'stream',
@@ -32,14 +36,14 @@ const parked = {
 
 let cluster: TestCluster;
 let hasty: TestCluster;
-let forwarding: Door;
+let forwarding: ApiServer;
 let key: string;
 const sessions: ClientHttp2Session[] = [];
 
 before(async () => {
   [cluster, hasty] = await Promise.all([testCluster(), testCluster({ timing: impatient })]);
   key = await cluster.key('operator');
-  ({ door: forwarding } = await testForwardingDoor(cluster, await cluster.join('pi')));
+  ({ door: forwarding } = await testForwardingServer(cluster, await cluster.join('pi')));
 });
 after(async () => {
   for (const session of sessions) session.destroy();
@@ -214,7 +218,7 @@ test('who wants answers without end to frames that cost nothing is cut off', asy
 });
 
 test('stopping lets what is under way end', async () => {
-  const other = await testCluster({ timing: { ...doorTiming, stopMs: 600_000 } });
+  const other = await testCluster({ timing: { ...serverTiming, stopMs: 600_000 } });
   const session = connect(`https://127.0.0.1:${other.door.port}`, { rejectUnauthorized: false });
   const headers = { authorization: `Bearer ${await other.key('operator')}` };
   const { data } = await post(session, '/api/v1/tasks', parked, headers);

@@ -8,7 +8,7 @@ import { startCluster } from '../../daemon/testing/setup.ts';
 import { TestWorker } from '../../daemon/testing/worker.ts';
 import { limits } from '../../lib/limits.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
-import { doorTiming } from './server.ts';
+import { serverTiming } from './server.ts';
 
 /** Timers run so many times faster. */
 const haste = 50;
@@ -16,7 +16,7 @@ const haste = 50;
 const clock = createSystemClock();
 const { cluster, client } = await startCluster({
   clock: { ...clock, after: (delayMs, callback) => clock.after(delayMs / haste, callback) },
-  timing: { ...doorTiming, stopMs: haste * doorTiming.stopMs },
+  timing: { ...serverTiming, stopMs: haste * serverTiming.stopMs },
 });
 
 test('a stream breaks its silence, and ends when its key is revoked', async () => {

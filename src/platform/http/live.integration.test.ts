@@ -7,7 +7,7 @@ import { TableMirror } from '../../client/table-mirror.ts';
 import type { DeviceView, LiveGpuView } from '../../cluster/inventory/api.ts';
 import type { Gpu } from '../../cluster/inventory/model/schemas.ts';
 import type { NodeView } from '../../cluster/nodes/api.ts';
-import { testForwardingDoor } from '../../daemon/testing/cluster.ts';
+import { testForwardingServer } from '../../daemon/testing/cluster.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { TestWorker } from '../../daemon/testing/worker.ts';
 import type { TaskView } from '../../tasks/api/tasks.ts';
@@ -136,7 +136,7 @@ test('it ends after as many events as were asked for', async () => {
 });
 
 test('the stream passes through a node that is no controller', async () => {
-  const through = await testForwardingDoor(cluster, member);
+  const through = await testForwardingServer(cluster, member);
   const there = new TestClient(through.door);
   const { next, close } = await open(there, { 'accept-encoding': 'gzip' });
   assert.equal((await next()).event, 'snapshot');

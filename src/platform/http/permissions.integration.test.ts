@@ -7,7 +7,7 @@ import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { limits } from '../../lib/limits.ts';
 import type { TaskView } from '../../tasks/api/tasks.ts';
-import { doorTiming } from './server.ts';
+import { serverTiming } from './server.ts';
 import { TestClient } from './testing/client.ts';
 
 /** What was begun ends when the rights end with which it was begun. */
@@ -42,7 +42,7 @@ test('who is removed while their request is on its way changes nothing any more'
   const wanted = JSON.stringify({ name: 'evil', role: 'admin', password });
   const body = new PassThrough();
   // Nobody waits for a body any more.
-  clock.advance(doorTiming.checkMs);
+  clock.advance(serverTiming.checkMs);
   const before = clock.timerCount;
   const answer = client.call('POST', '/api/v1/users', {
     ...mallory,
@@ -64,7 +64,7 @@ test('who is removed while their request is on its way changes nothing any more'
 test('who signs in over a slow line is let in', async () => {
   const { cookie } = await person('slow');
   assert.notEqual(cookie, '');
-  clock.advance(doorTiming.checkMs);
+  clock.advance(serverTiming.checkMs);
   const before = clock.timerCount;
   const body = new PassThrough();
   const headers = { 'content-type': 'application/json' };

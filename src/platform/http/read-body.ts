@@ -5,7 +5,7 @@ import { isTooDeep } from '../../lib/json-depth.ts';
 import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { HttpRequest } from './request.ts';
-import type { DoorTiming } from './server.ts';
+import type { ServerTiming } from './server.ts';
 
 /** How bodies of some kind are read. */
 export interface BodyReader {
@@ -121,13 +121,13 @@ function parseJson(text: string): unknown {
  */
 export class BodyDeadline {
   readonly #clock: Clock;
-  readonly #timing: DoorTiming;
+  readonly #timing: ServerTiming;
   /** Waiting requests with when (monotonic ms) they began, oldest first. */
   readonly #waiting = new Map<IncomingMessage, number>();
   readonly #bytes = new FairShare<IncomingMessage>(limits.requestBytesUnderWayMax);
   #stopTimer: (() => void) | null = null;
 
-  constructor(clock: Clock, timing: DoorTiming) {
+  constructor(clock: Clock, timing: ServerTiming) {
     this.#clock = clock;
     this.#timing = timing;
   }

@@ -49,7 +49,7 @@ export class HttpRequest<Schema extends RouteSchema = RouteSchema> {
 
 const jsonType = 'application/json; charset=utf-8';
 
-interface ReplyParts {
+interface ReplyDeps {
   readonly request: HttpRequest;
   readonly raw: ServerResponse;
   /** Told when an answer begins that is sent as a whole. */
@@ -60,20 +60,20 @@ interface ReplyParts {
 
 /** The answer to a request: sent as a whole, as a stream, or by whoever takes it. */
 export class Reply {
-  readonly #parts: ReplyParts;
+  readonly #deps: ReplyDeps;
   readonly #headers: OutgoingHttpHeaders = { ...securityHeaders };
   #isSent = false;
 
-  constructor(parts: ReplyParts) {
-    this.#parts = parts;
+  constructor(deps: ReplyDeps) {
+    this.#deps = deps;
   }
 
   get request(): HttpRequest {
-    return this.#parts.request;
+    return this.#deps.request;
   }
 
   get raw(): ServerResponse {
-    return this.#parts.raw;
+    return this.#deps.raw;
   }
 
   /** Somebody answers, or has. */
@@ -135,7 +135,7 @@ export class Reply {
     if (this.#isSent) return this;
     const body = this.#bodyOf(payload);
     this.#isSent = true;
-    this.#parts.sent(this);
+    this.#deps.sent(this);
     if (body instanceof Readable) {
       this.#stream(body);
       return this;
@@ -181,7 +181,7 @@ export class Reply {
       if (raw.headersSent) return void raw.destroy();
       for (const name of raw.getHeaderNames()) raw.removeHeader(name);
       this.#isSent = false;
-      this.#parts.fail(this, error);
+      this.#deps.fail(this, error);
     });
     this.whenOver(() => source.destroy());
     source.pipe(raw);

@@ -1,13 +1,13 @@
 import { limits } from '../../lib/limits.ts';
 import { Time, type TSchema, Type } from '../../lib/schema.ts';
-import { type Needs, needs as needsTexts, refTo } from './api/endpoint.ts';
+import { roleRequirements as needsTexts, type RoleRequirement, refTo } from './api/endpoint.ts';
 import { ErrorAnswer, Pagination } from './api/envelope.ts';
 
 /** Bytes of no type that is known. */
 export const octets = 'application/octet-stream';
 
 /** What a route is for, as the OpenAPI document shows it, and who may call it, which the app asks. */
-export function about(tag: string, summary: string, needs: Needs, more = '') {
+export function about(tag: string, summary: string, needs: RoleRequirement, more = '') {
   const description = [needsTexts[needs], more].filter((text) => text !== '').join(' ');
   return { tags: [tag], summary, description, needs, ...(needs === 'nobody' && { security: [] }) };
 }

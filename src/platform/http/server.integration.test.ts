@@ -4,12 +4,16 @@ import { stat, writeFile } from 'node:fs/promises';
 import { connect as connectPlain } from 'node:net';
 import { after, before, test } from 'node:test';
 import { type ConnectionOptions, connect } from 'node:tls';
-import { type TestCluster, testCluster, testForwardingDoor } from '../../daemon/testing/cluster.ts';
+import {
+  type TestCluster,
+  testCluster,
+  testForwardingServer,
+} from '../../daemon/testing/cluster.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
-import { type Answering, Door, doorTiming } from './server.ts';
+import { type Answering, ApiServer, serverTiming } from './server.ts';
 import { TestClient } from './testing/client.ts';
 
-const timing = { ...doorTiming, headMs: 200, bodyMs: 200, idleMs: 600, checkMs: 50 };
+const timing = { ...serverTiming, headMs: 200, bodyMs: 200, idleMs: 600, checkMs: 50 };
 const spec = { command: ['true'], queue_if_unsatisfiable: true };
 
 let cluster: TestCluster;
@@ -107,7 +111,7 @@ test('the local socket is for its owner alone', async () => {
 
 test('stopping ends long polls, logs and uploads, and frees the port', async () => {
   // If anything had to be cut, this would take too long.
-  const other = await testCluster({ timing: { ...doorTiming, stopMs: 600_000 } });
+  const other = await testCluster({ timing: { ...serverTiming, stopMs: 600_000 } });
   const client = new TestClient(other.door);
   const otherKey = await other.key('operator');
   const made = await client.call('POST', '/api/v1/tasks', {
@@ -137,11 +141,11 @@ test('stopping ends long polls, logs and uploads, and frees the port', async () 
 
 test('a taken port and a bad address are errors that say so, and stop is legal after', async () => {
   const member = await cluster.join('clash');
-  const taken = await testForwardingDoor(cluster, member);
+  const taken = await testForwardingServer(cluster, member);
   const { door } = taken;
-  const clash = () => testForwardingDoor(cluster, member, undefined, { port: door.port });
+  const clash = () => testForwardingServer(cluster, member, undefined, { port: door.port });
   await assert.rejects(clash(), { code: 'UNAVAILABLE' });
-  const foreign = () => testForwardingDoor(cluster, member, undefined, { host: '192.0.2.1' });
+  const foreign = () => testForwardingServer(cluster, member, undefined, { host: '192.0.2.1' });
   await assert.rejects(foreign(), { code: 'UNAVAILABLE' });
   await door.stop();
   await door.stop();
@@ -150,7 +154,7 @@ test('a taken port and a bad address are errors that say so, and stop is legal a
 test('a socket left by a crash is replaced', async () => {
   const member = await cluster.join('crashed');
   await writeFile(`${cluster.home}/${member.nodeId.slice(0, 8)}.sock`, '');
-  const { door, socketPath } = await testForwardingDoor(cluster, member);
+  const { door, socketPath } = await testForwardingServer(cluster, member);
   const client = new TestClient(socketPath);
   assert.equal((await client.call('GET', '/health')).status, 200);
   await client.close();
@@ -191,9 +195,9 @@ test('nodes whose certificate counts no more are cut off, others stay', async ()
 
 const here: Answering = { answer: (_request, response) => void response.end('here') };
 
-async function lazyDoor(host: string, makeApp: () => Promise<Answering>): Promise<Door> {
+async function lazyServer(host: string, makeApp: () => Promise<Answering>): Promise<ApiServer> {
   const { credentials } = await cluster.join(`at-${host.replace(/\W/g, '-')}`);
-  return new Door({
+  return new ApiServer({
     makeApp,
     isLazy: true,
     clock: createSystemClock(),
@@ -208,7 +212,7 @@ async function lazyDoor(host: string, makeApp: () => Promise<Answering>): Promis
 }
 
 test('who listens on all addresses of IPv4 is reached by IPv6, too', async () => {
-  const door = await lazyDoor('0.0.0.0', async () => here);
+  const door = await lazyServer('0.0.0.0', async () => here);
   await door.start();
   for (const host of ['127.0.0.1', '::1']) {
     const socket = connect({ host, port: door.port, rejectUnauthorized: false });
@@ -220,7 +224,7 @@ test('who listens on all addresses of IPv4 is reached by IPv6, too', async () =>
 
 test('a door whose first request finds no app makes it for the next', async () => {
   let tries = 0;
-  const door = await lazyDoor('127.0.0.1', async () => {
+  const door = await lazyServer('127.0.0.1', async () => {
     tries += 1;
     if (tries === 1) throw new Error('too many open files');
     return here;

@@ -37,7 +37,7 @@ const closeIdleMs = 20;
 /** Answers whatever is asked. */
 export type Answering = Pick<App, 'answer'>;
 
-interface DoorParts {
+interface ServerDeps {
   /** Makes what answers requests: once, at the start. */
   makeApp(): Promise<Answering>;
   /** Makes it when the first request comes instead: until then a node does without its memory. */
@@ -49,7 +49,7 @@ interface DoorParts {
   readonly socketPath: string;
   readonly group?: GroupSocket | undefined;
   readonly credentials: TlsCredentials;
-  readonly timing: DoorTiming;
+  readonly timing: ServerTiming;
   /** Ends long polls and followed streams. */
   readonly stopping: AbortController;
   /** Lets go of what the app holds. */
@@ -57,8 +57,8 @@ interface DoorParts {
 }
 
 /** One app for everybody over TLS, and for the user of this machine on a Unix socket. */
-export class Door {
-  readonly #parts: DoorParts;
+export class ApiServer {
+  readonly #deps: ServerDeps;
   /** Every connection, as TCP and the kernel see it. */
   readonly #sockets = new Set<Socket>();
   /** Those that may carry requests: over TLS, once it is agreed upon. */
@@ -75,8 +75,8 @@ export class Door {
   #http2: Http2Sessions | null = null;
   #stopped: Promise<void> | null = null;
 
-  constructor(parts: DoorParts) {
-    this.#parts = parts;
+  constructor(deps: ServerDeps) {
+    this.#deps = deps;
   }
 
   /** The port that HTTPS listens on; 0 before it does. */
@@ -87,7 +87,7 @@ export class Door {
 
   /** Rejects with UNAVAILABLE when an address cannot be had. */
   async start(): Promise<void> {
-    const { isLazy, host, port, socketPath, credentials, timing, clock } = this.#parts;
+    const { isLazy, host, port, socketPath, credentials, timing, clock } = this.#deps;
     if (!isLazy) await this.#ready();
     const answer = oneAtATime(this.#answer);
     this.#http1 = createServer(http1OptionsOf(timing), answer);
@@ -115,7 +115,7 @@ export class Door {
       await rm(socketPath, { force: true });
       await this.#listen(this.#http1, { path: socketPath });
       await chmod(socketPath, 0o600);
-      if (this.#parts.group) await this.#listenToGroup(this.#parts.group);
+      if (this.#deps.group) await this.#listenToGroup(this.#deps.group);
       const isWide = host === '0.0.0.0' && hasIPv6();
       if (isWide) this.#tls.on('connection', refuseRouted);
       await this.#listen(this.#tls, { host: isWide ? '::' : host, port });
@@ -142,14 +142,14 @@ export class Door {
   async #speakHttp2(socket: TLSSocket): Promise<void> {
     const { Http2Sessions } = await import('./http2-sessions.ts');
     if (this.#stopped !== null) return void socket.destroy();
-    const { clock, timing } = this.#parts;
+    const { clock, timing } = this.#deps;
     const options = { clock, headBytesMax, idleMs: timing.idleMs };
     this.#http2 ??= new Http2Sessions(options, this.#answer);
     this.#http2.accept(socket);
   }
 
   #ready(): Promise<Answering> {
-    this.#app ??= this.#parts.makeApp().catch((error: unknown) => {
+    this.#app ??= this.#deps.makeApp().catch((error: unknown) => {
       // Without a file descriptor left nothing can be loaded: the next request may do better.
       this.#app = null;
       throw error;
@@ -194,19 +194,19 @@ export class Door {
   }
 
   async #stop(): Promise<void> {
-    this.#parts.stopping.abort(nodeStops());
+    this.#deps.stopping.abort(nodeStops());
     const servers = [this.#tls, this.#http1, this.#group].filter((server) => server !== null);
     // The server does not count as idle what never sent a byte.
     for (const socket of this.#speaking) if (socket.bytesRead === 0) socket.destroy();
     const stopClosing = this.#closeIdle();
-    const stopTimer = this.#parts.clock.after(this.#parts.timing.stopMs, () => {
+    const stopTimer = this.#deps.clock.after(this.#deps.timing.stopMs, () => {
       for (const socket of this.#sockets) socket.destroy();
     });
     await Promise.all(servers.filter(({ listening }) => listening).map(closed));
     stopClosing();
     stopTimer();
     await this.#app?.catch(() => null);
-    await this.#parts.close();
+    await this.#deps.close();
   }
 
   /** Closes connections as they become idle. Returns how to stop that. */
@@ -214,7 +214,7 @@ export class Door {
     let stopTimer = () => {};
     const close = () => {
       this.#http1?.closeIdleConnections();
-      stopTimer = this.#parts.clock.after(closeIdleMs, close);
+      stopTimer = this.#deps.clock.after(closeIdleMs, close);
     };
     close();
     this.#http2?.close();
@@ -265,7 +265,7 @@ function refuseRouted(socket: Socket): void {
 /** For every connection, whatever is spoken on it. */
 const tcpOptions = { noDelay: true, keepAlive: true, keepAliveInitialDelay: 30_000 } as const;
 
-function http1OptionsOf({ headMs, checkMs }: DoorTiming) {
+function http1OptionsOf({ headMs, checkMs }: ServerTiming) {
   return {
     ...tcpOptions,
     keepAliveTimeout: keepAliveMs,
@@ -361,7 +361,7 @@ export interface GroupSocket {
 }
 
 /** Where the door is and what it shows of itself. */
-export interface DoorOptions {
+export interface ApiServerOptions {
   readonly clock: Clock;
   readonly log: Log;
   readonly host: string;
@@ -377,11 +377,11 @@ export interface DoorOptions {
   readonly console: ConsoleFiles;
   readonly channels: ChannelAcceptor;
   /** Default `doorTiming`. */
-  readonly timing?: DoorTiming;
+  readonly timing?: ServerTiming;
 }
 
 /** How patient a door is. All in ms. */
-export interface DoorTiming {
+export interface ServerTiming {
   /** For the head of a request, and for a TLS handshake. */
   readonly headMs: number;
   /** For the body of an ordinary request; uploads and streams may take hours. */
@@ -394,7 +394,7 @@ export interface DoorTiming {
   readonly stopMs: number;
 }
 
-export const doorTiming: DoorTiming = {
+export const serverTiming: ServerTiming = {
   headMs: 10_000,
   bodyMs: 30_000,
   idleMs: 120_000,

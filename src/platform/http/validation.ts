@@ -2,8 +2,8 @@ import { mostSimilar } from '../../lib/compare-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { fieldFor } from '../../lib/legacy-names.ts';
 import type { JsonSchema, TSchema } from '../../lib/schema.ts';
-import { type Fault, faultOf } from '../../lib/validate.ts';
-import { demandOf, inUnits } from '../../lib/validation-message.ts';
+import { findViolation, type Violation } from '../../lib/validate.ts';
+import { describeViolation, inUnits } from '../../lib/validation-message.ts';
 import type { RouteSchema } from './app-types.ts';
 import type { HttpRequest } from './request.ts';
 
@@ -34,7 +34,7 @@ export function createCheck(schema: RouteSchema, checksBody: boolean): readonly 
 }
 
 function check(schema: TSchema, value: unknown, part: string): void {
-  const fault = faultOf(schema, value);
+  const fault = findViolation(schema, value);
   if (fault) throw failureOf(fault, `the ${part}`);
 }
 
@@ -63,7 +63,7 @@ function readText({ type }: JsonSchema, text: string): unknown {
 }
 
 /** The fault as an error that names the field, what it is and what is allowed. */
-function failureOf(fault: Fault, whole: string): MusterError {
+function failureOf(fault: Violation, whole: string): MusterError {
   const { keyword, schema, value, name = '' } = fault;
   const path = fault.path.slice(1).replaceAll('~1', '/').replaceAll('~0', '~');
   const field = (last: string) => (path === '' ? last : `${path}/${last}`);
@@ -79,11 +79,16 @@ function failureOf(fault: Fault, whole: string): MusterError {
     // A record has any names of one kind.
     const [pattern] = Object.keys(schema.patternProperties ?? {});
     if (pattern === undefined) return unknownField(field, name, schema);
-    const demand = demandOf({ keyword: 'pattern', schema: { pattern }, path: '', value: name });
+    const demand = describeViolation({
+      keyword: 'pattern',
+      schema: { pattern },
+      path: '',
+      value: name,
+    });
     return invalid(`the name ${shown(name)} is not valid in ${path || whole}`, `it ${demand}`);
   }
   const subject = path === '' ? whole : `the field ${path}`;
-  const problem = `it ${demandOf(fault)}; it is ${shown(value)}${inUnits(path, value)}`;
+  const problem = `it ${describeViolation(fault)}; it is ${shown(value)}${inUnits(path, value)}`;
   return invalid(`${subject} is not valid`, problem, aboutField(schema));
 }
 

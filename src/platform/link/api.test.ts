@@ -5,7 +5,7 @@ import { freelyLent } from '../../cluster/lending/model/rules.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { message } from '../../tasks/testing/cluster.ts';
 import { handle, type LinkHandlers, Questions } from './api.ts';
-import type { Draft } from './model/messages.ts';
+import type { OutgoingMessage } from './model/messages.ts';
 
 const asked = { change: { is_on: false }, actor: 'key:ci', source: '10.0.0.1' };
 const state = {
@@ -20,7 +20,7 @@ const state = {
 /** One end, and the drafts that it has sent. */
 function asking() {
   const clock = new ManualClock();
-  const sent: Draft[] = [];
+  const sent: OutgoingMessage[] = [];
   const questions = new Questions((ms, run) => clock.after(ms, run), 'b');
   const ask = () =>
     questions.ask('a', 'lending_asked', asked, (draft) => {
@@ -30,9 +30,12 @@ function asking() {
 }
 
 /** What the other end says to the draft. */
-async function answerOf(handlers: LinkHandlers<string>, draft: Draft | undefined): Promise<Draft> {
+async function answerOf(
+  handlers: LinkHandlers<string>,
+  draft: OutgoingMessage | undefined,
+): Promise<OutgoingMessage> {
   assert.ok(draft);
-  const { promise, resolve } = Promise.withResolvers<Draft>();
+  const { promise, resolve } = Promise.withResolvers<OutgoingMessage>();
   assert.ok(handle(handlers, message(draft), 'c', resolve));
   return await promise;
 }
@@ -71,7 +74,10 @@ test('who is away, silent, too old to know the question, or says something else 
     const about = { original_message_id: sent[0]?.message_id };
     const kind = 'code' in data ? 'error' : 'ack';
     // Only what is looked at.
-    questions.take('a', message({ message_type: kind, data: { ...about, ...data } } as Draft));
+    questions.take(
+      'a',
+      message({ message_type: kind, data: { ...about, ...data } } as OutgoingMessage),
+    );
     await assert.rejects(wanted, { code: 'UNAVAILABLE' });
   }
 

@@ -6,7 +6,7 @@ import { Count, type Static, Type } from '../../lib/schema.ts';
 import { dropInvalidEntries, matches } from '../../lib/validate.ts';
 import { MemoryAccess } from '../../memory/api.ts';
 import { KeptFiles } from '../../tasks/model/outcome.ts';
-import type { DataOf, Draft, LinkMessage, MessageType } from './model/messages.ts';
+import type { DataOf, LinkMessage, MessageType, OutgoingMessage } from './model/messages.ts';
 
 /** How long the other end may take to answer. */
 const answerMsMax = 10_000;
@@ -125,7 +125,7 @@ export function handle<From>(
   handlers: LinkHandlers<From>,
   { message_type: kind, message_id: id, data }: LinkMessage,
   from: From,
-  reply: (draft: Draft) => void,
+  reply: (draft: OutgoingMessage) => void,
 ): boolean {
   // Each kind has the handler of its own data.
   const handler = handlers[kind] as ((data: unknown, from: From) => unknown) | undefined;
@@ -136,7 +136,7 @@ export function handle<From>(
 }
 
 /** Never rejects. */
-async function answerTo(id: string, given: Promise<unknown>): Promise<Draft> {
+async function answerTo(id: string, given: Promise<unknown>): Promise<OutgoingMessage> {
   const about = { original_message_id: id };
   try {
     return { message_type: 'ack', reply_to: id, data: { ...about, result: await given } };
@@ -184,7 +184,7 @@ export class Questions {
     peerId: string,
     kind: Kind,
     data: DataOf<Kind>,
-    send: (draft: Draft) => void,
+    send: (draft: OutgoingMessage) => void,
   ): Promise<AnswerTo<Kind>> {
     this.#count += 1;
     const id = `ask-${this.#boot}-${this.#count}`;
@@ -193,7 +193,7 @@ export class Questions {
     this.#waiting.set(id, { peerId, resolve, reject });
     try {
       // Kind and data belong together.
-      send({ message_type: kind, message_id: id, data } as Draft);
+      send({ message_type: kind, message_id: id, data } as OutgoingMessage);
       const response = await promise;
       const answer = listings.has(kind) ? this.#validEntries(peerId, kind, response) : response;
       const schema: (typeof questions)[Question] = questions[kind];

@@ -14,9 +14,9 @@ import type { Channel } from '../../lib/ports/network.ts';
 import { tlsError } from '../../lib/tls-errors.ts';
 import type { Blobs } from '../../tasks/ports/blobs.ts';
 import type {
-  ControllerDoor,
+  ControllerClient,
   ControllerTarget,
-  JoinDoor,
+  JoinClient,
   JoinSteps,
 } from '../../tasks/ports/controller-client.ts';
 
@@ -35,7 +35,7 @@ interface ControllerFilesOptions {
 const answerMsDefault = 30_000;
 
 /** Bulk data by HTTPS, with this node's certificate. */
-export class HttpsControllerFiles implements ControllerDoor {
+export class HttpsControllerFiles implements ControllerClient {
   readonly #options: ControllerFilesOptions;
   #known: { readonly key: string; readonly agent: Agent } | null = null;
 
@@ -206,7 +206,7 @@ const answerMs = 75_000;
 const bodyLengthMax = 256 << 10;
 
 /** The HTTPS door of one controller, as a machine sees it that is no member yet. */
-export class HttpsJoinDoor implements JoinDoor {
+export class HttpsJoinClient implements JoinClient {
   readonly address: string;
   readonly #reachMs: number;
 

@@ -4,7 +4,7 @@ import { createServer } from 'node:https';
 import { type AddressInfo, createServer as createTcpServer } from 'node:net';
 import { test } from 'node:test';
 import { testAuthority, testNode } from '../../cluster/pki/testing/certificates.ts';
-import { HttpsJoinDoor } from './controller-client.ts';
+import { HttpsJoinClient } from './controller-client.ts';
 
 test('an answer that does not end is given up', async (t) => {
   const { authority } = await testAuthority();
@@ -24,7 +24,7 @@ test('an answer that does not end is given up', async (t) => {
   });
   // It listens on a port.
   const { port } = server.address() as AddressInfo;
-  await assert.rejects(new HttpsJoinDoor(`127.0.0.1:${port}`).fetchCa(), {
+  await assert.rejects(new HttpsJoinClient(`127.0.0.1:${port}`).fetchCa(), {
     code: 'UNAVAILABLE',
     details: 'its answer does not end',
   });
@@ -36,12 +36,12 @@ test('who says nothing is given up, and named', async (t) => {
   t.after(() => server.close());
   // It listens on a port.
   const { port } = server.address() as AddressInfo;
-  await assert.rejects(new HttpsJoinDoor(`127.0.0.1:${port}`, 50).fetchCa(), {
+  await assert.rejects(new HttpsJoinClient(`127.0.0.1:${port}`, 50).fetchCa(), {
     code: 'TIMEOUT',
     message: 'it did not answer within 0.05 s',
   });
 });
 
 test('where nobody listens is an address that cannot be reached', async () => {
-  await assert.rejects(new HttpsJoinDoor('127.0.0.1:1').fetchCa(), { code: 'UNAVAILABLE' });
+  await assert.rejects(new HttpsJoinClient('127.0.0.1:1').fetchCa(), { code: 'UNAVAILABLE' });
 });

@@ -6,7 +6,7 @@ import type { DialLine, LineConnection, LineTarget } from '../../lib/ports/netwo
 import type { RandomSource } from '../../lib/ports/random.ts';
 import { type AnswerTo, type Question, Questions } from './api.ts';
 import { decodeLine, type LinkEnvelope } from './model/line-codec.ts';
-import type { DataOf, Draft, LinkMessage, MessageType } from './model/messages.ts';
+import type { DataOf, LinkMessage, MessageType, OutgoingMessage } from './model/messages.ts';
 
 /** First and longest wait between attempts to connect; doubled each time, with jitter. */
 const backOffMinMs = 500;
@@ -41,7 +41,7 @@ export interface LinkClientHandlers {
   disconnected(problem: MusterError | null): void;
 }
 
-interface LinkClientParts {
+interface LinkClientDeps {
   readonly dial: DialLine;
   readonly targets: () => readonly LineTarget[];
   readonly envelope: LinkEnvelope;
@@ -54,7 +54,7 @@ interface LinkClientParts {
 
 /** The worker's end of its link: keeps one open to a controller, whatever happens. */
 export class LinkClient {
-  readonly #parts: LinkClientParts;
+  readonly #deps: LinkClientDeps;
   /** Registers and heartbeats under way: message id → when it left. */
   readonly #unanswered = new Map<string, number>();
   /** Was the last heartbeat sent again without what was measured? */
@@ -79,9 +79,9 @@ export class LinkClient {
   /** The dial that the connection is of; 0: there is none. */
   #generation = 0;
 
-  constructor(parts: LinkClientParts) {
-    this.#parts = parts;
-    const { clock, random } = parts;
+  constructor(deps: LinkClientDeps) {
+    this.#deps = deps;
+    const { clock, random } = deps;
     this.#questions = new Questions(
       (ms, run) => clock.after(ms, run),
       random.uint32().toString(16),
@@ -104,7 +104,7 @@ export class LinkClient {
 
   /** This node stops on purpose: it is given no more work, and the controller waits for it. */
   sayGoodbye(): void {
-    const data = { ...this.#parts.handlers.heartbeat(), status: 'stopping' as const };
+    const data = { ...this.#deps.handlers.heartbeat(), status: 'stopping' as const };
     this.send({ message_type: 'heartbeat', data });
   }
 
@@ -134,10 +134,10 @@ export class LinkClient {
   }
 
   /** False when there is no link: whoever sends must send again once there is one. */
-  send(draft: Draft): boolean {
+  send(draft: OutgoingMessage): boolean {
     const connection = this.#connection;
     if (!connection || connection.backlogBytes > limits.linkBacklogBytesMax) return false;
-    const { envelope, clock } = this.#parts;
+    const { envelope, clock } = this.#deps;
     const { line, messageId } = envelope.seal(draft, connection.peerNodeId, clock.wallNow());
     if (draft.message_type === 'heartbeat' || draft.message_type === 'register') {
       this.#unanswered.set(messageId, clock.now());
@@ -147,7 +147,7 @@ export class LinkClient {
   }
 
   /** Rejects as the controller says, and with UNAVAILABLE when there is no link (any more). */
-  ask<Kind extends Question>(kind: Kind, data: DataOf<Kind>): Promise<AnswerTo<Kind>> {
+  request<Kind extends Question>(kind: Kind, data: DataOf<Kind>): Promise<AnswerTo<Kind>> {
     const controllerId = this.#connection?.peerNodeId ?? '';
     return this.#questions.ask(controllerId, kind, data, (draft) => {
       if (!this.send(draft)) throw new MusterError('UNAVAILABLE', 'there is no link now');
@@ -156,7 +156,7 @@ export class LinkClient {
 
   /** Never rejects: what goes wrong in between is tried again, or this node would never come back. */
   async #dial(): Promise<void> {
-    const { dial, targets, log } = this.#parts;
+    const { dial, targets, log } = this.#deps;
     if (!this.#connection) this.#cancelTimer();
     this.#dials += 1;
     const generation = this.#dials;
@@ -197,7 +197,7 @@ export class LinkClient {
   }
 
   #opened(connection: LineConnection): void {
-    const { handlers, log } = this.#parts;
+    const { handlers, log } = this.#deps;
     this.#connection = connection;
     this.#isRegistered = false;
     this.#refusal = null;
@@ -211,7 +211,7 @@ export class LinkClient {
   }
 
   #scheduleHeartbeat(): void {
-    const { clock, heartbeatMs, handlers } = this.#parts;
+    const { clock, heartbeatMs, handlers } = this.#deps;
     this.#cancelTimer();
     this.#cancelTimer = clock.after(heartbeatMs, () => {
       if (this.#isUnanswered()) return this.#abandon();
@@ -226,7 +226,7 @@ export class LinkClient {
   /** A controller that lost its address or its power closes nothing, and TCP alone waits for minutes. */
   #isUnanswered(): boolean {
     const [oldestMs = Number.POSITIVE_INFINITY] = this.#unanswered.values();
-    const silentMs = this.#parts.clock.now() - oldestMs;
+    const silentMs = this.#deps.clock.now() - oldestMs;
     return this.#unanswered.size >= unansweredMax && silentMs >= unansweredMs;
   }
 
@@ -249,20 +249,20 @@ export class LinkClient {
     this.#questions.closed(this.#connection?.peerNodeId ?? '');
     this.#connection = null;
     this.#endFormers();
-    if (this.#isRegistered) this.#parts.log.info('the link closed', { problem: problem?.message });
+    if (this.#isRegistered) this.#deps.log.info('the link closed', { problem: problem?.message });
     else {
       const { message, detail: details, hint: suggestion = whenRefused } = this.#refusal ?? {};
       const why = { problem: message, details, suggestion };
-      this.#parts.log.warn('the controller closed the link at once', why);
+      this.#deps.log.warn('the controller closed the link at once', why);
     }
-    this.#parts.handlers.disconnected(problem);
+    this.#deps.handlers.disconnected(problem);
     if (!this.#isDialing) this.#retry();
   }
 
   #retry(): void {
     // It may have been stopped while it was dialling, or an open link was to be renewed.
     if (this.#isStopped || this.#connection) return;
-    const { clock, random } = this.#parts;
+    const { clock, random } = this.#deps;
     const ceilingMs = Math.min(backOffMaxMs, backOffMinMs * 2 ** Math.min(this.#failures, 10));
     this.#failures += 1;
     // Half of it is certain, half is chance, so that many nodes do not come back at once.
@@ -278,7 +278,7 @@ export class LinkClient {
       const decoded = decodeLine(line);
       if (!decoded.ok) {
         const { problem, detail } = decoded;
-        this.#parts.log.warn('the controller sent an unreadable line', { problem, detail });
+        this.#deps.log.warn('the controller sent an unreadable line', { problem, detail });
       } else if (isFormer) this.#takeLate(decoded.message);
       else this.#take(decoded.message);
     }
@@ -287,11 +287,11 @@ export class LinkClient {
   /** What the controller said before it knew of the new link. */
   #takeLate(message: LinkMessage): void {
     if (this.#questions.take(this.#connection?.peerNodeId ?? '', message)) return;
-    if (!restated.has(message.message_type)) this.#parts.handlers.message(message);
+    if (!restated.has(message.message_type)) this.#deps.handlers.message(message);
   }
 
   #take(message: LinkMessage): void {
-    const { handlers } = this.#parts;
+    const { handlers } = this.#deps;
     if (message.message_type === 'ack') {
       const sentMs = this.#unanswered.get(message.data.original_message_id);
       if (sentMs !== undefined) {
@@ -321,7 +321,7 @@ export class LinkClient {
   #refused(messageId: string | undefined): void {
     if (messageId === undefined || this.#isPlain || !this.#unanswered.delete(messageId)) return;
     this.#isPlain = true;
-    const { status, active_tasks, last_activity } = this.#parts.handlers.heartbeat();
+    const { status, active_tasks, last_activity } = this.#deps.handlers.heartbeat();
     const data = { system_metrics: {}, status, active_tasks, last_activity };
     this.send({ message_type: 'heartbeat', data });
   }

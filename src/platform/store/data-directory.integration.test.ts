@@ -11,7 +11,7 @@ test('a full disk has room for a start: what is of least use goes first, and no 
 }, async (t) => {
   const disk = createSmallDisk(64);
   t.after(() => disk.remove());
-  const home = disk.folder;
+  const home = disk.directory;
   const store = join(home, 'store.sqlite');
   startReserve(home).make();
   const reserve = join(home, 'start-reserve');
@@ -35,14 +35,16 @@ test('ended attempts make room wherever they are, when it is their disk that is 
   const [full, other] = [createSmallDisk(64), createSmallDisk(64)];
   t.after(() => full.remove());
   t.after(() => other.remove());
-  const home = join(other.folder, 'home');
-  const outputs = [full, other].map(({ folder }) => join(folder, 'attempts', 'ended', 'output'));
+  const home = join(other.directory, 'home');
+  const outputs = [full, other].map(({ directory }) =>
+    join(directory, 'attempts', 'ended', 'output'),
+  );
   for (const output of outputs) {
     mkdirSync(dirname(output), { recursive: true });
     writeFileSync(output, Buffer.alloc(3 << 20));
   }
   full.fill();
-  const attempts = [full, other].map(({ folder }) => join(folder, 'attempts'));
+  const attempts = [full, other].map(({ directory }) => join(directory, 'attempts'));
   await makeRoomToStart(home, join(home, 'store.sqlite'), attempts);
   assert.deepEqual(outputs.map(existsSync), [false, true]);
 });
@@ -50,9 +52,9 @@ test('ended attempts make room wherever they are, when it is their disk that is 
 test('tasks are told of no folder of programs that is closed to them', {
   skip: process.getuid?.() === 0 ? false : 'own uids need root',
 }, async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), 'muster-path-'));
-  t.after(() => rmSync(folder, { recursive: true }));
-  const closed = join(folder, 'ann', 'bin');
+  const directory = mkdtempSync(join(tmpdir(), 'muster-path-'));
+  t.after(() => rmSync(directory, { recursive: true }));
+  const closed = join(directory, 'ann', 'bin');
   mkdirSync(closed, { recursive: true });
   assert.equal(await pathOfTasks(`${closed}:/usr/bin:/none:/usr/bin:/bin`), '/usr/bin:/bin');
   assert.equal(await pathOfTasks(closed), await pathOfTasks(undefined));

@@ -58,14 +58,14 @@ export function startReserve(home: string): Reserve {
 export async function makeRoomToStart(
   home: string,
   store: string,
-  attemptsFolders = [join(home, 'attempts'), attemptsElsewhere(home)],
+  attemptsDirectories = [join(home, 'attempts'), attemptsElsewhere(home)],
 ): Promise<void> {
   const oldLogs = (await readdir(join(home, 'logs')).catch(() => []))
     .filter((name) => /\.\d+$/.test(name))
     .map((name) => join(home, 'logs', name));
-  const attempts = attemptsFolders.flatMap((folder) => [
-    join(folder, 'trash'),
-    join(folder, 'ended'),
+  const attempts = attemptsDirectories.flatMap((directory) => [
+    join(directory, 'trash'),
+    join(directory, 'ended'),
   ]);
   const reserves = [store, join(home, 'start')].map(reservePath);
   for (const path of [join(home, 'cache'), ...attempts, ...oldLogs, ...reserves]) {
@@ -74,8 +74,8 @@ export async function makeRoomToStart(
 }
 
 /** False also where there is no such folder, and of file systems that do not tell. */
-async function isFull(folder: string): Promise<boolean> {
-  const disk = await statfs(folder).catch(() => undefined);
+async function isFull(directory: string): Promise<boolean> {
+  const disk = await statfs(directory).catch(() => undefined);
   if (disk === undefined || disk.blocks === 0) return false;
   return (
     disk.bavail * disk.frsize < startBytesMin || (disk.files > 0 && disk.ffree < startFilesMin)
@@ -141,17 +141,17 @@ export async function attemptsRoot(home: string): Promise<string> {
 export async function pathOfTasks(path: string | undefined): Promise<string> {
   const usual = '/usr/local/bin:/usr/bin:/bin';
   if (path === undefined || process.getuid?.() !== 0) return path ?? usual;
-  const folders = [...new Set(path.split(':'))];
+  const directories = [...new Set(path.split(':'))];
   const areOpen = await Promise.all(
-    folders.map((folder) => realpath(folder).then(isReachable, () => false)),
+    directories.map((directory) => realpath(directory).then(isReachable, () => false)),
   );
-  return folders.filter((_, at) => areOpen[at]).join(':') || usual;
+  return directories.filter((_, at) => areOpen[at]).join(':') || usual;
 }
 
 /** May everybody pass through it and all folders above? */
 async function isReachable(path: string): Promise<boolean> {
-  for (let folder = path; ; folder = dirname(folder)) {
-    if (((await stat(folder)).mode & 0o001) === 0) return false;
-    if (folder === dirname(folder)) return true;
+  for (let directory = path; ; directory = dirname(directory)) {
+    if (((await stat(directory)).mode & 0o001) === 0) return false;
+    if (directory === dirname(directory)) return true;
   }
 }

@@ -6,15 +6,15 @@ import { test } from 'node:test';
 import { ownMigrations, pendingMigrations } from './sqlite/migrate.ts';
 
 test('the steps of the schema are the numbered files of its folder, in order, with their SHA-256', () => {
-  const folder = join(import.meta.dirname, 'sqlite', 'migrations');
-  const files = readdirSync(folder).toSorted();
+  const directory = join(import.meta.dirname, 'sqlite', 'migrations');
+  const files = readdirSync(directory).toSorted();
   assert.deepEqual(
     ownMigrations().map(({ number, name, sha256 }) => ({ number, name, sha256 })),
     files.map((file, index) => ({
       number: index + 1,
       name: file.replace(/\.sql$/, ''),
       sha256: createHash('sha256')
-        .update(readFileSync(join(folder, file)))
+        .update(readFileSync(join(directory, file)))
         .digest('hex'),
     })),
   );

@@ -6,10 +6,10 @@ import { stateProblem } from '../../cluster/backup.ts';
 import { openIdentity } from '../../cluster/identity/identity-directory.ts';
 import { writeAuthorityFiles } from '../../lib/system/private-files.ts';
 import type { Write } from './ports.ts';
-import { storeAt, temporaryFolder } from './testing/sqlite-store.ts';
+import { storeAt, temporaryDirectory } from './testing/sqlite-store.ts';
 
 test('a controller that could not start with what it has is told what it has lost', async (context) => {
-  const home = temporaryFolder(context);
+  const home = temporaryDirectory(context);
   await openIdentity(home, {});
   const path = join(home, 'store.sqlite');
   const problem = async (roles: readonly string[] | null = ['controller']) =>

@@ -51,7 +51,7 @@ export async function deploy(
   const client = await cli.client();
   const { replicas, adopt } = options;
   const wish = { name, spec, ...countOf(replicas), ...(adopt && { adopt }) };
-  const service = await client.ask('POST /services', wish);
+  const service = await client.request('POST /services', wish);
   return await showDeployed(cli, client, service, options);
 }
 
@@ -68,7 +68,7 @@ export async function updateService(
     });
   }
   const client = await cli.client();
-  const service = await client.ask('POST /services/:id/update', { id, change: wanted });
+  const service = await client.request('POST /services/:id/update', { id, change: wanted });
   return await showDeployed(cli, client, service, options);
 }
 
@@ -168,7 +168,7 @@ export async function untilReady(cli: Cli, client: MusterClient, first: ServiceV
     if (text !== told) await cli.note(text);
     told = text;
     await delay(lookMs);
-    service = await client.ask('GET /services/:id', { id: service.name });
+    service = await client.request('GET /services/:id', { id: service.name });
   }
   service = await withAddress(client, service);
   const { name, state, failure } = service;
@@ -185,20 +185,20 @@ export async function untilReady(cli: Cli, client: MusterClient, first: ServiceV
 /** Gateways begin with the first service that they are for: people want to know where it opens. */
 async function withAddress(client: MusterClient, found: ServiceView): Promise<ServiceView> {
   if (found.state !== 'running' || found.url !== null) return found;
-  let service = await client.ask('GET /services/:id', { id: found.name });
+  let service = await client.request('GET /services/:id', { id: found.name });
   if (publicPortNames(service.spec ?? {}).length === 0) return found;
   const nodes = await client.all('GET /nodes');
   if (!nodes.some(({ state, roles }) => state === 'online' && roles.includes('gateway')))
     return found;
   for (let waitedMs = 0; service.url === null && waitedMs < gatewayMsMax; waitedMs += lookMs) {
     await delay(lookMs);
-    service = await client.ask('GET /services/:id', { id: found.name });
+    service = await client.request('GET /services/:id', { id: found.name });
   }
   return { ...found, url: service.url };
 }
 
 export async function showService(cli: Cli, [id = '']: Arguments): Promise<void> {
-  const service = await cli.ask('GET /services/:id', { id });
+  const service = await cli.request('GET /services/:id', { id });
   await cli.showOne(serviceView, service);
   const { tasks = [], earlier_versions: versions = [] } = service;
   if (cli.format !== 'table' || cli.quiet) return;
@@ -218,7 +218,7 @@ export async function scaleService(cli: Cli, [id = '', count = '']: Arguments): 
   }
   const client = await cli.client();
   const wish = countOf(count === 'each' ? count : Number(count));
-  const service = await client.ask('POST /services/:id/scale', { id, ...wish });
+  const service = await client.request('POST /services/:id/scale', { id, ...wish });
   return await showUntilReady(cli, client, service);
 }
 
@@ -229,13 +229,21 @@ export async function rollBack(
 ): Promise<number> {
   const client = await cli.client();
   const wish = { id, ...(version !== undefined && { version }) };
-  return await showUntilReady(cli, client, await client.ask('POST /services/:id/rollback', wish));
+  return await showUntilReady(
+    cli,
+    client,
+    await client.request('POST /services/:id/rollback', wish),
+  );
 }
 
 export function change(how: 'restart' | 'stop' | 'start') {
   return async (cli: Cli, [id = '']: Arguments): Promise<number> => {
     const client = await cli.client();
-    return await showUntilReady(cli, client, await client.ask(`POST /services/:id/${how}`, { id }));
+    return await showUntilReady(
+      cli,
+      client,
+      await client.request(`POST /services/:id/${how}`, { id }),
+    );
   };
 }
 
@@ -244,10 +252,10 @@ export async function removeService(
   [id = '']: Arguments,
   { yes }: { readonly yes?: boolean },
 ): Promise<number> {
-  const { name, replicas } = await cli.ask('GET /services/:id', { id });
+  const { name, replicas } = await cli.request('GET /services/:id', { id });
   const question = `End ${name} and its ${replicas} replicas for good?`;
   if (!yes && !(await confirm(cli, question, true))) return 1;
-  await cli.showOne(serviceListView, await cli.ask('DELETE /services/:id', { id }));
+  await cli.showOne(serviceListView, await cli.request('DELETE /services/:id', { id }));
   return 0;
 }
 
@@ -267,7 +275,7 @@ async function accessLog(
   const limit = follow ? limits.accessLinesMax : lines;
   let known: ReadonlySet<string> | undefined;
   for (;;) {
-    const visits = await client.ask('GET /visits', { service, limit });
+    const visits = await client.request('GET /visits', { service, limit });
     const fresh = known ? visits.filter(({ id }) => !known?.has(id)) : visits.slice(-lines);
     for (const visit of fresh) await cli.out.write(accessLine(cli, visit));
     if (!follow) return;
@@ -322,7 +330,7 @@ export async function serviceLogs(
   const begun = new Set<string>();
   const failed = Promise.withResolvers<never>();
   for (;;) {
-    const { tasks = [], replicas } = await client.ask('GET /services/:id', { id });
+    const { tasks = [], replicas } = await client.request('GET /services/:id', { id });
     for (const task of tasks) {
       if (begun.has(task.id) || task.node === null) continue;
       begun.add(task.id);

@@ -16,17 +16,17 @@ const secretView = viewOf<SecretView>('name', {
 
 export const listSecrets = listing(
   secretView,
-  (cli) => cli.ask('GET /secrets'),
+  (cli) => cli.request('GET /secrets'),
   'no secrets; make one with: muster secrets set NAME',
 );
 export const removeSecret = showing(secretView, (cli, id) =>
-  cli.ask('DELETE /secrets/:id', { id }),
+  cli.request('DELETE /secrets/:id', { id }),
 );
 
 export async function setSecret(cli: Cli, [name = '']: Arguments): Promise<void> {
   const client = await cli.client();
   const value = await readSecret(cli, name, `muster secrets set ${name}`);
-  const secret = await client.ask('POST /secrets', { name, value });
+  const secret = await client.request('POST /secrets', { name, value });
   await cli.showOne(secretView, secret);
   const services = await client.all('GET /services');
   const users = services.filter((service) => secret.used_by.includes(service.name));
@@ -51,7 +51,7 @@ const volumeView = viewOf<VolumeView>('name', {
 
 export const listVolumes = listing(
   volumeView,
-  (cli) => cli.ask('GET /volumes'),
+  (cli) => cli.request('GET /volumes'),
   'no volumes; make one with: --volume data:/data',
 );
 
@@ -62,7 +62,7 @@ export async function removeVolume(
 ): Promise<number> {
   const client = await cli.client();
   if (!yes && !(await confirm(cli, `Delete ${id} with all of its files?`, true))) return 1;
-  await cli.showOne(volumeView, await client.ask('DELETE /volumes/:id', { id }));
+  await cli.showOne(volumeView, await client.request('DELETE /volumes/:id', { id }));
   return 0;
 }
 
@@ -76,11 +76,11 @@ const certificateView = viewOf<CertificateView>('name', {
 
 export const listCertificates = listing(
   certificateView,
-  (cli) => cli.ask('GET /certificates'),
+  (cli) => cli.request('GET /certificates'),
   'none; names such as web.local have certificates of the cluster',
 );
 export const removeCertificate = showing(certificateView, (cli, id) =>
-  cli.ask('DELETE /certificates/:id', { id }),
+  cli.request('DELETE /certificates/:id', { id }),
 );
 
 export async function setCertificate(
@@ -89,7 +89,7 @@ export async function setCertificate(
 ): Promise<void> {
   const pem = String(await readGiven(certificatePath));
   const wanted = { name, certificate_pem: pem, key_pem: String(await readGiven(keyPath)) };
-  await cli.showOne(certificateView, await cli.ask('POST /certificates', wanted));
+  await cli.showOne(certificateView, await cli.request('POST /certificates', wanted));
   if (pem.split('BEGIN CERTIFICATE').length > 2) return;
   await cli.note(
     'muster: only one certificate is in that file; if browsers do not know its issuer, send fullchain.pem',

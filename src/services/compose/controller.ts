@@ -10,7 +10,7 @@ import { type ComposeProject, isSameProject } from './model/project.ts';
 type Project = ComposeProject | undefined;
 type Planned = Pick<ServiceRecord, 'name' | 'spec' | 'replicas'>;
 
-interface ProjectParts {
+interface ProjectDeps {
   readonly services: Pick<Services, 'all' | 'find'>;
   readonly volumes: Pick<Volumes, 'find'>;
 }
@@ -28,7 +28,7 @@ export function checkServiceProject(known: ServiceRecord | undefined, project: P
 
 /** Throws CONFLICT if the service would start to use a volume of another project. */
 export function checkVolumeProjects(
-  { services, volumes }: ProjectParts,
+  { services, volumes }: ProjectDeps,
   service: Planned,
   project: Project,
 ): void {

@@ -16,7 +16,7 @@ import { specWithoutSecrets } from '../../tasks/controller/task-views.ts';
 import type { TaskOperations } from '../../tasks/controller/tasks.ts';
 import { publicPortNames } from '../../tasks/model/port-spec.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
-import type { ServiceView, services as verbs } from '../api.ts';
+import type { services as endpoints, ServiceView } from '../api.ts';
 import {
   checkSecretProject,
   checkServiceProject,
@@ -45,7 +45,7 @@ import { membersOf, publishedBy, replicasOf, type Services } from './services.ts
 export type ImageByDigest = (name: string | undefined) => Promise<string | null>;
 
 /** What the operations on services are made of. */
-export interface ServiceOperationsParts {
+export interface ServiceOperationsDeps {
   readonly gateways: Gateways;
   readonly services: Services;
   readonly volumes: Pick<Volumes, 'find' | 'assign'>;
@@ -61,26 +61,26 @@ export interface ServiceOperationsParts {
 
 /** What people do with services. */
 export class ServiceOperations {
-  readonly #parts: ServiceOperationsParts;
+  readonly #deps: ServiceOperationsDeps;
 
-  constructor(parts: ServiceOperationsParts) {
-    this.#parts = parts;
+  constructor(deps: ServiceOperationsDeps) {
+    this.#deps = deps;
   }
 
-  readonly verbs: Operations<typeof verbs, Call> = {
+  readonly endpoints: Operations<typeof endpoints, Call> = {
     list: async (page) => {
-      const byName = this.#parts.services.all.toSorted((a, b) => compareNames(a.name, b.name));
+      const byName = this.#deps.services.all.toSorted((a, b) => compareNames(a.name, b.name));
       return pageOf(await this.#viewsWithPorts(byName), page);
     },
     visits: async ({ service, limit = 100 }, { caller }) => {
       if (service === undefined) requireRole(caller, 'operator');
       else this.#findToHandle(caller, service);
-      return [...(await this.#parts.gateways.visits(limit, service))];
+      return [...(await this.#deps.gateways.visits(limit, service))];
     },
     show: async ({ id }, { caller }) => {
       const service = this.#find(id);
       const [view] = await this.#viewsWithPorts([service]);
-      const isOwner = this.#parts.tasks.isOwner(caller, service);
+      const isOwner = this.#deps.tasks.isOwner(caller, service);
       const seesAll = isOwner || caller.principal.role === 'admin';
       const spec = seesAll ? service.spec : specWithoutSecrets(service.spec);
       const versions = earlierVersions(service).map((version) => ({
@@ -96,9 +96,9 @@ export class ServiceOperations {
       const { name, replicas, each_node: isEach, spec: wanted, dry_run: isDryRun } = wish;
       const { project, adopt = false } = wish;
       const find = () => {
-        const found = this.#parts.services.find(name) && this.#findToHandle(caller, name);
+        const found = this.#deps.services.find(name) && this.#findToHandle(caller, name);
         const other = `take another name, or change what is there: muster services update ${name}`;
-        if (found) this.#parts.tasks.refuseGift(caller, found, `the service ${name}`, other);
+        if (found) this.#deps.tasks.refuseGift(caller, found, `the service ${name}`, other);
         if (!adopt) checkServiceProject(found, project);
         return found;
       };
@@ -107,23 +107,23 @@ export class ServiceOperations {
       const spec = await this.#checked(caller, name, own, find());
       const image = await this.#imageFor(caller, spec, spec.image, find());
       const known = find();
-      if (!known) this.#parts.tasks.checkLinksToNewService(caller, name);
+      if (!known) this.#deps.tasks.checkLinksToNewService(caller, name);
       const next = known
         ? this.#with(known, spec, image)
         : this.#fresh(name, caller.principal.actor, { spec, image, isEach: isEach ?? false });
       const service = inProject(scaled(next, replicas, isEach), project);
-      if (!adopt) checkVolumeProjects(this.#parts, service, project);
+      if (!adopt) checkVolumeProjects(this.#deps, service, project);
       refuseSharing(service);
       this.#refuseTaken(service);
       if (isDryRun) return this.#view(service);
-      const { volumes } = this.#parts;
+      const { volumes } = this.#deps;
       const owned = volumeNamesOf(service).filter(
         (volume) => adopt || isSameProject(project, volumes.find(volume)?.project),
       );
       return await this.#store(service, { caller, commit }, volumes.assign(owned, project));
     },
     checkProject: ({ project, services: wanted, secrets = [], adopt = false }, { caller }) => {
-      const { services, tasks } = this.#parts;
+      const { services, tasks } = this.#deps;
       const planned = wanted.map(({ name, spec: own, replicas }) => {
         const known = services.find(name) && this.#findToHandle(caller, name);
         // See `deploy`.
@@ -142,7 +142,7 @@ export class ServiceOperations {
       const adopted = isRedeploy ? others.map(({ name }) => name) : [];
       for (const service of planned) {
         if (!isRedeploy) checkServiceProject(service.known, project);
-        checkVolumeProjects(this.#parts, service, project);
+        checkVolumeProjects(this.#deps, service, project);
       }
       const users = services.all.map((it) => (adopted.includes(it.name) ? { ...it, project } : it));
       for (const name of secrets) checkSecretProject(users, name, project);
@@ -178,7 +178,7 @@ export class ServiceOperations {
       const isLast = version === undefined || version === last?.generation;
       if (!known.isProven && last !== undefined && isLast) {
         const asked = `taken back by ${caller.principal.actor}`;
-        const next = takenBack(known, asked, this.#parts.clock.wallNow());
+        const next = takenBack(known, asked, this.#deps.clock.wallNow());
         return await this.#save(next, { caller, commit });
       }
       const { spec, image = null } = versionOf(known, version);
@@ -197,7 +197,7 @@ export class ServiceOperations {
     },
     remove: async ({ id }, { caller, commit }) => {
       const service = this.#findToHandle(caller, id);
-      await this.#parts.services.remove(service, commit);
+      await this.#deps.services.remove(service, commit);
       return this.#view({ ...service, isStopped: true });
     },
   };
@@ -210,7 +210,7 @@ export class ServiceOperations {
     known: ServiceRecord | undefined,
   ): Promise<TaskSpec> {
     const spec: TaskSpec = { ...wanted, name, lifetime: 'service' };
-    await this.#parts.tasks.check(spec);
+    await this.#deps.tasks.check(spec);
     this.#refuseForeign(caller, spec, known);
     const had = known === undefined ? [] : publishedBy(known.spec).map(({ port }) => port);
     const ofSystem = publishedBy(spec).find(
@@ -229,15 +229,15 @@ export class ServiceOperations {
     name: string | undefined,
     known: ServiceRecord | undefined,
   ) {
-    const image = await this.#parts.imageByDigest(name);
+    const image = await this.#deps.imageByDigest(name);
     this.#refuseForeign(caller, spec, known);
     return image;
   }
 
   /** What a service has, it keeps when an operator changes it, also if its owner may use it no more. */
   #refuseForeign(caller: KnownCaller, spec: TaskSpec, service: ServiceRecord | undefined): void {
-    const known = service && this.#parts.services.find(service.name);
-    this.#parts.tasks.refuseForeign(caller, spec, service, (kind, name) => {
+    const known = service && this.#deps.services.find(service.name);
+    this.#deps.tasks.refuseForeign(caller, spec, service, (kind, name) => {
       return known !== undefined && servicesUse[kind](known, name);
     });
   }
@@ -247,12 +247,12 @@ export class ServiceOperations {
     const known = (spec.image === service.spec.image && service.image) || null;
     const image = told ?? known;
     if (image === known && isDeepStrictEqual(service.spec, spec)) return service;
-    this.#parts.queue.refuseImpossible(spec);
+    this.#deps.queue.refuseImpossible(spec);
     return changed(service, spec, image);
   }
 
   #find(name: string): ServiceRecord {
-    const { services } = this.#parts;
+    const { services } = this.#deps;
     const service = services.find(name);
     if (service !== undefined) return service;
     const names = services.all.map((each) => each.name);
@@ -261,7 +261,7 @@ export class ServiceOperations {
 
   #findToHandle(caller: KnownCaller, name: string): ServiceRecord {
     const service = this.#find(name);
-    if (!this.#parts.tasks.isOwner(caller, service)) requireRole(caller, 'operator');
+    if (!this.#deps.tasks.isOwner(caller, service)) requireRole(caller, 'operator');
     return service;
   }
 
@@ -270,7 +270,7 @@ export class ServiceOperations {
     owner: string,
     version: Pick<ServiceRecord, 'spec' | 'image' | 'isEach'>,
   ): ServiceRecord {
-    const { services, queue, clock } = this.#parts;
+    const { services, queue, clock } = this.#deps;
     refuseTooMany('services', services.all, owner, limits.servicesMax);
     if (queue.nodes().some((node) => node.name === name)) throw namedLikeNode(name);
     const why = notForServices.get(name);
@@ -283,7 +283,7 @@ export class ServiceOperations {
 
   /** Stores a change that keeps the service in its project. */
   async #save(service: ServiceRecord, call: Pick<Call, 'caller' | 'commit'>): Promise<ServiceView> {
-    checkVolumeProjects(this.#parts, service, service.project);
+    checkVolumeProjects(this.#deps, service, service.project);
     return await this.#store(service, call);
   }
 
@@ -294,13 +294,13 @@ export class ServiceOperations {
   ): Promise<ServiceView> {
     refuseSharing(service);
     if (!service.isStopped && service.replicas > 0)
-      this.#parts.tasks.checkLinks(caller, service.spec);
+      this.#deps.tasks.checkLinks(caller, service.spec);
     if (service.spec.volumes !== undefined && !service.isStopped) {
       for (let number = 2; number <= service.replicas; number++)
         this.#refuseForeign(caller, specOfNumbered(service.spec, number), service);
     }
     this.#refuseTaken(service);
-    await this.#parts.services.save(service, commit, related);
+    await this.#deps.services.save(service, commit, related);
     return this.#view(service);
   }
 
@@ -308,7 +308,7 @@ export class ServiceOperations {
   #refuseTaken({ name, spec }: ServiceRecord): void {
     const own = publishedBy(spec).map(({ port }) => port);
     if (own.length === 0) return;
-    const others = this.#parts.services.all.filter((other) => other.name !== name);
+    const others = this.#deps.services.all.filter((other) => other.name !== name);
     const taken = others.flatMap((other) =>
       publishedBy(other.spec).map(({ port }) => ({ port, by: other.name })),
     );
@@ -330,7 +330,7 @@ export class ServiceOperations {
   /** What runs well is of no use to those who come to a port that leads elsewhere. */
   async #viewsWithPorts(services: readonly ServiceRecord[]): Promise<ServiceView[]> {
     const isPublished = services.some(({ spec }) => publishedBy(spec).length > 0);
-    const taken = isPublished ? await this.#parts.gateways.takenPorts() : new Map<number, string>();
+    const taken = isPublished ? await this.#deps.gateways.takenPorts() : new Map<number, string>();
     return services.map((service) => {
       const view = this.#view(service);
       const [problem = null] = publishedBy(service.spec).flatMap(
@@ -341,7 +341,7 @@ export class ServiceOperations {
   }
 
   #view(service: ServiceRecord): ServiceView {
-    const { dispatcher } = this.#parts.queue;
+    const { dispatcher } = this.#deps.queue;
     const { failure, spec } = service;
     const replicas = replicasOf(service, dispatcher);
     return {
@@ -368,7 +368,7 @@ export class ServiceOperations {
   }
 
   #replicas(service: ServiceRecord): NonNullable<ServiceView['tasks']> {
-    const { dispatcher } = this.#parts.queue;
+    const { dispatcher } = this.#deps.queue;
     return this.#members(service).map((member) => ({
       id: member.taskId,
       version: member.generation,
@@ -382,7 +382,7 @@ export class ServiceOperations {
 
   /** Of one that waits for a node, the reason says why it finds none. */
   #members({ id }: ServiceRecord): readonly GroupMember[] {
-    const { queue, clock } = this.#parts;
+    const { queue, clock } = this.#deps;
     const { dispatcher } = queue;
     const moment = { nowMs: clock.now(), wallMs: clock.wallNow() };
     return membersOf(dispatcher, id, moment).map((member) => {

@@ -18,8 +18,8 @@ import {
 import type { Store } from '../../platform/store/ports.ts';
 import type {
   DispatcherView,
-  Steered,
-  Steering,
+  ReconcileResult,
+  Reconciler,
   WhatChanged,
 } from '../../tasks/controller/queue.ts';
 import { lastWords } from '../../tasks/model/outcome.ts';
@@ -34,20 +34,20 @@ import {
   numberAmong,
   type Places,
   readService,
+  reconcile,
+  reconcileEach,
   replicaSpec,
   type ServiceCount,
   type ServiceRecord,
   specOfNumbered,
   steadyInMs,
-  steer,
-  steerEach,
   takenBack,
 } from '../model/service.ts';
 
 /** When the queue has no places for replicas, it is looked for them again. */
 const fullAgainMs = 10_000;
 
-export interface ServicesParts {
+export interface ServicesDeps {
   readonly store: Store;
   readonly clock: Clock;
   readonly random: RandomSource;
@@ -63,8 +63,8 @@ export interface ServicesParts {
  * Work that is kept running: decides how many tasks there are for each service, and of which version. The
  * tasks themselves are like any others.
  */
-export class Services implements Steering {
-  readonly #parts: ServicesParts;
+export class Services implements Reconciler {
+  readonly #deps: ServicesDeps;
   readonly #services = new Collection<ServiceRecord>('services', readService);
   /** Those to look at, by the id of the group, when nothing about their tasks has changed. */
   readonly #due = new Map<string, number>();
@@ -73,13 +73,13 @@ export class Services implements Steering {
   /** Were the nodes told where services are? After a start, all of them have to say first how they do. */
   #isRouting = false;
 
-  constructor(parts: ServicesParts) {
-    this.#parts = parts;
+  constructor(deps: ServicesDeps) {
+    this.#deps = deps;
   }
 
   async start(): Promise<void> {
-    this.#startedMs = this.#parts.clock.now();
-    await this.#services.load(this.#parts.store);
+    this.#startedMs = this.#deps.clock.now();
+    await this.#services.load(this.#deps.store);
     for (const service of this.all) this.#due.set(service.id, 0);
   }
 
@@ -113,7 +113,7 @@ export class Services implements Steering {
     related: readonly Step[] = [],
   ): Promise<void> {
     await commit.commit(
-      this.#parts.store,
+      this.#deps.store,
       [],
       [this.#services.put(service.name, service), ...related],
     );
@@ -121,13 +121,13 @@ export class Services implements Steering {
   }
 
   async remove(service: ServiceRecord, commit: AuditedCommit): Promise<void> {
-    await commit.commit(this.#parts.store, [], [this.#services.delete(service.name)]);
+    await commit.commit(this.#deps.store, [], [this.#services.delete(service.name)]);
     this.#lookAt(service);
   }
 
   #lookAt({ id }: ServiceRecord): void {
     this.#due.set(id, 0);
-    this.#parts.wake();
+    this.#deps.wake();
   }
 
   /** On the monotonic clock; Infinity: never. */
@@ -135,11 +135,11 @@ export class Services implements Steering {
     return Math.min(Number.POSITIVE_INFINITY, ...this.#due.values());
   }
 
-  steer(at: Moment, tasks: Dispatcher, changed: WhatChanged): Steered {
+  reconcile(at: Moment, tasks: Dispatcher, changed: WhatChanged): ReconcileResult {
     const { isFleetChanged, changedGroups, places } = changed;
     const due = new Set([...this.#due].flatMap(([id, atMs]) => (atMs <= at.nowMs ? [id] : [])));
     if (due.size === 0 && changedGroups.size === 0 && !isFleetChanged) return nothing;
-    const steered: Steered = { start: [], stop: [], steps: [] };
+    const steered: ReconcileResult = { start: [], stop: [], steps: [] };
     const byId = new Map(this.all.map((service) => [service.id, service]));
     const looked = isFleetChanged ? byId.keys() : new Set([...due, ...changedGroups]);
     for (const id of looked) {
@@ -147,19 +147,19 @@ export class Services implements Steering {
       if (!/^[0-9a-f]{16}$/.test(id)) continue;
       this.#due.delete(id);
       const service = byId.get(id);
-      if (service) this.#steerOne(at, tasks, service, places, steered);
+      if (service) this.#reconcileOne(at, tasks, service, places, steered);
       else this.#end(tasks, id, steered);
     }
     this.#route(at, tasks);
     return steered;
   }
 
-  #steerOne(
+  #reconcileOne(
     at: Moment,
     tasks: Dispatcher,
     service: ServiceRecord,
     inQueue: PlacesLeft,
-    out: Steered,
+    out: ReconcileResult,
   ): void {
     const { id, owner, replicas, isStopped, isProven, earlier } = service;
     if (!this.#isInformedOf(at, tasks, id)) {
@@ -179,12 +179,12 @@ export class Services implements Steering {
     const places = service.isEach
       ? placesOf(service, tasks)
       : { here: Array.from({ length: shape.replicas }, (_, index) => String(index + 1)), away: [] };
-    const each = service.isEach || isExclusive ? steerEach(shape, places, members) : null;
-    const steps = each ?? { ...steer(shape, members), startOn: null };
+    const each = service.isEach || isExclusive ? reconcileEach(shape, places, members) : null;
+    const steps = each ?? { ...reconcile(shape, members), startOn: null };
     if (steps.failure !== null) {
       const old = takenBack(service, steps.failure, at.wallMs);
       out.steps.push(this.#services.put(old.name, old));
-      return this.#steerOne(at, tasks, old, inQueue, out);
+      return this.#reconcileOne(at, tasks, old, inQueue, out);
     }
     const againMs = Math.min(steps.againMs, steadySoonMs(tasks, id, at));
     if (Number.isFinite(againMs)) this.#due.set(id, at.nowMs + againMs);
@@ -220,7 +220,7 @@ export class Services implements Steering {
     });
   }
 
-  #end(tasks: Dispatcher, groupId: string, { stop }: Steered): void {
+  #end(tasks: Dispatcher, groupId: string, { stop }: ReconcileResult): void {
     for (const { record } of tasks.membersOf(groupId)) {
       if (record.cancelReason !== null) continue;
       stop.push({ taskId: record.id, reason: 'the service was removed' });
@@ -268,7 +268,7 @@ export class Services implements Steering {
     const next = { services: routes, ...(links.length > 0 && { links }) };
     if (isDeepStrictEqual(next, this.#routes)) return;
     this.#routes = next;
-    this.#parts.tellRoutes(this.#routes);
+    this.#deps.tellRoutes(this.#routes);
   }
 
   /** Returns an empty list if the replica has no such port or is stopping. */
@@ -280,7 +280,7 @@ export class Services implements Steering {
     const { id, attempt, nodeId, cancelReason } = task.record;
     const port = portName === undefined ? undefined : task.readiness?.ports[portName];
     if (port === undefined || nodeId === null || cancelReason !== null) return [];
-    const host = this.#parts.addressOf(nodeId);
+    const host = this.#deps.addressOf(nodeId);
     const gatewayPort = tasks.node(nodeId)?.registration?.gateway_port;
     const isReached = host !== undefined && gatewayPort !== undefined;
     const gateway = isReached ? { gateway: addressText({ host, port: gatewayPort }) } : {};
@@ -289,7 +289,7 @@ export class Services implements Steering {
   }
 
   newId(): string {
-    return toHex(this.#parts.random.bytes(8));
+    return toHex(this.#deps.random.bytes(8));
   }
 }
 
@@ -335,7 +335,7 @@ export function replicasOf(service: ServiceRecord, tasks: DispatcherView): numbe
   return service.isEach ? Math.max(1, placesOf(service, tasks).here.length) : service.replicas;
 }
 
-const nothing: Steered = { start: [], stop: [], steps: [] };
+const nothing: ReconcileResult = { start: [], stop: [], steps: [] };
 
 /** Refused or lost so often in a row, it is not the machines that fail: say, no registry answers. */
 const lossesForgiven = 2;

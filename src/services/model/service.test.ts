@@ -7,11 +7,11 @@ import {
   type GroupMember,
   numberAmong,
   readService,
+  reconcile,
+  reconcileEach,
   type ServiceRecord,
   specOfNumbered,
   steadyInMs,
-  steer,
-  steerEach,
   takenBack,
   usesVolume,
 } from './service.ts';
@@ -110,10 +110,10 @@ const shape = (replicas: number, generation = 1, isUpdating = generation > 1) =>
 });
 
 test('a service gets as many members as it should have', () => {
-  assert.equal(steer(shape(3), []).start, 3);
-  assert.equal(steer(shape(3), [member()]).start, 2);
-  assert.equal(steer(shape(3), [member({ isEnding: true })]).start, 3);
-  assert.equal(steer(shape(0), [member(), member()]).stop.length, 2);
+  assert.equal(reconcile(shape(3), []).start, 3);
+  assert.equal(reconcile(shape(3), [member()]).start, 2);
+  assert.equal(reconcile(shape(3), [member({ isEnding: true })]).start, 3);
+  assert.equal(reconcile(shape(0), [member(), member()]).stop.length, 2);
 });
 
 test('of too many, those go that do not serve, and then the youngest', () => {
@@ -122,36 +122,36 @@ test('of too many, those go that do not serve, and then the youngest', () => {
     member({ ageMs: 1 }),
     member({ isReady: false }),
   ];
-  assert.deepEqual(steer(shape(1), [old, young, unready]).stop, [unready.taskId, young.taskId]);
+  assert.deepEqual(reconcile(shape(1), [old, young, unready]).stop, [unready.taskId, young.taskId]);
 });
 
 test('an update that does not work is taken back at the first replica that fails', () => {
   const broken = member({ generation: 2, isReady: false, failures: 1, reason: 'no config' });
-  assert.equal(steer(shape(2, 2), [member(), member(), broken]).failure, 'no config');
+  assert.equal(reconcile(shape(2, 2), [member(), member(), broken]).failure, 'no config');
   // Without anything that worked before there is nothing to go back to.
-  assert.equal(steer(shape(2, 2, false), [broken]).failure, null);
+  assert.equal(reconcile(shape(2, 2, false), [broken]).failure, null);
 });
 
 test('a member whose node is to be free is replaced before it ends', () => {
   const leaving = member({ isLeaving: true });
-  const first = steer(shape(1), [leaving]);
+  const first = reconcile(shape(1), [leaving]);
   assert.deepEqual([first.start, first.stop], [1, []]);
-  assert.deepEqual(steer(shape(1), [leaving, member()]).stop, [leaving.taskId]);
+  assert.deepEqual(reconcile(shape(1), [leaving, member()]).stop, [leaving.taskId]);
 });
 
 test('where there is no room for one more, an old one makes room, after a while', () => {
   const old = member();
   const waiting = (ageMs: number) =>
     member({ generation: 2, state: 'queued', isReady: false, ageMs });
-  const early = steer(shape(1, 2), [old, waiting(10_000)]);
+  const early = reconcile(shape(1, 2), [old, waiting(10_000)]);
   assert.deepEqual([early.stop, early.againMs], [[], 20_000]);
-  assert.deepEqual(steer(shape(1, 2), [old, waiting(30_000)]).stop, [old.taskId]);
+  assert.deepEqual(reconcile(shape(1, 2), [old, waiting(30_000)]).stop, [old.taskId]);
 });
 
 test('where both would need the same, the old one ends at once', () => {
   const [old, waiting] = [member(), member({ generation: 2, state: 'queued', isReady: false })];
   const exclusive = { ...shape(1, 2), isExclusive: true };
-  assert.deepEqual(steer(exclusive, [old, waiting]).stop, [old.taskId]);
+  assert.deepEqual(reconcile(exclusive, [old, waiting]).stop, [old.taskId]);
 });
 
 test('an update never leaves fewer to serve than there should be, nor runs two too many, and ends', () => {
@@ -163,7 +163,7 @@ test('an update never leaves fewer to serve than there should be, nor runs two t
       (before, replicas, chance) => {
         let members = Array.from({ length: before }, () => member());
         for (let step = 0; step < 200; step++) {
-          const { start, stop, isSettled } = steer(shape(replicas, 2), members);
+          const { start, stop, isSettled } = reconcile(shape(replicas, 2), members);
           if (isSettled) {
             assert.ok(members.every(({ generation }) => generation === 2));
             return;
@@ -187,29 +187,29 @@ test('an update never leaves fewer to serve than there should be, nor runs two t
 
 test('one on each machine follows the machines, and is replaced on one after the other', () => {
   const places = { here: ['a', 'b'], away: ['c'] };
-  assert.deepEqual(steerEach(shape(1), places, []).startOn, ['a', 'b']);
+  assert.deepEqual(reconcileEach(shape(1), places, []).startOn, ['a', 'b']);
   const all = ['a', 'b', 'c', 'd'].map((home) => member({ home }));
   const [onA, onB, , onD] = all;
   // The machine of c may come back with it; that of d does not match any more.
-  const moved = steerEach(shape(1), places, all);
+  const moved = reconcileEach(shape(1), places, all);
   assert.deepEqual([moved.startOn, moved.stop, moved.isSettled], [[], [onD?.taskId], false]);
-  const update = steerEach(shape(1, 2), places, all.slice(0, 2));
+  const update = reconcileEach(shape(1, 2), places, all.slice(0, 2));
   assert.deepEqual([update.startOn, update.stop], [['a'], []]);
   const fresh = member({ home: 'a', generation: 2 });
-  const next = steerEach(shape(1, 2), places, [...all.slice(0, 2), fresh]);
+  const next = reconcileEach(shape(1, 2), places, [...all.slice(0, 2), fresh]);
   assert.deepEqual([next.startOn, next.stop], [[], [onA?.taskId]]);
   assert.ok(onB);
-  assert.deepEqual(steerEach(shape(1, 2), places, [onB, fresh]).startOn, ['b']);
+  assert.deepEqual(reconcileEach(shape(1, 2), places, [onB, fresh]).startOn, ['b']);
   // The next machine waits until the one before serves, unless that cannot take it.
   const coming = member({ home: 'a', generation: 2, isReady: false });
-  const early = steerEach(shape(1, 2), places, [onB, coming]);
+  const early = reconcileEach(shape(1, 2), places, [onB, coming]);
   assert.deepEqual([early.startOn, early.againMs], [[], Number.POSITIVE_INFINITY]);
   const queued = { ...coming, state: 'queued' } as const;
-  assert.equal(steerEach(shape(1, 2), places, [onB, queued]).againMs, 29_000);
+  assert.equal(reconcileEach(shape(1, 2), places, [onB, queued]).againMs, 29_000);
   const placeless = { ...queued, ageMs: 30_000 };
-  assert.deepEqual(steerEach(shape(1, 2), places, [onB, placeless]).startOn, ['b']);
+  assert.deepEqual(reconcileEach(shape(1, 2), places, [onB, placeless]).startOn, ['b']);
   // One that waits only until the one before it has let go of its files is no reason to take down the next.
-  const waiting = steerEach(shape(1, 2), places, [onB, { ...placeless, hasPlace: true }]);
+  const waiting = reconcileEach(shape(1, 2), places, [onB, { ...placeless, hasPlace: true }]);
   assert.deepEqual([waiting.startOn, waiting.stop, waiting.againMs], [[], [], Infinity]);
-  assert.equal(steerEach(shape(0), places, all).stop.length, 3);
+  assert.equal(reconcileEach(shape(0), places, all).stop.length, 3);
 });

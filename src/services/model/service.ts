@@ -270,7 +270,7 @@ const placelessMs = 30_000;
  * Which members of a service start and stop now. An old one stops only when a new one is ready in its place,
  * so that as many serve as should; there is never more than one too many.
  */
-export function steer(shape: ServiceShape, members: readonly GroupMember[]): Steps {
+export function reconcile(shape: ServiceShape, members: readonly GroupMember[]): Steps {
   const { generation, replicas, isUpdating, isExclusive = false } = shape;
   const live = members.filter(({ isEnding }) => !isEnding);
   if (replicas === 0) return { ...nothing, stop: idsOf(live), isSettled: members.length === 0 };
@@ -312,7 +312,7 @@ export interface Places {
  * As `steer`, for one member on each machine. They are replaced on one machine after the other: on the next
  * one when the one before can be used.
  */
-export function steerEach(
+export function reconcileEach(
   shape: ServiceShape,
   { here, away }: Places,
   members: readonly GroupMember[],
@@ -339,7 +339,7 @@ export function steerEach(
       return [{ home, ...nothing, againMs: Math.min(Number.POSITIVE_INFINITY, ...lateMs) }];
     }
     isReplacing ||= isOld;
-    return [{ home, ...steer(own, there) }];
+    return [{ home, ...reconcile(own, there) }];
   });
   const failure = steps.find((step) => step.failure !== null)?.failure ?? null;
   if (failure !== null) return { ...nothing, startOn: [], failure };

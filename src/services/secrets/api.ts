@@ -1,6 +1,12 @@
 import { limits } from '../../lib/limits.ts';
 import { Time, Type, type Wire } from '../../lib/schema.ts';
-import { Id, namedObject, refTo, verb, verbsOf } from '../../platform/http/api/endpoint.ts';
+import {
+  defineEndpoints,
+  endpoint,
+  Id,
+  namedObject,
+  refTo,
+} from '../../platform/http/api/endpoint.ts';
 import { SecretName } from '../../tasks/model/spec.ts';
 
 /** Never with its value: that is for the programs which use it. */
@@ -14,19 +20,20 @@ export const Secret = namedObject('Secret', {
 });
 export type SecretView = Wire<typeof Secret>;
 
-export const secrets = verbsOf('services', {
-  list: verb({
-    at: 'GET /secrets',
-    does: 'List secrets, without their values',
-    needs: 'viewer',
-    gives: Type.Array(refTo(Secret)),
+export const secrets = defineEndpoints('services', {
+  list: endpoint({
+    route: 'GET /secrets',
+    summary: 'List secrets, without their values',
+    role: 'viewer',
+    output: Type.Array(refTo(Secret)),
   }),
-  set: verb({
-    at: 'POST /secrets',
-    does: 'Make a secret, or give it another value',
-    more: 'What runs keeps the value that it has; what starts from now on gets this one. Nothing shows it again.',
-    needs: 'submitter of it',
-    takes: {
+  set: endpoint({
+    route: 'POST /secrets',
+    summary: 'Make a secret, or give it another value',
+    description:
+      'What runs keeps the value that it has; what starts from now on gets this one. Nothing shows it again.',
+    role: 'submitter of it',
+    input: {
       name: SecretName,
       value: Type.String({
         minLength: 1,
@@ -34,16 +41,16 @@ export const secrets = verbsOf('services', {
         pattern: '^[^\\u0000]*$',
       }),
     },
-    gives: refTo(Secret),
+    output: refTo(Secret),
     audit: ({ name: subject }) => ({ action: 'secret.set', subject }),
   }),
-  remove: verb({
-    at: 'DELETE /secrets/:id',
-    does: 'Remove a secret, by its name',
-    more: 'Not while something uses it.',
-    needs: 'submitter of it',
-    takes: { id: Id },
-    gives: refTo(Secret),
+  remove: endpoint({
+    route: 'DELETE /secrets/:id',
+    summary: 'Remove a secret, by its name',
+    description: 'Not while something uses it.',
+    role: 'submitter of it',
+    input: { id: Id },
+    output: refTo(Secret),
     audit: ({ id }) => ({ action: 'secret.remove', subject: id }),
   }),
 });

@@ -16,12 +16,12 @@ import {
 import type { Store } from '../../platform/store/ports.ts';
 import type { DispatcherView } from '../../tasks/controller/queue.ts';
 import {
-  type SpecUsersParts,
+  type SpecUsersDeps,
   specUsers,
   usersTold,
 } from '../../tasks/controller/spec-references.ts';
 import type { TaskOperations } from '../../tasks/controller/tasks.ts';
-import type { SecretView, secrets as verbs } from './api.ts';
+import type { secrets as endpoints, SecretView } from './api.ts';
 
 /** One as the store keeps it. Times are wall-clock milliseconds since 1970. */
 interface SecretRecord {
@@ -33,7 +33,7 @@ interface SecretRecord {
   readonly sealed: string;
 }
 
-export interface SecretsParts extends SpecUsersParts {
+export interface SecretsDeps extends SpecUsersDeps {
   readonly store: Store;
   readonly clock: Clock;
   readonly box: SecretBox;
@@ -42,15 +42,15 @@ export interface SecretsParts extends SpecUsersParts {
 
 /** What programs are told and nobody else: a node asks for it when it starts one. */
 export class Secrets {
-  readonly #parts: SecretsParts;
+  readonly #deps: SecretsDeps;
   readonly #secrets = new Collection<SecretRecord>('secrets');
 
-  constructor(parts: SecretsParts) {
-    this.#parts = parts;
+  constructor(deps: SecretsDeps) {
+    this.#deps = deps;
   }
 
   async start(): Promise<void> {
-    await this.#secrets.load(this.#parts.store);
+    await this.#secrets.load(this.#deps.store);
   }
 
   get all(): readonly SecretRecord[] {
@@ -66,7 +66,7 @@ export class Secrets {
     value: string,
     commit: AuditedCommit,
   ): Promise<SecretRecord> {
-    const { store, clock, box } = this.#parts;
+    const { store, clock, box } = this.#deps;
     const known = this.find(name);
     if (known === undefined) refuseTooMany('secrets', this.all, owner, limits.secretsMax);
     const changedAt = clock.wallNow();
@@ -80,16 +80,16 @@ export class Secrets {
     const [user] = this.usersOf(name);
     // Else whoever uses the name would get the secret that somebody sets under it later.
     if (user !== undefined) throw inUse(name, user);
-    await commit.commit(this.#parts.store, [], [this.#secrets.delete(name)]);
+    await commit.commit(this.#deps.store, [], [this.#secrets.delete(name)]);
   }
 
   usersOf(name: string): string[] {
-    return usersTold(specUsers(this.#parts, 'secrets', name));
+    return usersTold(specUsers(this.#deps, 'secrets', name));
   }
 
   /** In base64, by name. Throws unless the node holds just this attempt. */
   ofAttempt({ taskId, attempt }: AttemptKey, nodeId: string): Readonly<Record<string, string>> {
-    const task = this.#parts.tasks.task(taskId);
+    const task = this.#deps.tasks.task(taskId);
     if (task?.nodeId !== nodeId || task.attempt !== attempt) {
       throw new MusterError('PERMISSION_DENIED', 'this node does not run that attempt');
     }
@@ -102,7 +102,7 @@ export class Secrets {
   #open(name: string): string {
     const secret = this.find(name);
     if (secret === undefined) throw noSuchSecret(name);
-    const value = this.#parts.box.open(name, secret.sealed);
+    const value = this.#deps.box.open(name, secret.sealed);
     if (value !== null) return value;
     throw new MusterError('CONFLICT', `the secret ${name} cannot be read`, {
       details: 'it was encrypted with a key that this controller does not have',
@@ -112,11 +112,11 @@ export class Secrets {
 }
 
 /** What people do with secrets. */
-export function secretOperations(parts: {
+export function secretOperations(deps: {
   readonly secrets: Secrets;
   readonly tasks: TaskOperations;
-}): Operations<typeof verbs, Call> {
-  const { secrets, tasks } = parts;
+}): Operations<typeof endpoints, Call> {
+  const { secrets, tasks } = deps;
   const view = ({ name, owner, changedAt }: SecretRecord): SecretView => ({
     ...{ name, owner },
     changed_at: isoTime(changedAt),

@@ -9,14 +9,14 @@ const keyBytes = 32;
 const nonceBytes = 12;
 
 /** With the key in this folder, which is made where there is none yet. */
-export async function openSecretBox(folder: string): Promise<SecretBox> {
-  const path = join(folder, 'key');
+export async function openSecretBox(directory: string): Promise<SecretBox> {
+  const path = join(directory, 'key');
   let text = await readPrivateFile(path);
   if (text === undefined) {
     text = randomBytes(keyBytes).toString('base64');
-    await mkdir(folder, { recursive: true, mode: 0o700 });
+    await mkdir(directory, { recursive: true, mode: 0o700 });
     await writePrivateFile(path, text);
-    await syncPath(folder);
+    await syncPath(directory);
   }
   const key = makeAesGcmKey(Buffer.from(text, 'base64'));
   return {

@@ -1,5 +1,11 @@
 import { nullable, Time, Type, type Wire } from '../../lib/schema.ts';
-import { Id, namedObject, refTo, verb, verbsOf } from '../../platform/http/api/endpoint.ts';
+import {
+  defineEndpoints,
+  endpoint,
+  Id,
+  namedObject,
+  refTo,
+} from '../../platform/http/api/endpoint.ts';
 
 export const Volume = namedObject('Volume', {
   name: Type.String({ description: 'of a cache with whose it is and where: `user:ann/pip@nas`' }),
@@ -16,20 +22,20 @@ export const Volume = namedObject('Volume', {
 });
 export type VolumeView = Wire<typeof Volume>;
 
-export const volumes = verbsOf('services', {
-  list: verb({
-    at: 'GET /volumes',
-    does: 'List volumes and caches: folders that outlive the tasks which use them',
-    needs: 'viewer',
-    gives: Type.Array(refTo(Volume)),
+export const volumes = defineEndpoints('services', {
+  list: endpoint({
+    route: 'GET /volumes',
+    summary: 'List volumes and caches: folders that outlive the tasks which use them',
+    role: 'viewer',
+    output: Type.Array(refTo(Volume)),
   }),
-  remove: verb({
-    at: 'DELETE /volumes/:id',
-    does: 'Delete a volume or cache with its files, by its name',
-    more: 'Not while something uses it, and not while its node is away.',
-    needs: 'submitter of it',
-    takes: { id: Id },
-    gives: refTo(Volume),
+  remove: endpoint({
+    route: 'DELETE /volumes/:id',
+    summary: 'Delete a volume or cache with its files, by its name',
+    description: 'Not while something uses it, and not while its node is away.',
+    role: 'submitter of it',
+    input: { id: Id },
+    output: refTo(Volume),
     audit: ({ id }) => ({ action: 'volume.remove', subject: id }),
   }),
 });

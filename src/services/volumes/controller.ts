@@ -27,7 +27,7 @@ import type { TaskRecord } from '../../tasks/model/records.ts';
 import type { AccountOf } from '../../tasks/model/scheduler/active-tasks.ts';
 import type { NodeStatus } from '../../tasks/model/scheduler/fleet-node.ts';
 import { type ComposeProject, inProject } from '../compose/model/project.ts';
-import type { VolumeView, volumes as verbs } from './api.ts';
+import type { volumes as endpoints, VolumeView } from './api.ts';
 
 /** One as the store keeps it. */
 interface VolumeRecord {
@@ -149,7 +149,7 @@ export class Volumes {
   }
 }
 
-interface VolumeParts extends Starters {
+interface VolumeDeps extends Starters {
   readonly volumes: Volumes;
   readonly queue: Pick<Queue, 'dispatcher' | 'nodes'>;
   readonly links: Pick<Links, 'ask'>;
@@ -157,10 +157,10 @@ interface VolumeParts extends Starters {
 }
 
 /** What people do with volumes. */
-export function volumeOperations(parts: VolumeParts): Operations<typeof verbs, Call> {
-  const { volumes, queue, links, tasks } = parts;
+export function volumeOperations(deps: VolumeDeps): Operations<typeof endpoints, Call> {
+  const { volumes, queue, links, tasks } = deps;
   const usersOf = (name: string) =>
-    usersTold(specUsers({ ...parts, tasks: queue.dispatcher }, 'volumes', name));
+    usersTold(specUsers({ ...deps, tasks: queue.dispatcher }, 'volumes', name));
   const nodeOf = ({ nodeId }: VolumeRecord) => queue.nodes().find(({ id }) => id === nodeId);
   const view = (volume: VolumeRecord): VolumeView => {
     const node = nodeOf(volume);
@@ -172,7 +172,7 @@ export function volumeOperations(parts: VolumeParts): Operations<typeof verbs, C
       created_at: isoTime(volume.createdAt),
     };
   };
-  const caches = cacheOperations(parts);
+  const caches = cacheOperations(deps);
   return {
     list: () =>
       [...volumes.all.map(view), ...caches.list()].toSorted((a, b) => compareNames(a.name, b.name)),
@@ -185,7 +185,7 @@ export function volumeOperations(parts: VolumeParts): Operations<typeof verbs, C
       if (user !== undefined) throw inUse('volume', name, user);
       const seen = view(volume);
       // First the files: nobody must find them under a name that is free again.
-      if (nodeOf(volume)) await links.ask(volume.nodeId, 'volume_deleted', { name });
+      if (nodeOf(volume)) await links.request(volume.nodeId, 'volume_deleted', { name });
       await volumes.remove(volume, commit);
       return seen;
     },
@@ -193,7 +193,7 @@ export function volumeOperations(parts: VolumeParts): Operations<typeof verbs, C
 }
 
 /** The same with caches, of which no node that was removed has any. */
-function cacheOperations({ volumes, queue, links, tasks }: VolumeParts) {
+function cacheOperations({ volumes, queue, links, tasks }: VolumeDeps) {
   const viewOf = (cache: CacheRecord, node: NodeStatus): VolumeView => {
     const users = [...(queue.dispatcher.node(cache.nodeId)?.tasks.keys() ?? [])].filter((id) => {
       const { spec, owner } = queue.dispatcher.task(id) ?? {};
@@ -230,7 +230,7 @@ function cacheOperations({ volumes, queue, links, tasks }: VolumeParts) {
       const [user] = view.used_by;
       if (user !== undefined) throw inUse('cache', name, user);
       const { account, nodeId } = cache;
-      await links.ask(nodeId, 'cache_deleted', { account, name: cache.name });
+      await links.request(nodeId, 'cache_deleted', { account, name: cache.name });
       await volumes.removeCache(cache, commit);
       return view;
     },

@@ -1,6 +1,12 @@
 import { limits } from '../../lib/limits.ts';
 import { Count, Type, type Wire } from '../../lib/schema.ts';
-import { Id, namedObject, refTo, verb, verbsOf } from '../../platform/http/api/endpoint.ts';
+import {
+  defineEndpoints,
+  endpoint,
+  Id,
+  namedObject,
+  refTo,
+} from '../../platform/http/api/endpoint.ts';
 
 export const Prunable = namedObject('Prunable', {
   files: Count,
@@ -28,31 +34,31 @@ const takes = {
 };
 
 /** Inputs and outputs of tasks, at the controller. What uploads and downloads them is written by hand. */
-export const files = verbsOf('files', {
-  kept: verb({
-    at: 'GET /tasks/:id/kept',
-    does: 'List the files that a task left on its node',
-    more:
+export const files = defineEndpoints('files', {
+  kept: endpoint({
+    route: 'GET /tasks/:id/kept',
+    summary: 'List the files that a task left on its node',
+    description:
       'Where output files were asked for and are not here, the node keeps what the task left for a day: all but what was ' +
       'sent along, and hidden files.',
-    needs: 'submitter of it',
-    takes: { id: Id },
-    gives: refTo(Kept),
+    role: 'submitter of it',
+    input: { id: Id },
+    output: refTo(Kept),
   }),
-  prunable: verb({
-    at: 'GET /files/prunable',
-    does: 'Say what pruning would delete',
-    needs: 'operator',
-    takes,
-    gives: refTo(Prunable),
+  prunable: endpoint({
+    route: 'GET /files/prunable',
+    summary: 'Say what pruning would delete',
+    role: 'operator',
+    input: takes,
+    output: refTo(Prunable),
   }),
-  prune: verb({
-    at: 'POST /files/prune',
-    does: 'Delete the files of ended tasks',
-    more: 'What a waiting or running task needs stays. Answers with what was deleted.',
-    needs: 'operator',
-    takes,
-    gives: refTo(Prunable),
+  prune: endpoint({
+    route: 'POST /files/prune',
+    summary: 'Delete the files of ended tasks',
+    description: 'What a waiting or running task needs stays. Answers with what was deleted.',
+    role: 'operator',
+    input: takes,
+    output: refTo(Prunable),
     audit: () => ({ action: 'files.prune', subject: 'files of ended tasks' }),
   }),
 });

@@ -1,13 +1,13 @@
 import { limits } from '../../lib/limits.ts';
 import { Count, nullable, optional, Texts, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
+  defineEndpoints,
+  endpoint,
   Id,
-  list,
+  listEndpoint,
   named,
   namedObject,
   refTo,
-  verb,
-  verbsOf,
 } from '../../platform/http/api/endpoint.ts';
 import { Usage } from '../model/outcome.ts';
 import { OutputFile, TaskSpec } from '../model/spec.ts';
@@ -113,12 +113,12 @@ export type PlanView = Wire<typeof Plan>;
 export const waitMsMax = 60_000;
 
 /** What waits, uploads or streams is written by hand. */
-export const tasks = verbsOf('tasks', {
-  list: list({
-    at: 'GET /tasks',
-    does: 'List tasks',
-    needs: 'viewer',
-    takes: {
+export const tasks = defineEndpoints('tasks', {
+  list: listEndpoint({
+    route: 'GET /tasks',
+    summary: 'List tasks',
+    role: 'viewer',
+    input: {
       ...taskFilter,
       ...optional({
         since: Type.String({ maxLength: 40, description: 'ISO 8601: created then or later' }),
@@ -132,49 +132,50 @@ export const tasks = verbsOf('tasks', {
         }),
       }),
     },
-    gives: refTo(Task),
+    output: refTo(Task),
   }),
-  show: verb({
-    at: 'GET /tasks/:id',
-    does: 'Show a task',
-    more: 'By its id, or a prefix of it that is unique.',
-    needs: 'viewer',
-    takes: { id: Id },
-    gives: refTo(Task),
+  show: endpoint({
+    route: 'GET /tasks/:id',
+    summary: 'Show a task',
+    description: 'By its id, or a prefix of it that is unique.',
+    role: 'viewer',
+    input: { id: Id },
+    output: refTo(Task),
   }),
-  plan: verb({
-    at: 'POST /tasks/plan',
-    does: 'Say where a task would go, and why not elsewhere',
-    more: 'It takes what `POST /tasks` takes, refuses what that would refuse for its place, and runs nothing.',
-    needs: 'submitter',
-    takes: TaskSpec.properties,
-    gives: refTo(Plan),
+  plan: endpoint({
+    route: 'POST /tasks/plan',
+    summary: 'Say where a task would go, and why not elsewhere',
+    description:
+      'It takes what `POST /tasks` takes, refuses what that would refuse for its place, and runs nothing.',
+    role: 'submitter',
+    input: TaskSpec.properties,
+    output: refTo(Plan),
   }),
-  explain: verb({
-    at: 'GET /tasks/:id/why',
-    does: 'Explain why a task waits, node by node',
-    needs: 'viewer',
-    takes: { id: Id },
-    gives: refTo(Explanation),
+  explain: endpoint({
+    route: 'GET /tasks/:id/why',
+    summary: 'Explain why a task waits, node by node',
+    role: 'viewer',
+    input: { id: Id },
+    output: refTo(Explanation),
   }),
-  wait: verb({
-    at: 'GET /tasks/:id/wait',
-    does: 'Wait until a task has ended',
-    more: 'Or until the time is over.',
-    needs: 'viewer',
-    takes: {
+  wait: endpoint({
+    route: 'GET /tasks/:id/wait',
+    summary: 'Wait until a task has ended',
+    description: 'Or until the time is over.',
+    role: 'viewer',
+    input: {
       id: Id,
       timeout_ms: Type.Optional(
         Type.Integer({ minimum: 0, maximum: waitMsMax, default: waitMsMax }),
       ),
     },
-    gives: refTo(Task),
+    output: refTo(Task),
   }),
-  cancel: verb({
-    at: 'POST /tasks/:id/cancel',
-    does: 'Cancel a task',
-    needs: 'submitter of it',
-    takes: {
+  cancel: endpoint({
+    route: 'POST /tasks/:id/cancel',
+    summary: 'Cancel a task',
+    role: 'submitter of it',
+    input: {
       id: Id,
       signal: Type.Optional(
         Type.Enum(['SIGTERM', 'SIGKILL', 'SIGINT', 'SIGHUP', 'SIGUSR1', 'SIGUSR2'], {
@@ -182,16 +183,17 @@ export const tasks = verbsOf('tasks', {
         }),
       ),
     },
-    gives: refTo(Task),
+    output: refTo(Task),
     audit: ({ id }) => ({ action: 'task.cancel', subject: id }),
   }),
-  remove: verb({
-    at: 'DELETE /tasks/:id',
-    does: 'Delete an ended task',
-    more: 'With its attempts, and its inputs and outputs unless another task names them. Answers with what it was.',
-    needs: 'submitter of it',
-    takes: { id: Id },
-    gives: refTo(Task),
+  remove: endpoint({
+    route: 'DELETE /tasks/:id',
+    summary: 'Delete an ended task',
+    description:
+      'With its attempts, and its inputs and outputs unless another task names them. Answers with what it was.',
+    role: 'submitter of it',
+    input: { id: Id },
+    output: refTo(Task),
     audit: ({ id }) => ({ action: 'task.delete', subject: id }),
   }),
 });

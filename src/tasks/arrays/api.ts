@@ -2,12 +2,12 @@ import { limits } from '../../lib/limits.ts';
 import { Count, nullable, optional, Texts, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
   closed,
+  defineEndpoints,
+  endpoint,
   Id,
-  list,
+  listEndpoint,
   namedObject,
   refTo,
-  verb,
-  verbsOf,
 } from '../../platform/http/api/endpoint.ts';
 import { Spec, Task, waitMsMax } from '../api/tasks.ts';
 import { FileRef } from '../model/spec.ts';
@@ -65,29 +65,29 @@ const timeout = Type.Optional(
 );
 const index = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
 
-export const groups = verbsOf('tasks', {
-  list: list({
-    at: 'GET /groups',
-    does: 'List groups of tasks, the newest first',
-    needs: 'viewer',
-    gives: refTo(Group),
+export const groups = defineEndpoints('tasks', {
+  list: listEndpoint({
+    route: 'GET /groups',
+    summary: 'List groups of tasks, the newest first',
+    role: 'viewer',
+    output: refTo(Group),
   }),
-  show: verb({
-    at: 'GET /groups/:id',
-    does: 'Show a group of tasks',
-    needs: 'viewer',
-    takes: { id: Id },
-    gives: refTo(Group),
+  show: endpoint({
+    route: 'GET /groups/:id',
+    summary: 'Show a group of tasks',
+    role: 'viewer',
+    input: { id: Id },
+    output: refTo(Group),
   }),
-  submit: verb({
-    at: 'POST /groups',
-    does: 'Submit many tasks under one id',
-    more:
+  submit: endpoint({
+    route: 'POST /groups',
+    summary: 'Submit many tasks under one id',
+    description:
       'An array, whose elements know their number by `MUSTER_INDEX`; or a list, whose items take the place of `{}`, ' +
       '`{.}`, `{/}`, `{//}`, `{/.}` and `{#}` in command and outputs; or one task for each node that matches now. ' +
       'All have the id of the group in `MUSTER_GROUP`, and their own in `MUSTER_TASK`.',
-    needs: 'submitter',
-    takes: {
+    role: 'submitter',
+    input: {
       spec: refTo(Spec),
       ...optional({
         array: Type.Object(
@@ -114,24 +114,24 @@ export const groups = verbsOf('tasks', {
         idempotency_key: Type.String({ minLength: 1, maxLength: limits.idempotencyKeyLengthMax }),
       }),
     },
-    gives: refTo(Group),
+    output: refTo(Group),
     creates: true,
     audit: ({ spec }) => ({ action: 'group.submit', subject: spec.name ?? '' }),
   }),
-  wait: verb({
-    at: 'GET /groups/:id/wait',
-    does: 'Wait until all tasks of a group have ended',
-    more: 'Or until the time is over.',
-    needs: 'viewer',
-    takes: { id: Id, timeout_ms: timeout },
-    gives: refTo(Group),
+  wait: endpoint({
+    route: 'GET /groups/:id/wait',
+    summary: 'Wait until all tasks of a group have ended',
+    description: 'Or until the time is over.',
+    role: 'viewer',
+    input: { id: Id, timeout_ms: timeout },
+    output: refTo(Group),
   }),
-  results: verb({
-    at: 'GET /groups/:id/results',
-    does: 'Read how elements of a group have ended, and what they wrote',
-    more: `At most ${resultsMax} at once; ask again with the last \`rank\`, or index, until there are none and the group has ended.`,
-    needs: 'viewer',
-    takes: {
+  results: endpoint({
+    route: 'GET /groups/:id/results',
+    summary: 'Read how elements of a group have ended, and what they wrote',
+    description: `At most ${resultsMax} at once; ask again with the last \`rank\`, or index, until there are none and the group has ended.`,
+    role: 'viewer',
+    input: {
       id: Id,
       ...optional({
         order: Type.Enum(['ended', 'index'], {
@@ -144,22 +144,22 @@ export const groups = verbsOf('tasks', {
       }),
       timeout_ms: timeout,
     },
-    gives: Type.Object({ group: refTo(Group), results: Type.Array(refTo(GroupResult)) }),
+    output: Type.Object({ group: refTo(Group), results: Type.Array(refTo(GroupResult)) }),
   }),
-  cancel: verb({
-    at: 'POST /groups/:id/cancel',
-    does: 'Cancel all tasks of a group, and those that it would still start',
-    needs: 'submitter of it',
-    takes: { id: Id },
-    gives: refTo(Group),
+  cancel: endpoint({
+    route: 'POST /groups/:id/cancel',
+    summary: 'Cancel all tasks of a group, and those that it would still start',
+    role: 'submitter of it',
+    input: { id: Id },
+    output: refTo(Group),
     audit: ({ id }) => ({ action: 'group.cancel', subject: id }),
   }),
-  retry: verb({
-    at: 'POST /groups/:id/retry',
-    does: 'Run again what of a group has failed or was cancelled',
-    needs: 'submitter of it',
-    takes: { id: Id },
-    gives: refTo(Group),
+  retry: endpoint({
+    route: 'POST /groups/:id/retry',
+    summary: 'Run again what of a group has failed or was cancelled',
+    role: 'submitter of it',
+    input: { id: Id },
+    output: refTo(Group),
     audit: ({ id }) => ({ action: 'group.retry', subject: id }),
   }),
 });

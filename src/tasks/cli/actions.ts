@@ -1,5 +1,5 @@
 import { basename } from 'node:path';
-import type { InputAt } from '../../api.ts';
+import type { InputOf } from '../../api.ts';
 import type { Cli } from '../../cli/cli.ts';
 import { groupMeant } from '../../cli/find-array.ts';
 import { showProgress } from '../../cli/progress.ts';
@@ -75,7 +75,7 @@ export async function showTask(cli: Cli, [id = '']: Arguments): Promise<void> {
   const client = await cli.client();
   const group = await groupMeant(client, id);
   if (group !== null) return await showGroup(cli, [group]);
-  const task = await client.ask('GET /tasks/:id', { id });
+  const task = await client.request('GET /tasks/:id', { id });
   await cli.showOne(taskView, task);
   if (cli.format !== 'table' || cli.quiet || !task.attempts || task.attempts.length === 0) return;
   const { renderTable } = await import('../../cli/render/table.ts');
@@ -105,7 +105,7 @@ export async function why(cli: Cli, [id = '']: Arguments): Promise<void> {
   const ofGroup = { group: group ?? 'none', state: waiting.join(',') };
   const [next] = group === null ? [] : (await client.first('GET /tasks', ofGroup, 1)).items;
   if (group !== null && next === undefined) return await showGroup(cli, [group]);
-  const explanation = await client.ask('GET /tasks/:id/why', { id: next?.id ?? id });
+  const explanation = await client.request('GET /tasks/:id/why', { id: next?.id ?? id });
   // Nodes matter to what waits for one.
   const isWaiting = waiting.some((state) => state === explanation.state);
   const nodes = isWaiting || cli.format !== 'table' ? explanation.nodes : [];
@@ -120,7 +120,7 @@ export async function plan(cli: Cli, command: Arguments, options: RunOptions): P
   // Every program may run anywhere.
   const any = command.length === 0 ? ['true'] : command;
   const spec = taskSpec(any, { ...others, ...image }, { env: {}, inputs: [], stdin: false });
-  const found = await cli.ask('POST /tasks/plan', spec);
+  const found = await cli.request('POST /tasks/plan', spec);
   if (cli.quiet) return cli.out.write(found.node === null ? '' : `${found.node}\n`);
   const where = found.node === null ? 'it would wait' : `it would go to ${found.node}`;
   await showVerdicts(cli, found, `${where}: ${found.summary}`);
@@ -143,7 +143,7 @@ async function showVerdicts(
 
 interface CancelOptions {
   readonly all?: boolean;
-  readonly signal?: InputAt<'POST /tasks/:id/cancel'>['signal'];
+  readonly signal?: InputOf<'POST /tasks/:id/cancel'>['signal'];
   readonly yes?: boolean;
 }
 
@@ -171,8 +171,8 @@ export async function cancelTasks(
   const work = async (id: string): Promise<TaskEnd> => {
     const group = await groupMeant(client, id);
     return group === null
-      ? await client.ask('POST /tasks/:id/cancel', { id, signal: options.signal })
-      : endOfGroup(await client.ask('POST /groups/:id/cancel', { id: group }));
+      ? await client.request('POST /tasks/:id/cancel', { id, signal: options.signal })
+      : endOfGroup(await client.request('POST /groups/:id/cancel', { id: group }));
   };
   const { done, failure } = await forEach(wanted, work, ignored);
   if (done.length > 0 || !failure) await cli.showList(taskEndView, done, 'nothing to cancel');
@@ -181,7 +181,7 @@ export async function cancelTasks(
 }
 
 export async function deleteTasks(cli: Cli, ids: Arguments): Promise<void> {
-  const { done, failure } = await forEach(ids, (id) => cli.ask('DELETE /tasks/:id', { id }));
+  const { done, failure } = await forEach(ids, (id) => cli.request('DELETE /tasks/:id', { id }));
   if (done.length > 0) await cli.showList(taskEndView, done, '');
   if (failure) throw failure;
 }
@@ -192,7 +192,7 @@ export async function retryTasks(cli: Cli, ids: Arguments): Promise<void> {
     const group = await groupMeant(client, id);
     return group === null
       ? await client.retryTask(id)
-      : endOfGroup(await client.ask('POST /groups/:id/retry', { id: group }));
+      : endOfGroup(await client.request('POST /groups/:id/retry', { id: group }));
   };
   const { done, failure } = await forEach(ids, work);
   if (cli.format === 'table') await cli.out.write(done.map(({ id }) => `${id}\n`).join(''));
@@ -245,12 +245,12 @@ export async function prune(
 ): Promise<number> {
   const wanted = { unused_ms: unused };
   if (!yes) {
-    const { files, bytes } = await cli.ask('GET /files/prunable', wanted);
+    const { files, bytes } = await cli.request('GET /files/prunable', wanted);
     const question = `Delete ${files} files of ended tasks, which take ${formatSize(bytes)}?`;
     if (files > 0 && !isAttended(cli)) throw unasked(question);
     if (files > 0 && !(await confirm(cli, question, false))) return 1;
   }
-  await cli.showOne(prunedView, await cli.ask('POST /files/prune', wanted));
+  await cli.showOne(prunedView, await cli.request('POST /files/prune', wanted));
   return 0;
 }
 

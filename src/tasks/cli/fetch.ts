@@ -12,7 +12,7 @@ import {
   fetchKept,
   fetchOutputs,
   plainGlob,
-  prepareFolder,
+  prepareDirectory,
   selectOutputs,
 } from './outputs.ts';
 
@@ -32,7 +32,7 @@ const outputsView = viewOf<ListedFile>('path', {
 /** `muster tasks outputs`: the files of a task, also those that only its node has. */
 export async function listOutputs(cli: Cli, [id = '']: readonly string[]): Promise<void> {
   const client = await cli.client();
-  const task = await client.ask('GET /tasks/:id', { id });
+  const task = await client.request('GET /tasks/:id', { id });
   const outputs = task.outputs.map((file) => ({ ...file, node: null }));
   const left = task.lacks_outputs ? await listKept(cli, client, task.id) : [];
   await cli.showList(outputsView, [...outputs, ...left], task.lacks_outputs ? '' : whyNone(task));
@@ -41,7 +41,7 @@ export async function listOutputs(cli: Cli, [id = '']: readonly string[]): Promi
 /** What it has at the cluster is shown also when its node is away. */
 async function listKept(cli: Cli, client: MusterClient, id: string): Promise<ListedFile[]> {
   try {
-    const { node, files, files_total: total } = await client.ask('GET /tasks/:id/kept', { id });
+    const { node, files, files_total: total } = await client.request('GET /tasks/:id/kept', { id });
     if (total > files.length)
       await cli.note(`muster: ${node} keeps ${total} files, the first ${files.length} are listed`);
     return files.map((file) => ({ ...file, node }));
@@ -63,29 +63,29 @@ export async function fetchFiles(
   [id = '', ...patterns]: readonly string[],
   { outputDir, follow = false }: FetchOptions,
 ): Promise<void> {
-  const folder = outputDir ?? '.';
-  await prepareFolder(folder);
+  const directory = outputDir ?? '.';
+  await prepareDirectory(directory);
   const client = await cli.client();
   const group = await groupMeant(client, id);
   const isChosen = patterns.length > 0 || outputDir !== undefined;
   if (group !== null) {
-    if (!isChosen) refuseForeign(await client.ask('GET /groups/:id', { id: group }));
+    if (!isChosen) refuseForeign(await client.request('GET /groups/:id', { id: group }));
     return (await import('../arrays/cli/actions.ts')).fetchGroup(cli, group, patterns, {
-      folder,
+      directory,
       follow,
     });
   }
-  const shown = await client.ask('GET /tasks/:id', { id });
+  const shown = await client.request('GET /tasks/:id', { id });
   if (!isChosen) refuseForeign(shown);
   const task = follow ? await waitFor(client, shown.id, Infinity) : shown;
   const globs = (patterns.length > 0 ? patterns : (task.spec?.outputs ?? [])).map(plainGlob);
   const { files, unmatched } = selectOutputs(task.outputs, globs);
-  await fetchOutputs(cli, client, task.id, { files, folder, globs });
+  await fetchOutputs(cli, client, task.id, { files, directory, globs });
   if (unmatched.length === 0 && files.length > 0) return;
   if (!task.lacks_outputs) throw noSuchOutput(task, unmatched);
   // Who names none wants all: what was asked for under a wrong name, too.
   const left = patterns.length > 0 ? unmatched : [null];
-  for (const glob of left) await fetchKept(cli, client, task.id, { glob, folder });
+  for (const glob of left) await fetchKept(cli, client, task.id, { glob, directory });
 }
 
 /**

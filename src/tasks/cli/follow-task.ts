@@ -15,7 +15,7 @@ import { showCut, tell } from './notices.ts';
 import type { RunOptions } from './spec.ts';
 
 /** A task that has not started after this long is asked why. */
-const patienceMs = 1000;
+const timeoutMs = 1000;
 /** Who ends it, and hears from no controller for this long, is not kept waiting. */
 const unansweredMs = 5000;
 /** Between two tries to cancel it, while none answers. */
@@ -68,7 +68,7 @@ export class Following {
   async untilEnd(id: string, stdin: StdinTransfer | undefined): Promise<Followed> {
     this.#id = id;
     if (this.#signal) this.#cancel(this.#signal);
-    const impatience = setTimeout(() => void this.#tellWhy(id), patienceMs);
+    const impatience = setTimeout(() => void this.#tellWhy(id), timeoutMs);
     stdin?.done.catch((error: unknown) => this.#stdinWasCut(error));
     try {
       const end = await this.#print(id);
@@ -77,7 +77,7 @@ export class Following {
     } catch (error) {
       if (this.#left.signal.aborted) return await this.#leave(id);
       if (!(error instanceof OutputClosed)) throw this.#withFollowHint(error, id);
-      await this.#client.ask('POST /tasks/:id/cancel', { id }).catch(() => {});
+      await this.#client.request('POST /tasks/:id/cancel', { id }).catch(() => {});
       if (error.failure) throw error;
       return 'unread';
     } finally {
@@ -179,7 +179,7 @@ export class Following {
 
   #cancel(signal: NodeJS.Signals): void {
     const first = signal === 'SIGTERM' ? signal : 'SIGINT';
-    this.#client.ask('POST /tasks/:id/cancel', { id: this.#id ?? '', signal: first }).then(
+    this.#client.request('POST /tasks/:id/cancel', { id: this.#id ?? '', signal: first }).then(
       () => this.#answered(),
       (error: unknown) => {
         // A task that has just ended needs no cancelling.
@@ -204,7 +204,9 @@ export class Following {
   /** Never rejects. */
   async #tellWhy(id: string): Promise<void> {
     if (this.#state === 'running') return;
-    const explanation = await this.#client.ask('GET /tasks/:id/why', { id }).catch(() => undefined);
+    const explanation = await this.#client
+      .request('GET /tasks/:id/why', { id })
+      .catch(() => undefined);
     const isWaiting = explanation?.state === 'queued' || explanation?.state === 'pending';
     if (!explanation || !isWaiting) return;
     // Also where nobody looks: a script that hangs must say why.

@@ -57,7 +57,7 @@ export async function collectInputs(
       suggestion: 'send them with muster run on your own machine, or with the form of the console',
     });
   }
-  const found: Found = { files: new Map(), folders: 0, onSkipped };
+  const found: Found = { files: new Map(), directories: 0, onSkipped };
   for (const flag of flags) {
     const { local, path } = splitInput(flag, existsSync);
     const isInto = (path.endsWith('/') || path === '.') && (await isFile(local));
@@ -81,7 +81,7 @@ interface Found {
   /** Local paths by their place in the work folder. */
   readonly files: Map<string, string | Buffer>;
   /** Folders walked through: bounded, because symbolic links may go round in circles. */
-  folders: number;
+  directories: number;
   readonly onSkipped: (localPath: string) => void;
 }
 
@@ -89,7 +89,7 @@ interface Found {
 async function collect(localPath: string | Buffer, path: string, found: Found): Promise<void> {
   const stats = await stat(localPath).catch(() => undefined);
   if (!stats?.isDirectory()) return addFile(localPath, path, found);
-  if (found.folders++ === limits.filesPerTaskMax) throw tooMany('folders');
+  if (found.directories++ === limits.filesPerTaskMax) throw tooMany('folders');
   const names = await readdir(localPath, { encoding: 'buffer' }).catch((error: unknown) => {
     throw fileError(error, localPath);
   });

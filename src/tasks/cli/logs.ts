@@ -75,7 +75,7 @@ export async function showLogs(
 
 /** A command that was never started has written nothing: who looks for output is told why there is none. */
 async function sayWhyNothing(cli: Cli, id: string): Promise<void> {
-  const { reason } = await cli.ask('GET /tasks/:id', { id });
+  const { reason } = await cli.request('GET /tasks/:id', { id });
   if (reason?.startsWith(notStarted)) await cli.note(`muster: ${printable(reason)}`);
 }
 
@@ -152,7 +152,7 @@ async function followLogs(cli: Cli, id: string, query: LogQuery, fromLine = fals
   let isWaiting = fromLine;
   const client = await cli.client();
   // A name may mean another task when a lost connection is taken up again.
-  const task = await client.ask('GET /tasks/:id', { id });
+  const task = await client.request('GET /tasks/:id', { id });
   const events = client.followLog(task.id, { ...query, onCut: showCut(cli) });
   for await (const event of events) {
     if (event.type !== 'log') continue;

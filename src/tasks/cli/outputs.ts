@@ -36,13 +36,13 @@ export function selectOutputs(
 }
 
 /** Makes it where it is missing. Rejects with INVALID_ARGUMENT when no output can be written there. */
-export async function prepareFolder(folder: string): Promise<void> {
+export async function prepareDirectory(directory: string): Promise<void> {
   try {
-    await makeFolder(folder);
-    await access(folder, constants.W_OK | constants.X_OK);
+    await makeDirectory(directory);
+    await access(directory, constants.W_OK | constants.X_OK);
   } catch (error) {
     throw new MusterError('INVALID_ARGUMENT', 'output files cannot be written to that folder', {
-      details: error instanceof Error ? error.message : folder,
+      details: error instanceof Error ? error.message : directory,
       suggestion: 'name another: --output-dir FOLDER',
       cause: error,
     });
@@ -50,14 +50,15 @@ export async function prepareFolder(folder: string): Promise<void> {
 }
 
 /** `mkdir` with `recursive` never ends where a folder can have no new ones, as in /proc. */
-async function makeFolder(folder: string): Promise<void> {
-  const isFolder = async () => (await stat(folder).catch(() => undefined))?.isDirectory() ?? false;
-  if (await isFolder()) return;
-  const parent = dirname(folder);
-  if (parent !== folder) await makeFolder(parent);
-  await mkdir(folder).catch(async (error: unknown) => {
+async function makeDirectory(directory: string): Promise<void> {
+  const isDirectory = async () =>
+    (await stat(directory).catch(() => undefined))?.isDirectory() ?? false;
+  if (await isDirectory()) return;
+  const parent = dirname(directory);
+  if (parent !== directory) await makeDirectory(parent);
+  await mkdir(directory).catch(async (error: unknown) => {
     // Somebody else may have made it meanwhile.
-    if (!(await isFolder())) throw error;
+    if (!(await isDirectory())) throw error;
   });
 }
 
@@ -68,11 +69,11 @@ export async function fetchOutputs(
   taskId: string,
   {
     files,
-    folder,
+    directory,
     globs,
   }: {
     readonly files: readonly OutputFile[];
-    readonly folder: string;
+    readonly directory: string;
     /** Of an archive only these are written; none: all. */
     readonly globs: readonly string[];
   },
@@ -88,8 +89,8 @@ export async function fetchOutputs(
       const options = { onBytes: bar.add, isWanted };
       await cleaningUp<unknown>(cli.guest, (signal) =>
         file.packed_files === undefined
-          ? saveOutput(open, file, folder, { ...options, signal })
-          : saveOutputs(open, file, folder, { ...options, signal }),
+          ? saveOutput(open, file, directory, { ...options, signal })
+          : saveOutputs(open, file, directory, { ...options, signal }),
       );
     }
   } catch (error) {
@@ -107,7 +108,7 @@ export async function fetchKept(
   cli: Cli,
   client: MusterClient,
   taskId: string,
-  { glob: named, folder }: { readonly glob: string | null; readonly folder: string },
+  { glob: named, directory }: { readonly glob: string | null; readonly directory: string },
 ): Promise<void> {
   const glob = named ?? '*';
   const { saveOutputs } = await import('../../client/files.ts');
@@ -116,13 +117,13 @@ export async function fetchKept(
   const bar = showTransfer(cli, 'fetching', sizeBytes);
   const spared: string[] = [];
   const isWanted = (path: string) => {
-    const isThere = named === null && existsSync(localPath(folder, path));
+    const isThere = named === null && existsSync(localPath(directory, path));
     if (isThere) spared.push(path);
     return !isThere && matchesPatterns([glob], path);
   };
   try {
     await cleaningUp(cli.guest, (signal) =>
-      saveOutputs(async () => archive, { path: glob, size_bytes: sizeBytes }, folder, {
+      saveOutputs(async () => archive, { path: glob, size_bytes: sizeBytes }, directory, {
         isWanted,
         signal,
         onBytes: bar.add,
@@ -154,7 +155,7 @@ function withFetchHint(error: unknown, taskId: string): MusterError {
 
 /** Says under which handles a task has left its files. */
 export async function tellRegions(cli: Cli, client: MusterClient, taskId: string): Promise<void> {
-  const regions = (await client.ask('GET /memory')).flatMap((node) => node.regions);
+  const regions = (await client.request('GET /memory')).flatMap((node) => node.regions);
   for (const { handle, label } of regions) {
     if (handle === null || !label.startsWith(`${taskId} `)) continue;
     const path = label.slice(taskId.length + 1);

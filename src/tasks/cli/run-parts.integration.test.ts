@@ -8,13 +8,13 @@ import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import { collectInputs, splitInput } from './inputs.ts';
 import { forgottenFiles, taskExitCode } from './notices.ts';
-import { plainGlob, prepareFolder, selectOutputs } from './outputs.ts';
+import { plainGlob, prepareDirectory, selectOutputs } from './outputs.ts';
 import { parseVariables, taskEnvironment, taskSpec } from './spec.ts';
 
-async function makeFolder(t: TestContext): Promise<string> {
-  const folder = await mkdtemp(join(tmpdir(), 'cli-run-'));
-  t.after(() => rm(folder, { recursive: true, force: true }));
-  return folder;
+async function makeDirectory(t: TestContext): Promise<string> {
+  const directory = await mkdtemp(join(tmpdir(), 'cli-run-'));
+  t.after(() => rm(directory, { recursive: true, force: true }));
+  return directory;
 }
 
 test('only what was asked for is in the spec', () => {
@@ -134,30 +134,30 @@ test('a colon splits an input, unless it belongs to the name of a file', () => {
 });
 
 test('a folder is taken apart, with links to files as files, and a file goes into a folder', async (t) => {
-  const folder = await makeFolder(t);
-  await mkdir(join(folder, 'd/sub'), { recursive: true });
-  await writeFile(join(folder, 'd/b'), 'b');
-  await writeFile(join(folder, 'd/sub/a'), 'a');
-  await symlink('b', join(folder, 'd/link'));
+  const directory = await makeDirectory(t);
+  await mkdir(join(directory, 'd/sub'), { recursive: true });
+  await writeFile(join(directory, 'd/b'), 'b');
+  await writeFile(join(directory, 'd/sub/a'), 'a');
+  await symlink('b', join(directory, 'd/link'));
   const paths = async (flag: string) =>
     (await collectInputs({ guest: null }, [flag])).map(({ file }) => file.path);
-  assert.deepEqual(await paths(join(folder, 'd')), ['d/b', 'd/link', 'd/sub/a']);
-  assert.deepEqual(await paths(`${join(folder, 'd')}/:in/x/`), [
+  assert.deepEqual(await paths(join(directory, 'd')), ['d/b', 'd/link', 'd/sub/a']);
+  assert.deepEqual(await paths(`${join(directory, 'd')}/:in/x/`), [
     'in/x/b',
     'in/x/link',
     'in/x/sub/a',
   ]);
-  assert.deepEqual(await paths(`${join(folder, 'd')}:.`), ['b', 'link', 'sub/a']);
-  assert.deepEqual(await paths(`${join(folder, 'd/b')}:in/`), ['in/b']);
-  assert.deepEqual(await paths(`${join(folder, 'd/b')}:.`), ['b']);
+  assert.deepEqual(await paths(`${join(directory, 'd')}:.`), ['b', 'link', 'sub/a']);
+  assert.deepEqual(await paths(`${join(directory, 'd/b')}:in/`), ['in/b']);
+  assert.deepEqual(await paths(`${join(directory, 'd/b')}:.`), ['b']);
 });
 
 test('names in a folder are bytes, whatever wrote them', async (t) => {
-  const folder = await makeFolder(t);
-  await mkdir(Buffer.from(`${folder}/d\xe9`, 'latin1'));
-  await writeFile(Buffer.from(`${folder}/d\xe9/caf\xe9`, 'latin1'), 'menu');
-  await writeFile(join(folder, 'ü'), '');
-  const inputs = await collectInputs({ guest: null }, [`${folder}:.`]);
+  const directory = await makeDirectory(t);
+  await mkdir(Buffer.from(`${directory}/d\xe9`, 'latin1'));
+  await writeFile(Buffer.from(`${directory}/d\xe9/caf\xe9`, 'latin1'), 'menu');
+  await writeFile(join(directory, 'ü'), '');
+  const inputs = await collectInputs({ guest: null }, [`${directory}:.`]);
   assert.deepEqual(
     inputs.map(({ file }) => [file.path, file.size_bytes]),
     [
@@ -168,13 +168,13 @@ test('names in a folder are bytes, whatever wrote them', async (t) => {
 });
 
 test('what stands in a folder and is no file is left out and told, and refused by its own name', async (t) => {
-  const folder = await makeFolder(t);
-  const [pipe, link] = [join(folder, 'pipe'), join(folder, 'link')];
+  const directory = await makeDirectory(t);
+  const [pipe, link] = [join(directory, 'pipe'), join(directory, 'link')];
   execFileSync('mkfifo', [pipe]);
   await symlink('nowhere', link);
-  await writeFile(join(folder, 'file'), '');
+  await writeFile(join(directory, 'file'), '');
   const skipped: string[] = [];
-  const inputs = await collectInputs({ guest: null }, [`${folder}:.`], (path) =>
+  const inputs = await collectInputs({ guest: null }, [`${directory}:.`], (path) =>
     skipped.push(path),
   );
   assert.deepEqual(
@@ -187,9 +187,9 @@ test('what stands in a folder and is no file is left out and told, and refused b
 });
 
 test('inputs that collide, lead out, go round in circles or are too many are refused', async (t) => {
-  const folder = await makeFolder(t);
-  await writeFile(join(folder, 'a'), 'a');
-  const a = join(folder, 'a');
+  const directory = await makeDirectory(t);
+  await writeFile(join(directory, 'a'), 'a');
+  const a = join(directory, 'a');
   await assert.rejects(collectInputs({ guest: null }, [a, `${a}:a`]), /the same place/);
   for (const path of ['..', '../x', '/etc/x', '', 'x/../../y']) {
     await assert.rejects(
@@ -198,23 +198,24 @@ test('inputs that collide, lead out, go round in circles or are too many are ref
       path,
     );
   }
-  await assert.rejects(collectInputs({ guest: null }, [join(folder, 'none')]), {
+  await assert.rejects(collectInputs({ guest: null }, [join(directory, 'none')]), {
     code: 'NOT_FOUND',
   });
-  await mkdir(join(folder, 'round'));
-  await symlink('.', join(folder, 'round/again'));
-  await writeFile(join(folder, 'round/f'), '');
-  await assert.rejects(collectInputs({ guest: null }, [join(folder, 'round')]), {
+  await mkdir(join(directory, 'round'));
+  await symlink('.', join(directory, 'round/again'));
+  await writeFile(join(directory, 'round/f'), '');
+  await assert.rejects(collectInputs({ guest: null }, [join(directory, 'round')]), {
     code: 'INVALID_ARGUMENT',
   });
-  for (const name of ['left', 'right']) await symlink('.', join(folder, 'round', name));
-  await rm(join(folder, 'round/f'));
-  await assert.rejects(collectInputs({ guest: null }, [join(folder, 'round')]), {
+  for (const name of ['left', 'right']) await symlink('.', join(directory, 'round', name));
+  await rm(join(directory, 'round/f'));
+  await assert.rejects(collectInputs({ guest: null }, [join(directory, 'round')]), {
     code: 'INVALID_ARGUMENT',
   });
-  await mkdir(join(folder, 'many'));
-  for (let i = 0; i <= limits.filesPerTaskMax; i++) await writeFile(join(folder, `many/${i}`), '');
-  await assert.rejects(collectInputs({ guest: null }, [join(folder, 'many')]), /too many files/);
+  await mkdir(join(directory, 'many'));
+  for (let i = 0; i <= limits.filesPerTaskMax; i++)
+    await writeFile(join(directory, `many/${i}`), '');
+  await assert.rejects(collectInputs({ guest: null }, [join(directory, 'many')]), /too many files/);
 });
 
 test('only outputs that were asked for are fetched, and what nothing matches is known', () => {
@@ -240,13 +241,18 @@ test('a file that a command names, is here and was not sent is told', () => {
 });
 
 test('the folder for outputs is made, and refused where no file can be written', async (t) => {
-  const folder = await makeFolder(t);
-  await prepareFolder(join(folder, 'a/b'));
-  await prepareFolder(join(folder, 'a/b'));
-  assert.ok((await stat(join(folder, 'a/b'))).isDirectory());
-  await writeFile(join(folder, 'file'), '');
-  for (const wrong of [join(folder, 'file'), join(folder, 'file/x'), '/proc/x', '/proc/x/y']) {
-    await assert.rejects(prepareFolder(wrong), { code: 'INVALID_ARGUMENT' }, wrong);
+  const directory = await makeDirectory(t);
+  await prepareDirectory(join(directory, 'a/b'));
+  await prepareDirectory(join(directory, 'a/b'));
+  assert.ok((await stat(join(directory, 'a/b'))).isDirectory());
+  await writeFile(join(directory, 'file'), '');
+  for (const wrong of [
+    join(directory, 'file'),
+    join(directory, 'file/x'),
+    '/proc/x',
+    '/proc/x/y',
+  ]) {
+    await assert.rejects(prepareDirectory(wrong), { code: 'INVALID_ARGUMENT' }, wrong);
   }
 });
 

@@ -22,7 +22,7 @@ import {
   fetchHint,
   fetchOutputs,
   plainGlob,
-  prepareFolder,
+  prepareDirectory,
   selectOutputs,
   tellRegions,
 } from './outputs.ts';
@@ -48,8 +48,8 @@ export async function run(
     });
   }
   const globs = localFlags(options.output).map(plainGlob);
-  const folder = options.outputDir ?? '.';
-  if (globs.length > 0 && !options.detach) await prepareFolder(folder);
+  const directory = options.outputDir ?? '.';
+  if (globs.length > 0 && !options.detach) await prepareDirectory(directory);
   const stdin = !options.tty && (await takesStdin(cli, options));
   const spec = await prepareSpec(cli, command, options, stdin);
   const client = await cli.client();
@@ -72,7 +72,7 @@ export async function run(
   }
   if (end === 'unread') return signalExitCode('SIGPIPE');
   const { files, unmatched } = selectOutputs(end.outputs, globs);
-  await fetchOutputs(cli, client, end.id, { files, folder, globs });
+  await fetchOutputs(cli, client, end.id, { files, directory, globs });
   if (spec.memory_outputs) await tellRegions(cli, client, end.id);
   const unreadBytes = end.usage?.stdin_unread_bytes ?? 0;
   // Files give it back: they are read without moving on.

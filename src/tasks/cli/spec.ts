@@ -224,7 +224,7 @@ export function portsOf(
 export function taskSpec(
   command: readonly string[],
   options: RunOptions,
-  parts: {
+  deps: {
     readonly env: Readonly<Record<string, string>>;
     readonly inputs: readonly FileRef[];
     readonly stdin: boolean;
@@ -232,7 +232,7 @@ export function taskSpec(
 ): TaskSpec {
   const fields = {
     name: options.name,
-    env: some(parts.env),
+    env: some(deps.env),
     secrets: options.secret && secretsOf(options.secret),
     volumes: options.volume && volumesOf(options.volume),
     mounts: options.mount && mountsOf(options.mount),
@@ -241,10 +241,10 @@ export function taskSpec(
     notify: options.notify && [...options.notify],
     ports: options.port && portsOf(options.port),
     links: options.link && linksOf(options.link),
-    stdin: parts.stdin ? ('stream' as const) : undefined,
+    stdin: deps.stdin ? ('stream' as const) : undefined,
     terminal: options.tty,
     after: options.after && afterOf(options.after),
-    inputs: parts.inputs.length === 0 ? undefined : [...parts.inputs],
+    inputs: deps.inputs.length === 0 ? undefined : [...deps.inputs],
     outputs:
       localFlags(options.output).length > 0 ? localFlags(options.output).map(plainGlob) : undefined,
     ...memoryFields(options),

@@ -4,10 +4,10 @@ import type { Identities } from '../../accounts/controller/identities.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { type Caller, type KnownCaller, requireNode } from '../../platform/http/api/caller.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
-import type { Places } from '../../platform/http/controller/caller-quota.ts';
+import type { CallerQuota } from '../../platform/http/controller/caller-quota.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
-import type { files as verbs } from '../api/files.ts';
+import type { files as endpoints } from '../api/files.ts';
 import type { KeptFiles } from '../model/outcome.ts';
 import type { TaskRecord } from '../model/records.ts';
 import type { BlobContent, BlobStored, Blobs } from '../ports/blobs.ts';
@@ -27,7 +27,7 @@ interface KeptContent {
 }
 
 /** What the operations on files are made of. */
-export interface FileOperationsParts {
+export interface FileOperationsDeps {
   readonly blobs: Blobs;
   readonly uploads: Uploads;
   readonly identities: Pick<Identities, 'roleOfOwner'>;
@@ -37,40 +37,40 @@ export interface FileOperationsParts {
   readonly links: Links;
   readonly logs: Logs;
   /** For who reads what nodes keep, on each of them. */
-  readonly places: Places;
+  readonly places: CallerQuota;
 }
 
 /** Bytes that belong to tasks: inputs, outputs, standard input. */
 export class FileOperations {
-  readonly #parts: FileOperationsParts;
+  readonly #deps: FileOperationsDeps;
 
-  constructor(parts: FileOperationsParts) {
-    this.#parts = parts;
+  constructor(deps: FileOperationsDeps) {
+    this.#deps = deps;
   }
 
-  readonly verbs: Operations<typeof verbs, Call> = {
+  readonly endpoints: Operations<typeof endpoints, Call> = {
     prunable: async ({ unused_ms: unusedMs }) =>
-      sizeOfFiles(await this.#parts.retention.prunable(unusedMs)),
+      sizeOfFiles(await this.#deps.retention.prunable(unusedMs)),
     kept: async ({ id }, { caller }) => {
-      const task = await this.#parts.tasks.findToHandle(caller, id);
+      const task = await this.#deps.tasks.findToHandle(caller, id);
       const { files, files_total } = await this.#askKept(task, { path: '*', packed: true });
-      return { node: this.#parts.tasks.view(task).node ?? '', files, files_total };
+      return { node: this.#deps.tasks.view(task).node ?? '', files, files_total };
     },
     prune: async ({ unused_ms: unusedMs }) =>
-      sizeOfFiles(await this.#parts.retention.prune(unusedMs)),
+      sizeOfFiles(await this.#deps.retention.prune(unusedMs)),
   };
 
   /** Size in bytes. Rejects with NOT_FOUND. */
   async blobSize({ principal }: KnownCaller, sha256: string): Promise<number> {
-    const sizeBytes = await this.#parts.uploads.stat(sha256);
+    const sizeBytes = await this.#deps.uploads.stat(sha256);
     if (sizeBytes === undefined) throw noSuchBlob(sha256);
-    if (principal.kind !== 'node') this.#parts.uploads.expect(principal.actor, sha256);
+    if (principal.kind !== 'node') this.#deps.uploads.expect(principal.actor, sha256);
     return sizeBytes;
   }
 
   /** Rejects with NOT_FOUND. */
   async openBlob(sha256: string): Promise<BlobContent> {
-    const content = await this.#parts.blobs.get(sha256);
+    const content = await this.#deps.blobs.get(sha256);
     if (content === undefined) throw noSuchBlob(sha256);
     return content;
   }
@@ -82,12 +82,12 @@ export class FileOperations {
     content: Readable,
     taskId?: string,
   ): Promise<BlobStored> {
-    const { uploads } = this.#parts;
+    const { uploads } = this.#deps;
     const { principal } = caller;
     if (principal.kind === 'node') {
-      const task = await this.#parts.tasks.find(taskId ?? '').catch(() => undefined);
+      const task = await this.#deps.tasks.find(taskId ?? '').catch(() => undefined);
       const owner = task?.nodeId === principal.nodeId ? task.owner : principal.actor;
-      const isBounded = this.#parts.identities.roleOfOwner(owner) !== 'admin';
+      const isBounded = this.#deps.identities.roleOfOwner(owner) !== 'admin';
       return await uploads.store({ account: owner, isBounded }, sha256, content);
     }
     const stored = await uploads.store(senderOf(caller), sha256, content);
@@ -97,7 +97,7 @@ export class FileOperations {
 
   /** One file that the task produced. */
   async openOutput(caller: KnownCaller, taskId: string, path: string): Promise<BlobContent> {
-    const task = await this.#parts.tasks.find(taskId, caller);
+    const task = await this.#deps.tasks.find(taskId, caller);
     const output = task.outcome?.outputs?.find((file) => file.path === path);
     if (output !== undefined) return await this.openBlob(output.sha256);
     throw new MusterError('NOT_FOUND', 'the task has no such output file', {
@@ -111,7 +111,7 @@ export class FileOperations {
    * match. The work folder has its inputs, too, so that it is not for everybody who may see the task.
    */
   async openKept(caller: KnownCaller, taskId: string, wanted: KeptWanted): Promise<KeptContent> {
-    const { tasks, logs, places } = this.#parts;
+    const { tasks, logs, places } = this.#deps;
     const task = await tasks.findToHandle(caller, taskId);
     const { stream_bytes: sizeBytes } = await this.#askKept(task, wanted);
     const nodeId = task.nodeId ?? '';
@@ -134,7 +134,7 @@ export class FileOperations {
 
   async #askKept(task: TaskRecord, wanted: KeptWanted): Promise<KeptFiles> {
     if (task.nodeId !== null && task.outcome?.lacks_outputs === true) {
-      return await this.#parts.links.ask(task.nodeId, 'kept_asked', keptOf(task, wanted));
+      return await this.#deps.links.request(task.nodeId, 'kept_asked', keptOf(task, wanted));
     }
     throw new MusterError('NOT_FOUND', 'no node keeps files of this task', {
       details: 'they are kept only where output files were asked for and could not be stored',
@@ -144,13 +144,13 @@ export class FileOperations {
 
   /** Takes the whole stdin of a task; resolves with its size. See `StdinSpool.write`. */
   async writeStdin(caller: KnownCaller, taskId: string, content: Readable): Promise<number> {
-    const task = await this.#parts.tasks.findToHandle(caller, taskId);
+    const task = await this.#deps.tasks.findToHandle(caller, taskId);
     if (task.spec.stdin !== 'stream') {
       throw new MusterError('CONFLICT', 'this task reads no stdin', {
         suggestion: 'submit it with "stdin": "stream"',
       });
     }
-    return await this.#parts.stdin.write(task.id, content, senderOf(caller));
+    return await this.#deps.stdin.write(task.id, content, senderOf(caller));
   }
 
   /** For the node that runs this attempt now. */
@@ -161,11 +161,11 @@ export class FileOperations {
     signal: AbortSignal,
   ): Promise<AsyncGenerator<Buffer>> {
     const nodeId = requireNode(caller);
-    const task = await this.#parts.tasks.find(taskId);
+    const task = await this.#deps.tasks.find(taskId);
     if (task.nodeId !== nodeId || task.attempt !== attempt) {
       throw new MusterError('PERMISSION_DENIED', 'this attempt is not the one that this node runs');
     }
-    return this.#parts.stdin.read(task.id, signal);
+    return this.#deps.stdin.read(task.id, signal);
   }
 }
 

@@ -19,7 +19,7 @@ const lookBytes = 1 << 20;
 /** Once one has it, the others are waited for so long: a machine that stands still does not answer. */
 const othersMs = 1000;
 
-interface ImagesParts {
+interface ImagesDeps {
   readonly queue: Pick<Queue, 'nodes'> & { readonly dispatcher: Pick<DispatcherView, 'node'> };
   readonly links: Pick<Links, 'ask'>;
   readonly logs: Pick<Logs, 'receive'>;
@@ -44,18 +44,18 @@ export interface ImageOnItsWay extends Held {
 
 /** Images that machines of the cluster have from each other, since no registry gives them. */
 export class Images {
-  readonly #parts: ImagesParts;
+  readonly #deps: ImagesDeps;
   /** Who sends how many now, and who waits for that to end. */
   readonly #senders = new Map<string, { count: number; readonly waiting: (() => void)[] }>();
 
-  constructor(parts: ImagesParts) {
-    this.#parts = parts;
+  constructor(deps: ImagesDeps) {
+    this.#deps = deps;
   }
 
   /** For the node that runs this attempt now, and for nothing but what its task runs. */
   async open(caller: Caller, taskId: string, attempt: number): Promise<ImageOnItsWay> {
     const nodeId = requireNode(caller);
-    const task = await this.#parts.tasks.find(taskId);
+    const task = await this.#deps.tasks.find(taskId);
     const { image: name, inputs = [] } = task.spec;
     const isFile = name !== undefined && inputs.some(({ path }) => path === inputOfImage(name));
     if (task.nodeId !== nodeId || task.attempt !== attempt || name === undefined || isFile) {
@@ -67,7 +67,7 @@ export class Images {
 
   /** Whoever may run tasks may run what the others have: so only who lends its machine is asked. */
   async #find(task: TaskRecord, name: string, nodeId: string): Promise<Held> {
-    const { queue, links, clock } = this.#parts;
+    const { queue, links, clock } = this.#deps;
     const nodes = queue.nodes();
     const asks = nodes.find(({ id }) => id === nodeId);
     const others = nodes.filter((node) => {
@@ -81,7 +81,7 @@ export class Images {
     const enough = Promise.withResolvers<void>();
     const asked = others.map(async (node) => {
       // Who does not answer, or knows no such question, has none.
-      const answer = await links.ask(node.id, 'image_asked', { name }).catch(() => null);
+      const answer = await links.request(node.id, 'image_asked', { name }).catch(() => null);
       const { digest = null, size_bytes: sizeBytes = 0 } = answer ?? {};
       if (digest === null || (wanted !== null && digest !== wanted)) return;
       found.push({ node, digest, sizeBytes });
@@ -112,9 +112,9 @@ export class Images {
    */
   #rank({ id, name }: NodeStatus, { owner }: TaskRecord): number {
     const [ownerNode] = owner.startsWith('node:') ? owner.slice('node:'.length).split('/') : [];
-    const { localRole = 'none', formerNames = [] } = this.#parts.record(id) ?? {};
+    const { localRole = 'none', formerNames = [] } = this.#deps.record(id) ?? {};
     if (ownerNode !== undefined && [name, ...formerNames].includes(ownerNode)) return 0;
-    if (id === this.#parts.node().id) return 1;
+    if (id === this.#deps.node().id) return 1;
     return localRole !== 'none' && hasRole(localRole, 'operator') ? 2 : Number.POSITIVE_INFINITY;
   }
 
@@ -124,7 +124,7 @@ export class Images {
     take: (piece: Uint8Array) => Promise<void>,
     signal: AbortSignal,
   ): Promise<void> {
-    const { clock, logs } = this.#parts;
+    const { clock, logs } = this.#deps;
     await this.#turn(nodeId, signal);
     const slow = new AbortController();
     let bytes = 0;

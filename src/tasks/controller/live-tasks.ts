@@ -3,7 +3,7 @@ import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Events } from '../../observability/events/controller.ts';
 import type { KnownCaller } from '../../platform/http/api/caller.ts';
-import { Places } from '../../platform/http/controller/caller-quota.ts';
+import { CallerQuota } from '../../platform/http/controller/caller-quota.ts';
 import {
   type FeedTable,
   feedTable,
@@ -15,7 +15,7 @@ import { LiveTable } from '../../platform/http/model/live-table.ts';
 import type { Page, Paged, TaskFilter } from '../../platform/store/ports.ts';
 import type { LiveTaskTotals, LiveTaskView, TaskView } from '../api/tasks.ts';
 
-export interface LiveTaskOperationsParts {
+export interface LiveTaskOperationsDeps {
   readonly clock: Clock;
   readonly events: Events;
   read(filter: TaskFilter, page: Page): Promise<Paged<TaskView>>;
@@ -60,14 +60,14 @@ interface Followed {
 
 /** Pages of the list of tasks, for those who watch: who wants the same page shares its feed. */
 export class LiveTaskOperations {
-  readonly #parts: LiveTaskOperationsParts;
+  readonly #deps: LiveTaskOperationsDeps;
   readonly #feeds = new Map<string, Followed>();
-  readonly #places = new Places(limits.liveFollowersMax);
+  readonly #places = new CallerQuota(limits.liveFollowersMax);
   readonly counts: LiveCounts = { readers: 0, gaps: 0 };
   #made = 0;
 
-  constructor(parts: LiveTaskOperationsParts) {
-    this.#parts = parts;
+  constructor(deps: LiveTaskOperationsDeps) {
+    this.#deps = deps;
   }
 
   /**
@@ -101,9 +101,9 @@ export class LiveTaskOperations {
   }
 
   #newFeed(filter: TaskFilter, page: Page): LiveFeed {
-    const { clock, events } = this.#parts;
+    const { clock, events } = this.#deps;
     this.#made += 1;
-    const list = new TaskList(this.#parts, filter, page);
+    const list = new TaskList(this.#deps, filter, page);
     return new LiveFeed({
       clock,
       boot: events.boot + this.#made.toString(16).padStart(8, '0'),
@@ -139,15 +139,15 @@ export class LiveTaskOperations {
 class TaskList {
   readonly tasks: FeedTable;
   readonly totals: FeedTable;
-  readonly #parts: LiveTaskOperationsParts;
+  readonly #deps: LiveTaskOperationsDeps;
   readonly #filter: TaskFilter;
   readonly #page: Page;
   #seen = -1;
   #rows: readonly LiveTaskView[] = [];
   #total = 0;
 
-  constructor(parts: LiveTaskOperationsParts, filter: TaskFilter, page: Page) {
-    this.#parts = parts;
+  constructor(deps: LiveTaskOperationsDeps, filter: TaskFilter, page: Page) {
+    this.#deps = deps;
     this.#filter = filter;
     this.#page = page;
     const rows = new LiveTable<LiveTaskView>(columns, ({ id }) => id);
@@ -157,9 +157,9 @@ class TaskList {
   }
 
   async #read(): Promise<readonly LiveTaskView[]> {
-    const { last } = this.#parts.events;
+    const { last } = this.#deps.events;
     if (last === this.#seen) return this.#rows;
-    const { items, total } = await this.#parts.read(this.#filter, this.#page);
+    const { items, total } = await this.#deps.read(this.#filter, this.#page);
     this.#seen = last;
     this.#total = total;
     this.#rows = items.map((task, position) => ({

@@ -15,7 +15,7 @@ import type { Batch } from '../model/scheduler/outbox.ts';
 import type { TaskSpec } from '../model/spec.ts';
 import { isTerminal } from '../model/states.ts';
 import type { Moment } from '../model/timing.ts';
-import type { Steered, Steering } from './queue.ts';
+import type { ReconcileResult, Reconciler } from './queue.ts';
 
 /** What one channel has to tell of one task or group. */
 interface Notice {
@@ -46,7 +46,7 @@ export function browserChannel(clock: Clock, record: Events['record']): AlertCha
   };
 }
 
-export interface NoticesParts {
+export interface NoticesDeps {
   readonly store: Store;
   readonly clock: Clock;
   readonly log: Log;
@@ -59,15 +59,15 @@ export interface NoticesParts {
  * Tells people that their tasks are done, through the channels that alerts have. What is to be told is stored
  * with the end of the task: never lost, perhaps told twice.
  */
-export class Notices implements Steering {
-  readonly #parts: NoticesParts;
+export class Notices implements Reconciler {
+  readonly #deps: NoticesDeps;
   readonly #owed = new Collection<Notice>('notices');
   readonly #feeders: readonly ChannelFeeder<readonly [id: string, notice: Notice]>[];
 
-  constructor(parts: NoticesParts) {
-    this.#parts = parts;
-    const { clock, log } = parts;
-    this.#feeders = parts.channels.map(
+  constructor(deps: NoticesDeps) {
+    this.#deps = deps;
+    const { clock, log } = deps;
+    this.#feeders = deps.channels.map(
       (channel) =>
         new ChannelFeeder({
           ...{ channel, clock, log },
@@ -79,7 +79,7 @@ export class Notices implements Steering {
   }
 
   async start(): Promise<void> {
-    await this.#owed.load(this.#parts.store);
+    await this.#owed.load(this.#deps.store);
     this.wake();
   }
 
@@ -94,7 +94,7 @@ export class Notices implements Steering {
 
   /** Throws INVALID_ARGUMENT when nobody has set up such a channel. */
   refuseUnknown({ notify = [] }: TaskSpec): void {
-    const names = this.#parts.channels.map(({ name }) => name);
+    const names = this.#deps.channels.map(({ name }) => name);
     const unknown = notify.find((name) =>
       // Browsers hear only what happens while they are open.
       name === 'all' ? names.every((one) => one === browser) : !names.includes(name),
@@ -106,7 +106,7 @@ export class Notices implements Steering {
     });
   }
 
-  steer(): Steered {
+  reconcile(): ReconcileResult {
     return { start: [], stop: [], steps: [] };
   }
 
@@ -131,7 +131,7 @@ export class Notices implements Steering {
     { notify = [] }: TaskSpec,
     { id, path, text }: { readonly id: string; readonly path: string; readonly text: string },
   ): readonly Step[] {
-    const names = this.#parts.channels.map(({ name }) => name);
+    const names = this.#deps.channels.map(({ name }) => name);
     const wanted = names.filter((name) => notify.some((one) => one === name || one === 'all'));
     const room = limits.noticesMax - this.#owed.size;
     return wanted.slice(0, Math.max(0, room)).map((channel) => {
@@ -142,11 +142,11 @@ export class Notices implements Steering {
   async #forget(ids: readonly string[]): Promise<void> {
     const steps = ids.map((id) => this.#owed.delete(id));
     for (const step of steps) step.apply();
-    await this.#parts.store.commit(steps.map(({ write }) => write));
+    await this.#deps.store.commit(steps.map(({ write }) => write));
   }
 
   #message(notices: readonly Notice[]): AlertMessage {
-    const { cluster, consoleOrigin } = this.#parts;
+    const { cluster, consoleOrigin } = this.#deps;
     const [first = { text: '' }, ...others] = notices;
     const link = ({ path }: Notice) => `${consoleOrigin()}${path}`;
     return {

@@ -5,7 +5,7 @@ import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { createSystemRandom } from '../../lib/system/random.ts';
-import type { DataOf, Draft } from '../../platform/link/model/messages.ts';
+import type { DataOf, OutgoingMessage } from '../../platform/link/model/messages.ts';
 import { createMemoryStore, type MemoryStore } from '../../platform/store/testing/memory-store.ts';
 import { refuseTooMany, roomIn } from '../model/scheduler/active-tasks.ts';
 import { isTerminal } from '../model/states.ts';
@@ -40,7 +40,7 @@ const registration: DataOf<'register'> = {
 
 /** A node on an open link, as the test plays it. */
 class PlayedNode {
-  readonly sent: Draft[] = [];
+  readonly sent: OutgoingMessage[] = [];
   #wakeUp = () => {};
   readonly #queue: Queue;
 
@@ -49,7 +49,7 @@ class PlayedNode {
     const session = {
       id: 1,
       address: '127.0.0.1',
-      send: (draft: Draft) => {
+      send: (draft: OutgoingMessage) => {
         this.sent.push(draft);
         this.#wakeUp();
       },
@@ -58,18 +58,18 @@ class PlayedNode {
     assert.equal(queue.register(nodeId, session, { ...registration, attempts }), true);
   }
 
-  async next<Kind extends Draft['message_type']>(kind: Kind) {
+  async next<Kind extends OutgoingMessage['message_type']>(kind: Kind) {
     for (;;) {
       const at = this.sent.findIndex((draft) => draft.message_type === kind);
       const [found] = at < 0 ? [] : this.sent.splice(at, 1);
-      if (found) return found as Extract<Draft, { message_type: Kind }>;
+      if (found) return found as Extract<OutgoingMessage, { message_type: Kind }>;
       await new Promise<void>((resolve) => {
         this.#wakeUp = resolve;
       });
     }
   }
 
-  say(draft: Draft): void {
+  say(draft: OutgoingMessage): void {
     const envelope = { sender_id: nodeId, target_id: 'c', message_id: 'm', timestamp: '' };
     this.#queue.message(nodeId, 1, { ...envelope, ...draft });
   }

@@ -22,7 +22,7 @@ import {
   type LinkMessage,
 } from '../../platform/link/model/messages.ts';
 import type { Step } from '../../platform/store/controller/collection.ts';
-import { Loop, type Turn } from '../../platform/store/controller/commit-loop.ts';
+import { CommitLoop, type Turn } from '../../platform/store/controller/commit-loop.ts';
 import type { Paged, Store, TaskFilter, TaskPage, Write } from '../../platform/store/ports.ts';
 import type { Volumes } from '../../services/volumes/controller.ts';
 import { priorityOf } from '../model/placement/demand.ts';
@@ -81,7 +81,7 @@ export interface NewMember {
 }
 
 /** What is decided about tasks in a turn, and is stored in the same commit. */
-export interface Steered {
+export interface ReconcileResult {
   readonly start: NewMember[];
   readonly stop: { readonly taskId: string; readonly reason: string }[];
   readonly steps: Step[];
@@ -104,8 +104,8 @@ export interface WhatChanged {
 }
 
 /** Decides which tasks there should be. */
-export interface Steering {
-  steer(at: Moment, tasks: Dispatcher, changed: WhatChanged): Steered;
+export interface Reconciler {
+  reconcile(at: Moment, tasks: Dispatcher, changed: WhatChanged): ReconcileResult;
   /** What else is to be stored of how tasks have changed, in the same commit. */
   counted?(at: Moment, batch: Batch): readonly Step[];
   /** When it has to look again though nothing has changed, on the monotonic clock; Infinity: never. */
@@ -121,7 +121,7 @@ export class Queue {
   readonly #clock: Clock;
   readonly #random: RandomSource;
   readonly #dispatcher: Dispatcher;
-  readonly #steering: readonly Steering[];
+  readonly #reconcilers: readonly Reconciler[];
   readonly #volumes: Volumes | null;
   #isFleetChanged = true;
   readonly #members = new Map<string, NodeRecord>();
@@ -129,20 +129,20 @@ export class Queue {
   readonly #happened: (events: readonly ClusterEvent[]) => void;
   readonly #failed: (error: unknown) => void;
   readonly #watchers = new Map<string, Set<(task: TaskRecord) => void>>();
-  readonly #loop: Loop;
+  readonly #loop: CommitLoop;
   /** What nodes have said of their work, and the dispatcher was not told yet. */
   #messages: DispatcherInput[] = [];
   #sequence: number;
   #fleetVersion = 0;
   readonly #room: QueueRoom;
 
-  constructor(parts: {
+  constructor(deps: {
     store: Store;
     clock: Clock;
     random: RandomSource;
     timing?: Timing;
     /** Absent: there are only the tasks that people submit. */
-    steering?: readonly Steering[];
+    reconcilers?: readonly Reconciler[];
     /** Absent: tasks have none. */
     volumes?: Volumes;
     /** Absent: every owner stands for themselves. */
@@ -159,25 +159,25 @@ export class Queue {
     onDropped?: (dropped: DroppedEntries) => void;
   }) {
     this.links = new Links({
-      clock: parts.clock,
-      boot: parts.boot ?? '',
-      onDropped: parts.onDropped,
+      clock: deps.clock,
+      boot: deps.boot ?? '',
+      onDropped: deps.onDropped,
       nameOf: (nodeId) => this.#members.get(nodeId)?.name,
     });
-    this.#happened = parts.happened ?? (() => {});
-    this.#failed = parts.failed ?? raise;
-    this.#store = parts.store;
-    this.#clock = parts.clock;
-    this.#random = parts.random;
+    this.#happened = deps.happened ?? (() => {});
+    this.#failed = deps.failed ?? raise;
+    this.#store = deps.store;
+    this.#clock = deps.clock;
+    this.#random = deps.random;
     // Ids count in their first characters: those of this start are not to begin like those of the last.
-    this.#sequence = parts.random.uint32() % 2 ** 20;
-    this.#dispatcher = new Dispatcher(parts.timing, parts.volumes?.places, parts.accountOf);
-    this.#steering = parts.steering ?? [];
-    this.#room = roomIn(parts.memoryBytes ?? Number.POSITIVE_INFINITY);
-    this.#volumes = parts.volumes ?? null;
-    this.#loop = new Loop({
-      store: parts.store,
-      clock: parts.clock,
+    this.#sequence = deps.random.uint32() % 2 ** 20;
+    this.#dispatcher = new Dispatcher(deps.timing, deps.volumes?.places, deps.accountOf);
+    this.#reconcilers = deps.reconcilers ?? [];
+    this.#room = roomIn(deps.memoryBytes ?? Number.POSITIVE_INFINITY);
+    this.#volumes = deps.volumes ?? null;
+    this.#loop = new CommitLoop({
+      store: deps.store,
+      clock: deps.clock,
       turn: () => this.#turn(),
       wakeAt: () => this.#wakeAt(),
       wake: () => this.#input({ type: 'tick' }),
@@ -361,7 +361,7 @@ export class Queue {
   #wakeAt(): number | null {
     const wakeAt = Math.min(
       this.#dispatcher.wakeAt() ?? Number.POSITIVE_INFINITY,
-      ...this.#steering.map((one) => one.wakeAt()),
+      ...this.#reconcilers.map((one) => one.wakeAt()),
     );
     return Number.isFinite(wakeAt) ? wakeAt : null;
   }
@@ -515,13 +515,13 @@ export class Queue {
   #turn(): Turn {
     // Of a long backlog a part: a result that waits too long is sent again.
     this.#takeMessages(Math.max(commitMessagesMax, this.#messages.length / 8));
-    const steered = this.#steer();
+    const steered = this.#reconcile();
     const undo = steered.map((step) => step.apply());
     const at = this.#moment();
     const batch = this.#dispatcher.drain(at);
     const made = [
       ...(this.#volumes?.madeFor([...batch.inserts, ...batch.updates]) ?? []),
-      ...this.#steering.flatMap((one) => one.counted?.(at, batch) ?? []),
+      ...this.#reconcilers.flatMap((one) => one.counted?.(at, batch) ?? []),
     ];
     undo.push(...made.map((step) => step.apply()));
     const steps = [...steered, ...made];
@@ -542,16 +542,16 @@ export class Queue {
   }
 
   /** Has tasks come and go that nobody submitted; returns what else is to be stored of that. */
-  #steer(): readonly Step[] {
-    if (this.#steering.length === 0) return [];
+  #reconcile(): readonly Step[] {
+    if (this.#reconcilers.length === 0) return [];
     const at = this.#moment();
     const isFleetChanged = this.#isFleetChanged;
     this.#isFleetChanged = false;
     const changedGroups = this.#dispatcher.takeChangedGroups();
     const places = new PlacesLeft(this.#dispatcher, this.#room);
     const changed = { isFleetChanged, changedGroups, places };
-    return this.#steering.flatMap((one) => {
-      const { start, stop, steps, ended = [] } = one.steer(at, this.#dispatcher, changed);
+    return this.#reconcilers.flatMap((one) => {
+      const { start, stop, steps, ended = [] } = one.reconcile(at, this.#dispatcher, changed);
       for (const over of ended) this.#dispatcher.handle(at, { type: 'ended', ...over });
       for (const member of stop) this.#dispatcher.handle(at, { type: 'cancel', ...member });
       const tasks = start.map((member) => this.#newTask(member));

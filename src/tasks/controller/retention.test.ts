@@ -12,8 +12,8 @@ import { createMemoryStore } from '../../platform/store/testing/memory-store.ts'
 import { FileBlobs } from '../files/blob-store.ts';
 import { type FilesKept, Retention } from './retention.ts';
 
-const folders: string[] = [];
-after(() => Promise.all(folders.map((folder) => rm(folder, { recursive: true }))));
+const directories: string[] = [];
+after(() => Promise.all(directories.map((directory) => rm(directory, { recursive: true }))));
 
 const sizeBytes = 1 << 20;
 const hourMs = 3600 * 1000;
@@ -21,7 +21,7 @@ const dayMs = 24 * hourMs;
 
 async function blobsOf(clock: Clock): Promise<FileBlobs> {
   const root = await mkdtemp(join(tmpdir(), 'retention-'));
-  folders.push(root);
+  directories.push(root);
   const blobs = new FileBlobs(root, clock);
   await blobs.start();
   return blobs;

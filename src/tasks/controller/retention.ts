@@ -51,7 +51,7 @@ export function filesToKeep(config: Config): FilesKept {
   };
 }
 
-export interface RetentionParts {
+export interface RetentionDeps {
   readonly store: Store;
   readonly blobs: Blobs;
   readonly uploads: Pick<Uploads, 'isAwaited' | 'release'>;
@@ -64,7 +64,7 @@ export interface RetentionParts {
 
 /** Keeps history within its bounds: finished tasks, audit lines, files of tasks. */
 export class Retention {
-  readonly #parts: RetentionParts;
+  readonly #deps: RetentionDeps;
   #cancel: () => void = () => {};
   #cancelRelease: () => void = () => {};
   readonly #released = new Set<string>();
@@ -76,8 +76,8 @@ export class Retention {
   /** How far the wall clock is ahead of the monotonic one, since when, and whether it was set then. */
   #wall = { aheadMs: Number.NEGATIVE_INFINITY, sinceMs: 0, wasSet: false };
 
-  constructor(parts: RetentionParts) {
-    this.#parts = parts;
+  constructor(deps: RetentionDeps) {
+    this.#deps = deps;
   }
 
   start(): void {
@@ -99,7 +99,7 @@ export class Retention {
     this.#isReleaseDue = true;
     // Reading every task is dear, so that many which are deleted in a row share it.
     const delayMs = Math.max(releaseMs, this.#releaseTookMs / releaseShare);
-    this.#cancelRelease = this.#parts.clock.after(delayMs, () => {
+    this.#cancelRelease = this.#deps.clock.after(delayMs, () => {
       void this.#deleteReleased()
         .catch(this.#failed)
         .finally(() => {
@@ -110,7 +110,7 @@ export class Retention {
   }
 
   async #deleteReleased(): Promise<void> {
-    const { uploads, clock, neededFiles } = this.#parts;
+    const { uploads, clock, neededFiles } = this.#deps;
     const startMs = clock.now();
     const released = new Set(this.#released);
     this.#released.clear();
@@ -129,7 +129,7 @@ export class Retention {
    * age, and outputs that somebody had the time to fetch.
    */
   async prunable(unusedMs?: number): Promise<readonly BlobFacts[]> {
-    const { blobs, clock, neededFiles, uploads } = this.#parts;
+    const { blobs, clock, neededFiles, uploads } = this.#deps;
     const now = clock.wallNow();
     const files = await blobs.list();
     const named = await this.#namedFiles();
@@ -146,14 +146,14 @@ export class Retention {
 
   /** Deletes it. */
   async prune(unusedMs?: number): Promise<readonly BlobFacts[]> {
-    const usedBefore = this.#parts.clock.wallNow() - (unusedMs ?? 0);
+    const usedBefore = this.#deps.clock.wallNow() - (unusedMs ?? 0);
     const going = new Set((await this.prunable(unusedMs)).map(({ sha256 }) => sha256));
     return await this.#sweep(usedBefore, (sha256) => !going.has(sha256));
   }
 
   async #sweep(...wanted: Parameters<Blobs['sweep']>): Promise<readonly BlobFacts[]> {
-    const gone = await this.#parts.blobs.sweep(...wanted);
-    this.#parts.uploads.release(gone.map(({ sha256 }) => sha256));
+    const gone = await this.#deps.blobs.sweep(...wanted);
+    this.#deps.uploads.release(gone.map(({ sha256 }) => sha256));
     return gone;
   }
 
@@ -163,7 +163,7 @@ export class Retention {
     let after: string | undefined;
     for (;;) {
       const page = { offset: 0, limit: pageSize, ...(after !== undefined && { after }) };
-      const { items } = await this.#parts.store.tasks({}, page);
+      const { items } = await this.#deps.store.tasks({}, page);
       for (const { spec, outcome } of items) {
         for (const { sha256 } of spec.inputs ?? [])
           if (!named.has(sha256)) named.set(sha256, 'input');
@@ -176,13 +176,13 @@ export class Retention {
 
   /** What files may take of the disk. */
   get bytesMax(): number {
-    const { blobs, filesKept } = this.#parts;
+    const { blobs, filesKept } = this.#deps;
     return filesKept.bytesMax ?? Math.floor(blobs.usage.diskBytes * diskShare);
   }
 
   /** One round; a round that has nothing to do writes nothing. */
   async run(): Promise<void> {
-    const { store, blobs, clock } = this.#parts;
+    const { store, blobs, clock } = this.#deps;
     const { finishedTasksMax, auditLinesMax: auditMax, ownHistoryMin: ownMin } = limits;
     const bytesMax = Math.min(limits.historyBytesMax, blobs.usage.diskBytes * diskShare);
     const bounds = { finishedTasksMax, auditMax, ownMin, bytesMax };
@@ -194,13 +194,13 @@ export class Retention {
   }
 
   async #cutFilesBack(): Promise<void> {
-    const { blobs, clock, filesKept, log } = this.#parts;
+    const { blobs, clock, filesKept, log } = this.#deps;
     const isAgeKnown = await this.#isAgeKnown();
     const files = await blobs.list();
     const { bytes } = blobs.usage;
     const room = blobs.isDiskLow ? bytes * (1 - lowDiskShare) : Infinity;
     const now = clock.wallNow();
-    const going = pastBounds(files, this.#parts.neededFiles(), {
+    const going = pastBounds(files, this.#deps.neededFiles(), {
       bytesMax: Math.min(this.bytesMax, room),
       usedBefore: isAgeKnown ? now - filesKept.ageMsMax : Number.NEGATIVE_INFINITY,
       settledBefore: now - limits.filesSettleMs,
@@ -216,7 +216,7 @@ export class Retention {
    * on steadily for a while; once it was set, all files count as used just now.
    */
   async #isAgeKnown(): Promise<boolean> {
-    const { clock, blobs } = this.#parts;
+    const { clock, blobs } = this.#deps;
     const nowMs = clock.now();
     const { aheadMs: before } = this.#wall;
     const aheadMs = clock.wallNow() - nowMs;
@@ -231,11 +231,11 @@ export class Retention {
 
   readonly #failed = (error: unknown): void => {
     const problem = toMusterError(error).message;
-    this.#parts.log.warn('history could not be cut back', { problem });
+    this.#deps.log.warn('history could not be cut back', { problem });
   };
 
   #later(ms: number): void {
-    this.#cancel = this.#parts.clock.after(ms, () => {
+    this.#cancel = this.#deps.clock.after(ms, () => {
       void this.run()
         .catch(this.#failed)
         .finally(() => {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { TaskRecord } from '../model/records.ts';
-import { type SpecUsersParts, specUsers } from './spec-references.ts';
+import { type SpecUsersDeps, specUsers } from './spec-references.ts';
 
 const spec = { command: ['env'], secrets: { DB: 'DB' }, volumes: { DB: '/db' } };
 const about = { owner: 'key:a', createdAt: 1, spec };
@@ -14,7 +14,7 @@ function usersOf(schedules: readonly string[], tasks: readonly Partial<TaskRecor
     schedules: { all: schedules.map((id) => ({ ...about, id })) },
     tasks: { activeTasks: () => tasks.map((task) => ({ ...about, cancelReason: null, ...task })) },
     // Nothing else of them is looked at.
-  } as unknown as SpecUsersParts;
+  } as unknown as SpecUsersDeps;
   const kinds = ['secrets', 'volumes'] as const;
   return kinds.map((kind) => [...specUsers(parts, kind, 'DB')].map(({ id }) => id));
 }

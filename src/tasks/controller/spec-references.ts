@@ -15,7 +15,7 @@ export interface Starters {
   readonly schedules: Pick<Schedules, 'all' | 'find' | 'progressOf'>;
 }
 
-export interface SpecUsersParts extends Starters {
+export interface SpecUsersDeps extends Starters {
   readonly tasks: Pick<DispatcherView, 'activeTasks'>;
 }
 
@@ -34,7 +34,7 @@ interface SpecUser {
  * has started which are told.
  */
 export function* specUsers(
-  { services, groups, schedules, tasks }: SpecUsersParts,
+  { services, groups, schedules, tasks }: SpecUsersDeps,
   kind: keyof typeof servicesUse,
   name: string,
 ): Generator<SpecUser> {

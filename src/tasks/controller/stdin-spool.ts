@@ -4,7 +4,7 @@ import type { Readable } from 'node:stream';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { isTaskId } from '../../lib/ids.ts';
 import { limits } from '../../lib/limits.ts';
-import { Changes } from '../../lib/notifier.ts';
+import { Notifier } from '../../lib/notifier.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { isTerminal } from '../model/states.ts';
 import type { Queue } from './queue.ts';
@@ -28,7 +28,7 @@ interface Spool {
   sizeBytes: number;
   /** Bytes the furthest reader has taken. */
   takenBytes: number;
-  readonly changes: Changes;
+  readonly changes: Notifier;
 }
 
 /** Which the folder is on. */
@@ -40,15 +40,15 @@ export type SpoolDisk = Pick<Uploads, 'isDiskLow' | 'take' | 'release'>;
  * beside it once its end was sent.
  */
 export class StdinSpool {
-  readonly #folder: string;
+  readonly #directory: string;
   readonly #queue: Queue;
   readonly #clock: Clock;
   readonly #disk: SpoolDisk;
   readonly #spools = new Map<string, Spool>();
   #isStopped = false;
 
-  constructor(folder: string, queue: Queue, clock: Clock, disk: SpoolDisk) {
-    this.#folder = folder;
+  constructor(directory: string, queue: Queue, clock: Clock, disk: SpoolDisk) {
+    this.#directory = directory;
     this.#queue = queue;
     this.#clock = clock;
     this.#disk = disk;
@@ -60,13 +60,13 @@ export class StdinSpool {
    */
   async start(): Promise<void> {
     this.#isStopped = false;
-    await mkdir(this.#folder, { recursive: true, mode: 0o700 });
-    const files = new Set(await readdir(this.#folder));
+    await mkdir(this.#directory, { recursive: true, mode: 0o700 });
+    const files = new Set(await readdir(this.#directory));
     for (const file of files) {
       const taskId = file.replace(endSuffix, '');
       const spool = isTaskId(taskId) ? await this.#spool(taskId) : undefined;
       if (spool === undefined || spool.phase === 'over') {
-        await rm(join(this.#folder, file), { force: true });
+        await rm(join(this.#directory, file), { force: true });
       } else if (file === taskId) {
         await this.#restore(spool, files.has(taskId + endSuffix));
       }
@@ -121,7 +121,7 @@ export class StdinSpool {
         const changed = spool.changes.next();
         this.#checkReadable(spool, signal);
         if (offset < spool.sizeBytes) {
-          file ??= await open(join(this.#folder, taskId), 'r');
+          file ??= await open(join(this.#directory, taskId), 'r');
           const chunk = await readAt(file, offset, spool.sizeBytes);
           offset += chunk.length;
           yield chunk;
@@ -149,14 +149,14 @@ export class StdinSpool {
   }
 
   async #restore(spool: Spool, isWhole: boolean): Promise<void> {
-    spool.sizeBytes = (await stat(join(this.#folder, spool.taskId))).size;
+    spool.sizeBytes = (await stat(join(this.#directory, spool.taskId))).size;
     if (spool.sizeBytes === 0 && !isWhole) return;
     spool.phase = isWhole ? 'complete' : 'broken';
     if (!isWhole) await this.#cancel(spool, 'the controller restarted');
   }
 
   async #receive(spool: Spool, content: Readable, sender: Sender): Promise<void> {
-    const path = join(this.#folder, spool.taskId);
+    const path = join(this.#directory, spool.taskId);
     const file = await open(path, 'w', 0o600);
     let uncheckedBytes = uncheckedBytesMax;
     try {
@@ -178,7 +178,7 @@ export class StdinSpool {
       }
       await file.sync();
       await writeFile(path + endSuffix, '', { mode: 0o600 });
-      await this.#syncFolder();
+      await this.#syncDirectory();
     } finally {
       await file.close();
       if (spool.phase === 'over') await this.#removeFiles(spool);
@@ -188,9 +188,9 @@ export class StdinSpool {
   }
 
   /** Names of files are durable only once their folder is flushed. */
-  async #syncFolder(): Promise<void> {
-    await using folder = await open(this.#folder, 'r');
-    await folder.sync();
+  async #syncDirectory(): Promise<void> {
+    await using directory = await open(this.#directory, 'r');
+    await directory.sync();
   }
 
   /**
@@ -259,7 +259,7 @@ export class StdinSpool {
       phase: 'awaited',
       sizeBytes: 0,
       takenBytes: 0,
-      changes: new Changes(),
+      changes: new Notifier(),
     };
     this.#spools.set(taskId, spool);
     const unwatch = this.#queue.watch(taskId, (task) => {
@@ -280,7 +280,7 @@ export class StdinSpool {
 
   /** What cannot be removed now, the next start removes. Never rejects. */
   async #removeFiles(spool: Spool): Promise<void> {
-    const path = join(this.#folder, spool.taskId);
+    const path = join(this.#directory, spool.taskId);
     for (const file of [path, path + endSuffix]) {
       await rm(file, { force: true }).catch(() => undefined);
     }

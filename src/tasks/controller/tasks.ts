@@ -4,7 +4,7 @@ import type { Call } from '../../accounts/controller/audit.ts';
 import { type Identities, roleOfAnyOwner } from '../../accounts/controller/identities.ts';
 import type { Keys } from '../../accounts/controller/keys.ts';
 import type { Users } from '../../accounts/controller/users.ts';
-import { hasRole, type Maker } from '../../accounts/model/roles.ts';
+import { type Creator, hasRole } from '../../accounts/model/roles.ts';
 import type { Enrolment } from '../../cluster/enrolment/controller/enrolment.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { derivedTaskIds, isGroupId } from '../../lib/ids.ts';
@@ -24,7 +24,7 @@ import { refuseTooMany } from '../../platform/store/controller/collection.ts';
 import type { Paged, Store, TaskFilter, TaskPage } from '../../platform/store/ports.ts';
 import { noSuchSecret, type Secrets } from '../../services/secrets/controller.ts';
 import type { Volumes } from '../../services/volumes/controller.ts';
-import { type TaskView, type tasks as verbs, waitMsMax } from '../api/tasks.ts';
+import { type tasks as endpoints, type TaskView, waitMsMax } from '../api/tasks.ts';
 import type { Groups } from '../arrays/controller/arrays.ts';
 import { checkSpec } from '../model/check-spec.ts';
 import type { TaskRecord } from '../model/records.ts';
@@ -51,7 +51,7 @@ type FileSizes = Map<string, number | undefined>;
 type Owned = Pick<TaskRecord, 'owner' | 'createdAt'>;
 
 /** What the operations on tasks are made of. */
-export interface TaskOperationsParts extends Starters {
+export interface TaskOperationsDeps extends Starters {
   readonly queue: Queue;
   readonly enrolment: Pick<Enrolment, 'node' | 'listNodes'>;
   readonly keys: Pick<Keys, 'byId'>;
@@ -70,12 +70,12 @@ export interface TaskOperationsParts extends Starters {
 
 /** What people do with tasks. */
 export class TaskOperations {
-  readonly #parts: TaskOperationsParts;
+  readonly #deps: TaskOperationsDeps;
   readonly #once: SubmitOnce;
 
-  constructor(parts: TaskOperationsParts) {
-    this.#parts = parts;
-    this.#once = new SubmitOnce(parts);
+  constructor(deps: TaskOperationsDeps) {
+    this.#deps = deps;
+    this.#once = new SubmitOnce(deps);
   }
 
   /** @param key repeated submissions with the same key are one: see `SubmitOnce` */
@@ -114,10 +114,10 @@ export class TaskOperations {
       createdAt: this.#madeAt(makerOf(caller)),
     };
     const tasks = await (key === undefined
-      ? this.#parts.queue.submit(owner, specs)
+      ? this.#deps.queue.submit(owner, specs)
       : this.#once.submit(owner, key, specs, since));
     const files = specs.flatMap(({ inputs = [] }) => inputs.map(({ sha256 }) => sha256));
-    this.#parts.uploads.submitted(actor, new Set(files));
+    this.#deps.uploads.submitted(actor, new Set(files));
     const guarded = tasks.filter(
       ({ spec, state }) => (spec.secrets ?? spec.links) && !isTerminal(state),
     );
@@ -135,7 +135,7 @@ export class TaskOperations {
     const ids = new Map<string, string>();
     for (const text of new Set(specs.flatMap(({ after = {} }) => Object.keys(after)))) {
       if (names.has(text)) continue;
-      const group = isGroupId(text) ? this.#parts.groups.find(text.toLowerCase()) : undefined;
+      const group = isGroupId(text) ? this.#deps.groups.find(text.toLowerCase()) : undefined;
       const found = async () => {
         const task = await this.find(text, caller).catch(noSuchBefore(text));
         // Who names a task of many means all of them.
@@ -166,12 +166,12 @@ export class TaskOperations {
       for (const { spec } of active) this.refuseForeign(caller, spec, holder);
     } catch (error) {
       const why = 'a secret or a linked service changed while the task was being submitted';
-      for (const { id } of active) await this.#parts.queue.cancel(id, why).catch(() => undefined);
+      for (const { id } of active) await this.#deps.queue.cancel(id, why).catch(() => undefined);
       throw error;
     }
   }
 
-  readonly verbs: Operations<typeof verbs, Call> = {
+  readonly endpoints: Operations<typeof endpoints, Call> = {
     list: async (wanted) => {
       const { since, after, sort: order = 'newest' } = wanted;
       const filter = {
@@ -187,13 +187,13 @@ export class TaskOperations {
       const spec = wanted as TaskSpec;
       const fault = checkSpec(spec);
       if (fault !== undefined) throw fault;
-      this.#parts.queue.refuseImpossible(spec);
-      const { queue, clock } = this.#parts;
+      this.#deps.queue.refuseImpossible(spec);
+      const { queue, clock } = this.#deps;
       return queue.dispatcher.plan(clock.wallNow(), spec, caller.principal.actor);
     },
     explain: async ({ id }, { caller }) => {
       const task = await this.find(id, caller);
-      const { summary, nodes } = await this.#parts.queue.explain(task.id);
+      const { summary, nodes } = await this.#deps.queue.explain(task.id);
       const ending = this.#ending(task);
       return {
         task_id: task.id,
@@ -211,10 +211,10 @@ export class TaskOperations {
     cancel: async ({ id, signal }, { caller }) => {
       const task = await this.findToHandle(caller, id, activeStates);
       const reason = `cancelled by ${caller.principal.actor}`;
-      return await this.#detail(caller, await this.#parts.queue.cancel(task.id, reason, signal));
+      return await this.#detail(caller, await this.#deps.queue.cancel(task.id, reason, signal));
     },
     remove: async ({ id }, { caller, commit }) => {
-      const { store, events, retention, clock, queue } = this.#parts;
+      const { store, events, retention, clock, queue } = this.#deps;
       const task = await this.findToHandle(caller, id, endedStates);
       if (!isTerminal(task.state)) throw notEnded(task);
       const attempts = await queue.attempts(task);
@@ -234,7 +234,7 @@ export class TaskOperations {
 
   async read(filter: TaskFilter, page: TaskPage): Promise<Paged<TaskView>> {
     const nodeId = filter.nodeId && this.#nodeId(filter.nodeId);
-    const { items, total } = await this.#parts.queue.tasks(
+    const { items, total } = await this.#deps.queue.tasks(
       nodeId === undefined ? filter : { ...filter, nodeId },
       page,
     );
@@ -242,7 +242,7 @@ export class TaskOperations {
   }
 
   async #ended(id: string, timeoutMs: number, life: AbortSignal): Promise<void> {
-    const { queue, clock } = this.#parts;
+    const { queue, clock } = this.#deps;
     const { promise, resolve } = Promise.withResolvers<void>();
     const stopWatching = queue.watch(id, ({ state }) => {
       if (isTerminal(state)) resolve();
@@ -288,7 +288,7 @@ export class TaskOperations {
     caller?: KnownCaller,
     wanted?: readonly TaskState[],
   ): Promise<TaskRecord> {
-    return await findTask(this.#parts, text, caller, wanted);
+    return await findTask(this.#deps, text, caller, wanted);
   }
 
   /** Also rejects with PERMISSION_DENIED: a submitter handles their own tasks alone. */
@@ -309,7 +309,7 @@ export class TaskOperations {
   async check(spec: TaskSpec, where = '', sizes: FileSizes = new Map()): Promise<void> {
     const fault = checkSpec(spec, where);
     if (fault !== undefined) throw fault;
-    this.#parts.notices.refuseUnknown(spec);
+    this.#deps.notices.refuseUnknown(spec);
     for (const input of spec.inputs ?? []) await this.#checkInput(input, where, sizes);
   }
 
@@ -325,11 +325,11 @@ export class TaskOperations {
     has: (kind: keyof typeof servicesUse, name: string) => boolean = () => false,
   ): void {
     refuseBelowSandbox(caller, isolation);
-    const { queue, identities } = this.#parts;
+    const { queue, identities } = this.#deps;
     const isHolders = (thing: Owned) =>
       holder !== undefined && identities.isSamePerson(holder.owner, thing.owner);
     for (const name of Object.keys(secrets)) {
-      const secret = this.#parts.secrets.find(name);
+      const secret = this.#deps.secrets.find(name);
       if (secret === undefined) throw noSuchSecret(name);
       if (!this.isOwner(caller, secret)) requireRole(caller, 'operator');
       if (holder && !isHolders(secret) && !has('secrets', name))
@@ -337,11 +337,11 @@ export class TaskOperations {
     }
     for (const name of Object.keys(volumes)) {
       // Who waits for a volume that is not there yet will have it.
-      const users = specUsers({ ...this.#parts, tasks: queue.dispatcher }, 'volumes', name);
-      const first = this.#parts.volumes.find(name) ?? [...users.take(1)][0];
+      const users = specUsers({ ...this.#deps, tasks: queue.dispatcher }, 'volumes', name);
+      const first = this.#deps.volumes.find(name) ?? [...users.take(1)][0];
       if (first === undefined) {
         const { owner } = holder ?? { owner: caller.principal.actor };
-        refuseTooMany('volumes', this.#parts.volumes.all, owner, limits.volumesMax);
+        refuseTooMany('volumes', this.#deps.volumes.all, owner, limits.volumesMax);
       }
       if (first && !this.isOwner(caller, first)) requireRole(caller, 'operator');
       // What a service keeps is there for whoever mounts it next.
@@ -382,7 +382,7 @@ export class TaskOperations {
     for (const user of this.#linkUsers(name)) {
       if (this.isOwner(caller, user)) continue;
       // An equal name that fails `isOwner` belongs to a removed account or key.
-      if (user.owner !== actor && this.#parts.identities.isSamePerson(actor, user.owner)) continue;
+      if (user.owner !== actor && this.#deps.identities.isSamePerson(actor, user.owner)) continue;
       if (hasRole(role, 'operator') && this.#mayShareWith(caller, user)) continue;
       throw new MusterError('CONFLICT', `the service name ${name} is reserved by a link`, {
         details: `${user.id}, which belongs to ${user.owner}, links to ${name}`,
@@ -393,12 +393,12 @@ export class TaskOperations {
 
   /** The service of that name. If there is none, work that already links to the name reserves it. */
   #linkTarget(name: string): Owned | undefined {
-    const service = this.#parts.services.all.find((each) => each.name === name);
+    const service = this.#deps.services.all.find((each) => each.name === name);
     return service ?? [...this.#linkUsers(name).take(1)][0];
   }
 
   #linkUsers(name: string) {
-    return specUsers({ ...this.#parts, tasks: this.#parts.queue.dispatcher }, 'links', name);
+    return specUsers({ ...this.#deps, tasks: this.#deps.queue.dispatcher }, 'links', name);
   }
 
   /**
@@ -419,7 +419,7 @@ export class TaskOperations {
 
   /** Whether the owner of `thing` is the caller, is an operator, or no longer exists. */
   #mayShareWith(caller: KnownCaller, thing: Owned): boolean {
-    const { identities, enrolment } = this.#parts;
+    const { identities, enrolment } = this.#deps;
     if (this.isOwner(caller, thing)) return true;
     if (identities.isSamePerson(caller.principal.actor, thing.owner)) return true;
     const members = enrolment.listNodes().filter(({ state }) => state === 'active');
@@ -429,7 +429,7 @@ export class TaskOperations {
 
   async #checkInput(input: FileRef, where: string, sizes: FileSizes): Promise<void> {
     const { path, sha256, size_bytes } = input;
-    if (!sizes.has(sha256)) sizes.set(sha256, await this.#parts.uploads.stat(sha256));
+    if (!sizes.has(sha256)) sizes.set(sha256, await this.#deps.uploads.stat(sha256));
     const sizeBytes = sizes.get(sha256);
     if (sizeBytes === size_bytes) return;
     throw new MusterError('INVALID_ARGUMENT', 'an input file of the task is not here', {
@@ -442,7 +442,7 @@ export class TaskOperations {
   }
 
   async #detail(caller: KnownCaller, task: TaskRecord): Promise<TaskView> {
-    const attempts = await this.#parts.queue.attempts(task);
+    const attempts = await this.#deps.queue.attempts(task);
     const found = taskDetailView(task, attempts, this.#nodeName);
     const view = { ...found, reason: this.#ending(task) ?? found.reason };
     const isOwn = this.isOwner(caller, task);
@@ -466,8 +466,8 @@ export class TaskOperations {
   }
 
   /** Wall-clock ms; 0: it is of the machine, and was always there. */
-  #madeAt(maker: Maker | null): number {
-    const { keys, users, enrolment } = this.#parts;
+  #madeAt(maker: Creator | null): number {
+    const { keys, users, enrolment } = this.#deps;
     switch (maker?.kind) {
       case 'key':
         return keys.byId(maker.id)?.createdAt ?? 0;
@@ -486,16 +486,16 @@ export class TaskOperations {
   /** Of a task that was cancelled and has not ended yet: by whom, and what keeps its node from ending it. */
   #ending({ state, cancelReason, nodeId }: TaskRecord): string | null {
     if (cancelReason === null || isTerminal(state)) return null;
-    const node = this.#parts.queue.nodes().find(({ id }) => id === nodeId);
+    const node = this.#deps.queue.nodes().find(({ id }) => id === nodeId);
     const isAway = node !== undefined && node.state !== 'online';
     return `to be ended (${cancelReason})${isAway ? `, but ${node.name} is away: ${node.cause}` : ''}`;
   }
 
   /** Also of nodes that were removed. */
-  readonly #nodeName: NodeNames = (id) => this.#parts.enrolment.node(id)?.name ?? null;
+  readonly #nodeName: NodeNames = (id) => this.#deps.enrolment.node(id)?.name ?? null;
 
   #nodeId(nameOrId: string): string {
-    const nodes = this.#parts.enrolment.listNodes();
+    const nodes = this.#deps.enrolment.listNodes();
     const named = nodes.find(({ name, state }) => name === nameOrId && state === 'active');
     return named?.id ?? nameOrId;
   }

@@ -10,8 +10,8 @@ import { limits } from '../../lib/limits.ts';
 import { FileBlobs } from '../files/blob-store.ts';
 import { Uploads } from './uploads.ts';
 
-const folders: string[] = [];
-after(() => Promise.all(folders.map((folder) => rm(folder, { recursive: true }))));
+const directories: string[] = [];
+after(() => Promise.all(directories.map((directory) => rm(directory, { recursive: true }))));
 
 const mib = 1 << 20;
 const alice = { account: 'user:alice', isBounded: true };
@@ -21,7 +21,7 @@ const admin = { account: 'user:root', isBounded: false };
 async function uploadsOf(accountBytesMax: number | null, freeBytes = Infinity) {
   const clock = new ManualClock();
   const root = await mkdtemp(join(tmpdir(), 'uploads-'));
-  folders.push(root);
+  directories.push(root);
   const blobs = new FileBlobs(root, clock);
   await blobs.start();
   let left = freeBytes;

@@ -10,7 +10,7 @@ const blockBytes = 4096;
 /** Received between two looks at what is free. */
 const uncheckedBytesMax = 1 << 20;
 
-export interface UploadsParts {
+export interface UploadsDeps {
   readonly blobs: Blobs;
   readonly clock: Clock;
   /** What one account may take; null: as much as it leaves free. */
@@ -48,7 +48,7 @@ interface Awaited {
  * them wait for their task. All of it is soft: a restart forgets it.
  */
 export class Uploads {
-  readonly #parts: UploadsParts;
+  readonly #deps: UploadsDeps;
   /** By the hash of the file, or by what else is kept; the one that was used longest ago first. */
   readonly #shares = new Map<string, Share>();
   readonly #accountBytes = new Map<string, number>();
@@ -56,24 +56,24 @@ export class Uploads {
   readonly #awaited = new Map<string, Map<string, Awaited>>();
   #comingCount = 0;
 
-  constructor(parts: UploadsParts) {
-    this.#parts = parts;
+  constructor(deps: UploadsDeps) {
+    this.#deps = deps;
   }
 
   get isDiskLow(): boolean {
-    return this.#parts.blobs.isDiskLow;
+    return this.#deps.blobs.isDiskLow;
   }
 
   /** What an account that has sent nothing yet may take. */
   get accountBytesMax(): number {
-    return this.#parts.accountBytesMax ?? Math.floor(this.#parts.blobs.usage.freeBytes / 2);
+    return this.#deps.accountBytesMax ?? Math.floor(this.#deps.blobs.usage.freeBytes / 2);
   }
 
   /** Size in bytes; undefined: it is not here. It stays for a while. */
   async stat(sha256: string): Promise<number | undefined> {
     const share = this.#shares.get(sha256);
     if (share !== undefined) this.#use(sha256, share);
-    return await this.#parts.blobs.stat(sha256);
+    return await this.#deps.blobs.stat(sha256);
   }
 
   /** See `Blobs.put`; also rejects with STORAGE_FULL when the sender has taken too much. */
@@ -82,7 +82,7 @@ export class Uploads {
     const coming = `coming ${this.#comingCount}`;
     try {
       this.take(sender, coming, blockBytes);
-      const stored = await this.#parts.blobs.put(sha256, content, limits.blobBytesMax, (bytes) =>
+      const stored = await this.#deps.blobs.put(sha256, content, limits.blobBytesMax, (bytes) =>
         this.take(sender, coming, bytes),
       );
       const share = this.#shares.get(coming);
@@ -100,7 +100,7 @@ export class Uploads {
   expect(account: string, sha256: string): void {
     const awaited = this.#awaited.get(sha256) ?? new Map<string, Awaited>();
     const count = (awaited.get(account)?.count ?? 0) + 1;
-    awaited.set(account, { count, askedMs: this.#parts.clock.now() });
+    awaited.set(account, { count, askedMs: this.#deps.clock.now() });
     this.#awaited.delete(sha256);
     this.#awaited.set(sha256, awaited);
     const [oldest = sha256] = this.#awaited.keys();
@@ -121,7 +121,7 @@ export class Uploads {
 
   /** Is somebody about to submit a task with this file? */
   isAwaited(sha256: string): boolean {
-    const since = this.#parts.clock.now() - limits.filesSettleMs;
+    const since = this.#deps.clock.now() - limits.filesSettleMs;
     return [...(this.#awaited.get(sha256)?.values() ?? [])].some(({ askedMs }) => askedMs > since);
   }
 
@@ -154,7 +154,7 @@ export class Uploads {
   }
 
   #hold(name: string, share: Share): void {
-    share.usedMs = this.#parts.clock.now();
+    share.usedMs = this.#deps.clock.now();
     this.#shares.set(name, share);
     const before = this.#accountBytes.get(share.account) ?? 0;
     this.#accountBytes.set(share.account, before + share.bytes);
@@ -180,7 +180,7 @@ export class Uploads {
 
   /** What it has taken, when that is too much. */
   #excess(account: string): string | null {
-    const { blobs, accountBytesMax } = this.#parts;
+    const { blobs, accountBytesMax } = this.#deps;
     const taken = this.#accountBytes.get(account) ?? 0;
     const bytesMax = accountBytesMax ?? blobs.usage.freeBytes;
     if (taken <= bytesMax) return null;
@@ -190,11 +190,11 @@ export class Uploads {
 
   /** What nobody needs and has used for a while goes when there is no room: it counts no more. */
   #forgetSettled(): void {
-    const settledMs = this.#parts.clock.now() - limits.filesSettleMs;
+    const settledMs = this.#deps.clock.now() - limits.filesSettleMs;
     let needed: ReadonlySet<string> | undefined;
     for (const [name, share] of this.#shares) {
       if (share.usedMs > settledMs) return;
-      needed ??= this.#parts.neededFiles();
+      needed ??= this.#deps.neededFiles();
       // What is no stored file yet is released by who takes it.
       const isFile = /^[0-9a-f]{64}$/.test(name);
       if (!isFile || needed.has(name)) this.#use(name, share);

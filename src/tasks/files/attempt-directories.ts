@@ -14,7 +14,7 @@ import {
 } from 'node:fs/promises';
 import { basename, join, posix } from 'node:path';
 import type { Readable } from 'node:stream';
-import { ownFolder } from '../../drivers/images/writable-directories.ts';
+import { ownDirectory } from '../../drivers/images/writable-directories.ts';
 import type { AttemptKey } from '../../drivers/ports.ts';
 import { localPath } from '../../lib/byte-names.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
@@ -22,12 +22,12 @@ import { exactPattern } from '../../lib/glob.ts';
 import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { printable } from '../../lib/printable.ts';
-import { emptyFolder } from '../../lib/system/remove-tree.ts';
+import { emptyDirectory } from '../../lib/system/remove-tree.ts';
 import type { Assignment } from '../model/executor.ts';
 import type { OutputTail } from '../model/outcome.ts';
 import { progressFile } from '../model/spec.ts';
 import type {
-  AttemptFolders,
+  AttemptDirectories,
   FailedStart,
   KeptParts,
   KeptStream,
@@ -48,7 +48,7 @@ const trashMs = 1000;
 /** How often a daemon may end while it looks for the outputs of one attempt, before none does any more. */
 const endsWhileCollectingMax = 2;
 
-export interface FileAttemptFoldersParts {
+export interface FileAttemptDirectoriesDeps {
   readonly root: string;
   readonly clock: Clock;
   readonly endedMax?: number;
@@ -60,7 +60,7 @@ export interface FileAttemptFoldersParts {
  * output is more than what went with the result, `trash/` on the way out. Moves are renames, so that
  * a crash leaves a folder in exactly one of them.
  */
-export class FileAttemptFolders implements AttemptFolders {
+export class FileAttemptDirectories implements AttemptDirectories {
   readonly #root: string;
   readonly #clock: Clock;
   readonly #ended: EndedOutputs;
@@ -71,24 +71,24 @@ export class FileAttemptFolders implements AttemptFolders {
   #cancelEmptying: (() => void) | null = null;
   #makingRoom: Promise<void> = Promise.resolve();
 
-  constructor(parts: FileAttemptFoldersParts) {
-    this.#root = parts.root;
-    this.#clock = parts.clock;
+  constructor(deps: FileAttemptDirectoriesDeps) {
+    this.#root = deps.root;
+    this.#clock = deps.clock;
     this.#keptWork = new KeptWork({
-      place: join(parts.root, 'ended'),
-      clock: parts.clock,
-      discard: (folder) => this.clearWork(folder),
+      place: join(deps.root, 'ended'),
+      clock: deps.clock,
+      discard: (directory) => this.clearWork(directory),
     });
     this.#ended = new EndedOutputs({
-      place: join(parts.root, 'ended'),
-      countMax: parts.endedMax ?? limits.endedAttemptsMax,
-      bytesMax: parts.endedBytesMax ?? limits.endedOutputBytesMax,
-      sizeBytes: (folder) => {
+      place: join(deps.root, 'ended'),
+      countMax: deps.endedMax ?? limits.endedAttemptsMax,
+      bytesMax: deps.endedBytesMax ?? limits.endedOutputBytesMax,
+      sizeBytes: (directory) => {
         const kept = (stream: OutputStream) =>
-          this.sizeBytes(folder, stream) - this.beginBytes(folder, stream);
+          this.sizeBytes(directory, stream) - this.beginBytes(directory, stream);
         return kept('stdout') + kept('stderr');
       },
-      discard: (folder) => this.#discard(folder),
+      discard: (directory) => this.#discard(directory),
     });
   }
 
@@ -148,13 +148,13 @@ export class FileAttemptFolders implements AttemptFolders {
   }
 
   async create(assignment: Assignment): Promise<string> {
-    const folder = this.#active(assignment);
+    const directory = this.#active(assignment);
     try {
       await this.makeRoom();
-      await mkdir(join(folder, 'work'), { recursive: true, mode: 0o700 });
+      await mkdir(join(directory, 'work'), { recursive: true, mode: 0o700 });
       const text = JSON.stringify(assignment);
-      await writeFile(join(folder, 'assignment.json'), text, { mode: 0o600 });
-      return folder;
+      await writeFile(join(directory, 'assignment.json'), text, { mode: 0o600 });
+      return directory;
     } catch (error) {
       this.#isWritable = false;
       throw notWritable(error);
@@ -164,23 +164,23 @@ export class FileAttemptFolders implements AttemptFolders {
   async unfinished() {
     const found: UnfinishedAttempt[] = [];
     for (const name of await readdir(join(this.#root, 'active'))) {
-      const folder = join(this.#root, 'active', name);
-      const assignment = await readAssignment(folder, name);
-      if (assignment) found.push({ assignment, folder, pauses: await readPauses(folder) });
-      else await this.#discard(folder);
+      const directory = join(this.#root, 'active', name);
+      const assignment = await readAssignment(directory, name);
+      if (assignment) found.push({ assignment, directory, pauses: await readPauses(directory) });
+      else await this.#discard(directory);
     }
     return found;
   }
 
-  async savePauses(folder: string, pauses: Pauses): Promise<void> {
+  async savePauses(directory: string, pauses: Pauses): Promise<void> {
     // In one go, so that a crash leaves the old ones or the new.
-    const path = join(folder, 'pauses.json');
+    const path = join(directory, 'pauses.json');
     await writeFile(`${path}.new`, JSON.stringify(pauses), { mode: 0o600 });
     await rename(`${path}.new`, path);
   }
 
-  async progressOf(folder: string): Promise<string | null> {
-    await using file = await openUntrusted(join(folder, 'work', progressFile));
+  async progressOf(directory: string): Promise<string | null> {
+    await using file = await openUntrusted(join(directory, 'work', progressFile));
     if (!file) return null;
     const { size } = await file.stat();
     const end = Buffer.alloc(Math.min(size, limits.progressBytesMax));
@@ -192,14 +192,14 @@ export class FileAttemptFolders implements AttemptFolders {
   }
 
   async locate(key: AttemptKey): Promise<string | undefined> {
-    for (const folder of [this.#active(key), this.#endedFolder(key)]) {
-      if (await exists(folder)) return folder;
+    for (const directory of [this.#active(key), this.#endedDirectory(key)]) {
+      if (await exists(directory)) return directory;
     }
     return undefined;
   }
 
-  async placeInput(folder: string, path: string, source: string, mode: number): Promise<void> {
-    const work = join(folder, 'work');
+  async placeInput(directory: string, path: string, source: string, mode: number): Promise<void> {
+    const work = join(directory, 'work');
     const target = localPath(work, path);
     // Whoever has let it pass: this daemon writes there with all its rights.
     if (String(target).slice(work.length).split('/').includes('..')) throw leadsOut(path);
@@ -212,8 +212,8 @@ export class FileAttemptFolders implements AttemptFolders {
    * What a task left may be made to bring down who looks at it, and the next daemon would look again. An end
    * at just this moment is no accident when it comes twice; one while the task runs says nothing about it.
    */
-  async collect(folder: string, globs: readonly string[]): Promise<readonly ProducedFile[]> {
-    const mark = join(folder, 'collecting');
+  async collect(directory: string, globs: readonly string[]): Promise<readonly ProducedFile[]> {
+    const mark = join(directory, 'collecting');
     const { length: ends } = await readFile(mark, 'latin1').catch(() => '');
     if (ends >= endsWhileCollectingMax) {
       throw new MusterError('CONFLICT', `this node ended ${ends} times while it looked for them`, {
@@ -223,35 +223,37 @@ export class FileAttemptFolders implements AttemptFolders {
     // On a full disk it goes without.
     await appendFile(mark, '.').catch(() => undefined);
     try {
-      return await collectFiles(join(folder, 'work'), globs);
+      return await collectFiles(join(directory, 'work'), globs);
     } finally {
       await rm(mark, { force: true });
     }
   }
 
-  sizeBytes(folder: string, stream: 'stdout' | 'stderr'): number {
+  sizeBytes(directory: string, stream: 'stdout' | 'stderr'): number {
     // No disk is asked: it was written a moment ago.
-    const found = lstatSync(join(folder, stream), { throwIfNoEntry: false });
+    const found = lstatSync(join(directory, stream), { throwIfNoEntry: false });
     return found?.isFile() ? found.size : 0;
   }
 
-  beginBytes(folder: string, stream: OutputStream): number {
-    return beginOfOutput(folder, stream);
+  beginBytes(directory: string, stream: OutputStream): number {
+    return beginOfOutput(directory, stream);
   }
 
-  async tail(folder: string, stream: OutputStream): Promise<OutputTail> {
-    const size = this.sizeBytes(folder, stream);
+  async tail(directory: string, stream: OutputStream): Promise<OutputTail> {
+    const size = this.sizeBytes(directory, stream);
     // Most attempts leave one of the two empty.
     if (size === 0) return { size_bytes: 0, tail_base64: '' };
-    await using file = await openUntrusted(join(folder, stream));
+    await using file = await openUntrusted(join(directory, stream));
     if (!file) return { size_bytes: size, tail_base64: '' };
     const tail = Buffer.alloc(Math.min(size, limits.outputTailBytesMax));
     const { bytesRead } = await file.read(tail, 0, tail.length, size - tail.length);
     return { size_bytes: size, tail_base64: tail.toString('base64', 0, bytesRead) };
   }
 
-  async clearWork(folder: string): Promise<void> {
-    await Promise.all(['work', 'tmp', ownFolder].map((name) => this.#discard(join(folder, name))));
+  async clearWork(directory: string): Promise<void> {
+    await Promise.all(
+      ['work', 'tmp', ownDirectory].map((name) => this.#discard(join(directory, name))),
+    );
   }
 
   async retire(key: AttemptKey, keep: KeptParts): Promise<void> {
@@ -261,45 +263,45 @@ export class FileAttemptFolders implements AttemptFolders {
   }
 
   async #retire(key: AttemptKey, keep: KeptParts): Promise<void> {
-    const folder = this.#active(key);
-    if (!keep.output && !keep.work) return this.#discard(folder);
+    const directory = this.#active(key);
+    if (!keep.output && !keep.work) return this.#discard(directory);
     // Its files are of no use to anybody any more, and may be large.
-    const passing = ['tmp', ownFolder, 'outputs.tar'];
+    const passing = ['tmp', ownDirectory, 'outputs.tar'];
     const useless = keep.work ? passing : [...passing, 'work'];
-    await Promise.all(useless.map((name) => this.#discard(join(folder, name))));
-    const ended = this.#endedFolder(key);
-    await rename(folder, ended);
+    await Promise.all(useless.map((name) => this.#discard(join(directory, name))));
+    const ended = this.#endedDirectory(key);
+    await rename(directory, ended);
     if (keep.work) await this.#keptWork.add(ended);
     await this.#ended.add(ended);
   }
 
-  async pack(folder: string, files: readonly ProducedFile[]): Promise<ProducedFile> {
-    const absolutePath = join(folder, 'outputs.tar');
+  async pack(directory: string, files: readonly ProducedFile[]): Promise<ProducedFile> {
+    const absolutePath = join(directory, 'outputs.tar');
     const sizeBytes = await packFiles(files, absolutePath);
     return { path: 'outputs.tar', absolutePath, sizeBytes, mode: 0o644 };
   }
 
-  whyNotStarted(folder: string, failed: FailedStart): Promise<string | undefined> {
-    return whyNotStarted(join(folder, 'work'), failed);
+  whyNotStarted(directory: string, failed: FailedStart): Promise<string | undefined> {
+    return whyNotStarted(join(directory, 'work'), failed);
   }
 
-  async missing(folder: string, globs: readonly string[], paths: readonly string[]) {
-    return missingOutputs(join(folder, 'work'), globs, paths);
+  async missing(directory: string, globs: readonly string[], paths: readonly string[]) {
+    return missingOutputs(join(directory, 'work'), globs, paths);
   }
 
   async kept(key: AttemptKey, path: string, isPattern: boolean): Promise<readonly ProducedFile[]> {
-    const folder = this.#endedFolder(key);
-    if (!this.#keptWork.has(folder) || !(await exists(join(folder, 'work')))) throw notKept();
+    const directory = this.#endedDirectory(key);
+    if (!this.#keptWork.has(directory) || !(await exists(join(directory, 'work')))) throw notKept();
     const pattern = isPattern ? path : exactPattern(path);
-    const found = await collectFiles(join(folder, 'work'), [pattern]);
-    const assignment = await readAssignment(folder, nameOf(key));
+    const found = await collectFiles(join(directory, 'work'), [pattern]);
+    const assignment = await readAssignment(directory, nameOf(key));
     const sent = new Set(assignment?.spec.inputs?.map((input) => input.path));
     const isMeant = (file: ProducedFile) =>
       file.path === path || (isPattern && !sent.has(file.path));
     const files = found.filter((file) => file.problem === undefined && isMeant(file));
     if (files.length > 0) return files;
     const problem = found.find((file) => file.path === path)?.problem;
-    const [instead] = await this.missing(folder, [path], []);
+    const [instead] = await this.missing(directory, [path], []);
     throw new MusterError('NOT_FOUND', 'the task left no such file', {
       details: problem === undefined ? (instead ?? path) : `${path} (${problem})`,
     });
@@ -312,26 +314,26 @@ export class FileAttemptFolders implements AttemptFolders {
   }
 
   async delete(key: AttemptKey): Promise<void> {
-    const folder = this.#endedFolder(key);
-    this.#keptWork.forget(folder);
-    this.#ended.forget(folder);
-    if (await exists(folder)) await this.#discard(folder);
+    const directory = this.#endedDirectory(key);
+    this.#keptWork.forget(directory);
+    this.#ended.forget(directory);
+    if (await exists(directory)) await this.#discard(directory);
   }
 
   read(
-    folder: string,
+    directory: string,
     stream: 'stdout' | 'stderr',
     offsetBytes: number,
     ended: Promise<void> | null,
   ): Readable {
     // Its attempt may be retired before the file is open.
-    const later = join(this.#root, 'ended', basename(folder));
-    const begin = () => Math.max(...[folder, later].map((each) => beginOfOutput(each, stream)));
-    const paths = [join(folder, stream), join(later, stream)] as const;
+    const later = join(this.#root, 'ended', basename(directory));
+    const begin = () => Math.max(...[directory, later].map((each) => beginOfOutput(each, stream)));
+    const paths = [join(directory, stream), join(later, stream)] as const;
     return followFile(paths, offsetBytes, ended, this.#clock, begin);
   }
 
-  #endedFolder(key: AttemptKey): string {
+  #endedDirectory(key: AttemptKey): string {
     return join(this.#root, 'ended', nameOf(key));
   }
 
@@ -339,14 +341,14 @@ export class FileAttemptFolders implements AttemptFolders {
     return join(this.#root, 'active', nameOf(key));
   }
 
-  async #discard(folder: string): Promise<void> {
+  async #discard(directory: string): Promise<void> {
     this.#moveCount += 1;
     const target = join(this.#root, 'trash', `${process.pid}-${this.#moveCount}`);
-    await rename(folder, target).catch(async (error: unknown) => {
+    await rename(directory, target).catch(async (error: unknown) => {
       // A folder that its owner may not write to cannot be moved either.
       if (!(error instanceof Error && 'code' in error && error.code === 'EACCES')) return;
-      await chmod(folder, 0o700).catch(() => {});
-      await rename(folder, target).catch(() => {});
+      await chmod(directory, 0o700).catch(() => {});
+      await rename(directory, target).catch(() => {});
     });
     this.#cancelEmptying ??= this.#clock.after(trashMs, () => void this.#emptyTrash());
   }
@@ -355,7 +357,7 @@ export class FileAttemptFolders implements AttemptFolders {
   #emptyTrash(): Promise<void> {
     this.#cancelEmptying?.();
     this.#cancelEmptying = null;
-    return emptyFolder(join(this.#root, 'trash'));
+    return emptyDirectory(join(this.#root, 'trash'));
   }
 }
 
@@ -396,21 +398,23 @@ async function exists(path: string): Promise<boolean> {
 }
 
 /** Undefined for a folder whose creation was cut short, or which a failing disk has damaged. */
-async function readAssignment(folder: string, name: string): Promise<Assignment | undefined> {
+async function readAssignment(directory: string, name: string): Promise<Assignment | undefined> {
   try {
     // Written by `create`, in a folder that belongs to this daemon.
-    const found = JSON.parse(await readFile(join(folder, 'assignment.json'), 'utf8')) as Assignment;
+    const found = JSON.parse(
+      await readFile(join(directory, 'assignment.json'), 'utf8'),
+    ) as Assignment;
     return nameOf(found) === name && Array.isArray(found.spec.command) ? found : undefined;
   } catch {
     return undefined;
   }
 }
 
-async function readPauses(folder: string): Promise<Pauses> {
+async function readPauses(directory: string): Promise<Pauses> {
   try {
     // Written by `savePauses`.
     const found = JSON.parse(
-      await readFile(join(folder, 'pauses.json'), 'utf8'),
+      await readFile(join(directory, 'pauses.json'), 'utf8'),
     ) as Partial<Pauses>;
     const { totalMs = 0, ranMs = null } = found;
     return { totalMs, ranMs };

@@ -13,15 +13,15 @@ import { createSmallDisk, whyNoSmallDisks } from '../../../tests/support/small-d
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { FileBlobs } from './blob-store.ts';
 
-const folders: string[] = [];
-after(() => Promise.all(folders.map((folder) => rm(folder, { recursive: true }))));
+const directories: string[] = [];
+after(() => Promise.all(directories.map((directory) => rm(directory, { recursive: true }))));
 
 const hashOf = (bytes: Uint8Array) => createHash('sha256').update(bytes).digest('hex');
 const plenty = 1 << 30;
 
 async function setup() {
   const root = await mkdtemp(join(tmpdir(), 'rest-blobs-'));
-  folders.push(root);
+  directories.push(root);
   const blobs = new FileBlobs(root, createSystemClock());
   await blobs.start();
   return { root, blobs, incoming: () => readdir(join(root, 'incoming')) };
@@ -184,7 +184,7 @@ test('a full disk is STORAGE_FULL, leaves nothing, and the next small file is st
     const next = await put(Buffer.from('small'));
     console.log(JSON.stringify({ code, left, next }));`;
   const mountPoint = await mkdtemp(join(tmpdir(), 'rest-full-'));
-  folders.push(mountPoint);
+  directories.push(mountPoint);
   const { stdout } = await promisify(execFile)('unshare', [
     ...['--user', '--map-root-user', '--mount', 'sh', '-c'],
     'mount -t tmpfs -o size=1m tmpfs "$1" && exec "$2" --input-type=module -e "$3" "$1"',
@@ -200,7 +200,7 @@ test('a full disk is STORAGE_FULL, leaves nothing, and the next small file is st
 test('files leave the space free that they are told to', { skip: whyNoSmallDisks }, async (t) => {
   const disk = createSmallDisk(32);
   t.after(() => disk.remove());
-  const blobs = new FileBlobs(disk.folder, createSystemClock(), 8 << 20);
+  const blobs = new FileBlobs(disk.directory, createSystemClock(), 8 << 20);
   await blobs.start();
   assert.equal(blobs.isDiskLow, false);
   const pieces = Array.from({ length: 1000 }, () => Buffer.alloc(64 << 10, 1));
@@ -215,7 +215,7 @@ test('a disk that has room for no more files is full, however much of it is free
 }, async (t) => {
   const disk = createSmallDisk(32, 400);
   t.after(() => disk.remove());
-  const blobs = new FileBlobs(disk.folder, createSystemClock(), 1 << 20);
+  const blobs = new FileBlobs(disk.directory, createSystemClock(), 1 << 20);
   await blobs.start();
   const fill = async () => {
     for (let n = 0; n < 400; n++) {

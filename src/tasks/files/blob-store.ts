@@ -9,7 +9,7 @@ import type { BlobContent, BlobFacts, BlobStored, Blobs, BlobUsage } from '../po
 
 const hashPattern = /^[0-9a-f]{64}$/;
 const privateFile = 0o600;
-const privateFolder = 0o700;
+const privateDirectory = 0o700;
 /** Received between two looks at what is free. */
 const uncheckedBytesMax = 1 << 20;
 /** What a file takes at least. */
@@ -37,7 +37,7 @@ export class FileBlobs implements Blobs {
 
   async start(): Promise<void> {
     await rm(this.#incoming, { recursive: true, force: true });
-    await mkdir(this.#incoming, { recursive: true, mode: privateFolder });
+    await mkdir(this.#incoming, { recursive: true, mode: privateDirectory });
   }
 
   async stat(sha256: string): Promise<number | undefined> {
@@ -67,10 +67,10 @@ export class FileBlobs implements Blobs {
     try {
       const received = await receive(this.#whileThereIsRoom(content), temporary, bytesMax, wrote);
       if (received.sha256 !== sha256) throw wrongHash(sha256, received.sha256);
-      const folder = join(this.#root, sha256.slice(0, 2));
-      await mkdir(folder, { recursive: true, mode: privateFolder });
+      const directory = join(this.#root, sha256.slice(0, 2));
+      await mkdir(directory, { recursive: true, mode: privateDirectory });
       await rename(temporary, path);
-      await syncFolder(folder);
+      await syncDirectory(directory);
       this.#count(1, diskBytesOf(await stat(path)));
       return { sizeBytes: received.sizeBytes, created: true };
     } catch (error) {
@@ -212,8 +212,8 @@ async function drain(content: Readable, bytesMax: number): Promise<void> {
 }
 
 /** A rename is durable only once its folder is flushed. */
-async function syncFolder(folder: string): Promise<void> {
-  await using handle = await open(folder, 'r');
+async function syncDirectory(directory: string): Promise<void> {
+  await using handle = await open(directory, 'r');
   await handle.sync();
 }
 
@@ -227,8 +227,8 @@ function diskBytesOf({ blocks }: { readonly blocks: number }): number {
 }
 
 /** What is free beyond so many times that, or a twentieth of a small disk; less than 0: too little is. */
-function roomBytes(folder: string, keepFreeBytes: number, times = 1): number {
-  const { blocks, bavail, frsize, files, ffree } = statfsSync(folder);
+function roomBytes(directory: string, keepFreeBytes: number, times = 1): number {
+  const { blocks, bavail, frsize, files, ffree } = statfsSync(directory);
   const room = bavail * frsize - Math.min(times * keepFreeBytes, (blocks * frsize) / 20);
   // Most file systems have room for a fixed number of files, which small ones use up first.
   const isShortOfFiles = ffree < times * Math.min(keepFreeBytes / smallFileBytes, files / 40);

@@ -35,12 +35,12 @@ const stepsPerTurn = 100_000;
 export async function collectFiles(
   root: string,
   globs: readonly string[],
-  folderBytesMax: number = limits.outputFolderBytesMax,
+  directoryBytesMax: number = limits.outputDirectoryBytesMax,
 ): Promise<readonly ProducedFile[]> {
   const files: ProducedFile[] = [];
   const realRoot = await realpath(root);
   const { uid } = await lstat(realRoot);
-  for await (const candidate of candidates(realRoot, globs, folderBytesMax)) {
+  for await (const candidate of candidates(realRoot, globs, directoryBytesMax)) {
     const file = await inspect(realRoot, candidate, uid);
     if (!file) continue;
     files.push(file);
@@ -55,9 +55,9 @@ export async function collectFiles(
 }
 
 /** A folder to look through. */
-interface Visit {
+interface AccessRecord {
   /** Relative to the root; empty: the root itself. */
-  readonly folder: string;
+  readonly directory: string;
   readonly places: readonly PatternPlace[];
   /**
    * Where it really is below the root, behind the folders that it was come through: links may go round in
@@ -77,20 +77,20 @@ interface Candidate {
 async function* candidates(
   root: string,
   globs: readonly string[],
-  folderBytesMax: number,
+  directoryBytesMax: number,
 ): AsyncGenerator<Candidate> {
-  const todo: Visit[] = [{ folder: '', places: startPatterns(globs), way: [''] }];
+  const todo: AccessRecord[] = [{ directory: '', places: startPatterns(globs), way: [''] }];
   const effort = { steps: 0 };
   let pauseAt = stepsPerTurn;
   for (let visit = todo.pop(); visit !== undefined; visit = todo.pop()) {
     const isAll = visit.places.some(isReached);
-    const realFolder = visit.way.at(-1) ?? '';
-    const folder = localPath(root, realFolder);
+    const realDirectory = visit.way.at(-1) ?? '';
+    const directory = localPath(root, realDirectory);
     const names = plainNames(visit.places);
     // A folder is listed as a whole, in one go.
-    const found = names ? undefined : await lstat(folder).catch(() => undefined);
-    if (found && found.size > folderBytesMax) throw tooMuch(globs);
-    for await (const entry of names ? named(folder, names) : listed(folder)) {
+    const found = names ? undefined : await lstat(directory).catch(() => undefined);
+    if (found && found.size > directoryBytesMax) throw tooMuch(globs);
+    for await (const entry of names ? named(directory, names) : listed(directory)) {
       const { name } = entry;
       effort.steps += stepsPerEntry;
       const places = isAll ? visit.places : followPatterns(visit.places, name, effort);
@@ -100,29 +100,29 @@ async function* candidates(
         pauseAt = effort.steps + stepsPerTurn;
       }
       if (places.length === 0) continue;
-      const path = join(visit.folder, name);
-      const inside = join(realFolder, name);
+      const path = join(visit.directory, name);
+      const inside = join(realDirectory, name);
       const target = entry.isLink
         ? await followLink(root, inside)
-        : { realPath: inside, isFolder: entry.isFolder };
+        : { realPath: inside, isDirectory: entry.isDirectory };
       if (target === undefined) continue;
       if (entry.isLink && visit.way.includes(target.realPath)) continue;
-      const { realPath, isFolder } = target;
-      if (isFolder) todo.push({ folder: path, places, way: [...visit.way, realPath] });
+      const { realPath, isDirectory } = target;
+      if (isDirectory) todo.push({ directory: path, places, way: [...visit.way, realPath] });
       else if (places.some(isReached)) yield { path, realPath };
     }
   }
 }
 
 /** Where a sandbox has shown the work folder. Links that a task makes often have its whole path. */
-const sandboxFolder = '/work';
+const sandboxDirectory = '/work';
 /** Names looked at for one link, those of the links on its way too. */
 const linkNamesMax = 200;
 
 /** What is behind a link: its place below the root, without links. */
 interface LinkTarget {
   readonly realPath: string;
-  readonly isFolder: boolean;
+  readonly isDirectory: boolean;
 }
 
 /**
@@ -132,16 +132,16 @@ interface LinkTarget {
 async function followLink(root: string, path: string): Promise<LinkTarget | undefined> {
   const target = await realpath(localPath(root, path), { encoding: 'buffer' }).catch(() => null);
   const inside = Buffer.from(`${root}/`);
-  if (target?.equals(inside.subarray(0, -1))) return { realPath: '', isFolder: true };
+  if (target?.equals(inside.subarray(0, -1))) return { realPath: '', isDirectory: true };
   if (!target?.subarray(0, inside.length).equals(inside)) return followInSandbox(root, path);
   const realPath = textOfName(target.subarray(inside.length));
-  return { realPath, isFolder: (await lstat(target)).isDirectory() };
+  return { realPath, isDirectory: (await lstat(target)).isDirectory() };
 }
 
 async function followInSandbox(root: string, path: string): Promise<LinkTarget | undefined> {
   const left = path.split('/').reverse();
   const real: string[] = [];
-  let isFolder = true;
+  let isDirectory = true;
   for (let seen = 0; left.length > 0; seen++) {
     const name = left.pop() ?? '';
     if (seen > linkNamesMax || (name === '..' && real.length === 0)) return undefined;
@@ -153,57 +153,57 @@ async function followInSandbox(root: string, path: string): Promise<LinkTarget |
     if (found.isSymbolicLink()) {
       const target = textOfName(await readlink(place, { encoding: 'buffer' }));
       const isWhole = target.startsWith('/');
-      if (isWhole && !`${target}/`.startsWith(`${sandboxFolder}/`)) return undefined;
+      if (isWhole && !`${target}/`.startsWith(`${sandboxDirectory}/`)) return undefined;
       if (isWhole) real.length = 0;
       left.push(
         ...target
-          .slice(isWhole ? sandboxFolder.length : 0)
+          .slice(isWhole ? sandboxDirectory.length : 0)
           .split('/')
           .reverse(),
       );
     } else {
       real.push(name);
-      isFolder = found.isDirectory();
+      isDirectory = found.isDirectory();
     }
   }
-  return { realPath: real.join('/'), isFolder: real.length === 0 || isFolder };
+  return { realPath: real.join('/'), isDirectory: real.length === 0 || isDirectory };
 }
 
-function below(folder: string | Buffer, name: string): string | Buffer {
-  if (typeof folder === 'string') return localPath(folder, name);
-  return Buffer.concat([folder, Buffer.from('/'), bytesOfPath(name)]);
+function below(directory: string | Buffer, name: string): string | Buffer {
+  if (typeof directory === 'string') return localPath(directory, name);
+  return Buffer.concat([directory, Buffer.from('/'), bytesOfPath(name)]);
 }
 
 /** Those of these names that are there. */
-async function* named(folder: string | Buffer, names: Iterable<string>): AsyncGenerator<Entry> {
+async function* named(directory: string | Buffer, names: Iterable<string>): AsyncGenerator<Entry> {
   for (const name of names) {
-    const found = await lstat(below(folder, name)).catch(() => undefined);
-    if (found) yield { name, isFolder: found.isDirectory(), isLink: found.isSymbolicLink() };
+    const found = await lstat(below(directory, name)).catch(() => undefined);
+    if (found) yield { name, isDirectory: found.isDirectory(), isLink: found.isSymbolicLink() };
   }
 }
 
 /** Everything in the folder; the folder itself when it cannot be read. */
-async function* listed(folder: string | Buffer): AsyncGenerator<Entry> {
+async function* listed(directory: string | Buffer): AsyncGenerator<Entry> {
   // Its type knows no bytes, but it takes them like all others.
-  const entries = await opendir(folder as string).catch(() => undefined);
-  if (!entries) yield { name: '', isFolder: false, isLink: false };
+  const entries = await opendir(directory as string).catch(() => undefined);
+  if (!entries) yield { name: '', isDirectory: false, isLink: false };
   let hasOthers = false;
   for await (const entry of entries ?? []) {
     // Stands for what was no UTF-8.
     if (entry.name.includes('\ufffd')) hasOthers = true;
     else {
       const name = entry.name.replaceAll('\\', '\\x5C');
-      yield { name, isFolder: entry.isDirectory(), isLink: entry.isSymbolicLink() };
+      yield { name, isDirectory: entry.isDirectory(), isLink: entry.isSymbolicLink() };
     }
   }
   if (!hasOthers) return;
-  const names = await readdir(folder, { encoding: 'buffer' });
-  yield* named(folder, names.filter((name) => String(name).includes('\ufffd')).map(textOfName));
+  const names = await readdir(directory, { encoding: 'buffer' });
+  yield* named(directory, names.filter((name) => String(name).includes('\ufffd')).map(textOfName));
 }
 
 interface Entry {
   readonly name: string;
-  readonly isFolder: boolean;
+  readonly isDirectory: boolean;
   readonly isLink: boolean;
 }
 
@@ -285,9 +285,9 @@ async function withoutMatch(globs: readonly string[], paths: readonly string[]):
 }
 
 /** Some of them, where there are very many. */
-async function namesIn(folder: string): Promise<readonly string[]> {
+async function namesIn(directory: string): Promise<readonly string[]> {
   const names: string[] = [];
-  for await (const { name } of (await opendir(folder).catch(() => undefined)) ?? []) {
+  for await (const { name } of (await opendir(directory).catch(() => undefined)) ?? []) {
     names.push(name);
     if (names.length === namesMax) break;
   }
@@ -296,23 +296,23 @@ async function namesIn(folder: string): Promise<readonly string[]> {
 
 /** Undefined: a folder of that name, which is empty, and may well be. */
 async function whatIsThere(root: string, glob: string): Promise<string | undefined> {
-  let folder = '';
+  let directory = '';
   let shown = '';
   for (const name of glob.split('/')) {
-    const names = await namesIn(join(root, folder));
+    const names = await namesIn(join(root, directory));
     if (!names.includes(name)) {
       const similar = mostSimilar(name, names);
       const near = similar === undefined ? names.slice(0, namesTold) : [similar];
       if (near.length === 0) return '';
       return `, but there is ${near.map((one) => shown + one).join(', ')}`;
     }
-    const next = await followLink(root, join(folder, name));
+    const next = await followLink(root, join(directory, name));
     // What is outside is nobody's business.
     if (!next) return ': it is a link to nothing, or out of the work folder';
-    folder = next.realPath;
+    directory = next.realPath;
     shown += `${name}/`;
   }
-  return (await lstat(join(root, folder))).isDirectory() ? undefined : ': it is no regular file';
+  return (await lstat(join(root, directory))).isDirectory() ? undefined : ': it is no regular file';
 }
 
 /** Bun's client of HTTP takes larger pieces one at a time, and is five times as slow with them. */

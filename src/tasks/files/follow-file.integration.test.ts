@@ -11,11 +11,11 @@ import { followFile } from './follow-file.ts';
 import { beginOfOutput, forgetOldest } from './oldest-output.ts';
 
 test('lines that come one right after the other are all followed, also when nothing comes after', async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), 'muster-follow-'));
-  t.after(() => rmSync(folder, { recursive: true }));
+  const directory = mkdtempSync(join(tmpdir(), 'muster-follow-'));
+  t.after(() => rmSync(directory, { recursive: true }));
   const never = new Promise<void>(() => {});
   for (let round = 0; round < 40; round += 1) {
-    const path = join(folder, String(round));
+    const path = join(directory, String(round));
     writeFileSync(path, '');
     const script = 'echo a >>"$0"; echo b >>"$0"; echo c >>"$0"';
     spawn('sh', ['-c', script, path], { stdio: 'ignore' });
@@ -30,17 +30,17 @@ test('lines that come one right after the other are all followed, also when noth
 });
 
 test('what a sandbox says of a command that it cannot start is not shown while that can still be known', async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), 'muster-follow-'));
-  t.after(() => rmSync(folder, { recursive: true }));
-  const path = join(folder, 'stderr');
-  writeFileSync(join(folder, 'stdout'), 'x');
+  const directory = mkdtempSync(join(tmpdir(), 'muster-follow-'));
+  t.after(() => rmSync(directory, { recursive: true }));
+  const path = join(directory, 'stderr');
+  writeFileSync(join(directory, 'stdout'), 'x');
   const seen = async (first: string, settle: () => void) => {
     writeFileSync(path, first);
     const { promise, resolve } = Promise.withResolvers<void>();
     const stream = followFile(path, 0, promise, createSystemClock());
     const text = stream.reduce((all, bytes) => all + String(bytes), '');
     // Until what was asked for later has come, this was read, too.
-    await once(followFile(join(folder, 'stdout'), 0, promise, createSystemClock()), 'data');
+    await once(followFile(join(directory, 'stdout'), 0, promise, createSystemClock()), 'data');
     settle();
     resolve();
     return await text;
@@ -52,24 +52,24 @@ test('what a sandbox says of a command that it cannot start is not shown while t
 });
 
 test('of an output that is too long the oldest lines are lost, and whoever reads on notices nothing', async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), 'muster-follow-'));
-  t.after(() => rmSync(folder, { recursive: true }));
+  const directory = mkdtempSync(join(tmpdir(), 'muster-follow-'));
+  t.after(() => rmSync(directory, { recursive: true }));
   const lines = Array.from({ length: 300_000 }, (_, index) => `line ${index}\n`);
-  writeFileSync(join(folder, 'stdout'), lines.slice(0, 200_000).join(''));
-  writeFileSync(join(folder, 'stderr'), '');
+  writeFileSync(join(directory, 'stdout'), lines.slice(0, 200_000).join(''));
+  writeFileSync(join(directory, 'stderr'), '');
   const bound = 1 << 20;
-  const before = statSync(join(folder, 'stdout'));
-  const begin = () => beginOfOutput(folder, 'stdout');
+  const before = statSync(join(directory, 'stdout'));
+  const begin = () => beginOfOutput(directory, 'stdout');
   assert.equal(begin(), 0);
-  if (!(await forgetOldest(folder, bound))) return t.skip('this file system keeps all');
-  const after = statSync(join(folder, 'stdout'));
+  if (!(await forgetOldest(directory, bound))) return t.skip('this file system keeps all');
+  const after = statSync(join(directory, 'stdout'));
   assert.equal(after.size, before.size);
   assert.ok(after.blocks * 512 < bound, `${after.blocks} blocks`);
-  appendFileSync(join(folder, 'stdout'), lines.slice(200_000).join(''));
+  appendFileSync(join(directory, 'stdout'), lines.slice(200_000).join(''));
   const read = async (offset: number) => {
     let text = '';
     const ended = Promise.resolve();
-    const file = followFile(join(folder, 'stdout'), offset, ended, createSystemClock(), begin);
+    const file = followFile(join(directory, 'stdout'), offset, ended, createSystemClock(), begin);
     for await (const bytes of file) text += String(bytes);
     return text;
   };

@@ -51,14 +51,14 @@ async function* chunks(
   path: string,
   offsetBytes: number,
   ended: Promise<void> | null,
-  parts: {
+  deps: {
     readonly stop: AbortSignal;
     readonly clock: Clock;
     readonly beginBytes: () => number;
     readonly laterPath: string;
   },
 ): AsyncGenerator<Buffer> {
-  const { stop, clock, beginBytes, laterPath } = parts;
+  const { stop, clock, beginBytes, laterPath } = deps;
   let hasEnded = ended === null;
   // A change that comes while we read is remembered, so that none is missed.
   let change = Promise.withResolvers<void>();

@@ -6,16 +6,16 @@ import { openCLibrary } from '../../lib/system/libc.ts';
 export type OutputStream = 'stdout' | 'stderr';
 
 /** Beside an output whose oldest lines were lost: where what is left of it begins. */
-const beginFile = (folder: string, stream: OutputStream) => join(folder, `${stream}.begins`);
+const beginFile = (directory: string, stream: OutputStream) => join(directory, `${stream}.begins`);
 /** How far the end of a line is looked for. */
 const lineBytesMax = 64 << 10;
 /** FALLOC_FL_PUNCH_HOLE, FALLOC_FL_KEEP_SIZE. */
 const punchHole = 2 | 1;
 
 /** The first byte that is still there. */
-export function beginOfOutput(folder: string, stream: OutputStream): number {
+export function beginOfOutput(directory: string, stream: OutputStream): number {
   try {
-    return Number(readFileSync(beginFile(folder, stream), 'latin1')) || 0;
+    return Number(readFileSync(beginFile(directory, stream), 'latin1')) || 0;
   } catch {
     return 0;
   }
@@ -28,11 +28,11 @@ export function beginOfOutput(folder: string, stream: OutputStream): number {
  *
  * @returns false: this file system cannot do that
  */
-export async function forgetOldest(folder: string, outputBytes: number): Promise<boolean> {
+export async function forgetOldest(directory: string, outputBytes: number): Promise<boolean> {
   for (const stream of ['stdout', 'stderr'] as const) {
-    const path = join(folder, stream);
+    const path = join(directory, stream);
     const { size } = statSync(path);
-    if (size - beginOfOutput(folder, stream) <= outputBytes) continue;
+    if (size - beginOfOutput(directory, stream) <= outputBytes) continue;
     // The attempt can put nothing in its place.
     await using file = await open(path, 'r+');
     const middle = size - Math.floor(outputBytes / 2);
@@ -47,7 +47,7 @@ export async function forgetOldest(folder: string, outputBytes: number): Promise
       fallocate: { args: ['int', 'int', 'u64', 'u64'], returns: 'int' },
     });
     // Who reads from the start meanwhile is to know first that it is gone.
-    writeFileSync(beginFile(folder, stream), String(begin));
+    writeFileSync(beginFile(directory, stream), String(begin));
     if (fallocate(file.fd, punchHole, 0, begin) !== 0) return false;
   }
   return true;

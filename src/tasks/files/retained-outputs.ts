@@ -11,14 +11,14 @@ const lowShare = 1 / 20;
 const lowBytesMin = 2 * limits.diskFreeBytesMin;
 const lowBytesMax = 128 << 20;
 
-export interface EndedOutputsParts {
+export interface EndedOutputsDeps {
   /** The folder that holds a folder for each. */
   readonly place: string;
   readonly countMax: number;
   readonly bytesMax: number;
   /** Of the output in such a folder. */
-  sizeBytes(folder: string): number;
-  discard(folder: string): Promise<void>;
+  sizeBytes(directory: string): number;
+  discard(directory: string): Promise<void>;
 }
 
 /**
@@ -26,28 +26,28 @@ export interface EndedOutputsParts {
  * the oldest goes first. They never take the room of what is still to run.
  */
 export class EndedOutputs {
-  readonly #parts: EndedOutputsParts;
+  readonly #deps: EndedOutputsDeps;
   /** Bytes by the name of the folder, `TASK.ATTEMPT`; oldest first. */
   readonly #kept = new Map<string, number>();
   #bytes = 0;
 
-  constructor(parts: EndedOutputsParts) {
-    this.#parts = parts;
+  constructor(deps: EndedOutputsDeps) {
+    this.#deps = deps;
   }
 
   /** Takes up what an earlier daemon has kept. */
   async start(): Promise<void> {
-    for (const folder of await byAge(this.#parts.place)) this.#remember(folder);
+    for (const directory of await byAge(this.#deps.place)) this.#remember(directory);
   }
 
-  async add(folder: string): Promise<void> {
-    this.#remember(folder);
-    while (this.#isFull()) await this.#discardOldest(this.#earlierThan(basename(folder)));
+  async add(directory: string): Promise<void> {
+    this.#remember(directory);
+    while (this.#isFull()) await this.#discardOldest(this.#earlierThan(basename(directory)));
   }
 
   /** Somebody else discards it. */
-  forget(folder: string): void {
-    const name = basename(folder);
+  forget(directory: string): void {
+    const name = basename(directory);
     this.#bytes -= this.#kept.get(name) ?? 0;
     this.#kept.delete(name);
   }
@@ -70,19 +70,19 @@ export class EndedOutputs {
     return isAnyToGo;
   }
 
-  #remember(folder: string): void {
-    const bytes = this.#parts.sizeBytes(folder);
-    this.forget(folder);
+  #remember(directory: string): void {
+    const bytes = this.#deps.sizeBytes(directory);
+    this.forget(directory);
     // A copy: a part of a text keeps all of it in memory.
-    this.#kept.set(Buffer.from(basename(folder)).toString(), bytes);
+    this.#kept.set(Buffer.from(basename(directory)).toString(), bytes);
     this.#bytes += bytes;
   }
 
   /** The newest stays, however long it is. */
   #isFull(): boolean {
-    if (this.#kept.size > this.#parts.countMax) return true;
+    if (this.#kept.size > this.#deps.countMax) return true;
     if (this.#kept.size <= 1) return false;
-    return this.#bytes > Math.min(this.#parts.bytesMax, shareMax * this.#disk().sizeBytes);
+    return this.#bytes > Math.min(this.#deps.bytesMax, shareMax * this.#disk().sizeBytes);
   }
 
   /** The oldest of the same task: one that ends again and again takes no room from others. */
@@ -97,9 +97,9 @@ export class EndedOutputs {
   async #discardOldest(name = this.#kept.keys().next().value): Promise<number> {
     if (name === undefined) return 0;
     const bytes = this.#kept.get(name) ?? 0;
-    const folder = join(this.#parts.place, name);
-    this.forget(folder);
-    await this.#parts.discard(folder);
+    const directory = join(this.#deps.place, name);
+    this.forget(directory);
+    await this.#deps.discard(directory);
     return bytes;
   }
 
@@ -111,7 +111,7 @@ export class EndedOutputs {
 
   /** No disk is asked: the kernel knows it. */
   #disk(): { readonly sizeBytes: number; readonly freeBytes: number } {
-    const { blocks, bavail, frsize } = statfsSync(this.#parts.place);
+    const { blocks, bavail, frsize } = statfsSync(this.#deps.place);
     // Some file systems have no size.
     if (blocks === 0) return { sizeBytes: Infinity, freeBytes: Infinity };
     return { sizeBytes: blocks * frsize, freeBytes: bavail * frsize };
@@ -128,12 +128,12 @@ async function byAge(place: string): Promise<string[]> {
   return aged.sort((a, b) => a.ms - b.ms).map(({ path }) => path);
 }
 
-export interface KeptWorkParts {
+export interface RetainedWorkDeps {
   /** The folder that holds a folder for each ended attempt. */
   readonly place: string;
   readonly clock: Clock;
   /** Takes the files out of such a folder. */
-  discard(folder: string): Promise<void>;
+  discard(directory: string): Promise<void>;
 }
 
 /**
@@ -141,34 +141,34 @@ export interface KeptWorkParts {
  * somebody to look; but never when the disk is nearly full, and only the newest of many.
  */
 export class KeptWork {
-  readonly #parts: KeptWorkParts;
+  readonly #deps: RetainedWorkDeps;
   /** Oldest first, each with what calls its end off. */
   readonly #kept = new Map<string, () => void>();
 
-  constructor(parts: KeptWorkParts) {
-    this.#parts = parts;
+  constructor(deps: RetainedWorkDeps) {
+    this.#deps = deps;
   }
 
   /** Takes up what an earlier daemon has kept. */
   async start(): Promise<void> {
-    const { place } = this.#parts;
+    const { place } = this.#deps;
     for (const name of await readdir(place)) {
-      const folder = join(place, name);
-      const work = await stat(join(folder, 'work')).catch(() => undefined);
+      const directory = join(place, name);
+      const work = await stat(join(directory, 'work')).catch(() => undefined);
       if (!work) continue;
       // It was renamed, and that is what changed it last.
-      const { ctimeMs } = await stat(folder);
-      this.#keepSince(folder, ctimeMs);
+      const { ctimeMs } = await stat(directory);
+      this.#keepSince(directory, ctimeMs);
     }
   }
 
   /** The clock may be wrong after a start, and set soon: what seems too old is looked at once more. */
-  #keepSince(folder: string, sinceMs: number): void {
-    const { clock } = this.#parts;
+  #keepSince(directory: string, sinceMs: number): void {
+    const { clock } = this.#deps;
     const leftMs = () => Math.max(0, sinceMs + limits.keptWorkMs - clock.wallNow());
-    if (leftMs() > 0) return this.#keep(folder, leftMs());
-    const cancel = clock.after(limits.clockSettlesMs, () => this.#keep(folder, leftMs()));
-    this.#kept.set(folder, cancel);
+    if (leftMs() > 0) return this.#keep(directory, leftMs());
+    const cancel = clock.after(limits.clockSettlesMs, () => this.#keep(directory, leftMs()));
+    this.#kept.set(directory, cancel);
   }
 
   stop(): void {
@@ -176,39 +176,39 @@ export class KeptWork {
     this.#kept.clear();
   }
 
-  async add(folder: string): Promise<void> {
-    this.#keep(folder, limits.keptWorkMs);
-    const [oldest = folder] = this.#kept.keys();
+  async add(directory: string): Promise<void> {
+    this.#keep(directory, limits.keptWorkMs);
+    const [oldest = directory] = this.#kept.keys();
     if (this.#kept.size > limits.keptWorkMax) await this.#discard(oldest);
   }
 
   /** Resolves to whether there was any. */
   async discardAll(): Promise<boolean> {
-    const folders = [...this.#kept.keys()];
-    for (const folder of folders) await this.#discard(folder);
-    return folders.length > 0;
+    const directories = [...this.#kept.keys()];
+    for (const directory of directories) await this.#discard(directory);
+    return directories.length > 0;
   }
 
-  has(folder: string): boolean {
-    return this.#kept.has(folder);
+  has(directory: string): boolean {
+    return this.#kept.has(directory);
   }
 
   /** Somebody else discards it. */
-  forget(folder: string): void {
-    this.#kept.get(folder)?.();
-    this.#kept.delete(folder);
+  forget(directory: string): void {
+    this.#kept.get(directory)?.();
+    this.#kept.delete(directory);
   }
 
-  #keep(folder: string, forMs: number): void {
-    const cancel = this.#parts.clock.after(forMs, () => {
+  #keep(directory: string, forMs: number): void {
+    const cancel = this.#deps.clock.after(forMs, () => {
       // What does not go now goes at the next start.
-      void this.#discard(folder).catch(() => {});
+      void this.#discard(directory).catch(() => {});
     });
-    this.#kept.set(folder, cancel);
+    this.#kept.set(directory, cancel);
   }
 
-  async #discard(folder: string): Promise<void> {
-    this.forget(folder);
-    await this.#parts.discard(folder);
+  async #discard(directory: string): Promise<void> {
+    this.forget(directory);
+    await this.#deps.discard(directory);
   }
 }

@@ -191,9 +191,12 @@ function checkFiles(spec: TaskSpec): Fault | undefined {
     seen.add(path);
   }
   for (const path of seen) {
-    const folder = [...parents(path)].find((parent) => seen.has(parent));
-    if (folder !== undefined) {
-      return fault('inputs', `${quote(folder)} cannot be a file and the folder of ${quote(path)}`);
+    const directory = [...parents(path)].find((parent) => seen.has(parent));
+    if (directory !== undefined) {
+      return fault(
+        'inputs',
+        `${quote(directory)} cannot be a file and the folder of ${quote(path)}`,
+      );
     }
   }
   for (const output of spec.outputs ?? []) {

@@ -1,6 +1,6 @@
 import type { ClosingWay } from '../../cluster/lending/model/rules.ts';
 import { formatDuration } from '../../lib/duration.ts';
-import type { DataOf, Draft, LinkMessage } from '../../platform/link/model/messages.ts';
+import type { DataOf, LinkMessage, OutgoingMessage } from '../../platform/link/model/messages.ts';
 import {
   type AttemptResult,
   attemptResult,
@@ -504,7 +504,7 @@ export class Executor {
     }
   }
 
-  #send(draft: Draft): void {
+  #send(draft: OutgoingMessage): void {
     this.#commands.push({ type: 'send', draft });
   }
 }
@@ -615,4 +615,4 @@ export type ExecutorCommand =
       readonly attempt: number;
       readonly remainingMs: number;
     }
-  | { readonly type: 'send'; readonly draft: Draft };
+  | { readonly type: 'send'; readonly draft: OutgoingMessage };

@@ -7,14 +7,14 @@
  */
 
 /** Where a sandbox shows what is the machine's or its own. */
-const systemFolder =
+const systemDirectory =
   /^\/(?:(?:bin|dev|etc|gnu|lib|lib32|lib64|libx32|nix|opt|proc|run|sbin|sys|usr|work)(?:\/|$)|(?:tmp\/?)?$)/;
 
 /**
  * The same where an image brings the system, in which servers keep files. In /etc, a file could have code
  * loaded by what leads into a sandbox.
  */
-const folderOfSandbox = /^\/(?:(?:dev|proc|run|sys|work)(?:\/|$)|etc(?:\/ld\.so|$)|tmp$|$)/;
+const directoryOfSandbox = /^\/(?:(?:dev|proc|run|sys|work)(?:\/|$)|etc(?:\/ld\.so|$)|tmp$|$)/;
 
 export interface MountPoints {
   readonly volumes: readonly string[];
@@ -32,7 +32,7 @@ export interface MountPointFault {
 
 /** Returns the first violation, or undefined if all mount points are valid. */
 export function checkMountPoints(points: MountPoints): MountPointFault | undefined {
-  const reserved = points.hasImage ? folderOfSandbox : systemFolder;
+  const reserved = points.hasImage ? directoryOfSandbox : systemDirectory;
   const all = (['volumes', 'mounts', 'caches'] as const).flatMap((field) =>
     (points[field] ?? []).map((path) => ({ field, path })),
   );

@@ -24,7 +24,7 @@ function collect(parts: object, stopping: AbortSignal, spec: object = {}, ended:
 test('an output that cannot be stored is named, and keeps no other from being stored', async () => {
   const file = { absolutePath: '/file', sizeBytes: 1, mode: 0o644 };
   const parts = {
-    folders: {
+    directories: {
       tail: async () => ({ size_bytes: 0, tail_base64: '' }),
       collect: async () => [
         { ...file, path: 'a\\b', problem: 'its name has a backslash' },
@@ -48,7 +48,7 @@ test('an output that cannot be stored is named, and keeps no other from being st
 
 test('who has failed for want of a network is told how to have one', async () => {
   const told = async (stderr: string, spec: object = {}, isolationLevel = 2) => {
-    const folders = {
+    const directories = {
       tail: async () => ({
         size_bytes: stderr.length,
         tail_base64: Buffer.from(stderr).toString('base64'),
@@ -59,7 +59,7 @@ test('who has failed for want of a network is told how to have one', async () =>
     };
     const exit = { exitCode: 6, isolationLevel };
     const { signal } = new AbortController();
-    return (await collect({ folders }, signal, spec, exit)).outcome.reason;
+    return (await collect({ directories }, signal, spec, exit)).outcome.reason;
   };
   const curl = 'curl: (6) Could not resolve host: example.org';
   assert.match((await told(curl)) ?? '', /--network gives it one/);
@@ -82,7 +82,7 @@ test('an output waits for space at the controller', async () => {
       },
     },
     log: { warn() {} },
-    folders: {
+    directories: {
       tail: async () => ({ size_bytes: 0, tail_base64: '' }),
       collect: async () => [{ path: 'out', absolutePath: '/out', sizeBytes: 1, mode: 0o644 }],
       missing: async () => [],
@@ -99,7 +99,7 @@ test('an output that waits for the controller does not hold the daemon when it s
   const parts = {
     clock: createSystemClock(),
     log: { warn: () => away.dispatchEvent(new Event('waits')) },
-    folders: {
+    directories: {
       tail: async () => ({ size_bytes: 0, tail_base64: '' }),
       collect: async () => [{ path: 'out', absolutePath: '/out', sizeBytes: 1, mode: 0o644 }],
     },
@@ -118,7 +118,7 @@ test('more files than a result can list are stored as one, and that is said', as
   const collected = (count: number, name: string) =>
     collect(
       {
-        folders: {
+        directories: {
           tail: async () => ({ size_bytes: 0, tail_base64: '' }),
           collect: async () =>
             Array.from({ length: count }, (_, index) => ({ ...file, path: `${name}${index}` })),

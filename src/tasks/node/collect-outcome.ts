@@ -9,7 +9,7 @@ import { isolationLevels, type OutputFile } from '../model/spec.ts';
 import { notStarted } from '../model/states.ts';
 import type { ProducedFile } from '../ports/attempt-directories.ts';
 import { isAway, pauseBeforeRetry } from './feed-stdin.ts';
-import type { WorkerParts } from './worker.ts';
+import type { WorkerDeps } from './worker.ts';
 
 /** A file as JSON, without its name. */
 const listedFileBytes = 140;
@@ -28,15 +28,15 @@ export interface Collected {
  * a region without end holds it up.
  */
 export async function collectOutcome(
-  parts: WorkerParts,
+  deps: WorkerDeps,
   assignment: Assignment,
-  folder: string,
+  directory: string,
   exit: DriverExit,
   stopping: AbortSignal,
 ): Promise<Collected> {
   let unread: string | undefined;
   const tail = (stream: 'stdout' | 'stderr') =>
-    parts.folders.tail(folder, stream).catch((error: unknown): OutputTail => {
+    deps.directories.tail(directory, stream).catch((error: unknown): OutputTail => {
       unread = `its output could not be read: ${toMusterError(error).message}`;
       return { size_bytes: 0, tail_base64: '' };
     });
@@ -45,27 +45,27 @@ export async function collectOutcome(
   // Also of a failed attempt: what it produced often says why.
   const stored =
     globs.length > 0 && !exit.interrupted
-      ? await storeOutputs(parts, assignment.taskId, folder, stopping, globs)
+      ? await storeOutputs(deps, assignment.taskId, directory, stopping, globs)
       : {};
   // Who ends with 0 gives a reason only when a part of it was killed for memory.
   const isForgiven = exit.exitCode === 0 && assignment.spec.on_oom === 'continue';
   const ownReason = isForgiven
     ? undefined
-    : ((await whyItFailed(parts, assignment, folder, exit, stderr)) ?? exit.reason);
+    : ((await whyItFailed(deps, assignment, directory, exit, stderr)) ?? exit.reason);
   const isDone = exit.exitCode === 0 && ownReason === undefined;
   // Who has failed need not have made them.
   const missing = isDone ? stored.missing : undefined;
-  const unkept = isDone ? await keepInMemory(parts, assignment, folder, stopping) : undefined;
+  const unkept = isDone ? await keepInMemory(deps, assignment, directory, stopping) : undefined;
   const lacking = stored.problem ?? missing ?? unkept;
   const lacksOutputs = isDone && lacking !== undefined;
   const kept = lacksOutputs
-    ? `; its files stay on ${parts.nodeName()} for a day: muster fetch ${assignment.taskId}`
+    ? `; its files stay on ${deps.nodeName()} for a day: muster fetch ${assignment.taskId}`
     : '';
   const told = lacking === undefined ? undefined : lacking.slice(0, 3900) + kept;
   const reason = ownReason ?? told ?? unread;
   // Its result may have to wait for space on this very disk.
-  if (globs.length === 0 && !lacksOutputs && !(await parts.folders.makeRoom()))
-    await parts.folders.clearWork(folder);
+  if (globs.length === 0 && !lacksOutputs && !(await deps.directories.makeRoom()))
+    await deps.directories.clearWork(directory);
   return {
     lacksOutputs,
     isOutputComplete: unread === undefined && isWhole(stdout) && isWhole(stderr),
@@ -90,29 +90,29 @@ function isWhole({ size_bytes: sizeBytes, tail_base64: tail }: OutputTail): bool
 
 /** Files that stay in the memory of the cluster. Resolves with what went wrong. */
 async function keepInMemory(
-  parts: WorkerParts,
+  deps: WorkerDeps,
   assignment: Assignment,
-  folder: string,
+  directory: string,
   stopping: AbortSignal,
 ): Promise<string | undefined> {
   const { taskId, spec } = assignment;
   const paths = spec.memory_outputs ?? [];
   if (paths.length === 0) return undefined;
   try {
-    const found = await parts.folders.collect(folder, paths);
+    const found = await deps.directories.collect(directory, paths);
     const left: string[] = [];
     for (const { path, absolutePath, sizeBytes, problem } of found) {
       if (problem !== undefined) {
         left.push(`${path} (${problem})`);
         continue;
       }
-      const way = await parts.wayToRegion(assignment, { size_bytes: sizeBytes });
+      const way = await deps.wayToRegion(assignment, { size_bytes: sizeBytes });
       const file = { path: absolutePath, sizeBytes };
-      await (await parts.regionFiles()).store(way, file, `${taskId} ${path}`, stopping);
+      await (await deps.regionFiles()).store(way, file, `${taskId} ${path}`, stopping);
     }
     if (left.length > 0) return `some outputs could not be kept in memory: ${left.join(', ')}`;
     const places = found.map(({ path }) => path);
-    return (await parts.folders.missing(folder, paths, places)).join('; ') || undefined;
+    return (await deps.directories.missing(directory, paths, places)).join('; ') || undefined;
   } catch (error) {
     const { message, details = '' } = toMusterError(error);
     return `its outputs could not be kept in memory: ${message} (${details})`;
@@ -120,30 +120,30 @@ async function keepInMemory(
 }
 
 async function storeOutputs(
-  parts: WorkerParts,
+  deps: WorkerDeps,
   taskId: string,
-  folder: string,
+  directory: string,
   stopping: AbortSignal,
   globs: readonly string[],
 ): Promise<{ outputs?: OutputFile[]; problem?: string; missing?: string }> {
   const outputs: OutputFile[] = [];
   const left: string[] = [];
   try {
-    const found = await parts.folders.collect(folder, globs);
+    const found = await deps.directories.collect(directory, globs);
     const good = found.filter(({ problem }) => problem === undefined);
     for (const { path, problem } of found)
       if (problem !== undefined) left.push(`${path} (${problem})`);
     // A file each would be too many questions to the controller, and too long a list.
     const isPacked = !canBeListed(good);
-    for (const file of isPacked ? [await parts.folders.pack(folder, good)] : good) {
-      const sha256 = await storeWithPatience(parts, taskId, file, stopping);
+    for (const file of isPacked ? [await deps.directories.pack(directory, good)] : good) {
+      const sha256 = await storeWithPatience(deps, taskId, file, stopping);
       outputs.push({
         ...{ path: file.path, sha256, size_bytes: file.sizeBytes, mode: file.mode },
         ...(isPacked ? { packed_files: good.length } : {}),
       });
     }
     const paths = found.map(({ path }) => path);
-    const missing = left.length > 0 ? [] : await parts.folders.missing(folder, globs, paths);
+    const missing = left.length > 0 ? [] : await deps.directories.missing(directory, globs, paths);
     if (missing.length > 0) return { outputs, missing: missing.join('; ') };
     if (left.length === 0) return { outputs };
     return { outputs, problem: `some outputs could not be stored: ${left.join(', ')}` };
@@ -159,9 +159,9 @@ const offline =
 
 /** Of a command that failed: what its sender may not know, and would have to. */
 async function whyItFailed(
-  { folders }: WorkerParts,
+  { directories }: WorkerDeps,
   { spec }: Assignment,
-  folder: string,
+  directory: string,
   { exitCode, reason, neverRan = false, isolationLevel }: DriverExit,
   stderr: OutputTail,
 ): Promise<string | undefined> {
@@ -171,7 +171,7 @@ async function whyItFailed(
   const files = inputs.map(({ path }) => path);
   const why =
     image === undefined &&
-    (await folders.whyNotStarted(folder, { command, files, exitCode, neverRan }));
+    (await directories.whyNotStarted(directory, { command, files, exitCode, neverRan }));
   if (why) return neverRan ? notStarted + why : why;
   if (reason !== undefined || network || isolationLevel < isolationLevels.sandbox) return undefined;
   const isOffline = offline.test(Buffer.from(stderr.tail_base64, 'base64').toString());
@@ -186,7 +186,7 @@ function canBeListed(files: readonly ProducedFile[]): boolean {
 
 /** A controller that is away comes back, and one whose disk is full may be helped; a refusal is final. */
 async function storeWithPatience(
-  parts: WorkerParts,
+  deps: WorkerDeps,
   taskId: string,
   { absolutePath, sizeBytes }: ProducedFile,
   stopping: AbortSignal,
@@ -194,44 +194,44 @@ async function storeWithPatience(
   let fullUntilMs: number | undefined;
   for (;;) {
     try {
-      return await parts.files.storeFile(absolutePath, sizeBytes, taskId);
+      return await deps.files.storeFile(absolutePath, sizeBytes, taskId);
     } catch (error) {
       const problem = toMusterError(error);
       if (problem.code === 'STORAGE_FULL') {
-        fullUntilMs ??= parts.clock.now() + limits.fullDiskPatienceMs;
-        if (parts.clock.now() >= fullUntilMs) throw problem;
+        fullUntilMs ??= deps.clock.now() + limits.fullDiskTimeoutMs;
+        if (deps.clock.now() >= fullUntilMs) throw problem;
       } else if (!isAway(problem)) throw problem;
       if (stopping.aborted) throw problem;
-      parts.log.warn('an output waits for the controller', { problem: problem.message });
-      await pauseBeforeRetry(parts.clock, stopping);
+      deps.log.warn('an output waits for the controller', { problem: problem.message });
+      await pauseBeforeRetry(deps.clock, stopping);
     }
   }
 }
 
 /** Files of ended attempts that are only here, for whom a controller asks. */
 export class KeptFileSender {
-  readonly #parts: Pick<WorkerParts, 'folders' | 'files' | 'log'>;
+  readonly #deps: Pick<WorkerDeps, 'directories' | 'files' | 'log'>;
   #count = 0;
 
-  constructor(parts: Pick<WorkerParts, 'folders' | 'files' | 'log'>) {
-    this.#parts = parts;
+  constructor(deps: Pick<WorkerDeps, 'directories' | 'files' | 'log'>) {
+    this.#deps = deps;
   }
 
   /** Answers a `kept_asked`. Rejects with NOT_FOUND, RESOURCE_EXHAUSTED. */
   async list(wanted: DataOf<'kept_asked'>): Promise<KeptFiles> {
     return await this.#during(async () => {
       const found = await this.#find(wanted);
-      const { sizeBytes } = this.#parts.folders.stream(found, wanted.packed);
+      const { sizeBytes } = this.#deps.directories.stream(found, wanted.packed);
       return { files: listed(found), files_total: found.length, stream_bytes: sizeBytes };
     });
   }
 
   /** Answers a `kept_request`. Never rejects: who waits for the bytes sees that they end early. */
   async send(request: DataOf<'kept_request'>): Promise<void> {
-    const { folders, files, log } = this.#parts;
+    const { directories, files, log } = this.#deps;
     try {
       await this.#during(async () => {
-        const { content } = folders.stream(await this.#find(request), request.packed);
+        const { content } = directories.stream(await this.#find(request), request.packed);
         await files.sendOutput(request.stream_id, Readable.from(content), 0);
       });
     } catch (error) {
@@ -240,7 +240,7 @@ export class KeptFileSender {
   }
 
   async #find({ task_id: taskId, attempt, path, packed }: DataOf<'kept_asked'>) {
-    return await this.#parts.folders.kept({ taskId, attempt }, path, packed);
+    return await this.#deps.directories.kept({ taskId, attempt }, path, packed);
   }
 
   /** A folder may have very many files, whose names are in memory until the last of them is sent. */

@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { MusterError } from '../../lib/errors.ts';
 import type { Assignment } from '../model/executor.ts';
 import { feedStdin } from './feed-stdin.ts';
-import type { WorkerParts } from './worker.ts';
+import type { WorkerDeps } from './worker.ts';
 
 // Only what is used.
 const assignment = { taskId: 'a', attempt: 1 } as unknown as Assignment;
@@ -33,7 +33,7 @@ function setUp(answers: readonly (() => Readable)[]) {
         return answer();
       },
     },
-  } as unknown as WorkerParts;
+  } as unknown as WorkerDeps;
   return { parts, target, signals };
 }
 

@@ -2,7 +2,7 @@ import type { Readable, Writable } from 'node:stream';
 import { type MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Assignment } from '../model/executor.ts';
-import type { WorkerParts } from './worker.ts';
+import type { WorkerDeps } from './worker.ts';
 
 /**
  * Streams the task's standard input to its process. A controller that goes away half-way is waited for,
@@ -11,25 +11,25 @@ import type { WorkerParts } from './worker.ts';
  * left undone; the next daemon finds the attempt cut off.
  */
 export async function feedStdin(
-  parts: WorkerParts,
+  deps: WorkerDeps,
   assignment: Assignment,
   stopping: AbortSignal,
 ): Promise<void> {
-  const target = await parts.driver.stdin(assignment);
+  const target = await deps.driver.stdin(assignment);
   let fedBytes = 0;
   // A process may stop reading, and end, whenever it likes.
   while (target.writable && !stopping.aborted) {
-    const source = await open(parts, assignment);
+    const source = await open(deps, assignment);
     const poured = source ? await pour(source, fedBytes, target) : { fedBytes, isWhole: false };
     if (poured.isWhole) return void target.end();
     fedBytes = poured.fedBytes;
-    await pauseBeforeRetry(parts.clock, stopping);
+    await pauseBeforeRetry(deps.clock, stopping);
   }
 }
 
 /** Null when no controller answers. */
 async function open(
-  { driver, files }: WorkerParts,
+  { driver, files }: WorkerDeps,
   assignment: Assignment,
 ): Promise<Readable | null> {
   try {

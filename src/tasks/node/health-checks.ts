@@ -4,14 +4,14 @@ import type { OwnPorts } from '../../lib/ports/network.ts';
 import type { Assignment } from '../model/executor.ts';
 import type { Readiness } from '../model/outcome.ts';
 import type { TaskSpec } from '../model/spec.ts';
-import type { AttemptFolders } from '../ports/attempt-directories.ts';
+import type { AttemptDirectories } from '../ports/attempt-directories.ts';
 
-interface HealthWatchParts {
+interface HealthWatchDeps {
   readonly clock: Clock;
   readonly ports: OwnPorts;
   readonly driver: Pick<Driver, 'check'>;
   /** Of the attempt. */
-  readonly folder: string;
+  readonly directory: string;
   /** It can be used from now on, or not any more. */
   changed(readiness: Readiness): void;
   /** It is to be ended, and begun anew. */
@@ -20,7 +20,7 @@ interface HealthWatchParts {
 
 /** Asks an attempt that listens whether it can be used, for as long as it runs. */
 export class HealthWatch {
-  readonly #parts: HealthWatchParts;
+  readonly #deps: HealthWatchDeps;
   readonly #assignment: Assignment;
   /** An attempt that was taken up has the same time to answer as one that begins. */
   readonly #startedMs: number;
@@ -28,10 +28,10 @@ export class HealthWatch {
   #cancelAsk: () => void = () => {};
   #isStopped = false;
 
-  constructor(parts: HealthWatchParts, assignment: Assignment) {
-    this.#parts = parts;
+  constructor(deps: HealthWatchDeps, assignment: Assignment) {
+    this.#deps = deps;
     this.#assignment = assignment;
-    this.#startedMs = parts.clock.now();
+    this.#startedMs = deps.clock.now();
     void this.#ask();
   }
 
@@ -57,10 +57,10 @@ export class HealthWatch {
     const { taskId, attempt, spec, ports = {} } = this.#assignment;
     const settings = healthSettings(spec);
     const [[name, port] = ['', 0]] = Object.entries(ports);
-    const { ports: ownPorts, driver, folder } = this.#parts;
+    const { ports: ownPorts, driver, directory } = this.#deps;
     const { command, http, timeout_ms: timeoutMs } = settings;
     const found =
-      (await ownPorts.strangerAt(Object.values(ports), folder)) ??
+      (await ownPorts.strangerAt(Object.values(ports), directory)) ??
       (command
         ? await driver.check({ taskId, attempt }, command, timeoutMs)
         : await ownPorts.ask(port, timeoutMs, http));
@@ -68,7 +68,7 @@ export class HealthWatch {
     const known = spec.ports?.[name]?.number ?? port;
     const problem = found?.replace(`port ${port}`, `port ${known}`) ?? null;
     if (this.#isStopped) return;
-    const { clock, changed, failed } = this.#parts;
+    const { clock, changed, failed } = this.#deps;
     const before = this.#health;
     const verdict = judge(before, problem, clock.now() - this.#startedMs, settings);
     this.#health = verdict;
@@ -95,12 +95,12 @@ export class ProgressWatch {
   #isStopped = false;
 
   constructor(
-    { clock, folders }: { readonly clock: Clock; readonly folders: AttemptFolders },
-    folder: string,
+    { clock, directories }: { readonly clock: Clock; readonly directories: AttemptDirectories },
+    directory: string,
     changed: (line: string) => void,
   ) {
     this.#clock = clock;
-    this.#read = () => folders.progressOf(folder);
+    this.#read = () => directories.progressOf(directory);
     this.#changed = changed;
     this.#lookLater();
   }

@@ -1,16 +1,16 @@
 import { createHash } from 'node:crypto';
 import { posix } from 'node:path';
 import type { ImageSource, Launch } from '../../drivers/ports.ts';
-import { MusterError, problemText, toMusterError } from '../../lib/errors.ts';
+import { errorText, MusterError, toMusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import type { Assignment } from '../model/executor.ts';
 import { inputOfImage, isolationLevels, progressFile, type TaskSpec } from '../model/spec.ts';
 import { feedStdin } from './feed-stdin.ts';
-import type { WorkerParts } from './worker.ts';
+import type { WorkerDeps } from './worker.ts';
 
 export interface Preparation {
   readonly assignment: Assignment;
-  readonly folder: string;
+  readonly directory: string;
   readonly isolationLevel: number;
   /** Its ports are in a network where it is alone. */
   readonly hasOwnNetwork: boolean;
@@ -23,9 +23,9 @@ export interface Preparation {
 }
 
 /** Brings the inputs and starts the process. Rejects when it must not or cannot be started. */
-export async function prepareAttempt(parts: WorkerParts, preparation: Preparation): Promise<void> {
-  const { folders, files, driver, log } = parts;
-  const { assignment, folder, abort } = preparation;
+export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation): Promise<void> {
+  const { directories, files, driver, log } = deps;
+  const { assignment, directory, abort } = preparation;
   const { inputs = [], image: imageName } = assignment.spec;
   let archive: ImageSource['archive'];
   for (const input of inputs) {
@@ -35,22 +35,22 @@ export async function prepareAttempt(parts: WorkerParts, preparation: Preparatio
       archive = { sha256: input.sha256, fetch };
     } else {
       const file = await unlessAborted(abort, fetch());
-      await folders.placeInput(folder, input.path, file, input.mode ?? 0o644);
+      await directories.placeInput(directory, input.path, file, input.mode ?? 0o644);
     }
   }
   for (const [path, handle] of Object.entries(assignment.spec.memory_inputs ?? {})) {
     refuseIfAborted(abort);
-    const way = await parts.wayToRegion(assignment, { handle, size_bytes: 0 });
+    const way = await deps.wayToRegion(assignment, { handle, size_bytes: 0 });
     const place = async (source: string) => {
       refuseIfAborted(abort);
-      await folders.placeInput(folder, path, source, 0o644);
+      await directories.placeInput(directory, path, source, 0o644);
     };
-    const where = { folder, signal: abort, roomBytes: () => folders.roomBytes() };
-    await unlessAborted(abort, (await parts.regionFiles()).fetch(way, handle, where, place));
+    const where = { directory, signal: abort, roomBytes: () => directories.roomBytes() };
+    await unlessAborted(abort, (await deps.regionFiles()).fetch(way, handle, where, place));
   }
   const tell = (message: string) => {
     const { taskId: task_id, attempt } = assignment;
-    parts.send({ message_type: 'task_progress', data: { task_id, attempt, message } });
+    deps.send({ message_type: 'task_progress', data: { task_id, attempt, message } });
   };
   const { isolationLevel } = preparation;
   const fromMember = async () => {
@@ -58,7 +58,7 @@ export async function prepareAttempt(parts: WorkerParts, preparation: Preparatio
       return await files.openImage(assignment.taskId, assignment.attempt);
     } catch (error) {
       if (toMusterError(error).code !== 'NOT_FOUND') throw error;
-      return problemText(error);
+      return errorText(error);
     }
   };
   const how = archive ? { archive } : { fromMember };
@@ -66,11 +66,11 @@ export async function prepareAttempt(parts: WorkerParts, preparation: Preparatio
   const source = { name: imageName ?? '', isolationLevel, abort, account, ...how };
   const image =
     imageName === undefined ? undefined : await unlessAborted(abort, driver.bring(source, tell));
-  const secrets = await secretsOf(parts, assignment);
+  const secrets = await secretsOf(deps, assignment);
   refuseIfAborted(abort);
-  const mounts = await mountsOf(parts, preparation);
+  const mounts = await mountsOf(deps, preparation);
   const launch = {
-    ...launchOf(parts, preparation, image),
+    ...launchOf(deps, preparation, image),
     ...(account !== '' && { account }),
     ...(secrets && { secrets }),
     ...(mounts && { mounts }),
@@ -80,7 +80,7 @@ export async function prepareAttempt(parts: WorkerParts, preparation: Preparatio
   if (abort.aborted) await driver.signal(launch.key, 'SIGTERM');
   if (assignment.spec.stdin !== 'stream') return;
   const { taskId, attempt } = assignment;
-  void feedStdin(parts, assignment, preparation.stopping).catch((error: unknown) => {
+  void feedStdin(deps, assignment, preparation.stopping).catch((error: unknown) => {
     log.debug('standard input ended early', {
       taskId,
       attempt,
@@ -91,7 +91,7 @@ export async function prepareAttempt(parts: WorkerParts, preparation: Preparatio
 
 /** By where the program finds them. Asked for now, so that they are kept nowhere. */
 async function secretsOf(
-  { secretsOf: ask }: WorkerParts,
+  { secretsOf: ask }: WorkerDeps,
   { spec: { secrets }, ...key }: Assignment,
 ): Promise<Launch['secrets']> {
   if (secrets === undefined) return undefined;
@@ -101,7 +101,7 @@ async function secretsOf(
   );
 }
 
-const cacheFolder = '/work/.cache';
+const cacheDirectory = '/work/.cache';
 
 /** As the driver calls it: names of accounts may hold what no name of a folder can. */
 export function cacheOf(account: string, name: string): string {
@@ -111,20 +111,20 @@ export function cacheOf(account: string, name: string): string {
 /** By where the program finds them. */
 function cachesOf({ account = '', spec }: Assignment): Readonly<Record<string, string>> {
   return Object.fromEntries(
-    (spec.caches ?? []).map((name) => [`${cacheFolder}/${name}`, cacheOf(account, name)]),
+    (spec.caches ?? []).map((name) => [`${cacheDirectory}/${name}`, cacheOf(account, name)]),
   );
 }
 
 /** Looked up now: their owner has the last word. */
 async function mountsOf(
-  { sharedFolder }: WorkerParts,
+  { sharedDirectory }: WorkerDeps,
   { assignment, isolationLevel }: Preparation,
 ): Promise<Launch['mounts']> {
   const { mounts } = assignment.spec;
   if (mounts === undefined) return undefined;
   const isWhole = isolationLevel >= isolationLevels.container;
   const found = Object.entries(mounts).map(
-    async ([path, place]) => [place, await sharedFolder(path, isWhole)] as const,
+    async ([path, place]) => [place, await sharedDirectory(path, isWhole)] as const,
   );
   return Object.fromEntries(await Promise.all(found));
 }
@@ -219,11 +219,11 @@ function mayUseNetwork(spec: TaskSpec, isContainer: boolean, hasOwnNetwork: bool
 }
 
 function launchOf(
-  { baseEnv, nodeName, gpus }: WorkerParts,
+  { baseEnv, nodeName, gpus }: WorkerDeps,
   preparation: Preparation,
   image: string | undefined,
 ): Launch {
-  const { folder, isolationLevel, hasOwnNetwork } = preparation;
+  const { directory, isolationLevel, hasOwnNetwork } = preparation;
   const { taskId, attempt, spec, gpus: reserved = [] } = preparation.assignment;
   const access = gpus.access(reserved, isolationLevel >= isolationLevels.sandbox);
   const isContainer = isolationLevel >= isolationLevels.container;
@@ -240,7 +240,7 @@ function launchOf(
   const fileSizeBytes = spec.limits?.file_size_bytes ?? diskBytes;
   return {
     key: { taskId, attempt },
-    folder,
+    directory,
     command: spec.command.map((argument) => withPorts(argument, portNames)),
     ...(image === undefined ? {} : { image }),
     ...(spec.entrypoint && { entrypoint: spec.entrypoint }),
@@ -251,14 +251,14 @@ function launchOf(
       MUSTER_ATTEMPT_NUMBER: String(attempt),
       MUSTER_NODE: nodeName(),
       MUSTER_PROGRESS: posix.join(
-        isolationLevel >= isolationLevels.sandbox ? '/' : folder,
+        isolationLevel >= isolationLevels.sandbox ? '/' : directory,
         'work',
         progressFile,
       ),
       // Else what it prints is seen when it ends, or never.
       PYTHONUNBUFFERED: '1',
       // Where images have another home, too.
-      ...(spec.caches && { XDG_CACHE_HOME: cacheFolder }),
+      ...(spec.caches && { XDG_CACHE_HOME: cacheDirectory }),
       ...cpuVariables(cpus),
       ...portNames,
       ...spec.env,

@@ -6,7 +6,7 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import type { OwnPorts } from '../../lib/ports/network.ts';
 import type { RegionFiles, RegionWay } from '../../memory/ports.ts';
-import type { DataOf, Draft, LinkMessage } from '../../platform/link/model/messages.ts';
+import type { DataOf, LinkMessage, OutgoingMessage } from '../../platform/link/model/messages.ts';
 import {
   type Assignment,
   Executor,
@@ -17,7 +17,11 @@ import {
 import type { AttemptOutcome, Readiness } from '../model/outcome.ts';
 import { noResources } from '../model/placement/candidate.ts';
 import { isolationLevels } from '../model/spec.ts';
-import type { AttemptFolders, Pauses, UnfinishedAttempt } from '../ports/attempt-directories.ts';
+import type {
+  AttemptDirectories,
+  Pauses,
+  UnfinishedAttempt,
+} from '../ports/attempt-directories.ts';
 import type { ControllerFiles } from '../ports/controller-client.ts';
 import { collectOutcome } from './collect-outcome.ts';
 import { HealthWatch, ProgressWatch } from './health-checks.ts';
@@ -29,7 +33,7 @@ interface Ongoing {
   /** Of one that listens, while it runs. */
   health: HealthWatch | null;
   progress: ProgressWatch | null;
-  folder: string | null;
+  directory: string | null;
   /** Aborted when it is to end before its process was started. */
   readonly abort: AbortController;
   /** Aborted when its process has ended, and what it left is not to be waited for; null: it has not. */
@@ -62,7 +66,7 @@ const endMsMax = 20_000;
 
 /** Drives the executor: folders, inputs, processes, outputs and results of this node's attempts. */
 export class Worker {
-  readonly #parts: WorkerParts;
+  readonly #deps: WorkerDeps;
   readonly #ongoing = new Map<string, Ongoing>();
   #executor: Executor | null = null;
   #capabilities: DriverCapabilities | null = null;
@@ -72,31 +76,31 @@ export class Worker {
   /** Aborted by `stop`. */
   #stopping = new AbortController();
 
-  constructor(parts: WorkerParts) {
-    this.#parts = parts;
+  constructor(deps: WorkerDeps) {
+    this.#deps = deps;
   }
 
   /** Tests the driver and takes up the attempts of an earlier daemon. */
   async start(): Promise<void> {
-    const { driver, folders, log } = this.#parts;
+    const { driver, directories, log } = this.#deps;
     // From here on there is something to stop, also when the rest of the start fails.
     this.#isStopped = false;
     this.#stopping = new AbortController();
-    await folders.start();
+    await directories.start();
     this.#capabilities = await driver.start({
       started: (key, startedAt, ageMs) => this.#started(key, startedAt, ageMs),
       exited: (key, exit) => void this.#contain(key, this.#exited(key, exit)),
       changed: (capabilities) => {
         log.info('the driver can do something else now', { capabilities });
         this.#capabilities = capabilities;
-        this.#handle({ type: 'lent', lent: this.#parts.lend(capabilities) });
-        this.#parts.register();
+        this.#handle({ type: 'lent', lent: this.#deps.lend(capabilities) });
+        this.#deps.register();
       },
     });
     for (const note of this.#capabilities.notes)
       log.warn('the driver cannot do everything', { note });
-    this.#executor = new Executor(this.#parts.lend(this.#capabilities));
-    for (const unfinished of await folders.unfinished()) {
+    this.#executor = new Executor(this.#deps.lend(this.#capabilities));
+    for (const unfinished of await directories.unfinished()) {
       await this.#contain(unfinished.assignment, this.#adopt(unfinished));
     }
   }
@@ -111,8 +115,8 @@ export class Worker {
       health?.stop();
       progress?.stop();
     }
-    await this.#parts.driver.stop();
-    this.#parts.folders.stop();
+    await this.#deps.driver.stop();
+    this.#deps.directories.stop();
   }
 
   /**
@@ -120,7 +124,7 @@ export class Worker {
    * Resolves when all are gone, or have had time to go: who waits in the kernel for a disk cannot be ended.
    */
   async endAll(): Promise<void> {
-    const { driver, folders, clock } = this.#parts;
+    const { driver, directories, clock } = this.#deps;
     const closedBecause = 'its node is being stopped';
     const lent = { capacity: noResources, closedBecause, whenClosed: 'return' } as const;
     this.#handle({ type: 'lent', lent });
@@ -135,7 +139,7 @@ export class Worker {
     cancel();
     // If no controller hears of it, the next daemon must not take those that were killed for failures.
     for (const assignment of this.#executor?.returned ?? []) {
-      await folders.retire(assignment, { output: true, work: false }).catch(() => undefined);
+      await directories.retire(assignment, { output: true, work: false }).catch(() => undefined);
     }
   }
 
@@ -167,20 +171,20 @@ export class Worker {
   /** Attempts with a folder: those whose process runs, or is about to. */
   running(): readonly AttemptKey[] {
     return [...this.#ongoing.values()]
-      .filter(({ folder }) => folder !== null)
+      .filter(({ directory }) => directory !== null)
       .map(({ assignment: { taskId, attempt } }) => ({ taskId, attempt }));
   }
 
   /** To a port of a running attempt, by its name. Rejects with NOT_FOUND, UNAVAILABLE. */
   async connect(to: { task_id: string; attempt: number; port: string }): Promise<Duplex> {
-    const { assignment, folder = null } =
+    const { assignment, directory = null } =
       this.#find({ taskId: to.task_id, attempt: to.attempt }) ?? {};
     const { ports = {} } = assignment ?? {};
     const port = Object.hasOwn(ports, to.port) ? ports[to.port] : undefined;
     if (port === undefined) throw new MusterError('NOT_FOUND', 'nobody listens there any more');
-    const problem = await this.#parts.ports.strangerAt([port], folder ?? '');
+    const problem = await this.#deps.ports.strangerAt([port], directory ?? '');
     if (problem !== null) throw new MusterError('UNAVAILABLE', problem);
-    return await this.#parts.ports.connect(port);
+    return await this.#deps.ports.connect(port);
   }
 
   connected(): void {
@@ -199,7 +203,7 @@ export class Worker {
   message(message: LinkMessage): void {
     if (message.message_type === 'error') {
       const { code, message: what, detail } = message.data;
-      this.#parts.log.warn('the controller refused a message', { code, what, detail });
+      this.#deps.log.warn('the controller refused a message', { code, what, detail });
     }
     if (message.message_type === 'task_cancel') {
       const { task_id: taskId, attempt } = message.data;
@@ -211,7 +215,7 @@ export class Worker {
   #handle(input: Parameters<Executor['handle']>[1]): void {
     const executor = this.#executor;
     if (!executor || this.#isStopped) return;
-    executor.handle(this.#parts.clock.now(), input);
+    executor.handle(this.#deps.clock.now(), input);
     for (const command of executor.drain()) this.#perform(command);
     this.#arm(executor);
   }
@@ -220,12 +224,12 @@ export class Worker {
     this.#cancelTimer();
     const wakeAt = executor.wakeAt();
     if (wakeAt === null) return;
-    const delayMs = Math.max(0, wakeAt - this.#parts.clock.now());
-    this.#cancelTimer = this.#parts.clock.after(delayMs, () => this.#handle({ type: 'tick' }));
+    const delayMs = Math.max(0, wakeAt - this.#deps.clock.now());
+    this.#cancelTimer = this.#deps.clock.after(delayMs, () => this.#handle({ type: 'tick' }));
   }
 
   #perform(command: ExecutorCommand): void {
-    const { driver, log, send } = this.#parts;
+    const { driver, log, send } = this.#deps;
     const report = (error: unknown) => {
       log.warn('a command for an attempt failed', {
         ...command,
@@ -255,7 +259,7 @@ export class Worker {
   #contain({ taskId, attempt }: AttemptKey, work: Promise<void>): Promise<void> {
     return work.catch((error: unknown) => {
       const { message, details } = toMusterError(error);
-      this.#parts.log.error('an attempt is in trouble', { taskId, attempt, message, details });
+      this.#deps.log.error('an attempt is in trouble', { taskId, attempt, message, details });
     });
   }
 
@@ -264,13 +268,13 @@ export class Worker {
       assignment,
       health: null,
       progress: null,
-      folder: null,
+      directory: null,
       abort: new AbortController(),
       storing: null,
       ended: Promise.withResolvers<void>(),
       isOutputComplete: false,
       lacksOutputs: false,
-      startedMs: this.#parts.clock.now(),
+      startedMs: this.#deps.clock.now(),
       pauses: { totalMs: 0, ranMs: null },
       pausing: Promise.resolve(),
     };
@@ -279,7 +283,7 @@ export class Worker {
   }
 
   async #launch(assigned: Assignment): Promise<void> {
-    this.#lastActivityAt = this.#parts.clock.wallNow();
+    this.#lastActivityAt = this.#deps.clock.wallNow();
     const ongoing = this.#track(assigned);
     let assignment = assigned;
     try {
@@ -287,17 +291,17 @@ export class Worker {
       const hasOwnNetwork = this.#hasOwnNetwork(assigned, isolationLevel);
       const ports = portsHere(assigned, hasOwnNetwork);
       const others = hasOwnNetwork ? this.#portsInUse() : undefined;
-      if (ports) assignment = { ...assigned, ports: await this.#parts.ports.choose(ports, others) };
+      if (ports) assignment = { ...assigned, ports: await this.#deps.ports.choose(ports, others) };
       ongoing.assignment = assignment;
-      ongoing.folder = await this.#parts.folders.create(assignment);
-      await prepareAttempt(this.#parts, {
+      ongoing.directory = await this.#deps.directories.create(assignment);
+      await prepareAttempt(this.#deps, {
         assignment,
-        folder: ongoing.folder,
+        directory: ongoing.directory,
         isolationLevel,
         hasOwnNetwork,
         abort: ongoing.abort.signal,
         stopping: this.#stopping.signal,
-        leaseLeftMs: () => this.#executor?.leaseLeftMs(this.#parts.clock.now(), assignment) ?? 0,
+        leaseLeftMs: () => this.#executor?.leaseLeftMs(this.#deps.clock.now(), assignment) ?? 0,
       });
     } catch (error) {
       this.#unprepared(assignment, toMusterError(error));
@@ -329,8 +333,8 @@ export class Worker {
     const lost = blamelessCodes.has(problem.code);
     const reason = [problem.message, problem.details].filter(Boolean).join(': ').slice(0, 4000);
     // Else it would get one task after the other until its next heartbeat.
-    if (problem.code === 'STORAGE_FULL' || !this.#parts.folders.isWritable)
-      this.#parts.cannotWrite();
+    if (problem.code === 'STORAGE_FULL' || !this.#deps.directories.isWritable)
+      this.#deps.cannotWrite();
     this.#ongoing.get(taskId)?.ended.resolve();
     this.#handle({ type: 'unprepared', taskId, attempt, reason, lost });
   }
@@ -344,24 +348,25 @@ export class Worker {
     const ongoing = this.#find(key);
     if (!ongoing) return;
     const { taskId, attempt } = key;
-    ongoing.startedMs = this.#parts.clock.now() - ageMs;
+    ongoing.startedMs = this.#deps.clock.now() - ageMs;
     const { totalMs, ranMs } = ongoing.pauses;
     const runningForMs = ranMs ?? Math.max(0, ageMs - totalMs);
     const isPaused = ranMs !== null;
     this.#handle({ type: 'started', taskId, attempt, startedAtWallMs, runningForMs, isPaused });
     if (ongoing.assignment.ports) ongoing.health = this.#watchHealth(ongoing);
-    else if (ongoing.folder !== null) ongoing.progress = this.#watchProgress(key, ongoing.folder);
+    else if (ongoing.directory !== null)
+      ongoing.progress = this.#watchProgress(key, ongoing.directory);
   }
 
-  #watchProgress({ taskId, attempt }: AttemptKey, folder: string): ProgressWatch {
-    const { send } = this.#parts;
-    return new ProgressWatch(this.#parts, folder, (message) => {
+  #watchProgress({ taskId, attempt }: AttemptKey, directory: string): ProgressWatch {
+    const { send } = this.#deps;
+    return new ProgressWatch(this.#deps, directory, (message) => {
       send({ message_type: 'task_progress', data: { task_id: taskId, attempt, message } });
     });
   }
 
-  #watchHealth({ assignment, folder }: Ongoing): HealthWatch {
-    const { clock, ports, driver, send } = this.#parts;
+  #watchHealth({ assignment, directory }: Ongoing): HealthWatch {
+    const { clock, ports, driver, send } = this.#deps;
     const { taskId, attempt } = assignment;
     const changed = (readiness: Readiness) => {
       const data = { task_id: taskId, attempt, readiness };
@@ -369,35 +374,35 @@ export class Worker {
     };
     const failed = (reason: string) => this.#handle({ type: 'unhealthy', taskId, attempt, reason });
     return new HealthWatch(
-      { clock, ports, driver, folder: folder ?? '', changed, failed },
+      { clock, ports, driver, directory: directory ?? '', changed, failed },
       assignment,
     );
   }
 
   #setPaused(key: AttemptKey, isPaused: boolean, report: (error: unknown) => void): void {
-    const { clock, driver, folders } = this.#parts;
+    const { clock, driver, directories } = this.#deps;
     const ongoing = this.#ongoing.get(key.taskId);
-    if (!ongoing || ongoing.folder === null) return;
-    const { folder, pauses } = ongoing;
+    if (!ongoing || ongoing.directory === null) return;
+    const { directory, pauses } = ongoing;
     const ageMs = clock.now() - ongoing.startedMs;
     const totalMs = pauses.ranMs === null ? pauses.totalMs : Math.max(0, ageMs - pauses.ranMs);
     const next = { totalMs, ranMs: isPaused ? Math.max(0, ageMs - totalMs) : null };
     ongoing.pauses = next;
     // Written first: a daemon that takes up a stopped process must know that it is one.
     ongoing.pausing = ongoing.pausing
-      .then(() => folders.savePauses(folder, next))
+      .then(() => directories.savePauses(directory, next))
       .then(() => driver.setPaused(key, isPaused))
       .catch(report);
   }
 
-  async #adopt({ assignment, folder, pauses }: UnfinishedAttempt): Promise<void> {
+  async #adopt({ assignment, directory, pauses }: UnfinishedAttempt): Promise<void> {
     const ongoing = this.#track(assignment);
-    ongoing.folder = folder;
+    ongoing.directory = directory;
     ongoing.pauses = pauses;
     this.#handle({ type: 'adopted', assignment });
     let reason = 'the daemon stopped before the process was started';
     try {
-      if ((await this.#parts.driver.adopt(assignment, folder)) === 'running') return;
+      if ((await this.#deps.driver.adopt(assignment, directory)) === 'running') return;
     } catch (error) {
       reason = `it could not be taken up again: ${toMusterError(error).message}`;
     }
@@ -410,13 +415,13 @@ export class Worker {
     const ongoing = this.#find(key);
     ongoing?.health?.stop();
     ongoing?.progress?.stop();
-    if (!ongoing || ongoing.folder === null || this.#isStopped) return;
+    if (!ongoing || ongoing.directory === null || this.#isStopped) return;
     this.#handle({ type: 'exited', ...key });
     ongoing.storing = new AbortController();
     const { outcome, isOutputComplete, lacksOutputs } = await collectOutcome(
-      this.#parts,
+      this.#deps,
       ongoing.assignment,
-      ongoing.folder,
+      ongoing.directory,
       exit,
       AbortSignal.any([this.#stopping.signal, ongoing.storing.signal]),
     );
@@ -426,7 +431,7 @@ export class Worker {
   }
 
   #ended(key: AttemptKey, ongoing: Ongoing, outcome: AttemptOutcome, interrupted: boolean): void {
-    this.#lastActivityAt = this.#parts.clock.wallNow();
+    this.#lastActivityAt = this.#deps.clock.wallNow();
     ongoing.ended.resolve();
     const { taskId, attempt } = key;
     this.#handle({ type: 'ended', taskId, attempt, outcome, interrupted });
@@ -436,8 +441,8 @@ export class Worker {
     const ongoing = this.#find({ taskId, attempt });
     if (!ongoing) return;
     this.#ongoing.delete(taskId);
-    if (ongoing.folder === null) return;
-    await this.#parts.folders.retire(
+    if (ongoing.directory === null) return;
+    await this.#deps.directories.retire(
       { taskId, attempt },
       { output: !ongoing.isOutputComplete, work: ongoing.lacksOutputs },
     );
@@ -451,28 +456,30 @@ export class Worker {
       ongoing.isOutputComplete = true;
       ongoing.lacksOutputs = false;
     }
-    await this.#parts.folders.delete(key).catch((error: unknown) => {
+    await this.#deps.directories.delete(key).catch((error: unknown) => {
       const problem = toMusterError(error).message;
-      this.#parts.log.warn('what is kept of a task could not be deleted', { ...key, problem });
+      this.#deps.log.warn('what is kept of a task could not be deleted', { ...key, problem });
     });
   }
 
   /** Never rejects. */
   async sendOutput(request: DataOf<'log_request'>): Promise<void> {
-    const { folders, files, log } = this.#parts;
+    const { directories, files, log } = this.#deps;
     const { task_id: taskId, attempt, stream, tail_bytes: tailBytes, follow } = request;
     let { offset_bytes: offsetBytes } = request;
     try {
       const current = this.#find({ taskId, attempt });
-      const folder = current?.folder ?? (await folders.locate({ taskId, attempt }));
+      const directory = current?.directory ?? (await directories.locate({ taskId, attempt }));
       const ended = follow && current ? current.ended.promise : null;
-      if (folder !== undefined && tailBytes !== undefined) {
-        offsetBytes = Math.max(offsetBytes, folders.sizeBytes(folder, stream) - tailBytes);
+      if (directory !== undefined && tailBytes !== undefined) {
+        offsetBytes = Math.max(offsetBytes, directories.sizeBytes(directory, stream) - tailBytes);
       }
-      if (folder !== undefined)
-        offsetBytes = Math.max(offsetBytes, folders.beginBytes(folder, stream));
+      if (directory !== undefined)
+        offsetBytes = Math.max(offsetBytes, directories.beginBytes(directory, stream));
       const body =
-        folder === undefined ? Readable.from([]) : folders.read(folder, stream, offsetBytes, ended);
+        directory === undefined
+          ? Readable.from([])
+          : directories.read(directory, stream, offsetBytes, ended);
       await files.sendOutput(request.stream_id, body, offsetBytes);
     } catch (error) {
       log.debug('output could not be sent', {
@@ -493,10 +500,10 @@ function portsHere({ spec: { ports } }: Assignment, hasOwnNetwork: boolean) {
 }
 
 /** What a worker is made of. */
-export interface WorkerParts {
+export interface WorkerDeps {
   readonly driver: Driver;
   readonly gpus: Pick<GpuProbe, 'access'>;
-  readonly folders: AttemptFolders;
+  readonly directories: AttemptDirectories;
   readonly ports: OwnPorts;
   readonly files: ControllerFiles;
   readonly clock: Clock;
@@ -510,7 +517,7 @@ export interface WorkerParts {
   /** What an attempt of this node is told in secret, by name. Rejects with UNAVAILABLE without a link. */
   secretsOf(key: AttemptKey): Promise<Readonly<Record<string, string>>>;
   /** See `SharedFolders.find`. */
-  sharedFolder(path: string, isWhole: boolean): Promise<string>;
+  sharedDirectory(path: string, isWhole: boolean): Promise<string>;
   regionFiles(): Promise<RegionFiles>;
   /** The way to a region that its task names, or to room for what it leaves. Rejects with UNAVAILABLE. */
   wayToRegion(
@@ -522,5 +529,5 @@ export interface WorkerParts {
   /** Controllers have to hear anew what it can do. */
   register(): void;
   /** False when there is no link now: the executor sends it again. */
-  send(draft: Draft): boolean;
+  send(draft: OutgoingMessage): boolean;
 }

@@ -27,7 +27,7 @@ export interface Pauses {
 /** An attempt that an earlier daemon has left. */
 export interface UnfinishedAttempt {
   readonly assignment: Assignment;
-  readonly folder: string;
+  readonly directory: string;
   readonly pauses: Pauses;
 }
 
@@ -56,7 +56,7 @@ export interface KeptStream {
 }
 
 /** What a node keeps on its disk of the attempts it runs and ran. */
-export interface AttemptFolders {
+export interface AttemptDirectories {
   /** Makes the places, and clears what earlier daemons left to be thrown away. */
   start(): Promise<void>;
   /** What is to be thrown away goes now. */
@@ -75,39 +75,39 @@ export interface AttemptFolders {
   /** Every attempt whose result was not acknowledged, from earlier daemons too. */
   unfinished(): Promise<readonly UnfinishedAttempt[]>;
   /** For the daemon that takes it up. */
-  savePauses(folder: string, pauses: Pauses): Promise<void>;
+  savePauses(directory: string, pauses: Pauses): Promise<void>;
   /** The last line that a running attempt wrote into `progressFile`; null: none. */
-  progressOf(folder: string): Promise<string | null>;
+  progressOf(directory: string): Promise<string | null>;
   /** Where the attempt's folder is, running or ended; undefined when it is not kept any more. */
   locate(key: AttemptKey): Promise<string | undefined>;
   /** Puts an input at its place in `work/`, copied from a local file. Rejects paths that lead out. */
-  placeInput(folder: string, path: string, source: string, mode: number): Promise<void>;
+  placeInput(directory: string, path: string, source: string, mode: number): Promise<void>;
   /**
    * Regular files below `work/` that match the globs, also by links that do not lead out.
    * Rejects with PAYLOAD_TOO_LARGE past `limits.outputFilesMax`.
    */
-  collect(folder: string, globs: readonly string[]): Promise<readonly ProducedFile[]>;
+  collect(directory: string, globs: readonly string[]): Promise<readonly ProducedFile[]>;
   /** Makes one file of many: an archive, beside the work folder. */
-  pack(folder: string, files: readonly ProducedFile[]): Promise<ProducedFile>;
+  pack(directory: string, files: readonly ProducedFile[]): Promise<ProducedFile>;
   /**
    * For each glob that none of these files matches, what is there instead: `no output file matches resluts/*,
    * but there is results`.
    */
   missing(
-    folder: string,
+    directory: string,
     globs: readonly string[],
     paths: readonly string[],
   ): Promise<readonly string[]>;
   /** Why a command did not begin, in words for who has sent it; undefined: nothing is found. */
-  whyNotStarted(folder: string, failed: FailedStart): Promise<string | undefined>;
+  whyNotStarted(directory: string, failed: FailedStart): Promise<string | undefined>;
   /** Size of an output stream now; 0 when there is none yet. */
-  sizeBytes(folder: string, stream: 'stdout' | 'stderr'): number;
+  sizeBytes(directory: string, stream: 'stdout' | 'stderr'): number;
   /** Its first byte that is still there: more than 0 when the oldest lines were lost. */
-  beginBytes(folder: string, stream: 'stdout' | 'stderr'): number;
+  beginBytes(directory: string, stream: 'stdout' | 'stderr'): number;
   /** Size and last bytes of an output stream. */
-  tail(folder: string, stream: 'stdout' | 'stderr'): Promise<OutputTail>;
+  tail(directory: string, stream: 'stdout' | 'stderr'): Promise<OutputTail>;
   /** An ended attempt needs its work folder no more: it goes before its result is acknowledged. */
-  clearWork(folder: string): Promise<void>;
+  clearWork(directory: string): Promise<void>;
   /**
    * The result is acknowledged: what is to be kept moves to history, everything else of the attempt goes.
    * History is bounded; the oldest go first.
@@ -128,7 +128,7 @@ export interface AttemptFolders {
    * and then to its end.
    */
   read(
-    folder: string,
+    directory: string,
     stream: 'stdout' | 'stderr',
     offsetBytes: number,
     ended: Promise<void> | null,

@@ -34,7 +34,7 @@ export interface ControllerTarget {
 }
 
 /** The same door, for all that a worker needs of it. */
-export interface ControllerDoor extends ControllerFiles {
+export interface ControllerClient extends ControllerFiles {
   /** Answers a `terminal_request` or a `connection_request`. */
   openChannel(kind: 'terminals' | 'connections', id: string): Promise<Channel>;
   /** Ends the membership of this node for good. */
@@ -57,7 +57,7 @@ export interface JoinSteps {
 }
 
 /** How a joining node reaches the HTTPS door of one controller. */
-export interface JoinDoor {
+export interface JoinClient {
   /** `host:port`, for people. */
   readonly address: string;
   /** `/ca.pem`, over a connection that is not verified. */

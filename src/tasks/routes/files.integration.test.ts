@@ -255,8 +255,8 @@ test('stdin can be sent once, to tasks that read it, and read by their node', as
 });
 
 test('after a restart a whole stdin is there, and a broken one cancels its task', async () => {
-  const folder = `${cluster.home}/restart`;
-  const earlier = new StdinSpool(folder, cluster.queue, createSystemClock(), disk);
+  const directory = `${cluster.home}/restart`;
+  const earlier = new StdinSpool(directory, cluster.queue, createSystemClock(), disk);
   await earlier.start();
   const parked = { stdin: 'stream', queue_if_unsatisfiable: true, requirements: { node: 'none' } };
   const whole = await submit(parked);
@@ -266,11 +266,11 @@ test('after a restart a whole stdin is there, and a broken one cancels its task'
   const writing = earlier.write(broken, half, sender);
   half.write('lost');
   // Of a stream of which nothing had come, nothing is broken.
-  const hasCome = () => readFile(`${folder}/${broken}`, 'utf8').catch(() => '');
+  const hasCome = () => readFile(`${directory}/${broken}`, 'utf8').catch(() => '');
   while ((await hasCome()) === '') await new Promise(setImmediate);
   await earlier.stop();
   await assert.rejects(writing, { code: 'UNAVAILABLE' });
-  const later = new StdinSpool(folder, cluster.queue, createSystemClock(), disk);
+  const later = new StdinSpool(directory, cluster.queue, createSystemClock(), disk);
   await later.start();
   const pieces = await Array.fromAsync(later.read(whole, new AbortController().signal));
   assert.equal(Buffer.concat(pieces).toString(), 'kept');
@@ -281,8 +281,8 @@ test('after a restart a whole stdin is there, and a broken one cancels its task'
 });
 
 test('a stdin that was cut before its first byte may be sent again, also after a restart', async () => {
-  const folder = `${cluster.home}/unbegun`;
-  const earlier = new StdinSpool(folder, cluster.queue, createSystemClock(), disk);
+  const directory = `${cluster.home}/unbegun`;
+  const earlier = new StdinSpool(directory, cluster.queue, createSystemClock(), disk);
   await earlier.start();
   const parked = { stdin: 'stream', queue_if_unsatisfiable: true, requirements: { node: 'none' } };
   const id = await submit(parked);
@@ -291,10 +291,10 @@ test('a stdin that was cut before its first byte may be sent again, also after a
   cut.destroy();
   await assert.rejects(writing);
   const silent = earlier.write(id, new PassThrough(), sender);
-  while (!(await readdir(folder)).includes(id)) await new Promise(setImmediate);
+  while (!(await readdir(directory)).includes(id)) await new Promise(setImmediate);
   await earlier.stop();
   await assert.rejects(silent, { code: 'UNAVAILABLE' });
-  const later = new StdinSpool(folder, cluster.queue, createSystemClock(), disk);
+  const later = new StdinSpool(directory, cluster.queue, createSystemClock(), disk);
   await later.start();
   assert.equal(await later.write(id, Readable.from([Buffer.from('whole')]), sender), 5);
   const pieces = await Array.fromAsync(later.read(id, new AbortController().signal));

@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { test } from 'node:test';
 import type { JoinCodeView } from '../../cluster/enrolment/api.ts';
 import type { NodeView } from '../../cluster/nodes/api.ts';
-import { testForwardingDoor } from '../../daemon/testing/cluster.ts';
+import { testForwardingServer } from '../../daemon/testing/cluster.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { TestClient } from '../../platform/http/testing/client.ts';
 import type { SecretView } from '../../services/secrets/api.ts';
@@ -46,11 +46,11 @@ test('a submitter handles their own tasks, and those of others as a viewer does'
     const cancelled = await client.call('POST', `${path}/cancel`, { key, json: {} });
     assert.equal(cancelled.status, status, cancelled.text);
     if (status !== 403) continue;
-    for (const [method, verb] of [
+    for (const [method, endpoint] of [
       ['PUT', 'stdin'],
       ['POST', 'retry'],
     ] as const) {
-      assert.equal((await client.call(method, `${path}/${verb}`, { key })).status, 403);
+      assert.equal((await client.call(method, `${path}/${endpoint}`, { key })).status, 403);
     }
   }
   assert.equal((await client.call('GET', `/api/v1/blobs/${sha256}`, { key: ours })).status, 403);
@@ -140,7 +140,7 @@ test('that is what people at a machine may do that joins, unless the invitation 
     ['operator', 200],
   ] as const) {
     const member = await cluster.join(`laptop-${status}`, role);
-    const { door, socketPath } = await testForwardingDoor(cluster, member);
+    const { door, socketPath } = await testForwardingServer(cluster, member);
     const there = new TestClient(socketPath);
     const nodes: readonly NodeView[] = (await there.call('GET', '/api/v1/nodes')).json.data;
     assert.ok(nodes.length > 0);
@@ -164,7 +164,7 @@ test('that is what people at a machine may do that joins, unless the invitation 
 test('a machine that calls itself as a removed one did has nothing of what people did there', async () => {
   const [old, gone] = [await cluster.join('elder'), await cluster.join('desk')];
   const at = async (member: typeof old, work: (there: TestClient) => Promise<void>) => {
-    const { door, socketPath } = await testForwardingDoor(cluster, member);
+    const { door, socketPath } = await testForwardingServer(cluster, member);
     const there = new TestClient(socketPath);
     await work(there);
     await there.close();

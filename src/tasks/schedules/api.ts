@@ -1,12 +1,12 @@
 import { Count, nullable, Texts, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
   changesOf,
+  defineEndpoints,
+  endpoint,
   Id,
-  list,
+  listEndpoint,
   namedObject,
   refTo,
-  verb,
-  verbsOf,
 } from '../../platform/http/api/endpoint.ts';
 import { Spec } from '../api/tasks.ts';
 import { missedRuns, overlaps } from './model/schedule.ts';
@@ -45,39 +45,39 @@ export type ScheduleView = Wire<typeof Schedule>;
 
 const change = changesOf('schedule', refTo(Schedule));
 
-export const schedules = verbsOf('tasks', {
-  list: list({
-    at: 'GET /schedules',
-    does: 'List tasks that start again and again',
-    needs: 'viewer',
-    gives: refTo(Schedule),
+export const schedules = defineEndpoints('tasks', {
+  list: listEndpoint({
+    route: 'GET /schedules',
+    summary: 'List tasks that start again and again',
+    role: 'viewer',
+    output: refTo(Schedule),
   }),
-  create: verb({
-    at: 'POST /schedules',
-    does: 'Have a task start again and again',
-    more: 'Once, at a certain time, is `start_at` of a task.',
-    needs: 'submitter',
-    takes: {
+  create: endpoint({
+    route: 'POST /schedules',
+    summary: 'Have a task start again and again',
+    description: 'Once, at a certain time, is `start_at` of a task.',
+    role: 'submitter',
+    input: {
       spec: refTo(Spec),
       cron: Cron,
       zone: Type.Optional(Zone),
       overlap: Type.Optional(Overlap),
       missed: Type.Optional(Missed),
     },
-    gives: refTo(Schedule),
+    output: refTo(Schedule),
     creates: true,
     audit: ({ cron }) => ({ action: 'schedule.create', subject: '', details: cron }),
   }),
   pause: change('POST /schedules/:id/pause', 'Start nothing more, and keep the schedule'),
   resume: change('POST /schedules/:id/resume', 'Go on with a paused schedule'),
   run: change('POST /schedules/:id/run', 'Start a run now, as if it were due: see last_task_id'),
-  remove: verb({
-    at: 'DELETE /schedules/:id',
-    does: 'Delete a schedule',
-    more: 'What runs goes on.',
-    needs: 'submitter of it',
-    takes: { id: Id },
-    gives: refTo(Schedule),
+  remove: endpoint({
+    route: 'DELETE /schedules/:id',
+    summary: 'Delete a schedule',
+    description: 'What runs goes on.',
+    role: 'submitter of it',
+    input: { id: Id },
+    output: refTo(Schedule),
     audit: ({ id }) => ({ action: 'schedule.remove', subject: id }),
   }),
 });

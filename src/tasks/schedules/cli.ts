@@ -17,7 +17,7 @@ const ownZone = () => Intl.DateTimeFormat().resolvedOptions().timeZone;
 export async function createSchedule(cli: Cli, spec: TaskSpec, options: RunOptions): Promise<void> {
   const { every: cron = '', zone = ownZone(), overlap, missed } = options;
   const wanted = { cron, zone, ...(overlap && { overlap }), ...(missed && { missed }) };
-  const schedule = await cli.ask('POST /schedules', { spec, ...wanted });
+  const schedule = await cli.request('POST /schedules', { spec, ...wanted });
   if (cli.format === 'table') await cli.out.write(`${schedule.id}\n`);
   else await cli.showOne(scheduleView, schedule);
   const next = schedule.next_at === null ? 'never' : localTime(schedule.next_at, schedule.zone);
@@ -49,7 +49,7 @@ export function startTime(text: string, zone = ownZone()): string {
 
 /** Prints the id of the task, as `muster run --detach` does. */
 export async function runSchedule(cli: Cli, [id = '']: Arguments): Promise<void> {
-  const schedule = await cli.ask('POST /schedules/:id/run', { id });
+  const schedule = await cli.request('POST /schedules/:id/run', { id });
   if (cli.format === 'table') await cli.out.write(`${schedule.last_task_id ?? ''}\n`);
   else await cli.showOne(scheduleView, schedule);
 }
@@ -57,11 +57,11 @@ export async function runSchedule(cli: Cli, [id = '']: Arguments): Promise<void>
 export const changeSchedule =
   (how: 'pause' | 'resume') =>
   async (cli: Cli, [id = '']: Arguments): Promise<void> => {
-    await cli.showList(scheduleView, [await cli.ask(`POST /schedules/:id/${how}`, { id })], '');
+    await cli.showList(scheduleView, [await cli.request(`POST /schedules/:id/${how}`, { id })], '');
   };
 
 export async function removeSchedule(cli: Cli, ids: Arguments): Promise<void> {
-  for (const id of ids) await cli.ask('DELETE /schedules/:id', { id });
+  for (const id of ids) await cli.request('DELETE /schedules/:id', { id });
 }
 
 const scheduleView = viewOf<ScheduleView>('id', {

@@ -13,14 +13,14 @@ import {
   type Step,
 } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
-import type { Queue, Steered, Steering, WhatChanged } from '../controller/queue.ts';
+import type { Queue, ReconcileResult, Reconciler, WhatChanged } from '../controller/queue.ts';
 import type { TaskOperations } from '../controller/tasks.ts';
 import type { Dispatcher } from '../model/scheduler/dispatcher.ts';
 import type { Batch } from '../model/scheduler/outbox.ts';
 import type { TaskSpec } from '../model/spec.ts';
 import { isTerminal } from '../model/states.ts';
 import type { Moment } from '../model/timing.ts';
-import type { ScheduleView, schedules as verbs } from './api.ts';
+import type { schedules as endpoints, ScheduleView } from './api.ts';
 import {
   dueRun,
   neverRun,
@@ -35,7 +35,7 @@ const lastNumber = 'last';
 const lookMsMax = 60_000;
 
 /** Tasks that start again and again. As with groups, what people want stands apart from how far it is. */
-export class Schedules implements Steering {
+export class Schedules implements Reconciler {
   readonly #store: Store;
   readonly #clock: Clock;
   readonly #wake: () => void;
@@ -117,8 +117,8 @@ export class Schedules implements Steering {
     return this.#clock.now() + Math.min(leftMs, lookMsMax);
   }
 
-  steer(at: Moment, tasks: Dispatcher, { places }: WhatChanged): Steered {
-    const steered: Steered = { start: [], stop: [], steps: [] };
+  reconcile(at: Moment, tasks: Dispatcher, { places }: WhatChanged): ReconcileResult {
+    const steered: ReconcileResult = { start: [], stop: [], steps: [] };
     // What was found out while the clock was ahead may be wrong, also before this controller began.
     const isSure = Number.isFinite(this.#lookedAt) && this.#lookedAt <= at.wallMs;
     if (this.#nextAt > at.wallMs && isSure) return steered;
@@ -167,13 +167,13 @@ export class Schedules implements Steering {
 }
 
 /** What people do with schedules. */
-export function scheduleOperations(parts: {
+export function scheduleOperations(deps: {
   readonly schedules: Schedules;
   readonly tasks: TaskOperations;
   readonly clock: Clock;
   readonly queue: Pick<Queue, 'refuseImpossible' | 'refuseFull' | 'decided'>;
-}): Operations<typeof verbs, Call> {
-  const { schedules, tasks, clock, queue } = parts;
+}): Operations<typeof endpoints, Call> {
+  const { schedules, tasks, clock, queue } = deps;
   const view = (schedule: ScheduleRecord) =>
     viewOf(schedule, schedules.progressOf(schedule), clock.wallNow());
   const findToHandle = (caller: KnownCaller, id: string): ScheduleRecord => {

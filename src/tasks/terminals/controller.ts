@@ -2,7 +2,7 @@ import type { Audit } from '../../accounts/controller/audit.ts';
 import type { ApiRole } from '../../accounts/model/roles.ts';
 import { findNode } from '../../cluster/nodes/controller.ts';
 import { formatDuration } from '../../lib/duration.ts';
-import { MusterError, problemText, toMusterError } from '../../lib/errors.ts';
+import { errorText, MusterError, toMusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Channel } from '../../lib/ports/network.ts';
@@ -13,7 +13,7 @@ import {
   requireRole,
 } from '../../platform/http/api/caller.ts';
 import type { AuditLine } from '../../platform/http/api/endpoint.ts';
-import { Places } from '../../platform/http/controller/caller-quota.ts';
+import { CallerQuota } from '../../platform/http/controller/caller-quota.ts';
 import type { Calls, Links } from '../../platform/link/controller/links.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { Queue } from '../controller/queue.ts';
@@ -89,7 +89,7 @@ export interface TerminalWanted {
 /** A node as a whole is its owner's; in an attempt, whoever may handle the task may look around. */
 const neededRoles = { node: 'admin', task: 'submitter' } as const satisfies Record<string, ApiRole>;
 
-interface TerminalOperationsParts {
+interface TerminalOperationsDeps {
   readonly audit: Audit;
   readonly queue: Queue;
   readonly tasks: TaskOperations;
@@ -98,12 +98,12 @@ interface TerminalOperationsParts {
 
 /** Shells in attempts and on nodes. The audit log has who, when, where and how long, and no keystrokes. */
 export class TerminalOperations {
-  readonly #parts: TerminalOperationsParts;
-  readonly #places = new Places(limits.terminalsMax);
-  readonly #placesOfNodes = new Places(limits.terminalsPerNodeMax);
+  readonly #deps: TerminalOperationsDeps;
+  readonly #places = new CallerQuota(limits.terminalsMax);
+  readonly #placesOfNodes = new CallerQuota(limits.terminalsPerNodeMax);
 
-  constructor(parts: TerminalOperationsParts) {
-    this.#parts = parts;
+  constructor(deps: TerminalOperationsDeps) {
+    this.#deps = deps;
   }
 
   /**
@@ -113,18 +113,18 @@ export class TerminalOperations {
   async authorise(caller: Caller, wanted: TerminalWanted): Promise<void> {
     const { target } = wanted;
     const change = changeOf('terminal.open', wanted, subjectOf(target));
-    await this.#parts.audit.require(caller, neededRoles[target.kind], change);
+    await this.#deps.audit.require(caller, neededRoles[target.kind], change);
   }
 
   /** A door that turned somebody away: for the audit log. */
   async refused(caller: Caller, wanted: TerminalWanted): Promise<void> {
     const change = changeOf('terminal.open', wanted, subjectOf(wanted.target));
-    await this.#parts.audit.denied(caller, change);
+    await this.#deps.audit.denied(caller, change);
   }
 
   /** Carries the terminal until it ends. What goes wrong, the person is told over the channel. */
   async run(caller: Caller, wanted: TerminalWanted, person: Channel): Promise<void> {
-    const { audit } = this.#parts;
+    const { audit } = this.#deps;
     const role = neededRoles[wanted.target.kind];
     const change = changeOf('terminal.open', wanted, subjectOf(wanted.target));
     try {
@@ -134,7 +134,7 @@ export class TerminalOperations {
         change,
         async (_commit, sure) => ({ known: sure, ...(await this.#find(sure, wanted)) }),
       );
-      const connect = () => this.#parts.terminals.connect(nodeId, asked, person);
+      const connect = () => this.#deps.terminals.connect(nodeId, asked, person);
       const { last, elapsedMs } = await this.#places.during(known, () =>
         this.#placesOfNodes.during(known, connect, nodeId),
       );
@@ -150,12 +150,12 @@ export class TerminalOperations {
 
   /** Before a node's call is taken. Throws PERMISSION_DENIED, or NOT_FOUND when nobody waits for it. */
   expect(caller: Caller, terminalId: string): void {
-    this.#parts.terminals.expect(terminalId, requireNode(caller));
+    this.#deps.terminals.expect(terminalId, requireNode(caller));
   }
 
   /** A node brings the terminal that it was asked for. */
   deliver(caller: Caller, terminalId: string, channel: Channel): void {
-    this.#parts.terminals.deliver(terminalId, requireNode(caller), channel);
+    this.#deps.terminals.deliver(terminalId, requireNode(caller), channel);
   }
 
   async #find(
@@ -165,12 +165,9 @@ export class TerminalOperations {
     const { principal, source } = caller;
     const common = { command: [...command], columns, rows, actor: principal.actor, source };
     if (target.kind === 'node') {
-      return { nodeId: findNode(this.#parts.queue, target.node).id, asked: common };
+      return { nodeId: findNode(this.#deps.queue, target.node).id, asked: common };
     }
-    const { id, attempt, nodeId, state } = await this.#parts.tasks.findToHandle(
-      caller,
-      target.task,
-    );
+    const { id, attempt, nodeId, state } = await this.#deps.tasks.findToHandle(caller, target.task);
     if (nodeId === null || state !== 'running') {
       throw new MusterError('CONFLICT', `the task is ${state}, so there is no place to attach to`, {
         suggestion: isTerminal(state) ? `see: muster logs ${id}` : `see: muster why ${id}`,
@@ -256,7 +253,7 @@ function tooLong(idleMs: number): MusterError {
   );
 }
 
-interface ConnectionOperationsParts {
+interface ConnectionOperationsDeps {
   readonly audit: Audit;
   readonly links: Links;
   readonly tasks: TaskOperations;
@@ -264,13 +261,13 @@ interface ConnectionOperationsParts {
 
 /** Connections of people to the ports of tasks, carried over those that nodes open. */
 export class ConnectionOperations {
-  readonly #parts: ConnectionOperationsParts;
+  readonly #deps: ConnectionOperationsDeps;
   readonly #calls: Calls<Channel>;
-  readonly #places = new Places(limits.connectionsMax);
+  readonly #places = new CallerQuota(limits.connectionsMax);
 
-  constructor(parts: ConnectionOperationsParts) {
-    this.#parts = parts;
-    this.#calls = parts.links.calls();
+  constructor(deps: ConnectionOperationsDeps) {
+    this.#deps = deps;
+    this.#calls = deps.links.calls();
   }
 
   /**
@@ -278,7 +275,7 @@ export class ConnectionOperations {
    * @param port its name in the spec of the task; absent: the first
    */
   async run(caller: Caller, id: string, port: string | undefined, person: Channel): Promise<void> {
-    const { audit } = this.#parts;
+    const { audit } = this.#deps;
     try {
       requireRole(caller, 'submitter');
       const { nodeId, data } = await audit.change(
@@ -286,7 +283,7 @@ export class ConnectionOperations {
         'submitter',
         { action: 'task.connect', subject: id },
         async (_commit, known) => {
-          const task = await this.#parts.tasks.findToHandle(known, id);
+          const task = await this.#deps.tasks.findToHandle(known, id);
           if (task.nodeId === null || task.state !== 'running') throw notRunning(task.state);
           const names = Object.keys(task.spec.ports ?? {});
           const name = port ?? names[0];
@@ -310,7 +307,7 @@ export class ConnectionOperations {
         node.close();
       });
     } catch (error) {
-      await person.send(problemText(error));
+      await person.send(errorText(error));
     } finally {
       person.close();
     }

@@ -21,7 +21,7 @@ const cannotRun = 126;
 
 type Request = DataOf<'terminal_request'>;
 
-interface NodeTerminalsParts {
+interface NodeTerminalsDeps {
   readonly ptys: PtyOpener;
   readonly driver: Pick<Driver, 'enter' | 'stdin'>;
   /** A command, or with none a shell, of the node itself. Null: its owner does not allow that. */
@@ -33,7 +33,7 @@ interface NodeTerminalsParts {
 
 /** The terminals of this node: opened when a controller asks, ended with their connections. */
 export class NodeTerminals {
-  readonly #parts: NodeTerminalsParts;
+  readonly #deps: NodeTerminalsDeps;
   readonly #open = new Set<Channel>();
   /** Those that tasks are for, by attempt. Who has just ended is still here. */
   readonly #ofTasks = new Map<string, Promise<TaskTerminal>>();
@@ -41,15 +41,15 @@ export class NodeTerminals {
   readonly #ending = new Set<Promise<void>>();
   #isStopped = false;
 
-  constructor(parts: NodeTerminalsParts) {
-    this.#parts = parts;
+  constructor(deps: NodeTerminalsDeps) {
+    this.#deps = deps;
   }
 
   /** Answers a controller. What goes wrong, the person at the terminal is told. */
   serve(request: Request): void {
     if (this.#isStopped) return;
     const work = this.#serve(request).catch((error: unknown) => {
-      this.#parts.log.warn('a terminal failed', { problem: toMusterError(error).message });
+      this.#deps.log.warn('a terminal failed', { problem: toMusterError(error).message });
     });
     this.#ending.add(work);
     void work.finally(() => this.#ending.delete(work));
@@ -65,7 +65,7 @@ export class NodeTerminals {
   }
 
   async #serve(request: Request): Promise<void> {
-    const channel = await this.#parts.dial(request.terminal_id);
+    const channel = await this.#deps.dial(request.terminal_id);
     this.#open.add(channel);
     try {
       const exit = await this.#carry(request, channel);
@@ -108,12 +108,12 @@ export class NodeTerminals {
       this.#count -= 1;
     };
     this.#count += 1;
-    const pty = await this.#parts.ptys.open(command, { columns, rows }).catch((error: unknown) => {
+    const pty = await this.#deps.ptys.open(command, { columns, rows }).catch((error: unknown) => {
       free();
       throw error;
     });
     void pty.ended.then(free);
-    this.#parts.log.info('a terminal was opened', { actor, source, task });
+    this.#deps.log.info('a terminal was opened', { actor, source, task });
     try {
       // The user of an attempt that has ended meanwhile may soon be that of another one.
       await askAgain();
@@ -136,7 +136,7 @@ export class NodeTerminals {
 
   /** What the attempt waits for is said on its stdin: see `Launch.terminal`. */
   async #begin(key: AttemptKey, name: string, open: () => Promise<Pty>): Promise<TaskTerminal> {
-    const stdin = await this.#parts.driver.stdin(key);
+    const stdin = await this.#deps.driver.stdin(key);
     stdin.once('close', () => this.#ofTasks.delete(name));
     try {
       const terminal = new TaskTerminal(await open());
@@ -156,8 +156,8 @@ export class NodeTerminals {
     target: AttemptKey | null,
     command: readonly string[],
   ): Promise<TerminalCommand> {
-    if (target !== null) return await this.#parts.driver.enter(target, command);
-    const allowed = this.#parts.nodeCommand(command);
+    if (target !== null) return await this.#deps.driver.enter(target, command);
+    const allowed = this.#deps.nodeCommand(command);
     if (allowed !== null) return allowed;
     throw new MusterError('PERMISSION_DENIED', 'the owner of this node allows no shell on it', {
       suggestion:

@@ -8,7 +8,7 @@ import {
   type TestCluster,
   type TestMember,
   testCluster,
-  testForwardingDoor,
+  testForwardingServer,
 } from '../../daemon/testing/cluster.ts';
 import { TestWorker } from '../../daemon/testing/worker.ts';
 import { HelperPtys } from '../../drivers/pty/helper-pty.ts';
@@ -16,7 +16,7 @@ import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import { dialWebSocket } from '../../lib/net/websocket-channel.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
-import type { Door } from '../../platform/http/server.ts';
+import type { ApiServer } from '../../platform/http/server.ts';
 import { TestClient } from '../../platform/http/testing/client.ts';
 import { NodeTerminals } from './node.ts';
 
@@ -26,7 +26,7 @@ let member: TestMember;
 let worker: TestWorker;
 let terminals: NodeTerminals;
 let client: TestClient;
-let forwarding: Door;
+let forwarding: ApiServer;
 let admin: string;
 /** A running task. */
 let taskId: string;
@@ -40,8 +40,8 @@ before(async () => {
   admin = await cluster.key('admin');
   member = await cluster.join('pi');
   worker = new TestWorker(cluster, member);
-  forwarding = (await testForwardingDoor(cluster, member)).door;
-  const command = { env: { PATH: '/usr/bin:/bin' }, folder: '/' };
+  forwarding = (await testForwardingServer(cluster, member)).door;
+  const command = { env: { PATH: '/usr/bin:/bin' }, directory: '/' };
   terminals = new NodeTerminals({
     ptys: new HelperPtys({ clock, newMark: () => `terminals-test-${process.pid}-${++marks}` }),
     driver: {
@@ -78,7 +78,7 @@ async function serveAll(): Promise<never> {
 interface Call {
   readonly query: string;
   readonly headers?: Readonly<Record<string, string>>;
-  readonly door?: Door;
+  readonly door?: ApiServer;
 }
 
 function open({ query, headers = {}, door = cluster.door }: Call): WebSocket {

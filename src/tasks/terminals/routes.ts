@@ -35,19 +35,19 @@ const AttachQuery = Type.Object(
   closed,
 );
 
-export interface TerminalRoutesParts {
+export interface TerminalRoutesDeps {
   readonly operations: Pick<Operations, 'terminals'>;
   readonly channels: ChannelAcceptor;
   readonly stopping: AbortSignal;
 }
 
 /** Terminals: for people, and from the nodes that were asked for them. */
-export function terminalRoutes(app: App, parts: TerminalRoutesParts): void {
-  attachRoute(app, parts);
-  deliveryRoute(app, parts, 'terminal', parts.operations.terminals);
+export function terminalRoutes(app: App, deps: TerminalRoutesDeps): void {
+  attachRoute(app, deps);
+  deliveryRoute(app, deps, 'terminal', deps.operations.terminals);
 }
 
-function attachRoute(app: App, { operations, channels, stopping }: TerminalRoutesParts): void {
+function attachRoute(app: App, { operations, channels, stopping }: TerminalRoutesDeps): void {
   const { terminals } = operations;
   app.get(
     '/api/v1/attach',
@@ -120,7 +120,7 @@ function wordsOf(json: string): readonly string[] {
   });
 }
 
-export interface ConnectionRoutesParts {
+export interface ConnectionRoutesDeps {
   readonly operations: Pick<Operations, 'connections'>;
   readonly channels: ChannelAcceptor;
   readonly stopping: AbortSignal;
@@ -136,8 +136,8 @@ const Query = Type.Object({
 });
 
 /** Connections to the ports of tasks: for people, and from the nodes that were asked for them. */
-export function connectionRoutes(app: App, parts: ConnectionRoutesParts): void {
-  const { operations, channels, stopping } = parts;
+export function connectionRoutes(app: App, deps: ConnectionRoutesDeps): void {
+  const { operations, channels, stopping } = deps;
   const { connections } = operations;
   app.get(
     '/api/v1/tasks/:id/connect',
@@ -163,13 +163,13 @@ export function connectionRoutes(app: App, parts: ConnectionRoutesParts): void {
       await connections.run(caller, params.id, query.port, channel);
     },
   );
-  deliveryRoute(app, parts, 'connection', connections);
+  deliveryRoute(app, deps, 'connection', connections);
 }
 
 /** Where a node brings what a controller has asked it for. */
 function deliveryRoute(
   app: App,
-  { channels, stopping }: Pick<ConnectionRoutesParts, 'channels' | 'stopping'>,
+  { channels, stopping }: Pick<ConnectionRoutesDeps, 'channels' | 'stopping'>,
   what: 'connection' | 'terminal',
   wanted: Pick<ConnectionOperations, 'expect' | 'deliver'>,
 ): void {

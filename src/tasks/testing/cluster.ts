@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import type { Gpu } from '../../cluster/inventory/model/schemas.ts';
 import { makeTaskId } from '../../lib/ids.ts';
-import type { DataOf, Draft, LinkMessage } from '../../platform/link/model/messages.ts';
+import type { DataOf, LinkMessage, OutgoingMessage } from '../../platform/link/model/messages.ts';
 import type { AttemptOutcome } from '../model/outcome.ts';
 import { priorityOf } from '../model/placement/demand.ts';
 import {
@@ -65,7 +65,7 @@ export function testGpu(id: number, of: Partial<Gpu> = {}): Gpu {
   return { id, model: 'model', uuid: `GPU-${id}`, compute_capability: '8.6', ...memory, ...of };
 }
 
-export function message(draft: Draft): LinkMessage {
+export function message(draft: OutgoingMessage): LinkMessage {
   const { message_type, message_id = 'm-1', data } = draft;
   const envelope = { sender_id: 'a', target_id: 'b', message_id, timestamp: '' };
   // Type and data come from one draft, so that they belong together.
@@ -173,7 +173,7 @@ export class TestCluster {
     this.commit();
   }
 
-  say(nodeId: string, draft: Draft, session = this.#session(nodeId)): void {
+  say(nodeId: string, draft: OutgoingMessage, session = this.#session(nodeId)): void {
     this.handle({ type: 'message', nodeId, session, message: message(draft) });
     this.commit();
   }
@@ -264,7 +264,7 @@ export class TestCluster {
   }
 }
 
-function shown({ message_type, data }: Draft): string {
+function shown({ message_type, data }: OutgoingMessage): string {
   if (message_type === 'task_assign') return `assign ${data.task.task_id}/${data.task.attempt}`;
   if (message_type === 'task_cancel') {
     return `${data.stale ? 'stale ' : ''}${data.signal} ${data.task_id}/${data.attempt}`;

@@ -1,4 +1,4 @@
-import type { Draft } from '../../platform/link/model/messages.ts';
+import type { OutgoingMessage } from '../../platform/link/model/messages.ts';
 import {
   type Assignment,
   Executor,
@@ -132,7 +132,7 @@ function shown(command: ExecutorCommand): string {
     : `${command.type} ${key}`;
 }
 
-function shownDraft({ message_type, data }: Draft): string {
+function shownDraft({ message_type, data }: OutgoingMessage): string {
   switch (message_type) {
     case 'task_accepted':
       return `accepted ${data.task_id}/${data.attempt}`;

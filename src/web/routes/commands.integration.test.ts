@@ -3,16 +3,20 @@ import { after, before, test } from 'node:test';
 import type { AuditView } from '../../accounts/api/audit.ts';
 import type { KeyView } from '../../accounts/api/keys.ts';
 import { readSse } from '../../client/sse.ts';
-import { type TestCluster, testCluster, testForwardingDoor } from '../../daemon/testing/cluster.ts';
+import {
+  type TestCluster,
+  testCluster,
+  testForwardingServer,
+} from '../../daemon/testing/cluster.ts';
 import { TestWorker } from '../../daemon/testing/worker.ts';
-import type { Door } from '../../platform/http/server.ts';
+import type { ApiServer } from '../../platform/http/server.ts';
 import { TestClient } from '../../platform/http/testing/client.ts';
 import type { TaskView } from '../../tasks/api/tasks.ts';
 
 let cluster: TestCluster;
 let client: TestClient;
 let worker: TestWorker;
-let forwarding: Door;
+let forwarding: ApiServer;
 let admin: string;
 let operator: string;
 let viewer: string;
@@ -22,7 +26,7 @@ before(async () => {
   client = new TestClient(cluster.door);
   const member = await cluster.join('pi');
   worker = new TestWorker(cluster, member);
-  forwarding = (await testForwardingDoor(cluster, member)).door;
+  forwarding = (await testForwardingServer(cluster, member)).door;
   admin = await cluster.key('admin');
   operator = await cluster.key('operator');
   viewer = await cluster.key('viewer');

@@ -4,15 +4,19 @@ import { mkdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { brotliCompressSync, gzipSync } from 'node:zlib';
-import { type TestCluster, testCluster, testForwardingDoor } from '../../daemon/testing/cluster.ts';
+import {
+  type TestCluster,
+  testCluster,
+  testForwardingServer,
+} from '../../daemon/testing/cluster.ts';
 import { TestClient } from '../../platform/http/testing/client.ts';
-import { consoleFolder } from '../console-files.ts';
+import { consoleDirectory } from '../console-files.ts';
 
 const html = '<!doctype html><title>Muster</title>';
 const script = 'export {};';
 
 let cluster: TestCluster;
-let folder: string;
+let directory: string;
 const clients: { readonly name: string; readonly client: TestClient }[] = [];
 let stopForwarding: () => Promise<void>;
 
@@ -20,14 +24,14 @@ before(async () => {
   let built = '';
   cluster = await testCluster({
     console: {
-      page: () => consoleFolder(built).page(),
-      asset: (name) => consoleFolder(built).asset(name),
+      page: () => consoleDirectory(built).page(),
+      asset: (name) => consoleDirectory(built).asset(name),
     },
   });
-  folder = join(cluster.home, 'console');
-  built = folder;
+  directory = join(cluster.home, 'console');
+  built = directory;
   const member = await cluster.join('second');
-  const { door } = await testForwardingDoor(cluster, member);
+  const { door } = await testForwardingServer(cluster, member);
   stopForwarding = () => door.stop();
   clients.push({ name: 'a controller', client: new TestClient(cluster.door) });
   clients.push({ name: 'another node', client: new TestClient(door) });
@@ -47,14 +51,14 @@ test('a node whose console is not built says what to do', async () => {
 });
 
 test('every node serves the console, at every address of it, under a strict policy', async () => {
-  await mkdir(join(folder, 'console'), { recursive: true });
+  await mkdir(join(directory, 'console'), { recursive: true });
   for (const [file, text] of [
     ['index.html', html],
     ['console/main-1.js', script],
   ] as const) {
-    await writeFile(join(folder, file), text);
-    await writeFile(join(folder, `${file}.br`), brotliCompressSync(text));
-    await writeFile(join(folder, `${file}.gz`), gzipSync(text));
+    await writeFile(join(directory, file), text);
+    await writeFile(join(directory, `${file}.br`), brotliCompressSync(text));
+    await writeFile(join(directory, `${file}.gz`), gzipSync(text));
   }
   for (const { name, client } of clients) {
     for (const path of [

@@ -20,12 +20,12 @@ const kinds = 8;
 /**
  * The task of a number, as different from its neighbours as tasks are: sandboxed or not, short or less
  * short, with stdin, with outputs, failing.
- * @param folder where those that are not sandboxed leave a line for every time they are begun
+ * @param directory where those that are not sandboxed leave a line for every time they are begun
  */
-export function choreOf(number: number, folder: string): Chore {
+export function choreOf(number: number, directory: string): Chore {
   const text = `chore ${number}`;
   const digest = `${createHash('sha256').update(text).digest('hex')}  -\n`;
-  const begun = `echo >>"${folder}/$MUSTER_TASK.$MUSTER_ATTEMPT_NUMBER"`;
+  const begun = `echo >>"${directory}/$MUSTER_TASK.$MUSTER_ATTEMPT_NUMBER"`;
   const sleep = `sleep 0.${1 + (number % 9)}`;
   const chore = (script: string, rest: Partial<TaskSpec>, ends: Partial<Chore> = {}): Chore => ({
     spec: {

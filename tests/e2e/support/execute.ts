@@ -1,8 +1,8 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { delimiter } from 'node:path';
-import { lastingEnvironment } from '../../../src/lib/executable.ts';
-import { patienceMs } from '../../support/until.ts';
+import { longRunningEnvironment } from '../../../src/lib/executable.ts';
+import { timeoutMs } from '../../support/until.ts';
 
 /** How a program ended. */
 export interface Ended {
@@ -80,7 +80,7 @@ export class Running {
       isLate = true;
       this.signal('SIGKILL');
     };
-    const timer = isLasting ? undefined : setTimeout(giveUp, patienceMs);
+    const timer = isLasting ? undefined : setTimeout(giveUp, timeoutMs);
     try {
       await once(this.child, 'close');
     } finally {
@@ -88,7 +88,7 @@ export class Running {
     }
     if (isLate) {
       throw new Error(
-        `did not end within ${patienceMs / 1000} s: ${commandLine}\n${this.stdout}${this.stderr}`,
+        `did not end within ${timeoutMs / 1000} s: ${commandLine}\n${this.stdout}${this.stderr}`,
       );
     }
     const { exitCode, signalCode: signal } = this.child;
@@ -112,7 +112,9 @@ export function execute(
  */
 export function personalEnvironment(): NodeJS.ProcessEnv {
   const kept = Object.entries(process.env).filter(([name]) => !/^(npm|NODE|MUSTER)_/.test(name));
-  const folders = process.env['PATH']?.split(delimiter) ?? [];
-  const path = folders.filter((folder) => !folder.includes('node_modules')).join(delimiter);
-  return { ...lastingEnvironment, ...Object.fromEntries(kept), PATH: path };
+  const directories = process.env['PATH']?.split(delimiter) ?? [];
+  const path = directories
+    .filter((directory) => !directory.includes('node_modules'))
+    .join(delimiter);
+  return { ...longRunningEnvironment, ...Object.fromEntries(kept), PATH: path };
 }

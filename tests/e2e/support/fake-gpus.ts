@@ -37,28 +37,28 @@ function gpuLine(
 
 /** The NVIDIA driver of a machine that has none. */
 export class FakeGpus {
-  readonly #folder: string;
+  readonly #directory: string;
 
-  private constructor(folder: string) {
-    this.#folder = folder;
+  private constructor(directory: string) {
+    this.#directory = directory;
   }
 
   /** Two cards for this machine. Its node must be started after this. */
   static async plugIn(machine: Machine): Promise<FakeGpus> {
-    const folder = join(machine.folder, 'driver');
-    await mkdir(folder);
-    await writeFile(join(folder, 'nvidia-smi'), nvidiaSmi);
-    await chmod(join(folder, 'nvidia-smi'), 0o755);
-    const gpus = new FakeGpus(folder);
+    const directory = join(machine.directory, 'driver');
+    await mkdir(directory);
+    await writeFile(join(directory, 'nvidia-smi'), nvidiaSmi);
+    await chmod(join(directory, 'nvidia-smi'), 0o755);
+    const gpus = new FakeGpus(directory);
     await gpus.show(['3090', '1070']);
     await gpus.runs([]);
-    await machine.expect('sh', '-c', devices, 'sh', join(machine.folder, 'dev'));
+    await machine.expect('sh', '-c', devices, 'sh', join(machine.directory, 'dev'));
     return gpus;
   }
 
   /** For the PATH of the daemon. */
   get path(): string {
-    return `${this.#folder}:${process.env['PATH'] ?? '/usr/bin:/bin'}`;
+    return `${this.#directory}:${process.env['PATH'] ?? '/usr/bin:/bin'}`;
   }
 
   /** Which cards there are, and how much of the first one's memory is free, MiB. */
@@ -68,12 +68,12 @@ export class FakeGpus {
       '3090': gpuLine(0, rtx3090, 'GeForce RTX 3090', `24576, ${used}, ${freeMebibytes}`, '8.6'),
       '1070': gpuLine(1, gtx1070, 'GeForce GTX 1070', '8192, 10, 8100', '6.1'),
     };
-    await writeFile(join(this.#folder, 'gpus'), cards.map((card) => lines[card]).join(''));
+    await writeFile(join(this.#directory, 'gpus'), cards.map((card) => lines[card]).join(''));
   }
 
   /** Which processes use 900 MiB of the first card each. */
   async runs(pids: readonly number[]): Promise<void> {
     const lines = pids.map((pid) => `${rtx3090}, ${pid}, 900\n`);
-    await writeFile(join(this.#folder, 'processes'), lines.join(''));
+    await writeFile(join(this.#directory, 'processes'), lines.join(''));
   }
 }

@@ -18,8 +18,8 @@ export class Lan {
     this.#switch = machine;
   }
 
-  static async create(folder: string): Promise<Lan> {
-    const machine = new Machine('switch', folder);
+  static async create(directory: string): Promise<Lan> {
+    const machine = new Machine('switch', directory);
     await machine.powerOn();
     await machine.expect('ip', 'link', 'add', 'br0', 'up', 'type', 'bridge');
     const rules = await machine.execute('nft', ['-f', '-'], { stdin: faultTable });
@@ -104,10 +104,10 @@ export class Lan {
     );
   }
 
-  async #fault(verb: 'add' | 'delete', cables: readonly [Machine, Machine][]): Promise<void> {
+  async #fault(endpoint: 'add' | 'delete', cables: readonly [Machine, Machine][]): Promise<void> {
     const pairs = cables.map(([from, to]) => `p${this.#portOf(from)} . p${this.#portOf(to)}`);
     const blocked = ['element', 'bridge', 'faults', 'blocked', `{ ${pairs.join(', ')} }`];
-    await this.#switch.expect('nft', verb, ...blocked);
+    await this.#switch.expect('nft', endpoint, ...blocked);
   }
 
   #portOf(machine: Machine): number {

@@ -27,13 +27,13 @@ interface Process {
 export class Machine {
   readonly name: string;
   /** Where its disk is. */
-  readonly folder: string;
+  readonly directory: string;
   #outside: ChildProcess | undefined;
   #firstPid = 0;
 
-  constructor(name: string, folder: string) {
+  constructor(name: string, directory: string) {
     this.name = name;
-    this.folder = folder;
+    this.directory = directory;
   }
 
   /** The process in whose namespaces everything of it is. */
@@ -47,8 +47,8 @@ export class Machine {
   }
 
   async powerOn(): Promise<void> {
-    const machineId = join(this.folder, 'machine-id');
-    const id = createHash('sha256').update(this.folder).digest('hex').slice(0, 32);
+    const machineId = join(this.directory, 'machine-id');
+    const id = createHash('sha256').update(this.directory).digest('hex').slice(0, 32);
     await writeFile(machineId, `${id}\n`);
     const isolate = ['unshare', '--fork', '--kill-child', '--mount-proc', '--pid'];
     const spaces = ['--net', '--mount', '--uts', '--ipc'];

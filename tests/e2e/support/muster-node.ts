@@ -48,7 +48,7 @@ export class MusterNode {
 
   constructor(machine: Machine) {
     this.machine = machine;
-    this.home = join(machine.folder, 'home');
+    this.home = join(machine.directory, 'home');
   }
 
   get name(): string {
@@ -182,7 +182,7 @@ export class MusterNode {
   }
 
   async status(): Promise<StatusView> {
-    return (await this.client()).ask('GET /status');
+    return (await this.client()).request('GET /status');
   }
 
   // Tests ask this again and again: to start the command line for each took most of their time.
@@ -191,7 +191,7 @@ export class MusterNode {
   }
 
   async task(id: string): Promise<TaskView> {
-    return (await this.client()).ask('GET /tasks/:id', { id });
+    return (await this.client()).request('GET /tasks/:id', { id });
   }
 
   /** Submits with `muster run --detach`; resolves with the id. */
@@ -202,7 +202,7 @@ export class MusterNode {
   /** Waits until the task is as wanted. */
   untilTask(id: string, what: string, isSo: (task: TaskView) => boolean): Promise<TaskView> {
     const ask = async () => {
-      const task = await (await this.client()).ask('GET /tasks/:id', { id });
+      const task = await (await this.client()).request('GET /tasks/:id', { id });
       return isSo(task) && task;
     };
     return until(`task ${id} ${what}`, ask);

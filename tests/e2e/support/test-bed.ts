@@ -11,26 +11,26 @@ import { MusterNode, type StartOptions } from './muster-node.ts';
 
 /** Machines on one LAN, and the nodes on them. */
 export class TestBed {
-  readonly folder: string;
+  readonly directory: string;
   readonly lan: Lan;
   readonly nodes: MusterNode[] = [];
   readonly #machines: Machine[] = [];
 
-  private constructor(folder: string, lan: Lan) {
-    this.folder = folder;
+  private constructor(directory: string, lan: Lan) {
+    this.directory = directory;
     this.lan = lan;
   }
 
   static async create(): Promise<TestBed> {
-    const folder = await mkdtemp(join(tmpdir(), 'mse-'));
+    const directory = await mkdtemp(join(tmpdir(), 'mse-'));
     // Attempts run under uids of their own and must get through to their folders.
-    await chmod(folder, 0o711);
-    return new TestBed(folder, await Lan.create(await subfolder(folder, 'switch')));
+    await chmod(directory, 0o711);
+    return new TestBed(directory, await Lan.create(await subfolder(directory, 'switch')));
   }
 
   /** A machine on the LAN, without Muster. */
   async machine(name: string): Promise<Machine> {
-    const machine = new Machine(name, await subfolder(this.folder, name));
+    const machine = new Machine(name, await subfolder(this.directory, name));
     this.#machines.push(machine);
     await machine.powerOn();
     await this.lan.plugIn(machine);
@@ -61,7 +61,7 @@ export class TestBed {
       if (first) {
         // In tests, people work at any of the machines.
         const wanted = { local_role: 'operator' } as const;
-        const { code } = await (await first.client()).ask('POST /join/codes', wanted);
+        const { code } = await (await first.client()).request('POST /join/codes', wanted);
         await node.up({ ...options, join: code });
       } else await node.up(options);
       nodes.push(node);
@@ -79,8 +79,8 @@ export class TestBed {
   }
 
   /** A folder that every task may write to. */
-  async sharedFolder(name: string): Promise<string> {
-    const path = await subfolder(this.folder, name);
+  async sharedDirectory(name: string): Promise<string> {
+    const path = await subfolder(this.directory, name);
     await chmod(path, 0o777);
     return path;
   }
@@ -97,7 +97,7 @@ export class TestBed {
       await (await groupsOf(join(home, 'attempts'), createSystemClock()))?.clean();
     }
     await this.lan.destroy();
-    await rm(this.folder, { recursive: true, force: true, maxRetries: 3 });
+    await rm(this.directory, { recursive: true, force: true, maxRetries: 3 });
   }
 }
 
@@ -125,8 +125,8 @@ export function useTestBed(prepare: (bed: TestBed) => Promise<void>): void {
   after(() => bed?.destroy());
 }
 
-async function subfolder(folder: string, name: string): Promise<string> {
-  const path = join(folder, name);
+async function subfolder(directory: string, name: string): Promise<string> {
+  const path = join(directory, name);
   await mkdir(path);
   await chmod(path, 0o711);
   return path;

@@ -24,7 +24,7 @@ export class Tunnel {
 
   /** It ends with the machine. */
   static async open(from: Machine, host: string, port: number): Promise<Tunnel> {
-    const path = `${from.folder}/${host}-${port}.sock`;
+    const path = `${from.directory}/${host}-${port}.sock`;
     const args = ['-e', relay, path, host, String(port)];
     const running = from.start(process.execPath, args, { isLasting: true });
     await until('the tunnel is open', () => running.stdout === 'ready\n');

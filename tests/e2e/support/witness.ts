@@ -28,14 +28,14 @@ const script = `
 /** A task that leaves a trace of where and when each of its attempts ran. It must not be sandboxed. */
 export class Witness {
   readonly #path: string;
-  readonly #folder: string;
+  readonly #directory: string;
   readonly #name: string;
 
-  /** @param folder that every task may write to */
-  constructor(folder: string, name: string) {
-    this.#folder = folder;
+  /** @param directory that every task may write to */
+  constructor(directory: string, name: string) {
+    this.#directory = directory;
     this.#name = name;
-    this.#path = join(folder, name);
+    this.#path = join(directory, name);
   }
 
   get command(): string[] {
@@ -48,7 +48,7 @@ export class Witness {
 
   /** One per attempt that has begun, the oldest first. */
   traces(): readonly Trace[] {
-    return readdirSync(this.#folder)
+    return readdirSync(this.#directory)
       .flatMap((file) => {
         const [name, attempt] = file.split('.');
         return name === this.#name && attempt !== 'stop' ? [Number(attempt)] : [];

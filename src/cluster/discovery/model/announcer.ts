@@ -36,7 +36,7 @@ export interface Outgoing {
 type Question = Extract<BeaconMessage, { type: 'digest_req' }>;
 
 /** What a node says: puts it into words, signs it, and sees that it fits. */
-export class Voice {
+export class Announcer {
   readonly #self: BeaconSelf;
   readonly #boot: string;
   readonly #everyMs: number;

@@ -2,7 +2,7 @@ import { toHex } from '../../../lib/bytes.ts';
 import { limits } from '../../../lib/limits.ts';
 import { SourceRates, TokenBucket } from '../../../lib/rate-limit.ts';
 import type { Address } from '../../gossip/model/swim/address.ts';
-import { type BeaconSelf, type Outgoing, Voice } from './announcer.ts';
+import { Announcer, type BeaconSelf, type Outgoing } from './announcer.ts';
 import { openBeacon, type Standing } from './codec.ts';
 import {
   type BeaconMessage,
@@ -67,19 +67,19 @@ export class Beacon {
   readonly #neighbours = new Neighbours();
   readonly #strangers = new Strangers();
   readonly #questions: Questions;
-  readonly #voice: Voice;
+  readonly #voice: Announcer;
   readonly #gate: Gate;
   readonly #schedule: Schedule;
   #peers: readonly Address[] = [];
   #peerTurn = 0;
   #duplicate: { readonly host: string; readonly atMs: number } | null = null;
-  #ownDoor: (Address & { readonly atMs: number }) | null = null;
+  #ownServer: (Address & { readonly atMs: number }) | null = null;
 
   constructor(options: BeaconOptions, now: number) {
     const { self, boot, timing, random, isSilent } = options;
     this.#options = options;
     this.#questions = new Questions((count) => random.bytes(count));
-    this.#voice = new Voice(self, boot, timing);
+    this.#voice = new Announcer(self, boot, timing);
     this.#gate = new Gate(now);
     this.#schedule = new Schedule(timing, () => random.uint32(), now, isSilent);
   }
@@ -145,8 +145,8 @@ export class Beacon {
    * Where somebody who has this node's key said that their HTTPS door is, and when. It may be long gone: what
    * an earlier start of ours said can be repeated by anybody.
    */
-  get ownDoor(): (Address & { readonly atMs: number }) | null {
-    return this.#ownDoor;
+  get ownServer(): (Address & { readonly atMs: number }) | null {
+    return this.#ownServer;
   }
 
   /** One datagram, whatever is in it. Never throws. */
@@ -255,7 +255,7 @@ export class Beacon {
     // What an earlier start of ours said may be repeated by anybody; a later start is another machine.
     if (from.boot > this.#options.boot) this.#duplicate = { host, atMs: now };
     if (beacon.type === 'digest_req' || beacon.record === null) return;
-    this.#ownDoor = { host, port: beacon.record.ports.https, atMs: now };
+    this.#ownServer = { host, port: beacon.record.ports.https, atMs: now };
     // Who began just now is to know of us before it does anything.
     if (beacon.type === 'heartbeat' && !this.#options.isSilent) {
       const nonce = toHex(this.#options.random.bytes(nonceBytes));

@@ -124,7 +124,7 @@ export class BeaconService {
   }
 
   #tellOwn(): void {
-    const door = this.beacon.ownDoor;
+    const door = this.beacon.ownServer;
     if (door === null || door.atMs === this.#toldOwnMs) return;
     this.#toldOwnMs = door.atMs;
     this.#options.heardOwn?.(door);

@@ -1,5 +1,5 @@
 import { generateKeyPairSync, sign } from 'node:crypto';
-import type { Machine } from '../../../daemon/node/context.ts';
+import type { NodeDeps } from '../../../daemon/node/context.ts';
 import { version } from '../../../lib/executable.ts';
 import { limits } from '../../../lib/limits.ts';
 import { beaconsAreOn, gossipKeys } from '../../../platform/config/model/config.ts';
@@ -40,7 +40,7 @@ interface Heard {
  * @param onHeard called with what is known whenever a cluster or an address of one is new
  */
 export async function discover(
-  machine: Machine,
+  machine: NodeDeps,
   onHeard: (found: DiscoveryView) => void,
 ): Promise<DiscoveryView> {
   const { config, clock, random, place, lan, beaconCrypto } = machine;
@@ -88,7 +88,7 @@ export async function discover(
  * @param member who this machine is; null: it is in no cluster, and looks for one
  */
 export async function overhear(
-  machine: Machine,
+  machine: NodeDeps,
   member: { readonly identity: NodeIdentity; readonly membership: JoinAnswer } | null,
   peerCount: number,
 ): Promise<Heard> {
@@ -120,7 +120,7 @@ export async function overhear(
 }
 
 async function listen(
-  { clock, random, lan }: Machine,
+  { clock, random, lan }: NodeDeps,
   talk: {
     readonly beacon: Pick<BeaconOptions, 'self' | 'boot' | 'isSilent'>;
     readonly forMs: number;

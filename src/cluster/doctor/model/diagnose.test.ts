@@ -15,7 +15,7 @@ const peer: PeerFacts = {
   answers: 'directly',
   answersLarge: true,
   reachesUs: true,
-  doors: { gossip: { port: 7946, problem: null, clockAheadMs: null } },
+  servers: { gossip: { port: 7946, problem: null, clockAheadMs: null } },
 };
 
 const well: Facts = {
@@ -270,18 +270,18 @@ test('the first thing that is wrong with a peer explains it', () => {
   const of = (changed: Partial<PeerFacts>) => verdict(found('peer:nas', { peer: changed }));
   const closed = { gossip: { port: 7946, problem: 'no answer', clockAheadMs: null } };
   const deaf = { answers: 'no', answersLarge: false, reachesUs: null, heard: 'none' } as const;
-  const silent = { ...deaf, doors: closed };
+  const silent = { ...deaf, servers: closed };
   assert.match(of({ answers: 'relayed' }), /^blocker: .* hears this node, but .* \(one way\)/);
   assert.match(of({ ...silent, heard: 'multicast' }), /^blocker: .* is heard here, but .*one way/);
   assert.match(of(silent), /^blocker: .* cannot be reached/);
   assert.match(of({ ...silent, status: 'failed' }), /^warning: .* is failed/);
   const tcp = { gossip: { port: 7946, problem: null, clockAheadMs: null } };
-  assert.match(of({ ...silent, doors: tcp }), /^blocker: .* by TCP, but .* no datagram/);
+  assert.match(of({ ...silent, servers: tcp }), /^blocker: .* by TCP, but .* no datagram/);
   assert.match(of({ answersLarge: false }), /^blocker: .* MTU/);
   assert.match(of({ reachesUs: false }), /^blocker: .* does not reach the gossip port here/);
   const shut = { https: { port: 7443, problem: 'no answer', clockAheadMs: null } };
-  assert.match(of({ doors: shut }), /^blocker: .* https door does not open: no answer/);
+  assert.match(of({ servers: shut }), /^blocker: .* https door does not open: no answer/);
   const early = { https: { port: 7443, problem: null, clockAheadMs: -day } };
-  assert.match(of({ doors: early }), /^blocker: the clock of nas .* behind ours/);
+  assert.match(of({ servers: early }), /^blocker: the clock of nas .* behind ours/);
   assert.match(of({ reachesUs: null }), /^ok: .* not tested/);
 });

@@ -272,7 +272,9 @@ function diagnoseNetwork(network: NetworkFacts): readonly Finding[] {
     ...(duplicateAt === null ? [] : [duplicateFinding(duplicateAt)]),
     clusters === null ? multicastFinding(network) : clusterFinding(clusters, network),
     ...(network.ownAnswers === false ? [strangeSettings()] : []),
-    ...peers.map((peer) => diagnosePeer(network.ownAnswers === false ? byDoorsAlone(peer) : peer)),
+    ...peers.map((peer) =>
+      diagnosePeer(network.ownAnswers === false ? byServersAlone(peer) : peer),
+    ),
   ];
 }
 
@@ -286,7 +288,7 @@ function strangeSettings(): Finding {
 }
 
 /** What its silence means is not known then. */
-function byDoorsAlone(peer: PeerFacts): PeerFacts {
+function byServersAlone(peer: PeerFacts): PeerFacts {
   return { ...peer, answers: 'directly', answersLarge: true, reachesUs: null };
 }
 
@@ -408,14 +410,14 @@ function diagnosePeer(peer: PeerFacts): Finding {
       'a firewall on this machine: let in 7946/udp and 7946/tcp',
     );
   }
-  return closedDoor(peer, check) ?? clockOf(peer, check) ?? fine(peer, check);
+  return closedServer(peer, check) ?? clockOf(peer, check) ?? fine(peer, check);
 }
 
-function silentPeer({ name, host, heard, status, doors }: PeerFacts, check: string): Finding {
-  const details = Object.entries(doors).map(
+function silentPeer({ name, host, heard, status, servers }: PeerFacts, check: string): Finding {
+  const details = Object.entries(servers).map(
     ([door, { port, problem }]) => `${door} ${port}/tcp: ${problem ?? 'open'}`,
   );
-  if (doors['gossip']?.problem === null) {
+  if (servers['gossip']?.problem === null) {
     return trouble(
       'blocker',
       check,
@@ -452,8 +454,8 @@ function silentPeer({ name, host, heard, status, doors }: PeerFacts, check: stri
   );
 }
 
-function closedDoor({ name, host, doors }: PeerFacts, check: string): Finding | undefined {
-  for (const [door, { port, problem }] of Object.entries(doors)) {
+function closedServer({ name, host, servers }: PeerFacts, check: string): Finding | undefined {
+  for (const [door, { port, problem }] of Object.entries(servers)) {
     if (problem === null) continue;
     return trouble(
       'blocker',
@@ -465,9 +467,9 @@ function closedDoor({ name, host, doors }: PeerFacts, check: string): Finding | 
   return undefined;
 }
 
-function clockOf({ name, host, doors }: PeerFacts, check: string): Finding | undefined {
+function clockOf({ name, host, servers }: PeerFacts, check: string): Finding | undefined {
   const aheadMs =
-    Object.values(doors).find((door) => door.clockAheadMs !== null)?.clockAheadMs ?? 0;
+    Object.values(servers).find((door) => door.clockAheadMs !== null)?.clockAheadMs ?? 0;
   if (Math.abs(aheadMs) < clockWarningMs) return undefined;
   const level = Math.abs(aheadMs) >= clockBlockerMs ? 'blocker' : 'warning';
   const way = aheadMs > 0 ? 'ahead of' : 'behind';
@@ -475,8 +477,8 @@ function clockOf({ name, host, doors }: PeerFacts, check: string): Finding | und
   return trouble(level, check, summary, 'switch time synchronisation on (NTP) on both');
 }
 
-function fine({ name, host, doors, reachesUs }: PeerFacts, check: string): Finding {
-  const open = ['datagrams both ways', ...Object.keys(doors)].join(', ');
+function fine({ name, host, servers, reachesUs }: PeerFacts, check: string): Finding {
+  const open = ['datagrams both ways', ...Object.keys(servers)].join(', ');
   const back = reachesUs === true ? '' : '; whether it reaches us unasked was not tested';
   return ok(check, `${name} (${host}): ${open}${back}`);
 }

@@ -121,7 +121,7 @@ export interface NetworkFacts {
 }
 
 /** What a TCP connection to a door of a peer came to. */
-export interface DoorFacts {
+export interface ServerFacts {
   readonly port: number;
   /** Null: it was opened. */
   readonly problem: string | null;
@@ -146,7 +146,7 @@ export interface PeerFacts {
   /** Does a datagram that it sends unasked reach our gossip port? null: nobody listens there, or unknown. */
   readonly reachesUs: boolean | null;
   /** Doors by name: gossip, https, link. */
-  readonly doors: Readonly<Record<string, DoorFacts>>;
+  readonly servers: Readonly<Record<string, ServerFacts>>;
 }
 
 /** The query by which the doctor of one node asks another whether it hears its beacons. */

@@ -1,5 +1,5 @@
 import { createHash, createPublicKey, type KeyObject, verify } from 'node:crypto';
-import type { Maker } from '../../../accounts/model/roles.ts';
+import type { Creator } from '../../../accounts/model/roles.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { limits } from '../../../lib/limits.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
@@ -48,7 +48,7 @@ export interface JoinRequestInfo {
 }
 
 /** What enrolment is made of. */
-export interface EnrolmentParts {
+export interface EnrolmentDeps {
   readonly store: Store;
   readonly authority: Authority;
   readonly clock: Clock;
@@ -59,7 +59,7 @@ export interface EnrolmentParts {
   /** By which claims of members are checked; absent: they keep the addresses that they came with. */
   readonly neighbourhood?: Neighbourhood;
   /** May who made a join code by a key or an account still make one? Absent: yes. */
-  mayInvite?(maker: Maker): boolean;
+  mayInvite?(maker: Creator): boolean;
   /** Is a service called so? Then no machine may be. Absent: there are none. */
   isService?(name: string): boolean;
   /** A machine asks for approval, and has shown what its six digits are made of. */
@@ -95,11 +95,11 @@ export interface CheckedApplication {
 
 /** Lets nodes in: checks what they show, names them, certifies them, writes it down. */
 export class Admission {
-  readonly #parts: EnrolmentParts;
+  readonly #deps: EnrolmentDeps;
   readonly #registry: NodeRegistry;
 
-  constructor(parts: EnrolmentParts, registry: NodeRegistry) {
-    this.#parts = parts;
+  constructor(deps: EnrolmentDeps, registry: NodeRegistry) {
+    this.#deps = deps;
     this.#registry = registry;
   }
 
@@ -110,7 +110,7 @@ export class Admission {
   async check(application: JoinApplication, source: string): Promise<CheckedApplication> {
     const publicKey = Buffer.from(application.identity_public_key, 'base64');
     const key = ed25519Key(publicKey);
-    const requestDigest = await this.#parts.authority.checkRequest(application.certificate_request);
+    const requestDigest = await this.#deps.authority.checkRequest(application.certificate_request);
     const statement = joinStatement(requestDigest, application.name, application.addresses);
     const signature = Buffer.from(application.signature, 'base64');
     if (!key || !verify(null, statement, key, signature)) {
@@ -144,12 +144,12 @@ export class Admission {
     if (this.#registry.revocations.hasNode(nodeId)) throw removedNode(nodeId);
     const known = this.#registry.get(nodeId);
     if (!known && this.#registry.active().length >= limits.nodesMax) throw clusterFull();
-    const now = this.#parts.clock.wallNow();
+    const now = this.#deps.clock.wallNow();
     const others = this.#registry.active().filter((node) => node.id !== nodeId);
     const name = known?.name ?? this.freeName(application.name, nodeId);
     const addresses = ownAddresses(application.addresses, others);
     const subject = { nodeId, name, addresses };
-    const issued = await this.#parts.authority.issue(application.certificateRequest, subject);
+    const issued = await this.#deps.authority.issue(application.certificateRequest, subject);
     const node: NodeRecord = {
       ...known,
       id: nodeId,
@@ -159,7 +159,7 @@ export class Admission {
       identityPublicKey: Buffer.from(application.publicKey).toString('base64'),
       certificateSerial: issued.serial,
       certificateNotAfter: issued.notAfter,
-      certificateCa: this.#parts.authority.fingerprint,
+      certificateCa: this.#deps.authority.fingerprint,
       isCertificateUsed: false,
       addresses,
       joinedAt: known?.joinedAt ?? now,
@@ -173,7 +173,7 @@ export class Admission {
 
   /** What a machine can be called that wants this name: it, or the same with a number. */
   freeName(wanted: string, nodeId: string): string {
-    const { isService = () => false } = this.#parts;
+    const { isService = () => false } = this.#deps;
     return uniqueNodeName(
       wanted,
       (name) => isService(name) || this.#registry.isKnown(name, nodeId),
@@ -187,7 +187,7 @@ export class Admission {
   ): Promise<NodeRecord> {
     const node = this.#registry.get(nodeId);
     if (!node || node.state === 'removed') throw removedNode(nodeId);
-    const digest = await this.#parts.authority.checkRequest(certificateRequest);
+    const digest = await this.#deps.authority.checkRequest(certificateRequest);
     const key = ed25519Key(Buffer.from(node.identityPublicKey, 'base64'));
     const proof = Buffer.from(signature, 'base64');
     if (!key || !verify(null, renewalStatement(digest), key, proof)) {
@@ -208,12 +208,12 @@ export class Admission {
     const others = this.#registry.active().filter((other) => other.id !== nodeId);
     const own = ownAddresses(addresses, others);
     const subject = { nodeId, name: node.name, addresses: own, names };
-    const issued = await this.#parts.authority.issue(request.csr_pem, subject);
+    const issued = await this.#deps.authority.issue(request.csr_pem, subject);
     const renewed: NodeRecord = {
       ...node,
       certificateSerial: issued.serial,
       certificateNotAfter: issued.notAfter,
-      certificateCa: this.#parts.authority.fingerprint,
+      certificateCa: this.#deps.authority.fingerprint,
       isCertificateUsed: false,
       addresses: subject.addresses,
     };
@@ -222,11 +222,11 @@ export class Admission {
   }
 
   #answer(node: NodeRecord, certificatePem: string): JoinAnswer {
-    const { id, name, domain } = this.#parts.cluster;
+    const { id, name, domain } = this.#deps.cluster;
     return {
-      ...this.#parts.facts(),
+      ...this.#deps.facts(),
       certificate_pem: certificatePem,
-      ca_pem: this.#parts.authority.certificatePem,
+      ca_pem: this.#deps.authority.certificatePem,
       cluster: { id, name, domain },
       node: { id: node.id, name: node.name, roles: [...node.roles] },
     };

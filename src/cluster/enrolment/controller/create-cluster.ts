@@ -20,7 +20,7 @@ import { ownAddresses } from './admission.ts';
 
 export const defaultDomain = 'muster.internal';
 
-export interface CreateClusterParts {
+export interface CreateClusterDeps {
   readonly store: Store;
   readonly identity: NodeIdentity;
   readonly clock: Clock;
@@ -58,23 +58,23 @@ const domainPattern =
  * store already has a cluster with other nodes.
  */
 export async function createCluster(
-  parts: CreateClusterParts,
+  deps: CreateClusterDeps,
   wanted: NewCluster,
 ): Promise<JoinAnswer> {
-  const { nodeId } = parts.identity;
+  const { nodeId } = deps.identity;
   const { name, domain = defaultDomain } = wanted;
   checkNames(name, domain);
-  const stored = await parts.store.documents('nodes');
+  const stored = await deps.store.documents('nodes');
   if (stored.some(({ id }) => id !== nodeId)) throw alreadyACluster();
-  const authority = await parts.makeAuthority(name, domain);
-  const request = await parts.makeRequest(parts.identity.tlsKeyPem);
+  const authority = await deps.makeAuthority(name, domain);
+  const request = await deps.makeRequest(deps.identity.tlsKeyPem);
   const nodeName = cleanNodeName(wanted.nodeName);
   const addresses = ownAddresses(wanted.addresses, []);
   const names = lanNames(nodeName, wanted.networkDomain ?? null);
   const issued = await authority.issue(request.pem, { nodeId, name: nodeName, addresses, names });
-  const now = parts.clock.wallNow();
+  const now = deps.clock.wallNow();
   const cluster: ClusterRecord = {
-    id: toHex(parts.random.bytes(16)),
+    id: toHex(deps.random.bytes(16)),
     name,
     domain,
     createdAt: now,
@@ -85,7 +85,7 @@ export async function createCluster(
     name: nodeName,
     roles: nodeRoles,
     state: 'active',
-    identityPublicKey: Buffer.from(parts.identity.publicKey).toString('base64'),
+    identityPublicKey: Buffer.from(deps.identity.publicKey).toString('base64'),
     certificateSerial: issued.serial,
     certificateNotAfter: issued.notAfter,
     certificateCa: authority.fingerprint,
@@ -105,7 +105,7 @@ export async function createCluster(
     result: 'ok',
     details: cluster.id,
   };
-  await parts.store.commit([
+  await deps.store.commit([
     { kind: 'document.put', collection: 'settings', id: 'cluster', body: cluster },
     { kind: 'document.put', collection: 'nodes', id: nodeId, body: node },
     { kind: 'audit.append', audit },
@@ -117,7 +117,7 @@ export async function createCluster(
     cluster: { id: cluster.id, name, domain },
     node: { id: nodeId, name: nodeName, roles: [...nodeRoles] },
     controllers: [controller],
-    gossip_key: wanted.gossipKey ?? newGossipKey(parts.random),
+    gossip_key: wanted.gossipKey ?? newGossipKey(deps.random),
   };
 }
 

@@ -3,7 +3,7 @@ import { X509Certificate } from 'node:crypto';
 import test from 'node:test';
 import { MusterError } from '../../../lib/errors.ts';
 import { limits } from '../../../lib/limits.ts';
-import { Exclusive } from '../../../lib/mutex.ts';
+import { Mutex } from '../../../lib/mutex.ts';
 import { createMemoryStore } from '../../../platform/store/testing/memory-store.ts';
 import { canonicalAddress } from '../../gossip/model/swim/address.ts';
 import { validityOf } from '../../identity/node/membership.ts';
@@ -18,8 +18,8 @@ import {
   type TestController,
   testApplicant,
   testController,
-  testDoor,
   testIdentity,
+  testServer,
 } from '../testing/cluster.ts';
 import { createCluster } from './create-cluster.ts';
 
@@ -34,7 +34,7 @@ async function join(
   const { code } = await controller.enrolment.createJoinCode({ addresses }, audit);
   const decoded = decodeJoinCode(code);
   assert.ok(decoded.ok);
-  return joinByCode(applicant, decoded.value, testDoor(controller, source));
+  return joinByCode(applicant, decoded.value, testServer(controller, source));
 }
 
 function legacy(answer: JoinAnswer) {
@@ -275,7 +275,7 @@ test('a full cluster takes no new node, but its own again', async () => {
 });
 
 test('exclusive work runs one at a time and in order, goes on after a failure, and is bounded', async () => {
-  const exclusive = new Exclusive(3);
+  const exclusive = new Mutex(3);
   const log: string[] = [];
   const gate = Promise.withResolvers<void>();
   const first = exclusive.run(async () => {

@@ -1,7 +1,7 @@
 import { fromHex, toHex } from '../../../lib/bytes.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { limits } from '../../../lib/limits.ts';
-import { Exclusive } from '../../../lib/mutex.ts';
+import { Mutex } from '../../../lib/mutex.ts';
 import { type AuditedCommit, commitWith } from '../../../platform/store/controller/collection.ts';
 import type { Write } from '../../../platform/store/ports.ts';
 import { cleanNodeName } from '../../identity/model/node-id.ts';
@@ -32,7 +32,7 @@ import {
 import {
   Admission,
   type Claim,
-  type EnrolmentParts,
+  type EnrolmentDeps,
   freeNames,
   type Grant,
   type JoinRequestInfo,
@@ -50,23 +50,23 @@ import { NodeRegistry } from './node-registry.ts';
  * person asks, a line of its own where a machine comes with a join code.
  */
 export class Enrolment {
-  readonly #parts: EnrolmentParts;
+  readonly #deps: EnrolmentDeps;
   readonly #registry: NodeRegistry;
   readonly #admission: Admission;
   readonly #codes: JoinCodes;
   readonly #requests: JoinRequests;
-  readonly #exclusive = new Exclusive(limits.enrolmentQueueMax);
+  readonly #exclusive = new Mutex(limits.enrolmentQueueMax);
   /** Checks what strangers show who have no code. Others do not wait for it. */
-  readonly #strangers = new Exclusive(limits.joinRequestsMax);
+  readonly #strangers = new Mutex(limits.joinRequestsMax);
   /** Members that are given a new certificate just now. */
   readonly #renewing = new Set<string>();
 
-  constructor(parts: EnrolmentParts) {
-    this.#parts = parts;
-    this.#registry = new NodeRegistry(parts.store, parts.onChanged);
-    this.#admission = new Admission(parts, this.#registry);
-    this.#codes = new JoinCodes(parts, this.#admission, this.#registry);
-    this.#requests = new JoinRequests(parts);
+  constructor(deps: EnrolmentDeps) {
+    this.#deps = deps;
+    this.#registry = new NodeRegistry(deps.store, deps.onChanged);
+    this.#admission = new Admission(deps, this.#registry);
+    this.#codes = new JoinCodes(deps, this.#admission, this.#registry);
+    this.#requests = new JoinRequests(deps);
   }
 
   /** Loads the members and the revocations. Nothing else may be called before. */
@@ -134,7 +134,7 @@ export class Enrolment {
     const application = await this.#strangers.run(() => this.#admission.check(message, source));
     const commitment = fromHex(message.commitment) ?? new Uint8Array();
     const { id, controllerNonce } = this.#requests.open(application, commitment, source);
-    const { cluster, authority, clock } = this.#parts;
+    const { cluster, authority, clock } = this.#deps;
     return {
       request_id: id,
       nonce: toHex(controllerNonce),
@@ -178,14 +178,14 @@ export class Enrolment {
   /** Rejects with NOT_FOUND, or CONFLICT when it is decided. */
   async deny(requestId: string, audit: AuditedCommit): Promise<void> {
     this.#requests.deny(requestId);
-    await audit.commit(this.#parts.store, []);
+    await audit.commit(this.#deps.store, []);
   }
 
   /** Does the member use a certificate of the CA that signs now? */
   hasMoved(nodeId: string): boolean {
     const node = this.#registry.get(nodeId);
     if (node?.isCertificateUsed !== true) return false;
-    return node.certificateCa === this.#parts.authority.fingerprint;
+    return node.certificateCa === this.#deps.authority.fingerprint;
   }
 
   /**
@@ -210,7 +210,7 @@ export class Enrolment {
     request: RenewalRequest,
     claim: Claim | null,
   ): Promise<JoinAnswer> {
-    const { neighbourhood } = this.#parts;
+    const { neighbourhood } = this.#deps;
     const node = this.#member(nodeId);
     const { addresses } = node;
     return await this.#renew(nodeId, request, async () => {
@@ -302,7 +302,7 @@ export class Enrolment {
         });
       }
       const isNode = this.#registry.active().some((each) => each !== node && each.name === name);
-      if (!isNode && !this.#parts.isService?.(name)) return this.#renamed(node, name);
+      if (!isNode && !this.#deps.isService?.(name)) return this.#renamed(node, name);
       throw new MusterError('CONFLICT', `a ${isNode ? 'node' : 'service'} has this name already`, {
         suggestion: 'choose another one, or rename that first',
       });
@@ -331,13 +331,13 @@ export class Enrolment {
     return this.#exclusive.run(async () => {
       const node = this.#member(nodeId);
       // What it is, not what its record says: an invitation may have promised more than there can be.
-      if (this.#parts.facts().controllers.some(({ node_id: id }) => id === nodeId)) {
+      if (this.#deps.facts().controllers.some(({ node_id: id }) => id === nodeId)) {
         throw new MusterError('CONFLICT', 'the controller cannot be removed', {
           details: 'the state of the cluster is on it, and there is no other one',
           suggestion: 'to move it to another machine: muster backup there, muster restore here',
         });
       }
-      await this.#registry.revoke(node, this.#parts.clock.wallNow(), audit);
+      await this.#registry.revoke(node, this.#deps.clock.wallNow(), audit);
     });
   }
 
@@ -345,7 +345,7 @@ export class Enrolment {
     const own = [node.name, ...(node.formerNames ?? [])];
     const former = own.filter((each) => each !== name).slice(0, limits.formerNodeNamesMax);
     const isNew = !own.includes(name);
-    return { name, formerNames: former, ...(isNew && { namedAt: this.#parts.clock.wallNow() }) };
+    return { name, formerNames: former, ...(isNew && { namedAt: this.#deps.clock.wallNow() }) };
   }
 
   #member(nodeId: string): NodeRecord {

@@ -11,7 +11,7 @@ import {
   type TestController,
   testApplicant,
   testController,
-  testDoor,
+  testServer,
 } from '../testing/cluster.ts';
 
 const addresses = ['10.0.0.1:7443'];
@@ -36,7 +36,7 @@ function refused(message: RegExp) {
 test('a machine with a join code becomes a member', async () => {
   const controller = await testController();
   const applicant = testApplicant('Laptop.lan', ['10.0.0.9', '192.168.7.7']);
-  const answer = await joinByCode(applicant, await newCode(controller), testDoor(controller));
+  const answer = await joinByCode(applicant, await newCode(controller), testServer(controller));
   assert.deepEqual(answer.node, {
     id: applicant.identity.nodeId,
     name: 'laptop',
@@ -62,7 +62,7 @@ test('a code gives the roles that it was made with', async () => {
   const decoded = decodeJoinCode(code);
   assert.ok(decoded.ok);
   const applicant = testApplicant('edge');
-  const answer = await joinByCode(applicant, decoded.value, testDoor(controller));
+  const answer = await joinByCode(applicant, decoded.value, testServer(controller));
   assert.deepEqual(answer.node.roles, ['gateway']);
   assert.equal(controller.enrolment.node(answer.node.id)?.localRole, 'none');
 });
@@ -71,9 +71,9 @@ test('a code lives ten minutes, to the millisecond', async () => {
   const controller = await testController();
   const [first, second] = [await newCode(controller), await newCode(controller)];
   controller.clock.advance(10 * 60 * 1000 - 1);
-  await joinByCode(testApplicant('in-time'), first, testDoor(controller));
+  await joinByCode(testApplicant('in-time'), first, testServer(controller));
   controller.clock.advance(1);
-  const late = joinByCode(testApplicant('late'), second, testDoor(controller));
+  const late = joinByCode(testApplicant('late'), second, testServer(controller));
   await assert.rejects(late, refused(/expired/));
 });
 
@@ -84,10 +84,10 @@ test('a code is void after five wrong secrets, also over a restart', async () =>
   const applicant = testApplicant('guesser');
   for (let tried = 1; tried <= limits.joinCodeTriesMax; tried++) {
     const enrolment = await controller.restart();
-    const door = testDoor({ ...controller, enrolment });
+    const door = testServer({ ...controller, enrolment });
     await assert.rejects(joinByCode(applicant, wrong, door), refused(/not right/));
   }
-  await assert.rejects(joinByCode(applicant, code, testDoor(controller)), refused(/void/));
+  await assert.rejects(joinByCode(applicant, code, testServer(controller)), refused(/void/));
 });
 
 test('four wrong secrets do no harm to the fifth try', async () => {
@@ -95,9 +95,9 @@ test('four wrong secrets do no harm to the fifth try', async () => {
   const code = await newCode(controller);
   const wrong = { ...code, secret: new Uint8Array(12) };
   for (let tried = 1; tried < limits.joinCodeTriesMax; tried++) {
-    await assert.rejects(joinByCode(testApplicant('x'), wrong, testDoor(controller)));
+    await assert.rejects(joinByCode(testApplicant('x'), wrong, testServer(controller)));
   }
-  await joinByCode(testApplicant('x'), code, testDoor(controller));
+  await joinByCode(testApplicant('x'), code, testServer(controller));
 });
 
 test('guesses made at the same time are counted one by one', async () => {
@@ -105,7 +105,7 @@ test('guesses made at the same time are counted one by one', async () => {
   const code = await newCode(controller);
   const wrong = { ...code, secret: new Uint8Array(12) };
   const guesses = Array.from({ length: 20 }, () =>
-    joinByCode(testApplicant('x'), wrong, testDoor(controller)).catch((error: unknown) => error),
+    joinByCode(testApplicant('x'), wrong, testServer(controller)).catch((error: unknown) => error),
   );
   const messages = (await Promise.all(guesses)).map(String);
   const compared = messages.filter((message) => message.includes('not right'));
@@ -116,10 +116,10 @@ test('a used code lets in no other machine, and its own again', async () => {
   const controller = await testController();
   const code = await newCode(controller);
   const applicant = testApplicant('laptop');
-  await joinByCode(applicant, code, testDoor(controller));
-  const other = joinByCode(testApplicant('thief'), code, testDoor(controller));
+  await joinByCode(applicant, code, testServer(controller));
+  const other = joinByCode(testApplicant('thief'), code, testServer(controller));
   await assert.rejects(other, refused(/used by another/));
-  const again = await joinByCode(applicant, code, testDoor(controller));
+  const again = await joinByCode(applicant, code, testServer(controller));
   assert.equal(again.node.name, 'laptop', 'the first answer may have been lost');
   assert.equal(controller.enrolment.listNodes().length, 2);
 });
@@ -128,7 +128,7 @@ test('of machines that come with one code at the same time, exactly one gets in'
   const controller = await testController();
   const code = await newCode(controller);
   const joins = Array.from({ length: 12 }, (_, i) =>
-    joinByCode(testApplicant(`racer${i}`), code, testDoor(controller)),
+    joinByCode(testApplicant(`racer${i}`), code, testServer(controller)),
   );
   const results = await Promise.allSettled(joins);
   assert.equal(results.filter(({ status }) => status === 'fulfilled').length, 1);
@@ -139,7 +139,7 @@ test('a code of another cluster is refused, and its secret is never sent', async
   const [controller, other] = [await testController(), await testController()];
   const code = await newCode(other);
   const sent: string[] = [];
-  const door = testDoor(controller);
+  const door = testServer(controller);
   const watched: typeof door = {
     ...door,
     send: (step, body, caPem) => {
@@ -172,11 +172,11 @@ test('when the disk is full nobody becomes a member, and the code stays good', a
   const code = await newCode(controller);
   const applicant = testApplicant('laptop');
   full = true;
-  const join = joinByCode(applicant, code, testDoor(controller));
+  const join = joinByCode(applicant, code, testServer(controller));
   await assert.rejects(join, { code: 'STORAGE_FULL' });
   assert.equal(controller.enrolment.listNodes().length, 1);
   full = false;
-  await joinByCode(applicant, code, testDoor(controller));
+  await joinByCode(applicant, code, testServer(controller));
   assert.equal(controller.enrolment.listNodes().length, 2);
 });
 
@@ -210,8 +210,8 @@ test('joins and wrong secrets stand in the audit log, with the change they tell 
   const code = await newCode(controller);
   const applicant = testApplicant('laptop');
   const wrong = { ...code, secret: new Uint8Array(12) };
-  await assert.rejects(joinByCode(applicant, wrong, testDoor(controller)));
-  await joinByCode(applicant, code, testDoor(controller, '10.0.0.2'));
+  await assert.rejects(joinByCode(applicant, wrong, testServer(controller)));
+  await joinByCode(applicant, code, testServer(controller, '10.0.0.2'));
   const { items } = await controller.store.audit({ offset: 0, limit: 2 });
   const lines = items.map(({ action, subject, source, result }) => [
     action,
@@ -229,7 +229,7 @@ test('joins and wrong secrets stand in the audit log, with the change they tell 
 test('strangers without a code keep no admin from inviting, nor machines from asking', async () => {
   const controller = await testController();
   const { enrolment } = controller;
-  const door = testDoor(controller);
+  const door = testServer(controller);
   const [mine, other] = [await newCode(controller), await newCode(await testController())];
   const strangers = Array.from({ length: limits.enrolmentQueueMax + 50 }, () =>
     joinByCode(testApplicant('stranger'), { ...other, caFingerprint: mine.caFingerprint }, door),

@@ -1,4 +1,4 @@
-import type { Maker } from '../../../accounts/model/roles.ts';
+import type { Creator } from '../../../accounts/model/roles.ts';
 import { fromHex, toHex } from '../../../lib/bytes.ts';
 import { type ErrorCode, MusterError } from '../../../lib/errors.ts';
 import { limits } from '../../../lib/limits.ts';
@@ -13,14 +13,14 @@ import {
   codeIdBytes,
   codeSecretBytes,
   encodeJoinCode,
-  isDoorAddress,
+  isServerAddress,
   type JoinCodeRecord,
   type JoinCodeVerdict,
   joinCodeMsDefault,
   joinCodeVerdict,
 } from '../model/join-code.ts';
 import type { JoinAnswer, JoinByCode } from '../model/join-messages.ts';
-import { type Admission, type EnrolmentParts, type Grant, sha256 } from './admission.ts';
+import { type Admission, type EnrolmentDeps, type Grant, sha256 } from './admission.ts';
 import type { NodeRegistry } from './node-registry.ts';
 
 export interface JoinCodeOptions extends Partial<Grant> {
@@ -29,7 +29,7 @@ export interface JoinCodeOptions extends Partial<Grant> {
   /** Default 10 minutes, at most a day. */
   readonly ttlMs?: number;
   /** Null or absent: it is made at the machine of a controller. */
-  readonly maker?: Maker | null;
+  readonly maker?: Creator | null;
 }
 
 export interface CreatedJoinCode {
@@ -44,12 +44,12 @@ const collection = 'join_codes';
 
 /** Makes join codes and lets in who shows one. Callers run its methods exclusively. */
 export class JoinCodes {
-  readonly #parts: EnrolmentParts;
+  readonly #deps: EnrolmentDeps;
   readonly #admission: Admission;
   readonly #registry: NodeRegistry;
 
-  constructor(parts: EnrolmentParts, admission: Admission, registry: NodeRegistry) {
-    this.#parts = parts;
+  constructor(deps: EnrolmentDeps, admission: Admission, registry: NodeRegistry) {
+    this.#deps = deps;
     this.#admission = admission;
     this.#registry = registry;
   }
@@ -58,7 +58,7 @@ export class JoinCodes {
     const ttlMs = options.ttlMs ?? joinCodeMsDefault;
     checkOptions(options.addresses, ttlMs);
     if (options.roles?.includes('controller')) throw secondController();
-    const now = this.#parts.clock.wallNow();
+    const now = this.#deps.clock.wallNow();
     const { usable, expired } = await this.#sort(now);
     if (usable.length >= limits.joinCodesMax) {
       throw new MusterError('RESOURCE_EXHAUSTED', 'too many join codes are open', {
@@ -66,9 +66,9 @@ export class JoinCodes {
         suggestion: 'end some of them (muster nodes invites), or wait until they expire',
       });
     }
-    const codeId = this.#parts.random.bytes(codeIdBytes);
-    const secret = this.#parts.random.bytes(codeSecretBytes);
-    const caFingerprint = Buffer.from(this.#parts.authority.fingerprint, 'hex');
+    const codeId = this.#deps.random.bytes(codeIdBytes);
+    const secret = this.#deps.random.bytes(codeSecretBytes);
+    const caFingerprint = Buffer.from(this.#deps.authority.fingerprint, 'hex');
     const code = encodeJoinCode({
       caFingerprint: caFingerprint.subarray(0, caFingerprintBytes),
       codeId,
@@ -87,7 +87,7 @@ export class JoinCodes {
       localRole: options.localRole ?? defaultLocalRole,
       ...(options.maker && { maker: options.maker }),
     };
-    await audit.commit(this.#parts.store, [
+    await audit.commit(this.#deps.store, [
       ...expired.map((id): Write => ({ kind: 'document.delete', collection, id })),
       put(record),
     ]);
@@ -96,13 +96,13 @@ export class JoinCodes {
 
   /** Those that still let a machine in, the newest first. */
   async open(): Promise<readonly JoinCodeRecord[]> {
-    const { usable } = await this.#sort(this.#parts.clock.wallNow());
+    const { usable } = await this.#sort(this.#deps.clock.wallNow());
     return usable.toSorted((a, b) => b.createdAt - a.createdAt);
   }
 
   /** What voids them all: they name a CA that signs no more. */
   async ending(): Promise<readonly Write[]> {
-    const documents = await this.#parts.store.documents(collection);
+    const documents = await this.#deps.store.documents(collection);
     return documents.map(({ id }) => ({ kind: 'document.delete', collection, id }));
   }
 
@@ -115,7 +115,7 @@ export class JoinCodes {
         suggestion: 'see: muster nodes invites',
       });
     }
-    await audit.commit(this.#parts.store, [{ kind: 'document.delete', collection, id }]);
+    await audit.commit(this.#deps.store, [{ kind: 'document.delete', collection, id }]);
     return record;
   }
 
@@ -127,14 +127,14 @@ export class JoinCodes {
     const claimed = nodeIdOfKey(sha256, Buffer.from(message.identity_public_key, 'base64'));
     const secretHash = sha256(fromHex(message.secret) ?? new Uint8Array());
     const record = await this.#get(message.code_id);
-    const verdict = joinCodeVerdict(record, secretHash, claimed, this.#parts.clock.wallNow());
+    const verdict = joinCodeVerdict(record, secretHash, claimed, this.#deps.clock.wallNow());
     if (verdict !== 'good' && verdict !== 'wrong') throw refusal(verdict);
   }
 
   /** Rejects with UNAUTHENTICATED when the code is not good (any more), and counts wrong secrets. */
   async redeem(message: JoinByCode, source: string): Promise<JoinAnswer> {
     const application = await this.#admission.check(message, source);
-    const now = this.#parts.clock.wallNow();
+    const now = this.#deps.clock.wallNow();
     const record = await this.#get(message.code_id);
     const secretHash = sha256(fromHex(message.secret) ?? new Uint8Array());
     const verdict = joinCodeVerdict(record, secretHash, application.nodeId, now);
@@ -154,21 +154,21 @@ export class JoinCodes {
     if (record && verdict === 'wrong') {
       const wrong = { ...record, wrongTries: record.wrongTries + 1 };
       const audit: AuditRecord = { ...line, result: 'denied', details: 'wrong secret' };
-      await this.#parts.store.commit([put(wrong), auditWrite(audit)]);
+      await this.#deps.store.commit([put(wrong), auditWrite(audit)]);
     }
     throw refusal(verdict);
   }
 
   async #get(id: string): Promise<JoinCodeRecord | undefined> {
     // Only `put` below writes this collection.
-    const record = (await this.#parts.store.document(collection, id)) as JoinCodeRecord | undefined;
+    const record = (await this.#deps.store.document(collection, id)) as JoinCodeRecord | undefined;
     return record && this.#isVouchedFor(record) ? record : undefined;
   }
 
   /** Who was removed lets nobody in any more. */
   #isVouchedFor({ maker }: JoinCodeRecord): boolean {
     if (maker === undefined) return true;
-    if (maker.kind !== 'node') return this.#parts.mayInvite?.(maker) !== false;
+    if (maker.kind !== 'node') return this.#deps.mayInvite?.(maker) !== false;
     const node = this.#registry.get(maker.id);
     return node?.state === 'active' && node.localRole === 'admin';
   }
@@ -176,7 +176,7 @@ export class JoinCodes {
   async #sort(
     now: number,
   ): Promise<{ usable: readonly JoinCodeRecord[]; expired: readonly string[] }> {
-    const documents = await this.#parts.store.documents(collection);
+    const documents = await this.#deps.store.documents(collection);
     // Only `put` below writes this collection.
     const records = documents.map(({ body }) => body as JoinCodeRecord);
     return {
@@ -202,7 +202,7 @@ function auditWrite(audit: AuditRecord): Write {
 
 function checkOptions(addresses: readonly string[], ttlMs: number): void {
   const usable = addresses.length >= 1 && addresses.length <= codeAddressesMax;
-  if (!usable || !addresses.every(isDoorAddress)) {
+  if (!usable || !addresses.every(isServerAddress)) {
     throw new MusterError('INVALID_ARGUMENT', 'a join code needs addresses of controllers', {
       details: `1 to ${codeAddressesMax} of the form host:port`,
     });

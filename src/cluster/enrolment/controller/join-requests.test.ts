@@ -3,7 +3,7 @@ import test from 'node:test';
 import { toHex } from '../../../lib/bytes.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { limits } from '../../../lib/limits.ts';
-import type { JoinDoor } from '../../../tasks/ports/controller-client.ts';
+import type { JoinClient } from '../../../tasks/ports/controller-client.ts';
 import { commitmentTo } from '../model/approval.ts';
 import { type JoinAnswer, type JoinByApproval, joinSilenceMs } from '../model/join-messages.ts';
 import { type Applicant, joinByApproval } from '../node.ts';
@@ -13,7 +13,7 @@ import {
   type TestController,
   testApplicant,
   testController,
-  testDoor,
+  testServer,
 } from '../testing/cluster.ts';
 import { sha256 } from './admission.ts';
 
@@ -26,7 +26,7 @@ interface Joining {
 /** Joins up to where a person compares the digits. */
 async function startJoining(
   applicant: Applicant,
-  door: JoinDoor,
+  door: JoinClient,
   { clock }: TestController,
 ): Promise<Joining> {
   const shown = Promise.withResolvers<string>();
@@ -38,7 +38,7 @@ async function startJoining(
 /** What the joining node sends first; taken from a door that goes nowhere. */
 async function applicationOf(applicant: Applicant, controller: TestController) {
   const sent = Promise.withResolvers<JoinByApproval>();
-  const door: JoinDoor = {
+  const door: JoinClient = {
     address: 'nowhere',
     fetchCa: () => Promise.reject(new Error('not asked for')),
     // Only the first step comes here, since it is not answered.
@@ -63,9 +63,9 @@ async function openByHand(controller: TestController, source = '10.0.0.9', name 
 
 /** What stands between the machines, and changes what the node sends first. */
 function changeApplication(
-  door: JoinDoor,
+  door: JoinClient,
   change: (application: JoinByApproval) => JoinByApproval,
-): JoinDoor {
+): JoinClient {
   return {
     ...door,
     send: (step, body, caPem) =>
@@ -85,7 +85,7 @@ function onlyRequest({ enrolment }: TestController) {
 test('a machine joins once a person approves it, and both sides show the same digits', async () => {
   const controller = await testController();
   const applicant = testApplicant('Pi\u202e\n', ['10.0.0.3']);
-  const joining = await startJoining(applicant, testDoor(controller), controller);
+  const joining = await startJoining(applicant, testServer(controller), controller);
   const request = onlyRequest(controller);
   assert.equal(request.name, 'pi');
   assert.equal(request.digits, joining.digits);
@@ -108,8 +108,8 @@ test('a person who approves may give other roles', async () => {
 
 test('a man in the middle with his own CA and keys makes the digits differ', async () => {
   const [controller, middle] = [await testController(), await testController()];
-  const victim = await startJoining(testApplicant('pi'), testDoor(middle), middle);
-  const attacker = await startJoining(testApplicant('pi'), testDoor(controller), controller);
+  const victim = await startJoining(testApplicant('pi'), testServer(middle), middle);
+  const attacker = await startJoining(testApplicant('pi'), testServer(controller), controller);
   const shownAtController = onlyRequest(controller).digits;
   assert.equal(shownAtController, attacker.digits);
   assert.notEqual(shownAtController, victim.digits);
@@ -120,7 +120,7 @@ test('a man in the middle with his own CA and keys makes the digits differ', asy
 
 test('a man in the middle who swaps only the keys cannot use the nonce of his victim', async () => {
   const controller = await testController();
-  const door = testDoor(controller);
+  const door = testServer(controller);
   const attacker = await applicationOf(testApplicant('pi'), controller);
   const swapping = changeApplication(door, () => attacker);
   const victim = startJoining(testApplicant('pi'), swapping, controller);
@@ -130,7 +130,7 @@ test('a man in the middle who swaps only the keys cannot use the nonce of his vi
 
 test('a man in the middle who swaps the keys but keeps the commitment makes the digits differ', async () => {
   const controller = await testController();
-  const door = testDoor(controller);
+  const door = testServer(controller);
   const attacker = await applicationOf(testApplicant('pi'), controller);
   const swapping = changeApplication(door, ({ commitment }) => ({ ...attacker, commitment }));
   const victim = await startJoining(testApplicant('pi'), swapping, controller);
@@ -142,8 +142,8 @@ test('a man in the middle who swaps the keys but keeps the commitment makes the 
 
 test('a man in the middle who changes the nonce of the controller makes the digits differ', async () => {
   const controller = await testController();
-  const door = testDoor(controller);
-  const changing: JoinDoor = {
+  const door = testServer(controller);
+  const changing: JoinClient = {
     ...door,
     send: async (step, body, caPem) => {
       const answer = await door.send(step, body, caPem);
@@ -303,10 +303,10 @@ test('a controller that stops answers its long polls', async () => {
 
 test('a joining machine survives a network that fails for a while', async () => {
   const controller = await testController();
-  const door = testDoor(controller);
+  const door = testServer(controller);
   const failed = Promise.withResolvers<void>();
   let failures = 0;
-  const flaky: JoinDoor = {
+  const flaky: JoinClient = {
     ...door,
     send: (step, body, caPem) => {
       if (step !== 'poll' || failures++ > 0) return door.send(step, body, caPem);
@@ -325,14 +325,14 @@ test('a joining machine survives a network that fails for a while', async () => 
 
 test('a machine that nobody approves gives up, and says so', async () => {
   const controller = await testController();
-  const joining = await startJoining(testApplicant('pi'), testDoor(controller), controller);
+  const joining = await startJoining(testApplicant('pi'), testServer(controller), controller);
   controller.clock.advance(10 * 60 * 1000);
   await assert.rejects(joining.answer, { code: 'TIMEOUT' });
 });
 
 test('a machine that answers nonsense is no controller', async () => {
   const controller = await testController();
-  const door = testDoor(controller);
+  const door = testServer(controller);
   const { clock } = controller;
   const offer = await openByHand(controller).then((opened) => opened.offer);
   for (const answer of [
@@ -343,7 +343,7 @@ test('a machine that answers nonsense is no controller', async () => {
     { ...offer, ca_pem: 'x' },
     { ...offer, nonce: 1 },
   ]) {
-    const nonsense: JoinDoor = { ...door, send: () => Promise.resolve(answer) };
+    const nonsense: JoinClient = { ...door, send: () => Promise.resolve(answer) };
     const join = joinByApproval(testApplicant('pi'), nonsense, {
       clock,
       random,

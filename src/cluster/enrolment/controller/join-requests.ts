@@ -15,7 +15,7 @@ import {
 } from '../model/join-messages.ts';
 import {
   type CheckedApplication,
-  type EnrolmentParts,
+  type EnrolmentDeps,
   type JoinRequestInfo,
   sha256,
 } from './admission.ts';
@@ -46,12 +46,12 @@ interface JoinRequest {
  * until its time is over.
  */
 export class JoinRequests {
-  readonly #parts: EnrolmentParts;
+  readonly #deps: EnrolmentDeps;
   readonly #requests = new Map<string, JoinRequest>();
   readonly #places = new FairShare<JoinRequest>(limits.joinRequestsMax);
 
-  constructor(parts: EnrolmentParts) {
-    this.#parts = parts;
+  constructor(deps: EnrolmentDeps) {
+    this.#deps = deps;
   }
 
   /**
@@ -66,17 +66,17 @@ export class JoinRequests {
     this.#age();
     this.#checkRate(addressGroup(source));
     const request: JoinRequest = {
-      id: toHex(this.#parts.random.bytes(requestIdBytes)),
+      id: toHex(this.#deps.random.bytes(requestIdBytes)),
       application,
       source,
       commitment,
-      controllerNonce: this.#parts.random.bytes(nonceBytes),
-      requestedAt: this.#parts.clock.wallNow(),
-      deadlineMs: this.#parts.clock.now() + joinRequestMs,
+      controllerNonce: this.#deps.random.bytes(nonceBytes),
+      requestedAt: this.#deps.clock.wallNow(),
+      deadlineMs: this.#deps.clock.now() + joinRequestMs,
       state: 'opened',
       digits: null,
       answer: null,
-      heardMs: this.#parts.clock.now(),
+      heardMs: this.#deps.clock.now(),
       wake: null,
     };
     this.#requests.set(request.id, request);
@@ -89,7 +89,7 @@ export class JoinRequests {
   }
 
   #checkRate(group: string): void {
-    const now = this.#parts.clock.now();
+    const now = this.#deps.clock.now();
     const guesses = [...this.#requests.values()]
       .filter(
         ({ state, deadlineMs }) => state !== 'denied' && state !== 'approved' && now < deadlineMs,
@@ -109,22 +109,22 @@ export class JoinRequests {
     if (request.state === 'revealed') return;
     become(request, 'revealed');
     request.digits = approvalDigits(sha256, {
-      caFingerprint: Buffer.from(this.#parts.authority.fingerprint, 'hex'),
+      caFingerprint: Buffer.from(this.#deps.authority.fingerprint, 'hex'),
       identityPublicKey: request.application.publicKey,
       requestDigest: request.application.requestDigest,
       nodeNonce,
       controllerNonce: request.controllerNonce,
     });
-    this.#parts.onRequest?.(describe(request));
+    this.#deps.onRequest?.(describe(request));
   }
 
   /** Resolves when the request is decided or expired, at last after the time asked for. */
   async poll(message: JoinPoll): Promise<JoinProgress> {
     const { request } = this.#own(message);
     if (isUndecided(request)) {
-      const leftMs = request.deadlineMs - this.#parts.clock.now();
+      const leftMs = request.deadlineMs - this.#deps.clock.now();
       await this.#decision(request, Math.min(message.wait_ms, leftMs));
-      request.heardMs = this.#parts.clock.now();
+      request.heardMs = this.#deps.clock.now();
       this.#age();
     }
     if (request.answer) return { state: 'approved', answer: request.answer };
@@ -192,7 +192,7 @@ export class JoinRequests {
         if (request.wake === wake) request.wake = null;
         resolve();
       };
-      const cancel = this.#parts.clock.after(waitMs, wake);
+      const cancel = this.#deps.clock.after(waitMs, wake);
       request.wake = wake;
     });
   }
@@ -220,12 +220,12 @@ export class JoinRequests {
 
   /** It keeps its place all the same: see above. */
   #isThere({ wake, heardMs }: JoinRequest): boolean {
-    return wake !== null || this.#parts.clock.now() - heardMs < joinSilenceMs;
+    return wake !== null || this.#deps.clock.now() - heardMs < joinSilenceMs;
   }
 
   /** Requests expire at their deadline, and are forgotten when their node has had time to hear of it. */
   #age(): void {
-    const now = this.#parts.clock.now();
+    const now = this.#deps.clock.now();
     for (const request of this.#requests.values()) {
       if (isUndecided(request) && now >= request.deadlineMs) {
         become(request, 'expired');

@@ -9,7 +9,7 @@ import { type Caller, makerOf } from '../../../platform/http/api/caller.ts';
 import type { Operations } from '../../../platform/http/api/endpoint.ts';
 import type { ControllerView } from '../../api.ts';
 import { defaultLocalRole } from '../../identity/model/node-record.ts';
-import type { JoinRequestView, OpenJoinCodeView, joining as verbs } from '../api.ts';
+import type { joining as endpoints, JoinRequestView, OpenJoinCodeView } from '../api.ts';
 import type { JoinCodeRecord } from '../model/join-code.ts';
 import type {
   JoinAnswer,
@@ -28,7 +28,7 @@ import type { Enrolment } from './enrolment.ts';
 /** Addresses that fit in a join code. */
 const codeAddressesMax = 4;
 
-export interface JoiningParts {
+export interface JoiningDeps {
   readonly enrolment: Enrolment;
   controllers(): readonly ControllerView[];
 }
@@ -37,7 +37,7 @@ export interface JoiningParts {
 export function joiningOperations({
   enrolment,
   controllers,
-}: JoiningParts): Operations<typeof verbs, Call> {
+}: JoiningDeps): Operations<typeof endpoints, Call> {
   const requestOf = (id: string): JoinRequestInfo => {
     const request = enrolment.listRequests().find((other) => other.id === id);
     if (request !== undefined) return request;

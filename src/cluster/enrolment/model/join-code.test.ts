@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
-import { decodeJoinCode, encodeJoinCode, isDoorAddress } from './join-code.ts';
+import { decodeJoinCode, encodeJoinCode, isServerAddress } from './join-code.ts';
 
 const example = {
   caFingerprint: new Uint8Array(16).fill(0xca),
@@ -100,9 +100,9 @@ test('a join code with a good checksum but bad addresses is refused', () => {
 
 test('an address of a door has a host and a port', () => {
   for (const good of ['nas:7443', '10.0.0.1:1', '[::1]:65535', 'a.b-c.d:80']) {
-    assert.ok(isDoorAddress(good), good);
+    assert.ok(isServerAddress(good), good);
   }
   for (const bad of ['', 'nas', ':1', 'nas:', '::1:1', 'nas:99999', 'u@nas:1', 'nas:1/x', '-:1']) {
-    assert.ok(!isDoorAddress(bad), bad);
+    assert.ok(!isServerAddress(bad), bad);
   }
 });

@@ -1,4 +1,4 @@
-import type { Maker } from '../../../accounts/model/roles.ts';
+import type { Creator } from '../../../accounts/model/roles.ts';
 import {
   concatBytes,
   copyOf,
@@ -54,7 +54,7 @@ const addressPattern =
 const defaultSuffix = `:${defaultHttpsPort}`;
 
 /** Is this `host:port`, with a port from 1 to 65535? */
-export function isDoorAddress(text: string): boolean {
+export function isServerAddress(text: string): boolean {
   const port = Number(addressPattern.exec(text)?.[1]);
   return port >= 1 && port <= 65_535;
 }
@@ -92,8 +92,8 @@ export function decodeJoinCode(text: string): Parsed<JoinCode> {
 function decodeBody(body: Uint8Array): Parsed<JoinCode> {
   const addresses = String.fromCharCode(...body.subarray(headBytes))
     .split(',')
-    .map((address) => (isDoorAddress(address) ? address : address + defaultSuffix));
-  if (addresses.length > codeAddressesMax || !addresses.every(isDoorAddress)) {
+    .map((address) => (isServerAddress(address) ? address : address + defaultSuffix));
+  if (addresses.length > codeAddressesMax || !addresses.every(isServerAddress)) {
     return wrong('the join code names no usable address');
   }
   const secretAt = caFingerprintBytes + codeIdBytes;
@@ -137,7 +137,7 @@ export interface JoinCodeRecord {
   readonly roles: readonly NodeRole[];
   readonly localRole: LocalRole;
   /** Absent: it was made at the machine of a controller. */
-  readonly maker?: Maker;
+  readonly maker?: Creator;
 }
 
 /** `wrong`: the secret is. `void`: it was, too often. */

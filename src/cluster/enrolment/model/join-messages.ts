@@ -15,7 +15,7 @@ const hex = (bytes: number, description: string) =>
   Type.String({ pattern: `^[0-9a-f]{${2 * bytes}}$`, description });
 const pem = (description: string) => Type.String({ minLength: 1, maxLength: 8192, description });
 const text = (max: number) => Type.String({ minLength: 1, maxLength: max });
-const DoorAddress = Type.String({ maxLength: 262, description: 'host:port' });
+const ServerAddress = Type.String({ maxLength: 262, description: 'host:port' });
 
 const application = {
   name: Type.String({
@@ -100,9 +100,9 @@ export type MemberRenewed = Static<typeof MemberRenewed>;
 /** Where a controller is reached, as `host:port` of its doors. */
 export const ControllerAddress = Type.Object({
   node_id: text(64),
-  link: DoorAddress,
-  https: DoorAddress,
-  gossip: Type.Optional(DoorAddress),
+  link: ServerAddress,
+  https: ServerAddress,
+  gossip: Type.Optional(ServerAddress),
 });
 export type ControllerAddress = Static<typeof ControllerAddress>;
 

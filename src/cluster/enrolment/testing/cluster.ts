@@ -9,7 +9,7 @@ import {
   createMemoryStore,
   type MemoryStore,
 } from '../../../platform/store/testing/memory-store.ts';
-import type { JoinDoor } from '../../../tasks/ports/controller-client.ts';
+import type { JoinClient } from '../../../tasks/ports/controller-client.ts';
 import { loadIdentity } from '../../identity/identity-directory.ts';
 import type {
   Authority,
@@ -175,10 +175,10 @@ function raise(): never {
  * The HTTPS door of a controller as a joining node meets it: it checks bodies, and cannot show itself
  * to a node that trusts another CA.
  */
-export function testDoor(
+export function testServer(
   controller: { readonly enrolment: Enrolment; readonly authority: Authority },
   source = '10.0.0.9',
-): JoinDoor {
+): JoinClient {
   const { enrolment, authority } = controller;
   return {
     address: '10.0.0.1:7443',

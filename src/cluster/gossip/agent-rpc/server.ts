@@ -7,7 +7,7 @@ import { RequestDecoder, rpcLimits } from '../model/agent-rpc/messages.ts';
 import type { AgentOperations } from '../node/agent.ts';
 import { Session } from './session.ts';
 
-export interface AgentDoorOptions {
+export interface AgentServerOptions {
   readonly agent: AgentOperations;
   readonly clock: Clock;
   readonly log: Log & LogTap;
@@ -19,21 +19,23 @@ export interface AgentDoorOptions {
 }
 
 /** For whoever is on this machine and may read the key: it steers the membership of this node. */
-export async function openAgentDoor(options: Omit<AgentDoorOptions, 'host'>): Promise<AgentDoor> {
+export async function openAgentServer(
+  options: Omit<AgentServerOptions, 'host'>,
+): Promise<AgentRpcServer> {
   const host = '127.0.0.1';
-  const door = new AgentDoor({ ...options, host });
+  const door = new AgentRpcServer({ ...options, host });
   await door.start();
   options.log.info('the agent RPC is open', { host, port: door.port });
   return door;
 }
 
 /** Serf's agent RPC: `serf members`, `serf event` … work against this node. See docs/wire.md. */
-export class AgentDoor {
-  readonly #options: AgentDoorOptions;
+export class AgentRpcServer {
+  readonly #options: AgentServerOptions;
   readonly #sockets = new Set<Socket>();
   #server: Server | null = null;
 
-  constructor(options: AgentDoorOptions) {
+  constructor(options: AgentServerOptions) {
     this.#options = options;
   }
 

@@ -48,7 +48,7 @@ const emptyAnswers: Readonly<Partial<Record<RpcCommand, Uint8Array>>> = {
   'get-coordinate': encode(noCoordinateAnswer, { coord: {}, ok: false }),
 };
 
-interface SessionParts {
+interface SessionDeps {
   readonly agent: AgentOperations;
   readonly log: LogTap;
   /** Who shows it may do everything. Secret. */
@@ -69,7 +69,7 @@ class Refusal extends Error {
 
 /** One client: what it has shown of itself, and what it wants to be told. */
 export class Session {
-  readonly #parts: SessionParts;
+  readonly #deps: SessionDeps;
   #hasShakenHands = false;
   #isAuthenticated = false;
   /** What ends each stream and monitor, by the number of the request that began it. */
@@ -78,8 +78,8 @@ export class Session {
   readonly #answerable = new Map<number, IncomingQuery>();
   #lastQueryId = 0;
 
-  constructor(parts: SessionParts) {
-    this.#parts = parts;
+  constructor(deps: SessionDeps) {
+    this.#deps = deps;
   }
 
   get isAuthenticated(): boolean {
@@ -117,7 +117,7 @@ export class Session {
   }
 
   #send(seq: number, error: string, body: Uint8Array): void {
-    this.#parts.send(concatBytes(encode(responseHeader, { seq, error }), body));
+    this.#deps.send(concatBytes(encode(responseHeader, { seq, error }), body));
   }
 
   #admit({ command }: RpcRequest): void {
@@ -133,14 +133,14 @@ export class Session {
     else if (command === 'stream') this.#stream(seq, body);
     else if (command === 'monitor') this.#monitor(seq, body);
     else answer(await this.#answerTo(request));
-    if (command === 'leave') this.#parts.agent.stop();
+    if (command === 'leave') this.#deps.agent.stop();
   }
 
   /** The body of the answer to a command that has one answer. */
   async #answerTo(
     request: Exclude<RpcRequest, { command: 'query' | 'stream' | 'monitor' }>,
   ): Promise<Uint8Array> {
-    const { agent } = this.#parts;
+    const { agent } = this.#deps;
     switch (request.command) {
       case 'handshake':
         return this.#shakeHands(request.body);
@@ -199,7 +199,7 @@ export class Session {
 
   #authenticate({ authKey }: BodyOf<'auth'>): Uint8Array {
     const digest = (text: string) => createHash('sha256').update(text).digest();
-    if (!timingSafeEqual(digest(authKey), digest(this.#parts.authKey))) {
+    if (!timingSafeEqual(digest(authKey), digest(this.#deps.authKey))) {
       throw new Refusal('Invalid authentication token');
     }
     this.#isAuthenticated = true;
@@ -207,12 +207,12 @@ export class Session {
   }
 
   #members(filter: BodyOf<'members-filtered'>): Uint8Array {
-    const members = this.#parts.agent.members(filter).map(toRpcMember);
+    const members = this.#deps.agent.members(filter).map(toRpcMember);
     return encode(membersAnswer, { members });
   }
 
   async #changeKeys(operation: KeyOperation, key: string): Promise<Uint8Array> {
-    const result = await this.#parts.agent.changeKeys(operation, key);
+    const result = await this.#deps.agent.changeKeys(operation, key);
     const { nodes, errors, responses } = result;
     const answer = encode(keyAnswer, toKeyAnswer(result));
     if (errors > 0) throw new Refusal(`${errors}/${nodes} nodes reported failure`, answer);
@@ -231,7 +231,7 @@ export class Session {
       if (isUnderWay) this.#send(seq, '', record);
       else early.push(record);
     };
-    const ended = this.#parts.agent.query(
+    const ended = this.#deps.agent.query(
       {
         name,
         payload: copyOf(payload),
@@ -258,7 +258,7 @@ export class Session {
     if (filter === undefined) throw new Refusal('Invalid event filter');
     this.#subscribe(seq, 'stream');
     this.#send(seq, '', nothing);
-    const end = this.#parts.agent.subscribe((news) => {
+    const end = this.#deps.agent.subscribe((news) => {
       if (!filter.accepts(news.event, 'name' in news ? news.name : '')) return;
       const id = news.event === 'query' ? this.#makeAnswerable(news.query) : 0;
       this.#send(seq, '', newsRecord(news, id));
@@ -280,7 +280,7 @@ export class Session {
     const query = this.#answerable.get(id);
     if (query === undefined) throw new Refusal('No pending queries matching ID');
     this.#answerable.delete(id);
-    this.#parts.agent.respond(query, copyOf(payload));
+    this.#deps.agent.respond(query, copyOf(payload));
   }
 
   /** Tells what was logged lately, and goes on. */
@@ -289,7 +289,7 @@ export class Session {
     if (level === undefined) throw new Refusal(`Unknown log level: ${logLevel}`);
     this.#subscribe(seq, 'monitor');
     this.#send(seq, '', nothing);
-    const { log } = this.#parts;
+    const { log } = this.#deps;
     const tell = (line: Parameters<typeof logText>[0]): void => {
       if (isAtLeast(line, level)) this.#send(seq, '', encode(logRecord, { log: logText(line) }));
     };

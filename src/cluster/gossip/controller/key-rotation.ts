@@ -19,7 +19,7 @@ export const keyChangeDue: Write = {
   body: { due: true },
 };
 
-export interface GossipKeyChangeParts {
+export interface GossipKeyChangeDeps {
   readonly store: Store;
   readonly clock: Clock;
   readonly log: Log;
@@ -38,19 +38,19 @@ export interface GossipKeyChangeParts {
  * gets it with its next link.
  */
 export class GossipKeyChange {
-  readonly #parts: GossipKeyChangeParts;
+  readonly #deps: GossipKeyChangeDeps;
   #isWanted = false;
   #running: Promise<void> | null = null;
   #wake: () => void = () => {};
   #isStopped = false;
 
-  constructor(parts: GossipKeyChangeParts) {
-    this.#parts = parts;
+  constructor(deps: GossipKeyChangeDeps) {
+    this.#deps = deps;
   }
 
   /** Takes up what an earlier start left. */
   async start(): Promise<void> {
-    if ((await this.#parts.store.document(collection, id)) !== undefined) this.begin();
+    if ((await this.#deps.store.document(collection, id)) !== undefined) this.begin();
   }
 
   /** Waits for the step under way. Idempotent. */
@@ -75,7 +75,7 @@ export class GossipKeyChange {
         await this.#change();
       } catch (error) {
         const problem = toMusterError(error).message;
-        this.#parts.log.warn('the key of gossip could not be changed', { problem });
+        this.#deps.log.warn('the key of gossip could not be changed', { problem });
         this.#isWanted = true;
         await this.#pause(retryMs);
       }
@@ -83,7 +83,7 @@ export class GossipKeyChange {
   }
 
   async #change(): Promise<void> {
-    const { keys, newKey, use, tell, store, log } = this.#parts;
+    const { keys, newKey, use, tell, store, log } = this.#deps;
     const old = keys();
     if (old === null) {
       log.warn(
@@ -107,7 +107,7 @@ export class GossipKeyChange {
   async #pause(ms: number): Promise<void> {
     if (this.#isStopped) return;
     await new Promise<void>((resolve) => {
-      const cancel = this.#parts.clock.after(ms, resolve);
+      const cancel = this.#deps.clock.after(ms, resolve);
       this.#wake = () => {
         cancel();
         resolve();

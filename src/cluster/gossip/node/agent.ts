@@ -31,7 +31,7 @@ export interface MemberFilter {
   readonly tags: ReadonlyMap<string, string>;
 }
 
-export interface AgentParts {
+export interface AgentDeps {
   /** Throws UNAVAILABLE while there is none. */
   serf(): SerfNode;
   readonly log: Log;
@@ -47,11 +47,11 @@ export interface AgentParts {
 
 /** What an agent of Serf does for its clients. They have shown the key, and may do all of it. */
 export class AgentOperations {
-  readonly #parts: AgentParts;
+  readonly #deps: AgentDeps;
   readonly #listeners = new Set<(news: AgentNews) => void>();
 
-  constructor(parts: AgentParts) {
-    this.#parts = parts;
+  constructor(deps: AgentDeps) {
+    this.#deps = deps;
   }
 
   /** To be told by Serf. */
@@ -73,7 +73,7 @@ export class AgentOperations {
   }
 
   members({ name, status, tags }: MemberFilter): readonly Member[] {
-    return this.#parts
+    return this.#deps
       .serf()
       .members()
       .filter(
@@ -86,7 +86,7 @@ export class AgentOperations {
 
   /** Resolves with how many nodes answered. */
   async join(addresses: readonly string[], { replay }: { readonly replay: boolean }) {
-    const { serf, resolve, log } = this.#parts;
+    const { serf, resolve, log } = this.#deps;
     log.info('joining other nodes, asked over the agent RPC', { addresses });
     const found = await Promise.all(addresses.map(async (address) => resolve(address)));
     return await serf().join(found.flat(), { ignoreOld: !replay });
@@ -94,7 +94,7 @@ export class AgentOperations {
 
   /** Rejects with PERMISSION_DENIED for tags that the node sets by itself. */
   async changeTags(set: ReadonlyMap<string, string>, remove: readonly string[]): Promise<void> {
-    const { serf, ownTags, log } = this.#parts;
+    const { serf, ownTags, log } = this.#deps;
     const own = [...set.keys(), ...remove].find((tag) => ownTags.includes(tag));
     if (own !== undefined) {
       throw new MusterError('PERMISSION_DENIED', `the tag ${own} is set by the node itself`, {
@@ -108,7 +108,7 @@ export class AgentOperations {
 
   /** Throws PAYLOAD_TOO_LARGE. */
   sendEvent(name: string, payload: Uint8Array, canCoalesce: boolean): void {
-    this.#parts.serf().sendEvent(name, payload, canCoalesce);
+    this.#deps.serf().sendEvent(name, payload, canCoalesce);
   }
 
   /** Resolves when its time is up. Serf's own queries are refused but `_serf_ping`, which all answer. */
@@ -123,35 +123,35 @@ export class AgentOperations {
         suggestion: 'choose another name',
       });
     }
-    await this.#parts.serf().query(request, heard);
+    await this.#deps.serf().query(request, heard);
   }
 
   /** Throws PAYLOAD_TOO_LARGE, TIMEOUT. */
   respond(query: IncomingQuery, payload: Uint8Array): void {
-    this.#parts.serf().respond(query, payload);
+    this.#deps.serf().respond(query, payload);
   }
 
   async forceLeave(name: string, prune: boolean): Promise<void> {
-    const { serf, log } = this.#parts;
+    const { serf, log } = this.#deps;
     log.info('a member is sent away, asked over the agent RPC', { node: name, prune });
     await serf().removeMember(name, { prune });
   }
 
   /** @param key base64; empty for lists */
   async changeKeys(operation: KeyOperation, key: string): Promise<KeyResult> {
-    const { serf, log } = this.#parts;
+    const { serf, log } = this.#deps;
     if (operation !== 'list-keys') log.info('keys change over the agent RPC', { operation });
     return await serf().changeKeys(operation, new Uint8Array(Buffer.from(key, 'base64')));
   }
 
   coordinateOf(node: string): Coordinate | undefined {
-    return this.#parts.serf().coordinateOf(node);
+    return this.#deps.serf().coordinateOf(node);
   }
 
   /** Figures by section, as `serf info` shows them. */
   stats(): ReadonlyMap<string, ReadonlyMap<string, string>> {
-    const serf = this.#parts.serf();
-    const { version } = this.#parts;
+    const serf = this.#deps.serf();
+    const { version } = this.#deps;
     const figures = Object.entries(serf.stats()).map(([name, value]): [string, string] => [
       name,
       String(value),
@@ -166,12 +166,12 @@ export class AgentOperations {
 
   /** Says goodbye to the cluster; `stop` comes next. */
   async leave(): Promise<void> {
-    this.#parts.log.info('leaving the cluster, asked over the agent RPC');
-    await this.#parts.serf().leave();
+    this.#deps.log.info('leaving the cluster, asked over the agent RPC');
+    await this.#deps.serf().leave();
   }
 
   stop(): void {
-    this.#parts.stop();
+    this.#deps.stop();
   }
 }
 

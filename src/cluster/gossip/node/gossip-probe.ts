@@ -41,7 +41,7 @@ export interface ProbeTarget {
 /** What came back from a member. */
 export type ProbeResult = Pick<PeerFacts, 'answers' | 'answersLarge' | 'reachesUs' | 'hearsUs'>;
 
-export interface GossipProbeParts {
+export interface GossipProbeDeps {
   readonly datagrams: Datagrams;
   readonly wire: WireSettings;
   readonly clock: Clock;
@@ -69,7 +69,7 @@ type Question = 'small' | 'large' | 'back';
  * be, and who reaches our node unasked. It takes part in nothing, and needs no node that runs here.
  */
 export class GossipProbe {
-  readonly #parts: GossipProbeParts;
+  readonly #deps: GossipProbeDeps;
   readonly #results = new Map<string, Mutable>();
   /** What was asked of whom, by the number that comes back. */
   readonly #asked = new Map<
@@ -80,15 +80,15 @@ export class GossipProbe {
   readonly #answerMs: number;
   #finish: () => void = () => {};
 
-  constructor(parts: GossipProbeParts) {
-    this.#parts = parts;
-    this.#answerMs = parts.answerMs ?? answerMsDefault;
+  constructor(deps: GossipProbeDeps) {
+    this.#deps = deps;
+    this.#answerMs = deps.answerMs ?? answerMsDefault;
   }
 
   /** Resolves when all have answered everything, or the time is up; by name. */
   async probe(targets: readonly ProbeTarget[]): Promise<ReadonlyMap<string, ProbeResult>> {
     if (targets.length === 0) return new Map();
-    const { datagrams, clock, self } = this.#parts;
+    const { datagrams, clock, self } = this.#deps;
     for (const { name, address, isOwn = false } of targets) {
       this.#results.set(name, {
         answers: 'no',
@@ -120,13 +120,13 @@ export class GossipProbe {
   }
 
   #number(target: ProbeTarget, question: Question): number {
-    const number = this.#parts.random.uint32() >>> 1;
+    const number = this.#deps.random.uint32() >>> 1;
     this.#asked.set(number, { target, question });
     return number;
   }
 
   #query(target: ProbeTarget, question: 'small' | 'large'): void {
-    const { self, queryTime } = this.#parts;
+    const { self, queryTime } = this.#deps;
     const paddingBytes = question === 'large' ? largeBytes - overheadBytes : 0;
     const message = encodeMessage(serfTypes.query, query, {
       lTime: queryTime,
@@ -146,7 +146,7 @@ export class GossipProbe {
 
   /** The member pings our node, and tells us how that went. */
   #askToPingUs(target: ProbeTarget): void {
-    const { self } = this.#parts;
+    const { self } = this.#deps;
     const ip = ipToBytes(self.address.host);
     if (self.gossipPort === null || ip === undefined) return;
     const message = encodeMessage(messageTypes.indirectPing, indirectPing, {
@@ -163,12 +163,12 @@ export class GossipProbe {
   }
 
   #send(to: Address, message: Uint8Array): void {
-    const { datagrams, wire } = this.#parts;
+    const { datagrams, wire } = this.#deps;
     datagrams.send(to, makePacket(message, wire, false));
   }
 
   #receive(from: Endpoint, bytes: Uint8Array): void {
-    const messages = openPacket(bytes, this.#parts.wire);
+    const messages = openPacket(bytes, this.#deps.wire);
     if (typeof messages === 'string') return;
     for (const message of messages) this.#take(from, message);
     const isComplete = [...this.#results.values()].every(
@@ -176,7 +176,7 @@ export class GossipProbe {
         answers === 'directly' &&
         answersLarge &&
         hearsUs !== null &&
-        (reachesUs === true || this.#parts.self.gossipPort === null),
+        (reachesUs === true || this.#deps.self.gossipPort === null),
     );
     if (isComplete) this.#finish();
   }

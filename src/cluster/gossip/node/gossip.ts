@@ -223,7 +223,7 @@ const watchMs = 5000;
 /** Until another node that has our name may be gone: longer than a failure takes to be found. */
 const nameLostMs = 15_000;
 
-interface GossipKeeperParts {
+interface GossipKeeperDeps {
   readonly clock: Clock;
   readonly log: Log;
   /** IP addresses at which others reach this machine, the best first; empty: there is no network now. */
@@ -241,7 +241,7 @@ interface GossipKeeperParts {
  * the address of the machine changes or another node has its name.
  */
 export class GossipKeeper {
-  readonly #parts: GossipKeeperParts;
+  readonly #deps: GossipKeeperDeps;
   #serf: SerfNode | null = null;
   #host = '';
   #cancelTimer: () => void = () => {};
@@ -252,8 +252,8 @@ export class GossipKeeper {
   /** What is being done, so that a stop waits for it. */
   #busy: Promise<void> = Promise.resolve();
 
-  constructor(parts: GossipKeeperParts) {
-    this.#parts = parts;
+  constructor(deps: GossipKeeperDeps) {
+    this.#deps = deps;
   }
 
   /** Null while it does not take part. */
@@ -298,11 +298,11 @@ export class GossipKeeper {
   }
 
   async #open(): Promise<void> {
-    const [host = '127.0.0.1'] = this.#parts.addresses();
+    const [host = '127.0.0.1'] = this.#deps.addresses();
     this.#host = host;
-    const serf = this.#parts.create(host, {
-      memberChanged: (change, member) => this.#parts.memberChanged(change, member),
-      keysChanged: () => this.#parts.keysChanged(),
+    const serf = this.#deps.create(host, {
+      memberChanged: (change, member) => this.#deps.memberChanged(change, member),
+      keysChanged: () => this.#deps.keysChanged(),
       nameLost: () => this.#nameLost(serf),
     });
     await serf.start();
@@ -320,7 +320,7 @@ export class GossipKeeper {
 
   #watchLater(delayMs: number): void {
     this.#cancelTimer();
-    this.#cancelTimer = this.#parts.clock.after(delayMs, () => this.#work(() => this.#watch()));
+    this.#cancelTimer = this.#deps.clock.after(delayMs, () => this.#work(() => this.#watch()));
   }
 
   /** One task after the other; after the last of them the watch goes on. */
@@ -330,7 +330,7 @@ export class GossipKeeper {
       .then(task)
       .catch((error: unknown) => {
         const { message, details } = toMusterError(error);
-        this.#parts.log.debug('gossip', { problem: message, details });
+        this.#deps.log.debug('gossip', { problem: message, details });
       })
       .finally(() => {
         this.#taskCount -= 1;
@@ -341,10 +341,10 @@ export class GossipKeeper {
   }
 
   async #watch(): Promise<void> {
-    const addresses = this.#parts.addresses();
+    const addresses = this.#deps.addresses();
     const [next] = addresses;
     if (next !== undefined && !addresses.includes(this.#host)) {
-      this.#parts.log.info('the address of this machine changed', { from: this.#host, to: next });
+      this.#deps.log.info('the address of this machine changed', { from: this.#host, to: next });
       await this.#close(true);
     }
     if (this.#serf === null && !this.#isStopped) await this.#open();
@@ -356,14 +356,14 @@ export class GossipKeeper {
     if (serf === null) return;
     const alive = serf.members().filter(({ status }) => status === 'alive');
     if (alive.length > 1) return;
-    const seeds = this.#parts.seeds();
+    const seeds = this.#deps.seeds();
     if (seeds.length > 0) await serf.join(seeds);
   }
 
   /** Most nodes mean another one by our name. A machine that moved waits until its former self is gone. */
   #nameLost(serf: SerfNode): void {
     if (this.#serf !== serf || this.#isStopped) return;
-    this.#parts.log.warn('another node has the name of this one; gossip begins anew', {
+    this.#deps.log.warn('another node has the name of this one; gossip begins anew', {
       inMs: nameLostMs,
     });
     this.#reopenAfter(nameLostMs);

@@ -38,7 +38,7 @@ export interface SerfHandlers {
   nameLost?(): void;
 }
 
-export interface SerfNodeParts {
+export interface SerfNodeDeps {
   /** All but the snapshot, which comes from `snapshotFile`. */
   readonly serf: Omit<SerfOptions, 'snapshot'>;
   readonly datagrams: Datagrams;
@@ -60,7 +60,7 @@ export interface QueryResult {
 
 /** Drives Serf's machine: time, sockets and the snapshot file go in, packets and news come out. */
 export class SerfNode {
-  readonly #parts: SerfNodeParts;
+  readonly #deps: SerfNodeDeps;
   #serf: Serf | undefined;
   #cancelTimer: () => void = () => {};
   #timerAt = Infinity;
@@ -73,14 +73,14 @@ export class SerfNode {
   readonly #waiting = new Set<(error: MusterError) => void>();
   #snapshotWritten: Promise<void> = Promise.resolve();
 
-  constructor(parts: SerfNodeParts) {
-    this.#parts = parts;
+  constructor(deps: SerfNodeDeps) {
+    this.#deps = deps;
   }
 
   /** Takes part from here on. Rejects with INVALID_CONFIG when the port is taken. */
   async start(): Promise<void> {
     if (this.#isRunning) return;
-    const { snapshotFile, rejoinAfterLeave = false, streams, datagrams, serf, clock } = this.#parts;
+    const { snapshotFile, rejoinAfterLeave = false, streams, datagrams, serf, clock } = this.#deps;
     const snapshot =
       snapshotFile === null ? null : new Snapshot(await snapshotFile.read(), rejoinAfterLeave);
     const previous = [...(snapshot?.alive ?? [])];
@@ -105,7 +105,7 @@ export class SerfNode {
     this.#timerAt = Infinity;
     this.#left?.();
     this.#giveUp(stopped());
-    await Promise.all([this.#parts.datagrams.stop(), this.#parts.streams.stop()]);
+    await Promise.all([this.#deps.datagrams.stop(), this.#deps.streams.stop()]);
     await this.#snapshotWritten;
   }
 
@@ -120,7 +120,7 @@ export class SerfNode {
   }
 
   get name(): string {
-    return this.#parts.serf.name;
+    return this.#deps.serf.name;
   }
 
   members(): readonly Member[] {
@@ -128,7 +128,7 @@ export class SerfNode {
   }
 
   stats(): Readonly<Record<string, number>> {
-    return { ...this.#serf?.stats(), unsent_packets: this.#parts.datagrams.unsent };
+    return { ...this.#serf?.stats(), unsent_packets: this.#deps.datagrams.unsent };
   }
 
   /** Estimated round-trip time between two nodes in ms; undefined while one of them is not known. */
@@ -160,7 +160,7 @@ export class SerfNode {
   }
 
   get tags(): Tags {
-    return this.#serf?.tags ?? this.#parts.serf.tags;
+    return this.#serf?.tags ?? this.#deps.serf.tags;
   }
 
   /** Resolves when the change was gossiped. Rejects with INVALID_ARGUMENT when they are too large. */
@@ -251,14 +251,14 @@ export class SerfNode {
 
   /** Brings the machine to the present, does the command and carries out what follows. */
   #command(command: () => void): void {
-    this.#serf?.handle(this.#parts.clock.now(), { type: 'wake' });
+    this.#serf?.handle(this.#deps.clock.now(), { type: 'wake' });
     command();
     this.#settle();
   }
 
   #feed(input: SwimInput): void {
     if (!this.#isRunning) return;
-    this.#serf?.handle(this.#parts.clock.now(), input);
+    this.#serf?.handle(this.#deps.clock.now(), input);
     this.#settle();
   }
 
@@ -272,7 +272,7 @@ export class SerfNode {
     this.#cancelTimer();
     this.#timerAt = wakeAt;
     if (wakeAt === Infinity) return;
-    const { clock } = this.#parts;
+    const { clock } = this.#deps;
     this.#cancelTimer = clock.after(Math.max(0, wakeAt - clock.now()), () => {
       this.#timerAt = Infinity;
       this.#feed({ type: 'wake' });
@@ -280,7 +280,7 @@ export class SerfNode {
   }
 
   #carryOut(output: SerfOutput): void {
-    const { datagrams, handlers, log } = this.#parts;
+    const { datagrams, handlers, log } = this.#deps;
     if (output.type === 'packet') datagrams.send(output.to, output.bytes);
     else if (output.type === 'ask') this.#ask(output);
     else if (output.type === 'answer') this.#answer(output.exchange, output.bytes);
@@ -301,9 +301,9 @@ export class SerfNode {
   }
 
   #ask({ exchange, to, bytes, timeoutMs }: Extract<SerfOutput, { type: 'ask' }>): void {
-    const decoder = new StreamDecoder(this.#parts.serf.wire);
+    const decoder = new StreamDecoder(this.#deps.serf.wire);
     let isOver = false;
-    const stream = this.#parts.streams.dial(to, timeoutMs, {
+    const stream = this.#deps.streams.dial(to, timeoutMs, {
       data: (chunk) => {
         const message = isOver ? undefined : decoder.push(chunk);
         if (message === undefined) return;
@@ -322,7 +322,7 @@ export class SerfNode {
   }
 
   #accept(stream: ByteStream): ByteStreamHandlers {
-    const decoder = new StreamDecoder(this.#parts.serf.wire);
+    const decoder = new StreamDecoder(this.#deps.serf.wire);
     this.#lastRequest -= 1;
     const exchange = this.#lastRequest;
     return {
@@ -347,7 +347,7 @@ export class SerfNode {
 
   /** Writes come one after the other, and a failed one is only told: a snapshot is a convenience. */
   #writeSnapshot({ text, replaces }: { text: string; replaces: boolean }): void {
-    const { snapshotFile, log } = this.#parts;
+    const { snapshotFile, log } = this.#deps;
     if (snapshotFile === null) return;
     this.#snapshotWritten = this.#snapshotWritten
       .then(() => (replaces ? snapshotFile.replace(text) : snapshotFile.append(text)))

@@ -22,7 +22,7 @@ export async function showMetrics(
   [name = '']: Arguments,
   { follow }: { follow?: boolean },
 ): Promise<void> {
-  const read = () => cli.ask('GET /nodes/:id/metrics', { id: name });
+  const read = () => cli.request('GET /nodes/:id/metrics', { id: name });
   const first = await read();
   if (follow) return followMetrics(cli, read);
   if (cli.format === 'json') {

@@ -39,7 +39,7 @@ export async function showTop(
 
 async function readData(client: MusterClient): Promise<TopData> {
   const [status, nodes, gpus, tasks] = await Promise.all([
-    client.ask('GET /status'),
+    client.request('GET /status'),
     client.all('GET /nodes'),
     client.all('GET /gpus'),
     client.first('GET /tasks', { state: 'running,assigned' }, tasksMax),

@@ -9,21 +9,21 @@ import { testTree } from '../testing/file-tree.ts';
 import { externalAddresses, HostProbe } from './host-probe.ts';
 import { diskSpaceOf } from './live-metrics.ts';
 
-const folders: string[] = [];
+const directories: string[] = [];
 after(async () => {
-  await Promise.all(folders.map((folder) => rm(folder, { recursive: true })));
+  await Promise.all(directories.map((directory) => rm(directory, { recursive: true })));
 });
 
 /** A machine made of these files, with a clock that is moved by hand. */
 async function machine(files: Readonly<Record<string, string>>) {
-  const folder = await testTree(files);
-  folders.push(folder);
+  const directory = await testTree(files);
+  directories.push(directory);
   const time = { nowMs: 1_000_000 };
   const clock: Clock = { now: () => time.nowMs, wallNow: () => 0, after: () => () => {} };
-  const kernel = new KernelFiles(folder);
-  const probe = new HostProbe({ folder: tmpdir(), clock, env: { PATH: '' }, files: kernel });
+  const kernel = new KernelFiles(directory);
+  const probe = new HostProbe({ directory: tmpdir(), clock, env: { PATH: '' }, files: kernel });
   await probe.start();
-  return { probe, folder, time };
+  return { probe, directory, time };
 }
 
 /** Files as a Raspberry Pi 4 and a Dell server have them; lines that do not matter are left out. */
@@ -115,22 +115,22 @@ test('the cache of ZFS is free for who needs it', async () => {
 });
 
 test('shares and rates are those of the time between two looks', async () => {
-  const write = (folder: string, busy: number, idle: number, bytes: number) =>
+  const write = (directory: string, busy: number, idle: number, bytes: number) =>
     Promise.all([
-      writeFile(join(folder, 'proc/stat'), `cpu  ${busy} 0 0 ${idle} 0 0 0 0\n`),
-      writeFile(join(folder, 'proc/net/dev'), `eth0: ${bytes} 0 0 0 0 0 0 0 ${2 * bytes}\n`),
-      writeFile(join(folder, 'proc/diskstats'), `8 0 sda 0 0 ${bytes / 512} 0 0 0 0 0\n`),
+      writeFile(join(directory, 'proc/stat'), `cpu  ${busy} 0 0 ${idle} 0 0 0 0\n`),
+      writeFile(join(directory, 'proc/net/dev'), `eth0: ${bytes} 0 0 0 0 0 0 0 ${2 * bytes}\n`),
+      writeFile(join(directory, 'proc/diskstats'), `8 0 sda 0 0 ${bytes / 512} 0 0 0 0 0\n`),
     ]);
-  const { probe, folder, time } = await machine({
+  const { probe, directory, time } = await machine({
     'proc/stat': '',
     'proc/net/dev': '',
     'proc/diskstats': '',
   });
-  await write(folder, 100, 100, 1024);
+  await write(directory, 100, 100, 1024);
   const first = await probe.metrics();
   assert.equal('cpu_usage' in first || 'network_in_bytes_per_s' in first, false);
   time.nowMs += 2000;
-  await write(folder, 150, 250, 1024 + 4096);
+  await write(directory, 150, 250, 1024 + 4096);
   const second = await probe.metrics();
   assert.equal(second.cpu_usage, 25);
   assert.equal(second.network_in_bytes_per_s, 2048);
@@ -140,30 +140,32 @@ test('shares and rates are those of the time between two looks', async () => {
 
 test('traffic counts once, however many interfaces it passes', async () => {
   const names = ['enp1s0', 'enp1s0.20', 'home-net', 'office-vpn'];
-  const write = (folder: string, bytes: number) =>
+  const write = (directory: string, bytes: number) =>
     writeFile(
-      join(folder, 'proc/net/dev'),
+      join(directory, 'proc/net/dev'),
       names.map((name) => `${name}: ${bytes} 0 0 0 0 0 0 0 0\n`).join(''),
     );
-  const { probe, folder, time } = await machine({
+  const { probe, directory, time } = await machine({
     'proc/net/dev': '',
     'sys/class/net/enp1s0/device/uevent': '',
     'sys/class/net/enp1s0.20/lower_enp1s0': '',
     'sys/class/net/home-net/lower_enp1s0.20': '',
     'sys/class/net/office-vpn/tun_flags': '',
   });
-  await write(folder, 1000);
+  await write(directory, 1000);
   await probe.metrics();
   time.nowMs += 1000;
-  await write(folder, 3000);
+  await write(directory, 3000);
   assert.equal((await probe.metrics()).network_in_bytes_per_s, 2000);
 });
 
 test('the share of busy processors is one, also when the kernel’s counters go back', async () => {
-  const { probe, folder, time } = await machine({ 'proc/stat': 'cpu 1000 0 0 5000 900 0 0 0\n' });
+  const { probe, directory, time } = await machine({
+    'proc/stat': 'cpu 1000 0 0 5000 900 0 0 0\n',
+  });
   const look = async (stat: string) => {
     time.nowMs += 1000;
-    await writeFile(join(folder, 'proc/stat'), stat);
+    await writeFile(join(directory, 'proc/stat'), stat);
     return (await probe.metrics()).cpu_usage;
   };
   await probe.metrics();
@@ -246,14 +248,14 @@ test('on a host of many bridges the addresses of its cards are told of first', a
   const found = Object.fromEntries(
     names.map((name) => [name, [{ address: name, internal: name === 'lo' }]]),
   );
-  const { folder } = await machine({
+  const { directory } = await machine({
     'eno1/device/uevent': '',
     'vmbr0/lower_eno2/device/uevent': '',
     'br-0/lower_veth1/uevent': '',
     'lab0/uevent': '',
   });
   // Nothing else of an address is looked at.
-  const told = externalAddresses(found as ReturnType<typeof networkInterfaces>, folder);
+  const told = externalAddresses(found as ReturnType<typeof networkInterfaces>, directory);
   assert.equal(told.length, 64);
   assert.deepEqual(
     told.slice(0, 4).map(({ address }) => address),

@@ -6,7 +6,7 @@ import { KernelFiles } from '../../../lib/linux/kernel-files.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Whereabouts } from '../../../lib/ports/network.ts';
 import { type Config, textOf } from '../../../platform/config/model/config.ts';
-import { innerNames, interfaceFolder } from '../../discovery/interface-files.ts';
+import { innerNames, interfaceDirectory } from '../../discovery/interface-files.ts';
 import { isPrivateDomain } from '../../pki/model/certificates.ts';
 import { isPermittedAddress } from '../../pki/x509/name-constraints.ts';
 import { isTermux } from '../model/platform-detection.ts';
@@ -16,9 +16,9 @@ import { LiveMetrics, readDiskSpace } from './live-metrics.ts';
 import { readMachineProfile } from './machine-profile.ts';
 import { SensorFiles } from './sensor-files.ts';
 
-export interface HostProbeParts {
+export interface HostProbeDeps {
   /** The folder on whose disk tasks work. */
-  readonly folder: string;
+  readonly directory: string;
   readonly clock: Clock;
   readonly env: Readonly<Record<string, string | undefined>>;
   /** Default: those of this machine. */
@@ -27,22 +27,22 @@ export interface HostProbeParts {
 
 /** This machine, by the kernel's files where there are such, and by what Node knows elsewhere. */
 export class HostProbe implements Probe {
-  readonly #parts: HostProbeParts;
+  readonly #deps: HostProbeDeps;
   readonly #files: KernelFiles;
   readonly #sensors: SensorFiles;
   readonly #live: LiveMetrics;
   #machine: MachineProfile | null = null;
 
-  constructor(parts: HostProbeParts) {
-    const { folder, clock, env, files = new KernelFiles() } = parts;
-    this.#parts = parts;
+  constructor(deps: HostProbeDeps) {
+    const { directory, clock, env, files = new KernelFiles() } = deps;
+    this.#deps = deps;
     this.#files = files;
     this.#sensors = new SensorFiles(files, isTermux(env));
-    this.#live = new LiveMetrics({ files, sensors: this.#sensors, clock, folder });
+    this.#live = new LiveMetrics({ files, sensors: this.#sensors, clock, directory });
   }
 
   async start(): Promise<void> {
-    this.#machine = await readMachineProfile(this.#files, this.#parts.env['PATH'] ?? '');
+    this.#machine = await readMachineProfile(this.#files, this.#deps.env['PATH'] ?? '');
     await this.#sensors.start();
   }
 
@@ -60,7 +60,7 @@ export class HostProbe implements Probe {
   }
 
   async diskFreeBytes(): Promise<number> {
-    return (await readDiskSpace(this.#parts.folder)).freeBytes;
+    return (await readDiskSpace(this.#deps.directory)).freeBytes;
   }
 
   metrics(): Promise<SystemMetrics> {
@@ -71,15 +71,15 @@ export class HostProbe implements Probe {
 /**
  * Addresses that other machines may reach, one per interface and family. A host of many containers has
  * hundreds of bridges: cards and what stands on them come first.
- * @param folder where Linux tells of interfaces
+ * @param directory where Linux tells of interfaces
  */
 export function externalAddresses(
   interfaces = networkInterfaces(),
-  folder = interfaceFolder,
+  directory = interfaceDirectory,
 ): { name: string; address: string }[] {
   const found = Object.entries(interfaces).map(([name, addresses = []]) => {
     const outer = addresses.filter(({ internal, scopeid = 0 }) => !internal && scopeid === 0);
-    const rank = leadsOut(join(folder, name)) ? 0 : innerNames.test(name) ? 2 : 1;
+    const rank = leadsOut(join(directory, name)) ? 0 : innerNames.test(name) ? 2 : 1;
     return { rank, addresses: outer.map(({ address }) => ({ name, address })) };
   });
   return found
@@ -89,11 +89,11 @@ export function externalAddresses(
 }
 
 /** Is it a card, or something on one, as a bond or the bridge of virtual machines? */
-function leadsOut(folder: string): boolean {
-  if (existsSync(join(folder, 'device'))) return true;
-  if (!existsSync(folder)) return false;
-  const lower = readdirSync(folder).filter((name) => name.startsWith('lower_'));
-  return lower.some((name) => existsSync(join(folder, name, 'device')));
+function leadsOut(directory: string): boolean {
+  if (existsSync(join(directory, 'device'))) return true;
+  if (!existsSync(directory)) return false;
+  const lower = readdirSync(directory).filter((name) => name.startsWith('lower_'));
+  return lower.some((name) => existsSync(join(directory, name, 'device')));
 }
 
 /** As the system shows it, and the settings say. */

@@ -37,12 +37,12 @@ export async function readInterfaces(files: KernelFiles): Promise<NetworkInterfa
  * bytes again, and so do the ports of a switch on the board.
  */
 export async function networkCards(files: KernelFiles): Promise<ReadonlySet<string>> {
-  const folder = 'sys/class/net';
-  const names = await files.list(folder);
+  const directory = 'sys/class/net';
+  const names = await files.list(directory);
   const areCards = await Promise.all(
     names.map(async (name) => {
-      if (!(await files.exists(`${folder}/${name}/device`))) return false;
-      return !(await files.list(`${folder}/${name}`)).some((file) => file.startsWith('lower_'));
+      if (!(await files.exists(`${directory}/${name}/device`))) return false;
+      return !(await files.list(`${directory}/${name}`)).some((file) => file.startsWith('lower_'));
     }),
   );
   return new Set(names.filter((_, index) => areCards[index]));

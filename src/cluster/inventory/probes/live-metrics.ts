@@ -44,7 +44,7 @@ export class LiveMetrics {
   readonly #files: KernelFiles;
   readonly #sensors: SensorFiles;
   readonly #clock: Clock;
-  readonly #folder: string;
+  readonly #directory: string;
   readonly #own: OwnUse;
   #before: Look | null = null;
   #temperature: SystemMetrics['temperature'];
@@ -54,13 +54,13 @@ export class LiveMetrics {
   #temperatureDueMs = 0;
   #powerDueMs = 0;
 
-  /** @param folder stands on the disk that tasks use */
-  constructor(parts: { files: KernelFiles; sensors: SensorFiles; clock: Clock; folder: string }) {
-    this.#files = parts.files;
-    this.#sensors = parts.sensors;
-    this.#clock = parts.clock;
-    this.#folder = parts.folder;
-    this.#own = new OwnUse(parts.files);
+  /** @param directory stands on the disk that tasks use */
+  constructor(deps: { files: KernelFiles; sensors: SensorFiles; clock: Clock; directory: string }) {
+    this.#files = deps.files;
+    this.#sensors = deps.sensors;
+    this.#clock = deps.clock;
+    this.#directory = deps.directory;
+    this.#own = new OwnUse(deps.files);
   }
 
   async sample(): Promise<SystemMetrics> {
@@ -113,7 +113,7 @@ export class LiveMetrics {
   }
 
   async #disk(): Promise<SystemMetrics> {
-    const disk = await readDiskSpace(this.#folder).catch(() => undefined);
+    const disk = await readDiskSpace(this.#directory).catch(() => undefined);
     return disk ? { disk_usage: disk.usagePercent, disk_free_bytes: disk.freeBytes } : {};
   }
 
@@ -214,9 +214,9 @@ export interface DiskSpace {
  * no disk say that they are larger than numbers can count. Blocks are counted in `frsize` bytes: `bsize` is
  * how much is best moved at once, which some network file systems and FUSE tell apart.
  */
-export async function readDiskSpace(folder: string): Promise<DiskSpace> {
-  const found = await statfs(folder);
-  const isWritable = await succeeds(access(folder, constants.W_OK));
+export async function readDiskSpace(directory: string): Promise<DiskSpace> {
+  const found = await statfs(directory);
+  const isWritable = await succeeds(access(directory, constants.W_OK));
   return diskSpaceOf(found, isWritable);
 }
 

@@ -58,25 +58,25 @@ const line =
 
 const clock = createSystemClock();
 const probes: GpuProbe[] = [];
-const folders: string[] = [];
+const directories: string[] = [];
 after(async () => {
   await Promise.all(probes.map((probe) => probe.stop()));
-  await Promise.all(folders.map((folder) => rm(folder, { recursive: true })));
+  await Promise.all(directories.map((directory) => rm(directory, { recursive: true })));
 });
 
 /** A machine whose nvidia-smi is this script; `$1` is its first argument, as with the real one. */
 async function machine(script: string, files: Readonly<Record<string, string>> = bus) {
-  const folder = await testTree(files);
-  folders.push(folder);
-  const nvidiaSmi = join(folder, 'nvidia-smi');
+  const directory = await testTree(files);
+  directories.push(directory);
+  const nvidiaSmi = join(directory, 'nvidia-smi');
   await writeFile(nvidiaSmi, `#!/bin/sh\n${script}\n`);
   await chmod(nvidiaSmi, 0o755);
   const gpus = new MachineGpus({
-    files: new KernelFiles(folder),
+    files: new KernelFiles(directory),
     clock,
     intervalMs: 100,
     nvidiaSmi,
-    nvidiaModprobe: join(folder, 'nvidia-modprobe'),
+    nvidiaModprobe: join(directory, 'nvidia-modprobe'),
   });
   probes.push(gpus);
   await gpus.start();
@@ -128,13 +128,13 @@ test('what CUDA needs of the driver is loaded, since from a sandbox nobody can',
     [{ ...bus, ...driver, 'dev/nvidia-uvm': '' }, false],
     [bus, false],
   ] as const) {
-    const folder = await testTree(files);
-    folders.push(folder);
-    const program = join(folder, 'nvidia-modprobe');
-    await writeFile(program, `#!/bin/sh\necho "$@" >${folder}/loaded\n`);
+    const directory = await testTree(files);
+    directories.push(directory);
+    const program = join(directory, 'nvidia-modprobe');
+    await writeFile(program, `#!/bin/sh\necho "$@" >${directory}/loaded\n`);
     await chmod(program, 0o755);
     const gpus = new MachineGpus({
-      files: new KernelFiles(folder),
+      files: new KernelFiles(directory),
       clock,
       intervalMs: 100,
       nvidiaSmi: 'false',
@@ -142,7 +142,7 @@ test('what CUDA needs of the driver is loaded, since from a sandbox nobody can',
     });
     probes.push(gpus);
     await gpus.start();
-    const loaded = await readFile(join(folder, 'loaded'), 'utf8').catch(() => undefined);
+    const loaded = await readFile(join(directory, 'loaded'), 'utf8').catch(() => undefined);
     assert.equal(loaded, isLoaded ? '-u -c=0\n' : undefined);
   }
 });
@@ -167,10 +167,10 @@ test('a card whose driver fails is shown, with what the driver says', async () =
 });
 
 test('a card without nvidia-smi is shown as the bus knows it', async () => {
-  const folder = await testTree(bus);
-  folders.push(folder);
-  const nvidiaSmi = join(folder, 'none');
-  const parts = { files: new KernelFiles(folder), clock, intervalMs: 100, nvidiaSmi };
+  const directory = await testTree(bus);
+  directories.push(directory);
+  const nvidiaSmi = join(directory, 'none');
+  const parts = { files: new KernelFiles(directory), clock, intervalMs: 100, nvidiaSmi };
   const probe = new MachineGpus(parts);
   probes.push(probe);
   await probe.start();
@@ -205,7 +205,7 @@ esac`,
     { 'dev/nvidiactl': '' },
   );
   await seen(probe, ({ id, state }) => id === 1 && state === 'ok');
-  await writeFile(join(folders.at(-1) ?? '', 'nvidia-smi.broken'), '');
+  await writeFile(join(directories.at(-1) ?? '', 'nvidia-smi.broken'), '');
   const lost = await seen(probe, ({ state }) => state === 'lost');
   assert.deepEqual([lost.id, lost.problem], [1, complaint]);
   // Longer than a card is remembered that nothing is heard of.

@@ -22,7 +22,7 @@ const busMs = 30_000;
 /** NVIDIA's driver may take seconds to wake up when nothing used it. */
 const firstSeenMsMax = 8000;
 
-interface MachineGpusParts {
+interface MachineGpusDeps {
   readonly files: KernelFiles;
   readonly clock: Clock;
   /** How often to measure. */
@@ -35,7 +35,7 @@ interface MachineGpusParts {
 
 /** The GPUs of this machine: NVIDIA's by `nvidia-smi`, others and everything about the bus by sysfs. */
 export class MachineGpus implements GpuProbe {
-  readonly #parts: MachineGpusParts;
+  readonly #deps: MachineGpusDeps;
   readonly #pci: PciGpus;
   readonly #tegra: TegraGpu;
   readonly #kfd: KfdProcesses;
@@ -52,9 +52,9 @@ export class MachineGpus implements GpuProbe {
   #cancelLook: (() => void) | null = null;
   #isStopped = true;
 
-  constructor(parts: MachineGpusParts) {
-    const { files, clock, intervalMs, nvidiaSmi: program = 'nvidia-smi' } = parts;
-    this.#parts = parts;
+  constructor(deps: MachineGpusDeps) {
+    const { files, clock, intervalMs, nvidiaSmi: program = 'nvidia-smi' } = deps;
+    this.#deps = deps;
     this.#pci = new PciGpus(files);
     this.#tegra = new TegraGpu(files);
     this.#kfd = new KfdProcesses(files);
@@ -110,7 +110,7 @@ export class MachineGpus implements GpuProbe {
 
   async #firstSeen(): Promise<void> {
     const { promise, resolve } = Promise.withResolvers<void>();
-    const cancel = this.#parts.clock.after(firstSeenMsMax, resolve);
+    const cancel = this.#deps.clock.after(firstSeenMsMax, resolve);
     await Promise.race([this.#smi.firstSeen, promise]);
     cancel();
   }
@@ -137,7 +137,7 @@ export class MachineGpus implements GpuProbe {
   /** Who has no memory of its own has that of the machine, and never more of it than is free. */
   #withMachineMemory(gpu: Gpu): Gpu {
     if (gpu.is_memory_unified !== true || (gpu.state ?? 'ok') !== 'ok') return gpu;
-    const memory = memoryNow(this.#parts.files);
+    const memory = memoryNow(this.#deps.files);
     if (!memory) return gpu;
     const total = gpu.memory_total_bytes ?? memory.totalBytes;
     const free = Math.min(gpu.memory_free_bytes ?? total, memory.availableBytes);
@@ -163,7 +163,7 @@ export class MachineGpus implements GpuProbe {
       .slice(0, limits.processesPerGpuMax);
     const processes = await Promise.all(
       largest.map(async (process): Promise<GpuProcess> => {
-        const name = nameOf(await this.#parts.files.read(`proc/${process.pid}/comm`)) ?? '?';
+        const name = nameOf(await this.#deps.files.read(`proc/${process.pid}/comm`)) ?? '?';
         return { ...process, name: name.slice(0, 64) };
       }),
     );
@@ -189,7 +189,7 @@ export class MachineGpus implements GpuProbe {
       const cards = this.#plugged.filter(({ vendor }) => vendor === 'nvidia');
       this.#smi.restart(cards.map((gpu) => gpu.bus));
     }
-    this.#cancelLook = this.#parts.clock.after(busMs, () => void this.#lookAtBus());
+    this.#cancelLook = this.#deps.clock.after(busMs, () => void this.#lookAtBus());
   }
 
   /**
@@ -197,7 +197,7 @@ export class MachineGpus implements GpuProbe {
    * from a sandbox it cannot: after a boot, no task would find a GPU. Any user may load it by this program.
    */
   async #loadUnifiedMemory(): Promise<void> {
-    const { files, nvidiaModprobe: program = 'nvidia-modprobe' } = this.#parts;
+    const { files, nvidiaModprobe: program = 'nvidia-modprobe' } = this.#deps;
     const isThere = this.#hasLoadedMemory || (await files.exists('dev/nvidia-uvm'));
     if (isThere || !(await files.exists('proc/driver/nvidia/version'))) return;
     this.#hasLoadedMemory = true;
@@ -208,14 +208,14 @@ export class MachineGpus implements GpuProbe {
   async #hasNvidia(): Promise<boolean> {
     if (this.#isJetson) return false;
     if (this.#plugged.some(({ vendor }) => vendor === 'nvidia')) return true;
-    const { files } = this.#parts;
+    const { files } = this.#deps;
     return (await files.exists('dev/nvidiactl')) || (await files.exists('dev/dxg'));
   }
 
   async #devicesOf({ bus, vendor }: PciGpu): Promise<DeviceFiles> {
     const about =
       vendor === 'nvidia'
-        ? await this.#parts.files.read(`proc/driver/nvidia/gpus/${bus}/information`)
+        ? await this.#deps.files.read(`proc/driver/nvidia/gpus/${bus}/information`)
         : undefined;
     const minor = /^Device Minor:\s*(\d{1,3})\s*$/m.exec(about ?? '')?.[1];
     const renderNode = await this.#pci.renderNode(bus);
@@ -226,7 +226,7 @@ export class MachineGpus implements GpuProbe {
   }
 }
 
-const folder = 'sys/class/kfd/kfd';
+const directory = 'sys/class/kfd/kfd';
 
 /**
  * Who computes on AMD's GPUs, and with how much of their memory, by the compute driver's sysfs: a folder
@@ -243,10 +243,10 @@ class KfdProcesses {
 
   /** Looks which GPUs there are. */
   async find(): Promise<void> {
-    const nodes = await this.#files.list(`${folder}/topology/nodes`);
+    const nodes = await this.#files.list(`${directory}/topology/nodes`);
     const found = await Promise.all(
       nodes.map(async (node) => {
-        const at = `${folder}/topology/nodes/${node}`;
+        const at = `${directory}/topology/nodes/${node}`;
         const address = parseKfdAddress((await this.#files.read(`${at}/properties`)) ?? '');
         const id = nameOf(await this.#files.read(`${at}/gpu_id`));
         return address === undefined || id === undefined ? [] : [[address, id] as const];
@@ -259,20 +259,20 @@ class KfdProcesses {
   async on(bus: string): Promise<GpuProcess[]> {
     const id = this.#ids.get(bus);
     if (id === undefined) return [];
-    const pids = (await this.#files.list(`${folder}/proc`)).filter((name) => /^\d+$/.test(name));
+    const pids = (await this.#files.list(`${directory}/proc`)).filter((name) => /^\d+$/.test(name));
     const found = await Promise.all(pids.map((pid) => this.#process(pid, id)));
     return found.flat().slice(0, limits.processesPerGpuMax);
   }
 
   async #process(pid: string, id: string): Promise<GpuProcess[]> {
-    const bytes = amountOf(await this.#files.read(`${folder}/proc/${pid}/vram_${id}`));
+    const bytes = amountOf(await this.#files.read(`${directory}/proc/${pid}/vram_${id}`));
     if (bytes === undefined || bytes === 0) return [];
     const name = nameOf(await this.#files.read(`proc/${pid}/comm`)) ?? '?';
     return [{ pid: Number(pid), name: name.slice(0, 64), memory_bytes: bytes }];
   }
 }
 
-const tegraFolder = 'sys/class/devfreq';
+const tegraDirectory = 'sys/class/devfreq';
 
 /** Where the GPU of a Jetson is. */
 interface Place {
@@ -297,7 +297,7 @@ class TegraGpu {
     const chips = (await this.#files.read('proc/device-tree/compatible')) ?? '';
     // Boards of others around NVIDIA's module have names of their own.
     if (board === undefined || !/jetson|nvidia,tegra/i.test(`${board} ${chips}`)) return false;
-    const device = (await this.#files.list(tegraFolder)).find((name) => tegraDevice.test(name));
+    const device = (await this.#files.list(tegraDirectory)).find((name) => tegraDevice.test(name));
     this.#place = device === undefined ? null : { device, board, zone: await this.#zone() };
     return this.#place !== null;
   }
@@ -305,7 +305,7 @@ class TegraGpu {
   async measure(): Promise<Gpu | undefined> {
     if (!this.#place) return undefined;
     const { device, board, zone } = this.#place;
-    const read = (file: string) => this.#files.read(`${tegraFolder}/${device}/${file}`);
+    const read = (file: string) => this.#files.read(`${tegraDirectory}/${device}/${file}`);
     const [load, current, most] = await Promise.all(
       ['device/load', 'cur_freq', 'max_freq'].map(read),
     );

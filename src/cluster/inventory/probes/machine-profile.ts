@@ -144,14 +144,16 @@ const wanted = [
 
 /** Which of them stand in the folders of `path` and may be executed. Nothing is started. */
 async function findTools(path: string): Promise<string[]> {
-  const folders = [...new Set(path.split(':'))].filter((folder) => folder.startsWith('/'));
-  const found = await Promise.all(wanted.map((tool) => isIn(folders, tool)));
+  const directories = [...new Set(path.split(':'))].filter((directory) =>
+    directory.startsWith('/'),
+  );
+  const found = await Promise.all(wanted.map((tool) => isIn(directories, tool)));
   return wanted.filter((_, index) => found[index]);
 }
 
-async function isIn(folders: readonly string[], tool: string): Promise<boolean> {
-  for (const folder of folders) {
-    const isThere = await succeeds(access(join(folder, tool), constants.X_OK));
+async function isIn(directories: readonly string[], tool: string): Promise<boolean> {
+  for (const directory of directories) {
+    const isThere = await succeeds(access(join(directory, tool), constants.X_OK));
     if (isThere) return true;
   }
   return false;

@@ -67,10 +67,10 @@ export class NvidiaSmi {
   /** What was said last that was no measurement, by the card that was asked for. */
   readonly #complaints = new Map<string, string>();
 
-  constructor(parts: { program: string; clock: Clock; intervalMs: number }) {
-    this.#program = parts.program;
-    this.#clock = parts.clock;
-    this.#intervalMs = parts.intervalMs;
+  constructor(deps: { program: string; clock: Clock; intervalMs: number }) {
+    this.#program = deps.program;
+    this.#clock = deps.clock;
+    this.#intervalMs = deps.intervalMs;
   }
 
   /**

@@ -11,7 +11,7 @@ import {
 import { pciName } from '../model/procfs.ts';
 import type { Gpu } from '../model/schemas.ts';
 
-const busFolder = 'sys/bus/pci/devices';
+const busDirectory = 'sys/bus/pci/devices';
 /** Display controllers, and processing accelerators. */
 const gpuClass = /^0x(03|12)/;
 /** Where distributions put the names of devices. */
@@ -37,7 +37,7 @@ export class PciGpus {
 
   /** Which are plugged in now. Costs one listing when nothing has changed. */
   async find(): Promise<readonly PciGpu[]> {
-    const present = await this.#files.list(busFolder);
+    const present = await this.#files.list(busDirectory);
     for (const bus of this.#known.keys()) if (!present.includes(bus)) this.#known.delete(bus);
     for (const bus of present) {
       if (!this.#known.has(bus)) this.#known.set(bus, await this.#look(bus));
@@ -46,7 +46,7 @@ export class PciGpus {
   }
 
   async #look(bus: string): Promise<PciGpu | null> {
-    const read = (file: string) => this.#files.read(`${busFolder}/${bus}/${file}`);
+    const read = (file: string) => this.#files.read(`${busDirectory}/${bus}/${file}`);
     const [kind, vendorId] = await Promise.all([read('class'), read('vendor')]);
     const vendor = gpuVendor(vendorId);
     return gpuClass.test(kind ?? '') && vendor !== undefined ? { bus, vendor } : null;
@@ -62,7 +62,7 @@ export class PciGpus {
 
   /** The PCIe links from the GPU up to the root, and the worst of them. */
   async pcie(bus: string): Promise<PcieSummary | undefined> {
-    const path = await this.#files.realPath(`${busFolder}/${bus}`);
+    const path = await this.#files.realPath(`${busDirectory}/${bus}`);
     const hops = hopsOf(path ?? '');
     const found = await Promise.all(hops.map((address) => this.#hop(address)));
     const isKnown = found.some(({ max }) => max.generation > 0);
@@ -71,12 +71,12 @@ export class PciGpus {
 
   /** `renderD128`: the file in `/dev/dri` through which programs use it; undefined without a driver. */
   async renderNode(bus: string): Promise<string | undefined> {
-    const names = await this.#files.list(`${busFolder}/${bus}/drm`);
+    const names = await this.#files.list(`${busDirectory}/${bus}/drm`);
     return names.find((name) => /^renderD\d{1,4}$/.test(name));
   }
 
   async #hop(address: string): Promise<PcieHop> {
-    const read = (file: string) => this.#files.read(`${busFolder}/${address}/${file}`);
+    const read = (file: string) => this.#files.read(`${busDirectory}/${address}/${file}`);
     const [maxSpeed, maxWidth, speed, width] = await Promise.all(
       ['max_link_speed', 'max_link_width', 'current_link_speed', 'current_link_width'].map(read),
     );
@@ -88,11 +88,11 @@ export class PciGpus {
   }
 
   async #driverFiles(bus: string): Promise<DrmFiles> {
-    const folder = `${busFolder}/${bus}`;
-    const [hwmon] = await this.#files.list(`${folder}/hwmon`);
-    const cards = await this.#files.list(`${folder}/drm`);
+    const directory = `${busDirectory}/${bus}`;
+    const [hwmon] = await this.#files.list(`${directory}/hwmon`);
+    const cards = await this.#files.list(`${directory}/drm`);
     const card = cards.find((name) => /^card\d+$/.test(name));
-    const read = async (path: string) => this.#files.read(`${folder}/${path}`);
+    const read = async (path: string) => this.#files.read(`${directory}/${path}`);
     const found = await Promise.all(
       driverFiles(hwmon, card).map(async ([name, path]) => [name, await read(path)] as const),
     );
@@ -106,7 +106,7 @@ export class PciGpus {
 
   async #lookUp(bus: string): Promise<string | undefined> {
     const read = async (file: string) =>
-      (await this.#files.read(`${busFolder}/${bus}/${file}`))?.trim().replace(/^0x/, '') ?? '';
+      (await this.#files.read(`${busDirectory}/${bus}/${file}`))?.trim().replace(/^0x/, '') ?? '';
     const [vendor, device] = [await read('vendor'), await read('device')];
     for (const path of pciLists) {
       const name = pciName(await readFile(path, 'utf8').catch(() => ''), vendor, device);

@@ -89,28 +89,30 @@ export class SensorFiles {
   }
 
   async #thermalZones(): Promise<SensorFile[]> {
-    const folder = 'sys/class/thermal';
-    const zones = (await this.#files.list(folder)).filter((name) => /^thermal_zone\d+$/.test(name));
+    const directory = 'sys/class/thermal';
+    const zones = (await this.#files.list(directory)).filter((name) =>
+      /^thermal_zone\d+$/.test(name),
+    );
     return Promise.all(
       zones.map(async (zone) => {
-        const type = await this.#files.read(`${folder}/${zone}/type`);
-        return { name: type?.trim() ?? zone, path: `${folder}/${zone}/temp` };
+        const type = await this.#files.read(`${directory}/${zone}/type`);
+        return { name: type?.trim() ?? zone, path: `${directory}/${zone}/temp` };
       }),
     );
   }
 
   async #hwmons(): Promise<SensorFile[]> {
-    const folder = 'sys/class/hwmon';
-    const chips = await this.#files.list(folder);
+    const directory = 'sys/class/hwmon';
+    const chips = await this.#files.list(directory);
     const found = await Promise.all(
       chips.map(async (chip) => {
-        const name = (await this.#files.read(`${folder}/${chip}/name`))?.trim() ?? chip;
-        const inputs = (await this.#files.list(`${folder}/${chip}`)).filter((file) =>
+        const name = (await this.#files.read(`${directory}/${chip}/name`))?.trim() ?? chip;
+        const inputs = (await this.#files.list(`${directory}/${chip}`)).filter((file) =>
           /^temp\d+_input$/.test(file),
         );
         const labels = await Promise.all(
           inputs.map((input) =>
-            this.#files.read(`${folder}/${chip}/${input.replace('_input', '_label')}`),
+            this.#files.read(`${directory}/${chip}/${input.replace('_input', '_label')}`),
           ),
         );
         const is = (index: number, label: string) => labels[index]?.trim() === label;
@@ -119,7 +121,7 @@ export class SensorFiles {
           is(index, 'Tctl') && labels.some((_, other) => is(other, 'Tdie'));
         return inputs
           .filter((_, index) => !isAdded(index))
-          .map((input) => ({ name, path: `${folder}/${chip}/${input}` }));
+          .map((input) => ({ name, path: `${directory}/${chip}/${input}` }));
       }),
     );
     return found.flat();

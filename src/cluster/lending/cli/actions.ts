@@ -15,10 +15,10 @@ interface OfNode {
 
 export async function showLending(cli: Cli, _: Arguments, { node }: OfNode): Promise<void> {
   if (node === undefined) {
-    const own = await (await cli.localClient()).ask('GET /node/lending');
+    const own = await (await cli.localClient()).request('GET /node/lending');
     return await cli.showOne(lendingView, own);
   }
-  const { name, lending } = await cli.ask('GET /nodes/:id', { id: node });
+  const { name, lending } = await cli.request('GET /nodes/:id', { id: node });
   if (lending !== null) return await cli.showOne(lendingView, lending);
   throw new MusterError('UNAVAILABLE', `${name} has not said how it is lent`, {
     suggestion: 'was it ever connected? see: muster nodes show',
@@ -76,40 +76,43 @@ function numberOf(value: number | string): number | null {
   return typeof value === 'number' ? value : null;
 }
 
-export async function share(cli: Cli, [folder]: Arguments): Promise<void> {
+export async function share(cli: Cli, [directory]: Arguments): Promise<void> {
   const client = await cli.localClient();
-  const { folders: before = [] } = (await client.ask('GET /node/lending')).rules;
-  if (folder === undefined) return await showFolders(cli, before);
-  const wanted = [...before, resolve(folder)];
-  const { rules } = await client.ask('POST /node/lending', { folders: wanted });
-  await showFolders(cli, rules.folders ?? []);
+  const { folders: before = [] } = (await client.request('GET /node/lending')).rules;
+  if (directory === undefined) return await showDirectories(cli, before);
+  const wanted = [...before, resolve(directory)];
+  const { rules } = await client.request('POST /node/lending', { folders: wanted });
+  await showDirectories(cli, rules.folders ?? []);
 }
 
-export async function unshare(cli: Cli, [folder = '']: Arguments): Promise<void> {
+export async function unshare(cli: Cli, [directory = '']: Arguments): Promise<void> {
   const client = await cli.localClient();
-  const { folders: before = [] } = (await client.ask('GET /node/lending')).rules;
-  const path = resolve(folder);
+  const { folders: before = [] } = (await client.request('GET /node/lending')).rules;
+  const path = resolve(directory);
   if (!before.includes(path)) {
     throw new MusterError('NOT_FOUND', `the folder ${path} is not shared`, {
       details: `shared are: ${before.join(', ') || 'none'}`,
     });
   }
   const folders = before.filter((one) => one !== path);
-  await client.ask('POST /node/lending', { folders });
-  await showFolders(cli, folders);
+  await client.request('POST /node/lending', { folders });
+  await showDirectories(cli, folders);
 }
 
-async function showFolders(cli: Cli, folders: readonly string[]): Promise<void> {
+async function showDirectories(cli: Cli, folders: readonly string[]): Promise<void> {
   const view = { id: (path: string) => path, columns: [{ key: 'folder', value: String }] };
   await cli.showList(view, folders, 'no folder is shared; share one: muster share /mnt/models');
 }
 
 async function change(cli: Cli, wanted: LendingChange, node?: string): Promise<void> {
   if (node === undefined) {
-    const own = await (await cli.localClient()).ask('POST /node/lending', wanted);
+    const own = await (await cli.localClient()).request('POST /node/lending', wanted);
     return await cli.showOne(lendingView, own);
   }
-  await cli.showOne(lendingView, await cli.ask('POST /nodes/:id/lending', { id: node, ...wanted }));
+  await cli.showOne(
+    lendingView,
+    await cli.request('POST /nodes/:id/lending', { id: node, ...wanted }),
+  );
 }
 
 type Rules = LendingView['rules'];

@@ -64,7 +64,7 @@ const fields = {
     Type.Array(
       Type.String({ minLength: 1, maxLength: limits.pathLengthMax, pattern: '^/[^\\u0000]*$' }),
       {
-        maxItems: limits.sharedFoldersMax,
+        maxItems: limits.sharedDirectoriesMax,
         description: 'folders that tasks may read; only the owner changes this',
       },
     ),

@@ -70,7 +70,7 @@ export async function inviteNode(
   options: { ttl?: number; role?: readonly NodeRole[]; localRole?: LocalRole },
 ): Promise<void> {
   const { ttl, role, localRole } = options;
-  const code = await cli.ask('POST /join/codes', {
+  const code = await cli.request('POST /join/codes', {
     ttl_ms: ttl,
     roles: role,
     local_role: localRole,
@@ -84,7 +84,7 @@ export async function inviteNode(
 
 /** The request meant: by id or name, or the only one there is. */
 async function findRequest(client: MusterClient, wanted?: string): Promise<JoinRequestView> {
-  const requests = await client.ask('GET /nodes/requests');
+  const requests = await client.request('GET /nodes/requests');
   const found = requests.filter(({ id, name }) => !wanted || id === wanted || name === wanted);
   const [first] = found;
   if (first && found.length === 1) return first;
@@ -121,7 +121,7 @@ export async function approveRequest(
     if (wanted === undefined && !isAttended(cli)) throw unnamed(request);
     if (!(await confirm(cli, question, true))) return 1;
   }
-  const approved = await client.ask('POST /nodes/requests/:id/approve', {
+  const approved = await client.request('POST /nodes/requests/:id/approve', {
     id: request.id,
     ...(digits !== undefined && { digits }),
     local_role: localRole,
@@ -142,18 +142,18 @@ export async function denyRequest(cli: Cli, [wanted]: Arguments): Promise<void> 
   const request = await findRequest(client, wanted);
   await cli.showOne(
     joinRequestView,
-    await client.ask('POST /nodes/requests/:id/deny', { id: request.id }),
+    await client.request('POST /nodes/requests/:id/deny', { id: request.id }),
   );
 }
 
 export const setDraining =
   (enabled: boolean) =>
   async (cli: Cli, [id = '']: Arguments): Promise<void> => {
-    await showChanged(cli, await cli.ask('POST /nodes/:id/drain', { id, enabled }));
+    await showChanged(cli, await cli.request('POST /nodes/:id/drain', { id, enabled }));
   };
 
 export async function labelNode(cli: Cli, [name = '', ...labels]: Arguments): Promise<void> {
-  const node = await cli.ask('POST /nodes/:id/labels', { id: name, labels });
+  const node = await cli.request('POST /nodes/:id/labels', { id: name, labels });
   await showChanged(cli, node);
 }
 
@@ -164,7 +164,7 @@ async function showChanged(cli: Cli, node: NodeView): Promise<void> {
 }
 
 export async function renameNode(cli: Cli, [former = '', name = '']: Arguments): Promise<void> {
-  const node = await cli.ask('POST /nodes/:id/name', { id: former, name });
+  const node = await cli.request('POST /nodes/:id/name', { id: former, name });
   await cli.showOne(nodeView, node);
 }
 
@@ -175,7 +175,7 @@ export async function setLocalRole(cli: Cli, [name = '', wanted]: Arguments): Pr
       details: `one of ${localRoles.join(', ')}`,
     });
   }
-  const set = await cli.ask('POST /nodes/:id/local-role', { id: name, local_role: role });
+  const set = await cli.request('POST /nodes/:id/local-role', { id: name, local_role: role });
   await cli.showOne(localRoleView, set);
 }
 
@@ -184,17 +184,17 @@ export async function removeNode(
   [name = '']: Arguments,
   options: { yes?: boolean },
 ): Promise<number> {
-  const node = await cli.ask('GET /nodes/:id', { id: name });
+  const node = await cli.request('GET /nodes/:id', { id: name });
   const question = `Put ${printable(node.name)} out of the cluster? It must join again to come back.`;
   if (!options.yes && !(await confirm(cli, question, true))) return 1;
-  await cli.showOne(nodeView, await cli.ask('DELETE /nodes/:id', { id: node.id }));
+  await cli.showOne(nodeView, await cli.request('DELETE /nodes/:id', { id: node.id }));
   return 0;
 }
 
-export const showNode = showing(machineView, (cli, id) => cli.ask('GET /nodes/:id', { id }));
+export const showNode = showing(machineView, (cli, id) => cli.request('GET /nodes/:id', { id }));
 export const listRequests = listing(
   joinRequestView,
-  (cli) => cli.ask('GET /nodes/requests'),
+  (cli) => cli.request('GET /nodes/requests'),
   'nobody asks to be let in',
 );
 
@@ -224,9 +224,9 @@ const openJoinCodeView = viewOf<OpenJoinCodeView>('id', {
 
 export const listInvites = listing(
   openJoinCodeView,
-  (cli) => cli.ask('GET /join/codes'),
+  (cli) => cli.request('GET /join/codes'),
   'no code lets a machine in; make one with: muster nodes invite',
 );
 export const endInvite = showing(openJoinCodeView, (cli, id) =>
-  cli.ask('DELETE /join/codes/:id', { id }),
+  cli.request('DELETE /join/codes/:id', { id }),
 );

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import type { HeardNodeView } from '../../discovery/api.ts';
 import type { MeasuredMachine } from '../../discovery/model/descriptor.ts';
 import type { MemberView } from '../../gossip/api.ts';
-import { KnownFleet, type KnownFleetParts } from './known-nodes.ts';
+import { KnownFleet, type KnownFleetDeps } from './known-nodes.ts';
 
 const wallMs = Date.parse('2026-01-01T00:01:00.000Z');
 
@@ -50,7 +50,7 @@ const machine: MeasuredMachine['machine'] = {
   tools: [],
 };
 
-function fleet(parts: Partial<KnownFleetParts>, nodes: readonly HeardNodeView[] = []) {
+function fleet(deps: Partial<KnownFleetDeps>, nodes: readonly HeardNodeView[] = []) {
   return new KnownFleet({
     clock: { now: () => 0, wallNow: () => wallMs, after: () => () => {} },
     self: () => ({ id: 'self', name: 'self' }),
@@ -64,7 +64,7 @@ function fleet(parts: Partial<KnownFleetParts>, nodes: readonly HeardNodeView[] 
       counters: {},
     }),
     measured: () => null,
-    ...parts,
+    ...deps,
   });
 }
 

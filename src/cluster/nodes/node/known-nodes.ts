@@ -23,7 +23,7 @@ import {
 import { type NodeView, nodeColumns } from '../api.ts';
 import type { NodeState } from '../model/liveness.ts';
 
-export interface KnownFleetParts {
+export interface KnownFleetDeps {
   readonly clock: Clock;
   /** This node. */
   self(): { readonly id: string; readonly name: string };
@@ -44,15 +44,15 @@ const stateOf: Readonly<Record<MemberView['status'], NodeState>> = {
 
 /** The fleet as one node knows it without a controller: by gossip, by beacons and their cards, by itself. */
 export class KnownFleet {
-  readonly #parts: KnownFleetParts;
+  readonly #deps: KnownFleetDeps;
 
-  constructor(parts: KnownFleetParts) {
-    this.#parts = parts;
+  constructor(deps: KnownFleetDeps) {
+    this.#deps = deps;
   }
 
   /** What a follower of the devices is shown while no controller can be reached. */
   snapshot(): LiveListEvent<TableSnapshot> {
-    const { clock, self } = this.#parts;
+    const { clock, self } = this.#deps;
     const nodes = new LiveTable<NodeView>(nodeColumns, ({ id }) => id);
     const gpus = new LiveTable<LiveGpuView>(gpuColumns, (gpu) => `${gpu.node_id}/${gpu.id}`);
     const devices = this.devices();
@@ -68,11 +68,11 @@ export class KnownFleet {
   /** By name. */
   devices(): readonly DeviceView[] {
     const found = new Map<string, DeviceView>();
-    for (const member of this.#parts.members()) {
+    for (const member of this.#deps.members()) {
       if (member.node_id !== null) found.set(member.node_id, memberView(member, member.node_id));
     }
-    const nowMs = this.#parts.clock.wallNow();
-    for (const heard of this.#parts.network().nodes) {
+    const nowMs = this.#deps.clock.wallNow();
+    for (const heard of this.#deps.network().nodes) {
       const known = found.get(heard.id) ?? { ...unknown, id: heard.id, joined_at: isoTime(nowMs) };
       const { id, name, roles, version, address } = heard;
       const seen = { last_seen_at: isoTime(nowMs - heard.age_ms), state: known.state };
@@ -80,13 +80,13 @@ export class KnownFleet {
       const card = cardView(readCard(heard.card));
       found.set(id, { ...known, ...card, ...seen, name, roles, version, address });
     }
-    const own = this.#own(found.get(this.#parts.self().id));
+    const own = this.#own(found.get(this.#deps.self().id));
     if (own !== null) found.set(own.id, own);
     return [...found.values()].toSorted((a, b) => compareNames(a.name, b.name));
   }
 
-  #own(known: DeviceView = { ...unknown, ...this.#parts.self() }): DeviceView | null {
-    const measured = this.#parts.measured();
+  #own(known: DeviceView = { ...unknown, ...this.#deps.self() }): DeviceView | null {
+    const measured = this.#deps.measured();
     if (measured === null) return null;
     const { machine, gpus, metrics } = measured;
     return {
@@ -99,7 +99,7 @@ export class KnownFleet {
       temperature: metrics.temperature ?? null,
       clock_drift_s: metrics.clock_drift_s ?? null,
       muster_network_bytes_per_s: metrics.muster?.network_bytes_per_s ?? null,
-      last_seen_at: isoTime(this.#parts.clock.wallNow()),
+      last_seen_at: isoTime(this.#deps.clock.wallNow()),
     };
   }
 }

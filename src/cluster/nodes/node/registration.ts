@@ -1,4 +1,4 @@
-import type { NodeContext, Workshop } from '../../../daemon/node/context.ts';
+import type { NodeContext, NodeWorkerDeps } from '../../../daemon/node/context.ts';
 import type { DriverCapabilities } from '../../../drivers/ports.ts';
 import { version } from '../../../lib/executable.ts';
 import { type Config, listOf, paceOf, textOf } from '../../../platform/config/model/config.ts';
@@ -25,7 +25,7 @@ interface WorkerNow {
 /** What a node says of itself when its link opens. */
 export function registration(
   { boot, config, ports, place, membership }: NodeContext,
-  { probe, capacity, isTermux }: Pick<Workshop, 'probe' | 'capacity' | 'isTermux'>,
+  { probe, capacity, isTermux }: Pick<NodeWorkerDeps, 'probe' | 'capacity' | 'isTermux'>,
   { lending, measured, diskBytes, ...runs }: WorkerNow,
 ): DataOf<'register'> {
   const { system_metrics: metrics, gpus = [] } = measured;

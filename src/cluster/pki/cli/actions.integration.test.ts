@@ -18,22 +18,22 @@ const noSystem = isRoot
   ? isMissing('update-ca-certificates')
   : 'only root may change what the system trusts';
 let cluster: TestCluster;
-let folder: string;
+let directory: string;
 let caFile: string;
 
 before(async () => {
   cluster = await testCluster();
-  folder = await mkdtemp(join(tmpdir(), 'cli-ca-'));
-  caFile = join(folder, 'ca.pem');
+  directory = await mkdtemp(join(tmpdir(), 'cli-ca-'));
+  caFile = join(directory, 'ca.pem');
   await writeFile(caFile, cluster.caPem);
 });
 after(async () => {
   await cluster.stop();
-  await rm(folder, { recursive: true });
+  await rm(directory, { recursive: true });
 });
 
 /** The command line for the test's cluster, as a person whose home is `home`. */
-const muster = (line: string, home = folder) =>
+const muster = (line: string, home = directory) =>
   runCli(line.split(' '), { home: cluster.home, env: { HOME: home } });
 
 test('the CA is shown with what people compare, and printed as it is', async () => {
@@ -54,8 +54,8 @@ test('only the certificate of a CA is taken', async () => {
     'none.pem': 'nothing',
   };
   for (const [name, text] of Object.entries(files)) {
-    await writeFile(join(folder, name), text);
-    const refused = await muster(`ca trust --yes --file ${join(folder, name)}`);
+    await writeFile(join(directory, name), text);
+    const refused = await muster(`ca trust --yes --file ${join(directory, name)}`);
     assert.notEqual(refused.code, 0, name);
     assert.match(refused.stderr, /certificate/);
   }
@@ -67,7 +67,7 @@ test('only the certificate of a CA is taken', async () => {
 test('nothing is changed where nobody can be asked, unless --yes says so', {
   skip: noCertutil,
 }, async () => {
-  const home = await mkdtemp(join(folder, 'home-'));
+  const home = await mkdtemp(join(directory, 'home-'));
   await newStore(join(home, '.pki/nssdb'));
   const { code, stderr } = await muster('ca trust', home);
   assert.equal(code, 2);
@@ -78,7 +78,7 @@ test('nothing is changed where nobody can be asked, unless --yes says so', {
 test('browsers trust the CA for websites only, and no longer when it is removed', {
   skip: noCertutil,
 }, async () => {
-  const home = await mkdtemp(join(folder, 'home-'));
+  const home = await mkdtemp(join(directory, 'home-'));
   const stores = [
     '.pki/nssdb',
     '.local/share/pki/nssdb',
@@ -119,7 +119,7 @@ test('the CA is replaced only when somebody says yes', async () => {
 test('browsers learn a new CA beside the old one, and forget that when it is retired', {
   skip: noCertutil,
 }, async () => {
-  const home = await mkdtemp(join(folder, 'home-'));
+  const home = await mkdtemp(join(directory, 'home-'));
   const store = join(home, '.pki/nssdb');
   await newStore(store);
   const names = async () => {
@@ -144,7 +144,7 @@ test('browsers learn a new CA beside the old one, and forget that when it is ret
 test('the system trusts the CA, and what it has signed, until it is removed', {
   skip: noSystem,
 }, async () => {
-  const leaf = join(folder, 'leaf.pem');
+  const leaf = join(directory, 'leaf.pem');
   await writeFile(leaf, cluster.member.membership.certificate_pem);
   const cli = musterProgram.join(' ');
   const verify = `openssl verify -CApath /etc/ssl/certs ${leaf} 2>&1`;
@@ -160,7 +160,7 @@ test('the system trusts the CA, and what it has signed, until it is removed', {
     'unshare',
     ['--mount', 'sh', '-c', `${ownStores()}\n${script}\ntrue`],
     {
-      env: cliEnvironment({ home: cluster.home, env: { HOME: folder } }),
+      env: cliEnvironment({ home: cluster.home, env: { HOME: directory } }),
     },
   );
   assert.match(stdout, /TRUSTED/);
@@ -175,7 +175,7 @@ test('the system trusts the CA, and what it has signed, until it is removed', {
 const ownStores = () =>
   [
     'set -e',
-    `scratch=$(mktemp -d -p ${folder})`,
+    `scratch=$(mktemp -d -p ${directory})`,
     'mkdir "$scratch/certs"',
     'cp /etc/ssl/openssl.cnf "$scratch"',
     'sed -n "/^[^#]/{p;q}" /etc/ca-certificates.conf >"$scratch/few"',

@@ -64,7 +64,7 @@ export async function replaceAuthority(
   const names = away.map(({ name }) => printable(name)).join(', ');
   await cli.note((compromised ? stolenPlan(names) : overlapPlan(names, overlapMs)).join('\n'));
   if (!yes && !(await isWanted(cli, 'the CA of a cluster is replaced by people'))) return 1;
-  const ca = await client.ask(
+  const ca = await client.request(
     'POST /ca',
     compromised ? { compromised } : { overlap_ms: overlapMs },
   );
@@ -105,7 +105,7 @@ export async function retireAuthorities(
   _: readonly string[],
   { yes = false }: { readonly yes?: boolean },
 ): Promise<number> {
-  const { nodes_behind: behind, phase } = await cli.ask('GET /ca');
+  const { nodes_behind: behind, phase } = await cli.request('GET /ca');
   if (phase !== 'settled') {
     const names = behind.map(({ name }) => printable(name)).join(', ');
     await cli.note(
@@ -115,7 +115,7 @@ export async function retireAuthorities(
     );
     if (!yes && !(await isWanted(cli, 'whom a cluster trusts is changed by people'))) return 1;
   }
-  await cli.ask('DELETE /ca/former');
+  await cli.request('DELETE /ca/former');
   await cli.note('Only the CA that signs now is trusted.');
   return 0;
 }
@@ -128,7 +128,7 @@ interface TrustOptions extends SourceOptions {
 /** How it stands with replacing the CA; null where no controller can be asked. */
 async function standingOf(cli: Cli): Promise<CaView | null> {
   try {
-    return await cli.ask('GET /ca');
+    return await cli.request('GET /ca');
   } catch (error) {
     await cli.note(`whether it is being replaced is not known: ${toMusterError(error).message}`);
     return null;

@@ -54,7 +54,7 @@ function toolEnvironment(): Record<string, string> {
 
 interface Layout {
   /** Where administrators put certificates to trust. */
-  readonly folder: string;
+  readonly directory: string;
   readonly extension: string;
   /** What then makes all programs see them. */
   readonly add: readonly [program: string, ...args: readonly string[]];
@@ -64,26 +64,26 @@ interface Layout {
 /** Debian, Ubuntu and Alpine; Fedora and its kin; Arch; openSUSE. The first whose folder is there counts. */
 const layouts: readonly Layout[] = [
   {
-    folder: '/usr/local/share/ca-certificates',
+    directory: '/usr/local/share/ca-certificates',
     extension: 'crt',
     add: ['update-ca-certificates'],
     // Without it the links to a file that is gone stay.
     remove: ['update-ca-certificates', '--fresh'],
   },
   {
-    folder: '/etc/pki/ca-trust/source/anchors',
+    directory: '/etc/pki/ca-trust/source/anchors',
     extension: 'pem',
     add: ['update-ca-trust', 'extract'],
     remove: ['update-ca-trust', 'extract'],
   },
   {
-    folder: '/etc/ca-certificates/trust-source/anchors',
+    directory: '/etc/ca-certificates/trust-source/anchors',
     extension: 'crt',
     add: ['update-ca-trust'],
     remove: ['update-ca-trust'],
   },
   {
-    folder: '/etc/pki/trust/anchors',
+    directory: '/etc/pki/trust/anchors',
     extension: 'pem',
     add: ['update-ca-certificates'],
     remove: ['update-ca-certificates', '--fresh'],
@@ -95,17 +95,17 @@ const publicFileMode = 0o644;
 /** The store of this system, if it is one of the known kinds. */
 export async function findSystemStore(): Promise<TrustStore | undefined> {
   for (const layout of layouts) {
-    const found = await stat(layout.folder).catch(() => undefined);
+    const found = await stat(layout.directory).catch(() => undefined);
     if (found?.isDirectory()) return systemStore(layout);
   }
   return undefined;
 }
 
-function systemStore({ folder, extension, add, remove }: Layout): TrustStore {
-  const fileOf = ({ storeName }: StoredAuthority) => join(folder, `${storeName}.${extension}`);
+function systemStore({ directory, extension, add, remove }: Layout): TrustStore {
+  const fileOf = ({ storeName }: StoredAuthority) => join(directory, `${storeName}.${extension}`);
   return {
     name: 'the system',
-    place: folder,
+    place: directory,
     needsRoot: true,
     async has(authority) {
       const text = await readFile(fileOf(authority), 'utf8').catch(() => '');
@@ -128,12 +128,12 @@ function systemStore({ folder, extension, add, remove }: Layout): TrustStore {
  * Below a home. Chromium since 146 and Firefox since 147 have them in the XDG folders, unless the older
  * ones are there.
  */
-const chromiumFolders = [
+const chromiumDirectories = [
   '.pki/nssdb',
   'snap/chromium/current/.pki/nssdb',
   'snap/chromium/current/.local/share/pki/nssdb',
 ];
-const firefoxFolders = [
+const firefoxDirectories = [
   '.mozilla/firefox',
   'snap/firefox/common/.mozilla/firefox',
   '.var/app/org.mozilla.firefox/.mozilla/firefox',
@@ -149,16 +149,18 @@ export async function findBrowserStores(env: Environment): Promise<readonly Trus
   const data = env['XDG_DATA_HOME'] || '.local/share';
   const config = env['XDG_CONFIG_HOME'] || '.config';
   // An absolute path stays as it is.
-  const inHome = (folder: string) => resolve(home, folder);
-  const chromium = [...chromiumFolders, join(data, 'pki/nssdb')].map(inHome);
-  const firefox = [...firefoxFolders, join(config, 'mozilla/firefox')].map(inHome);
-  const profiles = await Promise.all(firefox.map(foldersIn));
+  const inHome = (directory: string) => resolve(home, directory);
+  const chromium = [...chromiumDirectories, join(data, 'pki/nssdb')].map(inHome);
+  const firefox = [...firefoxDirectories, join(config, 'mozilla/firefox')].map(inHome);
+  const profiles = await Promise.all(firefox.map(directoriesIn));
   const found = [
-    ...chromium.map((folder) => ['Chromium', folder] as const),
-    ...profiles.flat().map((folder) => ['Firefox', folder] as const),
+    ...chromium.map((directory) => ['Chromium', directory] as const),
+    ...profiles.flat().map((directory) => ['Firefox', directory] as const),
   ].slice(0, profilesMax);
   const stores = await Promise.all(
-    found.map(async ([name, folder]) => ((await isStore(folder)) ? [nssStore(name, folder)] : [])),
+    found.map(async ([name, directory]) =>
+      (await isStore(directory)) ? [nssStore(name, directory)] : [],
+    ),
   );
   return stores.flat();
 }
@@ -172,13 +174,13 @@ export async function hasCertutil(): Promise<boolean> {
   );
 }
 
-function nssStore(name: string, folder: string): TrustStore {
-  const database = `sql:${folder}`;
+function nssStore(name: string, directory: string): TrustStore {
+  const database = `sql:${directory}`;
   const call = (...args: readonly string[]) => runTool('certutil', [...args, '-d', database]);
   const has = async ({ storeName }: StoredAuthority) => await succeeds(call('-L', '-n', storeName));
   return {
     name,
-    place: folder,
+    place: directory,
     needsRoot: false,
     has,
     add: async ({ pem, storeName }) => {
@@ -196,13 +198,13 @@ function nssStore(name: string, folder: string): TrustStore {
   };
 }
 
-async function foldersIn(folder: string): Promise<readonly string[]> {
-  const entries = await readdir(folder, { withFileTypes: true }).catch(() => []);
-  return entries.filter((entry) => entry.isDirectory()).map(({ name }) => join(folder, name));
+async function directoriesIn(directory: string): Promise<readonly string[]> {
+  const entries = await readdir(directory, { withFileTypes: true }).catch(() => []);
+  return entries.filter((entry) => entry.isDirectory()).map(({ name }) => join(directory, name));
 }
 
-async function isStore(folder: string): Promise<boolean> {
-  const file = await stat(join(folder, storeFile)).catch(() => undefined);
+async function isStore(directory: string): Promise<boolean> {
+  const file = await stat(join(directory, storeFile)).catch(() => undefined);
   return file?.isFile() === true;
 }
 

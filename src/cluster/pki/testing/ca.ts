@@ -1,6 +1,6 @@
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { AuthorityKeys, SigningAuthority } from '../../identity/ports.ts';
-import { ClusterCa, type ClusterCaParts } from '../controller.ts';
+import { ClusterCa, type ClusterCaDeps } from '../controller.ts';
 import { createAuthority, openAuthority } from '../x509/authority.ts';
 
 /** The keys of CAs in memory, by fingerprint: as files are, they are there after a restart. */
@@ -31,17 +31,17 @@ const silent = { debug() {}, info() {}, warn() {}, error() {} };
 
 /** The CA of a cluster whose nodes hear nothing of it, unless the parts say otherwise. */
 export function testClusterCa(
-  parts: Pick<ClusterCaParts, 'store' | 'clock' | 'cluster' | 'signing' | 'replaceAuthority'> &
-    Partial<ClusterCaParts>,
+  deps: Pick<ClusterCaDeps, 'store' | 'clock' | 'cluster' | 'signing' | 'replaceAuthority'> &
+    Partial<ClusterCaDeps>,
 ): ClusterCa {
   return new ClusterCa({
     log: silent,
-    keys: new MemoryAuthorityKeys(parts.clock, parts.signing),
+    keys: new MemoryAuthorityKeys(deps.clock, deps.signing),
     isAnyoneBehind: () => false,
     follow: async () => {},
     tell: () => {},
     changeGossipKey: () => {},
     happened: () => {},
-    ...parts,
+    ...deps,
   });
 }

@@ -15,25 +15,25 @@ import { importKeyPair, signatureAlgorithm, x509Library } from './library.ts';
 
 const run = promisify(execFile);
 const dayMs = 86_400_000;
-let folder: string;
+let directory: string;
 let files: AuthorityFiles;
 let authority: SigningAuthority;
 
 before(async () => {
-  folder = await mkdtemp(join(tmpdir(), 'trust-x509-'));
+  directory = await mkdtemp(join(tmpdir(), 'trust-x509-'));
   ({ files, authority } = await testAuthority());
-  await writeFile(join(folder, 'ca.pem'), files.certificatePem);
+  await writeFile(join(directory, 'ca.pem'), files.certificatePem);
 });
-after(() => rm(folder, { recursive: true, force: true }));
+after(() => rm(directory, { recursive: true, force: true }));
 
 /** What `openssl verify` says of a certificate, for a purpose. `link`: what leads to the CA. */
 async function opensslVerify(pem: string, purpose: string, link = ''): Promise<string> {
-  const path = join(folder, 'certificate.pem');
+  const path = join(directory, 'certificate.pem');
   await writeFile(path, pem);
-  await writeFile(join(folder, 'link.pem'), link);
+  await writeFile(join(directory, 'link.pem'), link);
   const options = [
-    ...['-x509_strict', '-purpose', purpose, '-CAfile', join(folder, 'ca.pem')],
-    ...(link === '' ? [] : ['-untrusted', join(folder, 'link.pem')]),
+    ...['-x509_strict', '-purpose', purpose, '-CAfile', join(directory, 'ca.pem')],
+    ...(link === '' ? [] : ['-untrusted', join(directory, 'link.pem')]),
   ];
   return run('openssl', ['verify', ...options, path]).then(
     ({ stdout }) => stdout.trim().split(': ').at(-1) ?? '',
@@ -148,10 +148,10 @@ test('a certificate has the further names that its CA may vouch for, and stays g
     const { pem } = await issuer.issue(requestPem, {
       ...{ nodeId: 'a'.repeat(32), name: 'nas', addresses: [], names },
     });
-    await writeFile(join(folder, 'other.pem'), made.certificatePem);
-    await writeFile(join(folder, 'node.pem'), pem);
-    const check = ['verify', '-x509_strict', '-CAfile', join(folder, 'other.pem')];
-    await run('openssl', [...check, '-verify_hostname', last, join(folder, 'node.pem')]);
+    await writeFile(join(directory, 'other.pem'), made.certificatePem);
+    await writeFile(join(directory, 'node.pem'), pem);
+    const check = ['verify', '-x509_strict', '-CAfile', join(directory, 'other.pem')];
+    await run('openssl', [...check, '-verify_hostname', last, join(directory, 'node.pem')]);
     assert.match(new X509Certificate(pem).subjectAltName ?? '', /DNS:nas\.local, DNS:nas\.lan/);
     assert.ok(!pem.includes('example.com'));
   }
@@ -176,7 +176,7 @@ test('a request is refused unless it is signed by its own P-256 key', async () =
   const { requestPem } = await testNode(authority);
   const x509 = await x509Library();
   const rsa = generateKeyPairSync('rsa', { modulusLength: 2048 }).privateKey;
-  const rsaPath = join(folder, 'rsa.pem');
+  const rsaPath = join(directory, 'rsa.pem');
   await writeFile(rsaPath, String(rsa.export({ type: 'pkcs8', format: 'pem' })), { mode: 0o600 });
   const rsaRequest = await run('openssl', ['req', '-new', '-key', rsaPath, '-subj', '/CN=x']);
   const forged = Buffer.from(new x509.Pkcs10CertificateRequest(requestPem).rawData);

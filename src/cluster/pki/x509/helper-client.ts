@@ -1,7 +1,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { type ErrorData, fromErrorData, MusterError } from '../../../lib/errors.ts';
-import { partArguments } from '../../../lib/executable.ts';
+import { subprocessArguments } from '../../../lib/executable.ts';
 import type { Work, WorkRequest } from './helper.ts';
 
 /** A helper with nothing to do for this long ends: many machines may join one after the other. */
@@ -46,7 +46,7 @@ export async function inHelper<Name extends keyof Work>(
 }
 
 function startHelper(): Helper {
-  const child = spawn(process.execPath, partArguments('__certificates', import.meta.url), {
+  const child = spawn(process.execPath, subprocessArguments('__certificates', import.meta.url), {
     cwd: '/',
     // Nothing that the daemon was told by its environment is its business.
     env: {},

@@ -6,19 +6,19 @@ import { audit } from '../../../cluster/enrolment/testing/cluster.ts';
 import {
   type TestCluster,
   testCluster,
-  testForwardingDoor,
+  testForwardingServer,
 } from '../../../daemon/testing/cluster.ts';
-import type { Door } from '../../../platform/http/server.ts';
+import type { ApiServer } from '../../../platform/http/server.ts';
 import { TestClient } from '../../../platform/http/testing/client.ts';
 
 let cluster: TestCluster;
-let forwarding: Door;
+let forwarding: ApiServer;
 let key: string;
 let client: TestClient;
 
 before(async () => {
   cluster = await testCluster();
-  ({ door: forwarding } = await testForwardingDoor(cluster, await cluster.join('pi')));
+  ({ door: forwarding } = await testForwardingServer(cluster, await cluster.join('pi')));
   key = await cluster.key('operator');
   client = new TestClient(cluster.door);
 });
@@ -29,7 +29,11 @@ after(async () => {
 });
 
 /** One call of gRPC with these bytes; resolves with its status and the length of the answer. */
-async function call(door: Door, name: string, body: Buffer): Promise<readonly [number, number]> {
+async function call(
+  door: ApiServer,
+  name: string,
+  body: Buffer,
+): Promise<readonly [number, number]> {
   const session = connect(`https://127.0.0.1:${door.port}`, { rejectUnauthorized: false });
   const stream = session.request({
     ':method': 'POST',

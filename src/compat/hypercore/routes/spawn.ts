@@ -1,13 +1,13 @@
 import { randomBytes } from 'node:crypto';
-import type { At, InputAt, OutputAt } from '../../../api.ts';
+import type { InputOf, OutputOf, Route } from '../../../api.ts';
 import type { Operations } from '../../../daemon/controller/operations.ts';
 import { errorMeanings, MusterError } from '../../../lib/errors.ts';
 import { limits } from '../../../lib/limits.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { optional, type Static, type TSchema, Type } from '../../../lib/schema.ts';
 import { type KnownCaller, knownCaller } from '../../../platform/http/api/caller.ts';
-import { closed, type Needs } from '../../../platform/http/api/endpoint.ts';
-import type { AppParts } from '../../../platform/http/app.ts';
+import { closed, type RoleRequirement } from '../../../platform/http/api/endpoint.ts';
+import type { AppDeps } from '../../../platform/http/app.ts';
 import type { App, ShowError } from '../../../platform/http/app-types.ts';
 import { type HttpRequest, type Reply, requireOwnPage } from '../../../platform/http/request.ts';
 import { lifeOf } from '../../../platform/http/streams.ts';
@@ -47,20 +47,20 @@ type SpawnRequest = Static<typeof SpawnRequest>;
 
 const WorkloadRequest = Type.Object({ id: Type.String({ maxLength: 128 }) }, closed);
 
-interface WorkloadParts {
+interface WorkloadDeps {
   readonly operations: Operations;
   readonly clock: Clock;
 }
 
 /** What Hypercore calls a workload is a service: kept up, found by its name, handled by whoever made it. */
 class Workloads {
-  readonly #parts: WorkloadParts;
+  readonly #deps: WorkloadDeps;
   readonly #caller: KnownCaller;
   readonly #life: AbortSignal;
 
   /** @param life aborts when the caller is gone, or this node ends */
-  constructor(parts: WorkloadParts, caller: KnownCaller, life: AbortSignal) {
-    this.#parts = parts;
+  constructor(deps: WorkloadDeps, caller: KnownCaller, life: AbortSignal) {
+    this.#deps = deps;
     this.#caller = caller;
     this.#life = life;
   }
@@ -108,7 +108,7 @@ class Workloads {
   }
 
   async logs({ id }: { readonly id: string }): Promise<string> {
-    const { logs } = this.#parts.operations;
+    const { logs } = this.#deps.operations;
     const { tasks = [] } = await this.#ask('GET /services/:id', { id });
     const begun = tasks.filter(({ node }) => node !== null);
     const pieces: Buffer[] = [];
@@ -135,7 +135,7 @@ class Workloads {
 
   async #ready(service: ServiceView): Promise<ServiceView> {
     const { name: id } = service;
-    const { clock } = this.#parts;
+    const { clock } = this.#deps;
     const untilMs = clock.now() + readyMsMax;
     let now = service;
     while (now.state === 'starting' && clock.now() < untilMs && !this.#life.aborted) {
@@ -157,8 +157,8 @@ class Workloads {
     });
   }
 
-  #ask<Where extends At>(at: Where, input: InputAt<Where>): Promise<OutputAt<Where>> {
-    const { answers } = this.#parts.operations;
+  #ask<Where extends Route>(at: Where, input: InputOf<Where>): Promise<OutputOf<Where>> {
+    const { answers } = this.#deps.operations;
     return answers.ask(at, input, { caller: this.#caller, life: () => this.#life });
   }
 }
@@ -225,7 +225,7 @@ const grpcType = 'application/grpc';
 
 interface Rpc<Request extends TSchema = TSchema> {
   readonly name: string;
-  readonly needs: Needs;
+  readonly needs: RoleRequirement;
   readonly takes: Request;
   /** @returns what `/spawn` and the others answer; gRPC has it in a message */
   answer(workloads: Workloads, request: Static<Request>): Promise<object | string>;
@@ -262,22 +262,22 @@ const rpcs: readonly Rpc[] = [
   }),
 ];
 
-type Parts = WorkloadParts & AppParts & { readonly stopping: AbortSignal };
+type Deps = WorkloadDeps & AppDeps & { readonly stopping: AbortSignal };
 
 /** What clients of Hypercore call, by gRPC and by HTTP. */
-export function hypercoreRoutes(app: App, parts: Parts): void {
-  httpRoutes(app.within({ showError: showFields }), parts);
-  grpcRoutes(app.within({ showError: showStatus }), parts);
+export function hypercoreRoutes(app: App, deps: Deps): void {
+  httpRoutes(app.within({ showError: showFields }), deps);
+  grpcRoutes(app.within({ showError: showStatus }), deps);
 }
 
-function answerOf({ answer }: Rpc, parts: Parts, request: HttpRequest, reply: Reply) {
+function answerOf({ answer }: Rpc, deps: Deps, request: HttpRequest, reply: Reply) {
   const { body, query, caller } = request;
-  const workloads = new Workloads(parts, knownCaller(caller), lifeOf(reply, parts.stopping));
+  const workloads = new Workloads(deps, knownCaller(caller), lifeOf(reply, deps.stopping));
   return answer(workloads, body ?? query);
 }
 
 /** `/spawn` takes its request as JSON, the others in the address. */
-function httpRoutes(app: App, parts: Parts): void {
+function httpRoutes(app: App, deps: Deps): void {
   for (const one of rpcs) {
     const { name, needs, takes } = one;
     const isSpawn = name === 'Spawn';
@@ -289,13 +289,13 @@ function httpRoutes(app: App, parts: Parts): void {
       async (request, reply) => {
         // One of them stops workloads by GET, which another site could have a browser do.
         if (request.caller.principal?.kind === 'session') requireOwnPage(request.raw);
-        return { response: await answerOf(one, parts, request, reply) };
+        return { response: await answerOf(one, deps, request, reply) };
       },
     );
   }
 }
 
-function grpcRoutes(app: App, parts: Parts): void {
+function grpcRoutes(app: App, deps: Deps): void {
   for (const one of rpcs) {
     const { name, needs, takes } = one;
     app.post(
@@ -314,7 +314,7 @@ function grpcRoutes(app: App, parts: Parts): void {
       },
       async (request, reply) => {
         const { encodeAnswer } = await import('./grpc.ts');
-        const answer = await answerOf(one, parts, request, reply);
+        const answer = await answerOf(one, deps, request, reply);
         const message = encodeAnswer(name, typeof answer === 'string' ? { logs: answer } : answer);
         return end(reply, 0, {}, message);
       },

@@ -17,7 +17,7 @@ export async function listAlerts(
   _: Arguments,
   { limit = limitDefault, firing = false }: { limit?: number; firing?: boolean },
 ): Promise<void> {
-  const all = await cli.ask('GET /alerts');
+  const all = await cli.request('GET /alerts');
   const open = all.filter(({ state }) => state === 'firing' || (!firing && state === 'pending'));
   const over = firing ? [] : all.filter(({ state }) => state === 'resolved').slice(0, limit);
   await cli.showList(alertListView, [...open, ...over], 'nothing is wrong, nor was');
@@ -28,7 +28,7 @@ export async function acknowledgeAlert(
   [id = '']: Arguments,
   { note }: { note?: string },
 ): Promise<void> {
-  const alert = await cli.ask('POST /alerts/:id/acknowledge', { id, note });
+  const alert = await cli.request('POST /alerts/:id/acknowledge', { id, note });
   await cli.showOne(alertView, alert);
 }
 
@@ -52,8 +52,8 @@ export async function changeRule(
   // The node says which there are.
   const wanted = name as AlertRuleName;
   const rule = reset
-    ? await cli.ask('DELETE /alerts/rules/:name', { name: wanted })
-    : await cli.ask('POST /alerts/rules/:name', { name: wanted, ...change });
+    ? await cli.request('DELETE /alerts/rules/:name', { name: wanted })
+    : await cli.request('POST /alerts/rules/:name', { name: wanted, ...change });
   await cli.showOne(alertRuleView, rule);
 }
 
@@ -64,13 +64,13 @@ export async function silence(
 ): Promise<void> {
   // The flags of every command are among them.
   const { for: forMs, node, rule, note } = options;
-  const made = await cli.ask('POST /alerts/silences', { for_ms: forMs, node, rule, note });
+  const made = await cli.request('POST /alerts/silences', { for_ms: forMs, node, rule, note });
   await cli.showOne(silenceView, made);
 }
 
 /** Ends with 1 when a channel did not take the message. */
 export async function testChannels(cli: Cli): Promise<number> {
-  const trials = await cli.ask('POST /alerts/test');
+  const trials = await cli.request('POST /alerts/test');
   await cli.showList(alertTrialView, trials, noChannels);
   return trials.length > 0 && trials.every(({ ok }) => ok) ? 0 : 1;
 }
@@ -130,7 +130,11 @@ const alertRuleView = viewOf<AlertRuleView>('name', {
   unit: [],
 });
 
-export const listRules = listing(alertRuleView, (cli) => cli.ask('GET /alerts/rules'), 'no rules');
+export const listRules = listing(
+  alertRuleView,
+  (cli) => cli.request('GET /alerts/rules'),
+  'no rules',
+);
 
 const silenceView = viewOf<SilenceView>('id', {
   id: {},
@@ -144,11 +148,11 @@ const silenceView = viewOf<SilenceView>('id', {
 
 export const listSilences = listing(
   silenceView,
-  (cli) => cli.ask('GET /alerts/silences'),
+  (cli) => cli.request('GET /alerts/silences'),
   'nothing is silenced',
 );
 export const endSilence = showing(silenceView, (cli, id) =>
-  cli.ask('DELETE /alerts/silences/:id', { id }),
+  cli.request('DELETE /alerts/silences/:id', { id }),
 );
 
 const alertChannelView = viewOf<AlertChannelView>('name', {
@@ -165,7 +169,7 @@ const alertChannelView = viewOf<AlertChannelView>('name', {
 
 export const listChannels = listing(
   alertChannelView,
-  (cli) => cli.ask('GET /alerts/channels'),
+  (cli) => cli.request('GET /alerts/channels'),
   noChannels,
 );
 

@@ -1,7 +1,7 @@
 import type { Call } from '../../../accounts/controller/audit.ts';
 import { findNode } from '../../../cluster/nodes/controller.ts';
 import { toHex } from '../../../lib/bytes.ts';
-import { MusterError, problemText, toMusterError } from '../../../lib/errors.ts';
+import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
 import { limits } from '../../../lib/limits.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
@@ -15,7 +15,7 @@ import type { Queue } from '../../../tasks/controller/queue.ts';
 import type { NodeStatus } from '../../../tasks/model/scheduler/fleet-node.ts';
 import { defaultTiming, type Moment } from '../../../tasks/model/timing.ts';
 import type { ClusterEvent } from '../../events/model/event-log.ts';
-import type { AlertRuleView, SilenceView, alerts as verbs } from '../api.ts';
+import type { AlertRuleView, alerts as endpoints, SilenceView } from '../api.ts';
 import {
   type AlertMessage,
   type AlertRecord,
@@ -29,7 +29,7 @@ import {
   type Told,
   withTold,
 } from '../model/alert.ts';
-import { AlertBook } from '../model/alert-state.ts';
+import { AlertTracker } from '../model/alert-state.ts';
 import { type ReadingFacts, RecentCount, readingsOf } from '../model/readings.ts';
 import {
   type AlertRule,
@@ -56,7 +56,7 @@ const recalledMax = 1000;
 const alertsCollection = 'alerts';
 const rulesDocument = { collection: 'settings', id: 'alert_rules' } as const;
 
-interface AlertsParts {
+interface AlertsDeps {
   readonly store: Store;
   readonly clock: Clock;
   readonly random: RandomSource;
@@ -74,8 +74,8 @@ interface AlertsParts {
 
 /** Watches the cluster by rules, and tells people through channels. What it told survives a restart. */
 export class Alerts {
-  readonly #parts: AlertsParts;
-  readonly #book = new AlertBook();
+  readonly #deps: AlertsDeps;
+  readonly #book = new AlertTracker();
   readonly #failures: RecentCount;
   readonly silences: Silences;
   readonly #feeders: readonly ChannelFeeder<AlertRecord>[];
@@ -88,17 +88,17 @@ export class Alerts {
   #startedMs = 0;
   #looking: Promise<void> = Promise.resolve();
 
-  constructor(parts: AlertsParts) {
-    this.#parts = parts;
-    this.silences = new Silences(parts, () => this.#wakeChannels());
-    const beforeMs = parts.clock.now() - failuresWindowMs;
+  constructor(deps: AlertsDeps) {
+    this.#deps = deps;
+    this.silences = new Silences(deps, () => this.#wakeChannels());
+    const beforeMs = deps.clock.now() - failuresWindowMs;
     this.#failures = new RecentCount(failuresWindowMs, failureSteps, beforeMs);
-    this.#feeders = parts.channels.map((channel) => this.#feederOf(channel));
+    this.#feeders = deps.channels.map((channel) => this.#feederOf(channel));
   }
 
   /** Takes up what the store holds, and begins to look. */
   async start(): Promise<void> {
-    const { store } = this.#parts;
+    const { store } = this.#deps;
     const { collection, id } = rulesDocument;
     // Only this service writes these documents.
     this.#changes = ((await store.document(collection, id)) as AlertRuleChanges | undefined) ?? {};
@@ -110,14 +110,14 @@ export class Alerts {
     );
     await this.silences.start();
     await this.#recallFailures();
-    this.#startedMs = this.#parts.clock.now();
+    this.#startedMs = this.#deps.clock.now();
     this.#isStopped = false;
     this.#lookLater(0);
   }
 
   /** Counts those that failed shortly before this start. */
   async #recallFailures(): Promise<void> {
-    const { store, clock } = this.#parts;
+    const { store, clock } = this.#deps;
     const wanted = { states: ['failed', 'timeout'] } as const;
     const { items } = await store.tasks(wanted, { offset: 0, limit: recalledMax });
     const [nowMs, wallMs] = [clock.now(), clock.wallNow()];
@@ -139,13 +139,13 @@ export class Alerts {
   heard(events: readonly ClusterEvent[]): void {
     for (const { kind, what } of events) {
       if (kind !== 'task' || (what !== 'failed' && what !== 'timeout')) continue;
-      this.#failures.add(this.#parts.clock.now());
+      this.#failures.add(this.#deps.clock.now());
     }
   }
 
   /** Somebody has started a copy of this controller. @param at its door */
   copyFound(at: string): void {
-    this.#copy = { at, heardMs: this.#parts.clock.now() };
+    this.#copy = { at, heardMs: this.#deps.clock.now() };
     this.#lookLater(0);
   }
 
@@ -192,14 +192,14 @@ export class Alerts {
   ): Promise<void> {
     const { [name]: old, ...others } = this.#changes;
     const next = change === null ? others : { ...others, [name]: { ...old, ...change } };
-    await audit.commit(this.#parts.store, [{ kind: 'document.put', ...rulesDocument, body: next }]);
+    await audit.commit(this.#deps.store, [{ kind: 'document.put', ...rulesDocument, body: next }]);
     this.#changes = next;
     this.#lookLater(0);
   }
 
   /** Rejects with NOT_FOUND: no alert of that number fires. */
   async acknowledge(number: number, by: string, note: string | null, audit: AuditedCommit) {
-    const at = this.#parts.clock.wallNow();
+    const at = this.#deps.clock.wallNow();
     const alert = this.#book.acknowledge(number, { by, at, note });
     if (alert === undefined) {
       throw new MusterError('NOT_FOUND', 'no alert of that number fires', {
@@ -207,13 +207,13 @@ export class Alerts {
         suggestion: 'see: muster alerts',
       });
     }
-    await audit.commit(this.#parts.store, [putAlert(alert)]);
+    await audit.commit(this.#deps.store, [putAlert(alert)]);
     return alert;
   }
 
   /** For trying a channel. */
   testMessage(): AlertMessage {
-    const now = this.#parts.clock.wallNow();
+    const now = this.#deps.clock.wallNow();
     const text = 'this is a test: nothing is wrong';
     const alert: AlertRecord = {
       number: 0,
@@ -242,14 +242,14 @@ export class Alerts {
   }
 
   async #look(): Promise<void> {
-    const { nodes, happened } = this.#parts;
+    const { nodes, happened } = this.#deps;
     const all = nodes();
     const copy = this.#copy;
     const moment = this.#moment();
     const changed = this.#book.look(moment, {
       readings: readingsOf(all, {
-        services: this.#parts.services(),
-        certificates: this.#parts.certificates(),
+        services: this.#deps.services(),
+        certificates: this.#deps.certificates(),
         failures: this.#failures.count(moment.nowMs),
         copy: copy && { at: copy.at, isRecent: moment.nowMs - copy.heardMs < copyShownMs },
         isStarting: moment.nowMs - this.#startedMs < defaultTiming.reconnectMs,
@@ -279,17 +279,17 @@ export class Alerts {
     const records = numbers.map((number) => this.#book.find(number));
     const puts = records.filter((record) => record !== undefined).map(putAlert);
     try {
-      await this.#parts.store.commit([...puts, ...others]);
+      await this.#deps.store.commit([...puts, ...others]);
       for (const number of numbers) this.#unstored.delete(number);
     } catch (error) {
       // People are told all the same; after a restart they may be told again.
       const problem = toMusterError(error).message;
-      this.#parts.log.warn('alerts could not be stored', { problem });
+      this.#deps.log.warn('alerts could not be stored', { problem });
     }
   }
 
   #feederOf(channel: AlertChannel): ChannelFeeder<AlertRecord> {
-    const { clock, log } = this.#parts;
+    const { clock, log } = this.#deps;
     return new ChannelFeeder({
       channel,
       clock,
@@ -322,7 +322,7 @@ export class Alerts {
   }
 
   #message(alerts: readonly AlertRecord[], isTest: boolean): AlertMessage {
-    const { cluster, consoleOrigin } = this.#parts;
+    const { cluster, consoleOrigin } = this.#deps;
     const views = alerts.map((alert) => alertView(alert, false));
     return messageOf(views, { cluster, consoleOrigin: consoleOrigin(), isTest });
   }
@@ -334,9 +334,9 @@ export class Alerts {
   #lookLater(delayMs: number): void {
     if (this.#isStopped) return;
     this.#cancelLook();
-    this.#cancelLook = this.#parts.clock.after(delayMs, () => {
+    this.#cancelLook = this.#deps.clock.after(delayMs, () => {
       const failed = (error: unknown) => {
-        this.#parts.log.error('alerts could not be looked for', { problem: String(error) });
+        this.#deps.log.error('alerts could not be looked for', { problem: String(error) });
       };
       void this.look()
         .catch(failed)
@@ -345,7 +345,7 @@ export class Alerts {
   }
 
   #moment(): Moment {
-    const { clock } = this.#parts;
+    const { clock } = this.#deps;
     return { nowMs: clock.now(), wallMs: clock.wallNow() };
   }
 }
@@ -365,7 +365,7 @@ function alertEvent({ state, node, nodeId, text, ending, ...times }: AlertRecord
   return { kind: 'alert', what: state, node, nodeId, taskId: null, cause, at };
 }
 
-interface AlertOperationsParts {
+interface AlertOperationsDeps {
   readonly alerts: Alerts;
   readonly queue: Queue;
 }
@@ -374,7 +374,7 @@ interface AlertOperationsParts {
 export function alertOperations({
   alerts,
   queue,
-}: AlertOperationsParts): Operations<typeof verbs, Call> {
+}: AlertOperationsDeps): Operations<typeof endpoints, Call> {
   const ruleView = (name: AlertRuleName) => viewOfRule(name, alerts);
   return {
     list: () => [
@@ -421,7 +421,7 @@ export function alertOperations({
       return await Promise.all(
         alerts.channels.map(async (channel) => {
           const { name, target } = channel.view();
-          const problem = await channel.sendNow(message).then(() => null, problemText);
+          const problem = await channel.sendNow(message).then(() => null, errorText);
           return { channel: name, target, ok: problem === null, problem };
         }),
       );
@@ -460,32 +460,32 @@ function checkThreshold(name: AlertRuleName, threshold: number | undefined): voi
 
 /** Of which alerts nobody is told for a while. */
 class Silences {
-  readonly #parts: { readonly store: Store; readonly clock: Clock; readonly random: RandomSource };
+  readonly #deps: { readonly store: Store; readonly clock: Clock; readonly random: RandomSource };
   readonly #records = new Collection<Silence>('alert_silences');
   readonly #ended: () => void;
 
   /** @param ended called when somebody has ended one early */
   constructor(
-    parts: { readonly store: Store; readonly clock: Clock; readonly random: RandomSource },
+    deps: { readonly store: Store; readonly clock: Clock; readonly random: RandomSource },
     ended: () => void,
   ) {
-    this.#parts = parts;
+    this.#deps = deps;
     this.#ended = ended;
   }
 
   /** Takes up what the store holds. */
   async start(): Promise<void> {
-    await this.#records.load(this.#parts.store);
+    await this.#records.load(this.#deps.store);
   }
 
   /** Those that are not over. */
   list(): readonly Silence[] {
-    const now = this.#parts.clock.wallNow();
+    const now = this.#deps.clock.wallNow();
     return this.#records.all().flatMap(([, silence]) => (now < silence.until ? [silence] : []));
   }
 
   cover(alert: Pick<AlertRecord, 'rule' | 'nodeId'>): boolean {
-    return isSilenced(alert, this.list(), this.#parts.clock.wallNow());
+    return isSilenced(alert, this.list(), this.#deps.clock.wallNow());
   }
 
   /** Rejects with RESOURCE_EXHAUSTED. */
@@ -493,7 +493,7 @@ class Silences {
     { forMs, ...wanted }: Omit<Silence, 'id' | 'until' | 'createdAt'> & { readonly forMs: number },
     audit: AuditedCommit,
   ): Promise<Silence> {
-    const { store, clock, random } = this.#parts;
+    const { store, clock, random } = this.#deps;
     const current = this.list();
     if (current.length >= limits.alertSilencesMax) {
       throw new MusterError('RESOURCE_EXHAUSTED', 'there are too many silences', {
@@ -519,7 +519,7 @@ class Silences {
         suggestion: 'see: muster alerts silences',
       });
     }
-    await audit.commit(this.#parts.store, [], [this.#records.delete(id)]);
+    await audit.commit(this.#deps.store, [], [this.#records.delete(id)]);
     this.#ended();
     return silence;
   }

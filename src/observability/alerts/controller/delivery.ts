@@ -37,7 +37,7 @@ function recordOf(channel: AlertChannel): ChannelRecord {
   return known;
 }
 
-export interface ChannelFeederParts<Item> {
+export interface ChannelFeederDeps<Item> {
   readonly channel: AlertChannel;
   readonly clock: Clock;
   readonly log: Log;
@@ -50,19 +50,19 @@ export interface ChannelFeederParts<Item> {
 
 /** Tells one channel what it is owed, message by message, and tries again when it fails. */
 export class ChannelFeeder<Item> {
-  readonly #parts: ChannelFeederParts<Item>;
+  readonly #deps: ChannelFeederDeps<Item>;
   readonly #life = new AbortController();
   #running: Promise<void> | null = null;
   #cancelRetry: (() => void) | null = null;
   #failures = 0;
   readonly #pace: TokenBucket;
   readonly #record: ChannelRecord;
-  readonly #waiting = () => this.#parts.owed().length;
+  readonly #waiting = () => this.#deps.owed().length;
 
-  constructor(parts: ChannelFeederParts<Item>) {
-    this.#parts = parts;
-    this.#pace = new TokenBucket(messagesPerSecond, messagesAtOnce, parts.clock.now());
-    this.#record = recordOf(parts.channel);
+  constructor(deps: ChannelFeederDeps<Item>) {
+    this.#deps = deps;
+    this.#pace = new TokenBucket(messagesPerSecond, messagesAtOnce, deps.clock.now());
+    this.#record = recordOf(deps.channel);
     this.#record.waiting.add(this.#waiting);
   }
 
@@ -71,7 +71,7 @@ export class ChannelFeeder<Item> {
   }
 
   get name(): string {
-    return this.#parts.channel.name;
+    return this.#deps.channel.name;
   }
 
   /** Tells what is owed, unless it waits before it tries again. */
@@ -93,7 +93,7 @@ export class ChannelFeeder<Item> {
   /** Sends this now, whatever is owed. Rejects as the channel does. */
   async sendNow(message: AlertMessage): Promise<void> {
     try {
-      await this.#parts.channel.send(message, this.#life.signal);
+      await this.#deps.channel.send(message, this.#life.signal);
     } catch (error) {
       this.#failed(error);
       throw error;
@@ -105,7 +105,7 @@ export class ChannelFeeder<Item> {
     readonly lastSentAt: number | null;
     readonly lastFailedAt: number | null;
   } {
-    const { channel } = this.#parts;
+    const { channel } = this.#deps;
     const { lastSentAt, lastFailedAt, problem, waiting } = this.#record;
     const isTried = lastSentAt !== null || lastFailedAt !== null;
     const state = problem === null ? 'ok' : 'failing';
@@ -119,7 +119,7 @@ export class ChannelFeeder<Item> {
   }
 
   async #run(): Promise<void> {
-    const { clock, owed, told, messageOf } = this.#parts;
+    const { clock, owed, told, messageOf } = this.#deps;
     while (!this.#life.signal.aborted) {
       const alerts = owed().slice(0, limits.alertsPerMessageMax);
       if (alerts.length === 0) return;
@@ -137,13 +137,13 @@ export class ChannelFeeder<Item> {
   #sent(): void {
     this.#failures = 0;
     this.#record.problem = null;
-    this.#record.lastSentAt = this.#parts.clock.wallNow();
+    this.#record.lastSentAt = this.#deps.clock.wallNow();
     this.#record.counts.sent += 1;
   }
 
   #failed(error: unknown): void {
     if (this.#life.signal.aborted) return;
-    const { channel, clock, log } = this.#parts;
+    const { channel, clock, log } = this.#deps;
     const { message, details = '' } = toMusterError(error);
     const problem = printable(`${message}: ${details}`).slice(0, problemLengthMax);
     this.#record.problem = problem;
@@ -154,7 +154,7 @@ export class ChannelFeeder<Item> {
 
   async #afterFailure(alerts: readonly Item[]): Promise<void> {
     if (this.#life.signal.aborted) return;
-    const { channel, log, told } = this.#parts;
+    const { channel, log, told } = this.#deps;
     this.#failures += 1;
     if (this.#failures >= limits.alertTriesMax) {
       this.#failures = 0;
@@ -168,7 +168,7 @@ export class ChannelFeeder<Item> {
 
   #wakeAfter(delayMs: number): void {
     if (this.#life.signal.aborted) return;
-    this.#cancelRetry = this.#parts.clock.after(delayMs, () => {
+    this.#cancelRetry = this.#deps.clock.after(delayMs, () => {
       this.#cancelRetry = null;
       this.wake();
     });

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
 import { limits } from '../../../lib/limits.ts';
 import { type AlertRecord, isOwed, isSilenced, withTold } from './alert.ts';
-import { AlertBook, type AlertLook } from './alert-state.ts';
+import { type AlertLook, AlertTracker } from './alert-state.ts';
 import type { Reading } from './readings.ts';
 import { type AlertRuleChanges, rulesInForce } from './rules.ts';
 
@@ -24,15 +24,15 @@ function look(readings: readonly Reading[], changes: AlertRuleChanges = {}): Ale
 }
 
 /** A book in which the disk of n1 fires since minute 10. */
-function burning(): AlertBook {
-  const book = new AlertBook();
+function burning(): AlertTracker {
+  const book = new AlertTracker();
   book.look(moment(0), look([disk(95)]));
   assert.equal(book.look(moment(10), look([disk(96)])).length, 1);
   return book;
 }
 
 test('what is bad for as long as its rule holds becomes an alert, once', () => {
-  const book = new AlertBook();
+  const book = new AlertTracker();
   assert.deepEqual(book.look(moment(0), look([disk(95)])), []);
   assert.deepEqual(book.look(moment(9.9), look([disk(95)])), []);
   assert.equal(book.pending.length, 1);
@@ -48,7 +48,7 @@ test('what is bad for as long as its rule holds becomes an alert, once', () => {
 });
 
 test('what is good again before that never was an alert, and begins anew', () => {
-  const book = new AlertBook();
+  const book = new AlertTracker();
   book.look(moment(0), look([disk(95)]));
   book.look(moment(9), look([disk(50)]));
   assert.deepEqual(book.look(moment(11), look([disk(95)])), []);
@@ -79,7 +79,7 @@ test('an alert outlives ten minutes without measurements, not more', () => {
 });
 
 test('a service that is removed takes its alert with it', () => {
-  const book = new AlertBook();
+  const book = new AlertTracker();
   const [about, value] = [{ subject: 'web', node: null, nodeId: null, text: '0 of 1' }, 1];
   const short = look([{ ...about, rule: 'service_short', value }]);
   book.look(moment(0), short);
@@ -98,7 +98,7 @@ test('a node that is removed, and a rule that is switched off, take their alerts
 });
 
 test('an owner sets the threshold and how long it holds', () => {
-  const book = new AlertBook();
+  const book = new AlertTracker();
   const changes = { disk_full: { threshold: 50, holdMs: 0 } };
   assert.equal(book.look(moment(0), look([disk(51)], changes)).length, 1);
 });
@@ -107,7 +107,7 @@ test('after a restart what fired goes on, is told no second time, and has number
   const [alert] = burning().firing;
   assert.ok(alert);
   const stored = JSON.parse(JSON.stringify(withTold(alert, 'webhook', 'firing'))) as AlertRecord;
-  const book = new AlertBook();
+  const book = new AlertTracker();
   // The monotonic clock begins anew.
   book.restore([stored], moment(0));
   assert.deepEqual(book.look(moment(0.1), look([disk(null)])), []);
@@ -153,7 +153,7 @@ test('whatever is measured, an alert begins and ends in turn, and nothing grows 
   });
   fc.assert(
     fc.property(steps, (walk) => {
-      const book = new AlertBook();
+      const book = new AlertTracker();
       const open = new Set<number>();
       let minutes = 0;
       for (const [pause, values] of walk) {
@@ -168,7 +168,7 @@ test('whatever is measured, an alert begins and ends in turn, and nothing grows 
       }
     }),
   );
-  const book = new AlertBook();
+  const book = new AlertTracker();
   const many = Array.from({ length: limits.alertsActiveMax + 5 }, (_, at) => ({
     ...disk(99),
     subject: `n${at}`,

@@ -31,7 +31,7 @@ interface Firing {
 type Verdict = 'bad' | 'between' | 'good' | 'unknown';
 
 /** All alerts of the cluster: which are bad but not for long, which fire, which did. */
-export class AlertBook {
+export class AlertTracker {
   readonly #pending = new Map<string, Pending>();
   readonly #firing = new Map<string, Firing>();
   /** The oldest first. */

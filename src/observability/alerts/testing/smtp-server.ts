@@ -82,8 +82,8 @@ class Session {
   }
 
   #command(line: string): void {
-    const [verb = '', rest = ''] = line.split(/[ :](.*)/s);
-    switch (verb.toUpperCase()) {
+    const [endpoint = '', rest = ''] = line.split(/[ :](.*)/s);
+    switch (endpoint.toUpperCase()) {
       case 'EHLO':
         return this.#answer('250-test\r\n250 AUTH PLAIN');
       case 'AUTH':

@@ -1,8 +1,8 @@
 import {
   type ApiRole,
+  type Creator,
   hasRole,
   lesserRole,
-  type Maker,
   type Scope,
   scopesAllow,
 } from '../../../accounts/model/roles.ts';
@@ -32,7 +32,7 @@ export type Principal =
       readonly user: string | null;
       readonly sessionId: string;
       /** With what the link was made that opened it; of who signed in with a password, the account. */
-      readonly maker: Maker | null;
+      readonly maker: Creator | null;
     }
   /** A person at another node's local socket, vouched for by that node. */
   | {
@@ -100,7 +100,7 @@ export function requireStill(caller: Caller): void {
 }
 
 /** With what the caller makes keys, links and codes: they end with it. Null: the machine of a controller. */
-export function makerOf({ principal }: KnownCaller): Maker | null {
+export function makerOf({ principal }: KnownCaller): Creator | null {
   switch (principal.kind) {
     case 'key':
       return { kind: 'key', id: principal.keyId };

@@ -17,7 +17,7 @@ export interface AuditLine {
 }
 
 /** What is written down of a verb. */
-export interface Written<
+export interface EndpointDeclaration<
   At extends string = string,
   In extends Fields = Fields,
   Out extends TSchema = TSchema,
@@ -26,14 +26,14 @@ export interface Written<
    * Method and path below `/api/v1`. Names in the path are fields of `takes`; the others travel in the query
    * (GET and DELETE) or in the body (POST).
    */
-  readonly at: At;
-  readonly does: string;
+  readonly route: At;
+  readonly summary: string;
   /** What else to know before calling it. */
-  readonly more?: string;
-  readonly needs: Needs;
-  readonly takes: In;
+  readonly description?: string;
+  readonly role: RoleRequirement;
+  readonly input: In;
   /** Of a list that comes in pages: one item. */
-  readonly gives: Out;
+  readonly output: Out;
   readonly isPaged?: boolean;
   /** It makes something new: 201 instead of 200. */
   readonly creates?: boolean;
@@ -45,32 +45,39 @@ export interface Written<
  * One verb of the product: its route, the documentation, the check of role and key, the line of the audit log
  * and the types of every client are made of it.
  */
-export interface Verb<
+export interface ApiEndpoint<
   At extends string = string,
   In extends Fields = Fields,
   Out extends TSchema = TSchema,
-> extends Written<At, In, Out> {
+> extends EndpointDeclaration<At, In, Out> {
   /** Part of the API: tag of the documentation, and what keys can be limited to. */
   readonly part: string;
 }
 
 /** The verbs of a noun, by the names under which the controller implements them. */
-export type Verbs = Readonly<Record<string, Verb>>;
+export type ApiEndpoints = Readonly<Record<string, ApiEndpoint>>;
 
 /** @param it without `takes`, where it takes nothing */
-export function verb<const At extends Address, Out extends TSchema, In extends Fields = Nothing>(
-  it: Omit<Written<At, In, Out>, 'isPaged' | 'takes'> & { readonly takes?: In },
-): Written<At, In, Out> {
+export function endpoint<
+  const At extends Address,
+  Out extends TSchema,
+  In extends Fields = Nothing,
+>(
+  it: Omit<EndpointDeclaration<At, In, Out>, 'isPaged' | 'input'> & { readonly input?: In },
+): EndpointDeclaration<At, In, Out> {
   // Who leaves it out takes `Nothing`.
-  return { takes: {} as In, ...it };
+  return { input: {} as In, ...it };
 }
 
 /** The verbs of a noun, all of one part of the API. */
-export function verbsOf<All extends Readonly<Record<string, Written>>>(part: string, all: All) {
+export function defineEndpoints<All extends Readonly<Record<string, EndpointDeclaration>>>(
+  part: string,
+  all: All,
+) {
   const entries = Object.entries(all).map(([name, it]) => [name, { part, ...it }]);
   // Under the same names, each with the part.
   return Object.fromEntries(entries) as {
-    readonly [Name in keyof All]: All[Name] & Pick<Verb, 'part'>;
+    readonly [Name in keyof All]: All[Name] & Pick<ApiEndpoint, 'part'>;
   };
 }
 
@@ -82,13 +89,17 @@ const pageFields = {
 };
 
 /** A verb that gives a long list in pages. */
-export function list<const At extends Address, Out extends TSchema, In extends Fields = Nothing>(
-  it: Omit<Written<At, In, Out>, 'isPaged' | 'audit' | 'creates' | 'takes'> & {
-    readonly takes?: In;
+export function listEndpoint<
+  const At extends Address,
+  Out extends TSchema,
+  In extends Fields = Nothing,
+>(
+  it: Omit<EndpointDeclaration<At, In, Out>, 'isPaged' | 'audit' | 'creates' | 'input'> & {
+    readonly input?: In;
   },
 ) {
-  const { takes } = verb(it);
-  return { ...it, takes: { ...takes, ...pageFields }, isPaged: true as const };
+  const { input } = endpoint(it);
+  return { ...it, input: { ...input, ...pageFields }, isPaged: true as const };
 }
 
 /** Some items of a list, and how many there are in all. */
@@ -97,13 +108,13 @@ export interface Page<Item> {
   readonly total: number;
 }
 
-export type Input<It extends Verb> = FieldsOf<It['takes']>;
-export type Output<It extends Verb> = It extends { readonly isPaged: true }
-  ? Page<Wire<It['gives']>>
-  : Wire<It['gives']>;
+export type Input<It extends ApiEndpoint> = FieldsOf<It['input']>;
+export type Output<It extends ApiEndpoint> = It extends { readonly isPaged: true }
+  ? Page<Wire<It['output']>>
+  : Wire<It['output']>;
 
 /** What is written for a noun: its operations, and nothing of HTTP, roles or the audit log. */
-export type Operations<All extends Verbs, Call> = {
+export type Operations<All extends ApiEndpoints, Call> = {
   readonly [Name in keyof All]: (
     input: Input<All[Name]>,
     call: Call,
@@ -126,7 +137,7 @@ export function pageOf<Item>(
 }
 
 /** Who may call a verb, or a route that is written by hand. */
-export const needs = {
+export const roleRequirements = {
   viewer: 'Needs the role `viewer`.',
   submitter: 'Needs the role `submitter`.',
   'submitter of it':
@@ -142,7 +153,7 @@ export const needs = {
   nobody: 'Open: no sign-in.',
 } as const;
 
-export type Needs = keyof typeof needs;
+export type RoleRequirement = keyof typeof roleRequirements;
 
 /** A schema with a name of its own in the OpenAPI document. */
 type NamedSchema = TSchema & { readonly $id: string };
@@ -173,14 +184,17 @@ export const closed = { additionalProperties: false } as const;
 export const Id = Type.String({ minLength: 1, maxLength: 128 });
 
 /** What is done to one thing, which the last word of its address says: `POST /services/:id/stop`. */
-export function changesOf<Out extends TSchema>(noun: string, gives: Out) {
+export function changesOf<Out extends TSchema>(resource: string, gives: Out) {
   return <const At extends `POST /${string}/:id/${string}`>(at: At, does: string) =>
-    verb({
-      at,
-      does,
-      needs: 'submitter of it',
-      takes: { id: Id },
-      gives,
-      audit: ({ id }) => ({ action: `${noun}.${at.slice(at.lastIndexOf('/') + 1)}`, subject: id }),
+    endpoint({
+      route: at,
+      summary: does,
+      role: 'submitter of it',
+      input: { id: Id },
+      output: gives,
+      audit: ({ id }) => ({
+        action: `${resource}.${at.slice(at.lastIndexOf('/') + 1)}`,
+        subject: id,
+      }),
     });
 }

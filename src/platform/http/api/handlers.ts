@@ -1,5 +1,5 @@
 import type { ApiRole } from '../../../accounts/model/roles.ts';
-import type { At, InputAt, OutputAt } from '../../../api.ts';
+import type { InputOf, OutputOf, Route } from '../../../api.ts';
 import {
   type Caller,
   type KnownCaller,
@@ -9,7 +9,7 @@ import {
   requireSignedIn,
   userOf,
 } from './caller.ts';
-import type { Needs, Operations, Verb, Verbs } from './endpoint.ts';
+import type { ApiEndpoint, ApiEndpoints, Operations, RoleRequirement } from './endpoint.ts';
 
 /** Who asks, and for how long. */
 export interface Asked {
@@ -27,8 +27,8 @@ export function askedBy(caller: Caller): Asked {
  * Does what a verb says of who may and of what is written down, around the work itself. `Call` is what the
  * operations are told besides their input.
  */
-export type Conduct<Call> = <Result>(
-  it: Verb,
+export type EndpointMiddleware<Call> = <Result>(
+  it: ApiEndpoint,
   input: object,
   asked: Asked,
   work: (call: Call) => Promise<Result>,
@@ -37,34 +37,34 @@ export type Conduct<Call> = <Result>(
 type Operation<Call> = (input: object, call: Call) => unknown;
 
 /** The verbs that are answered here, for every door alike. */
-export class Answers<Call> {
-  readonly #conduct: Conduct<Call>;
-  readonly #known = new Map<string, readonly [Verb, Operation<Call>]>();
+export class EndpointHandlers<Call> {
+  readonly #conduct: EndpointMiddleware<Call>;
+  readonly #known = new Map<string, readonly [ApiEndpoint, Operation<Call>]>();
 
-  constructor(conduct: Conduct<Call>) {
+  constructor(conduct: EndpointMiddleware<Call>) {
     this.#conduct = conduct;
   }
 
-  add<All extends Verbs>(verbs: All, operations: Operations<All, Call>): this {
-    for (const [name, it] of Object.entries(verbs)) {
+  add<All extends ApiEndpoints>(endpoints: All, operations: Operations<All, Call>): this {
+    for (const [name, it] of Object.entries(endpoints)) {
       // Each name has the operation of its own verb.
-      this.#known.set(it.at, [it, operations[name] as Operation<Call>]);
+      this.#known.set(it.route, [it, operations[name] as Operation<Call>]);
     }
     return this;
   }
 
-  verbs(): readonly Verb[] {
+  endpoints(): readonly ApiEndpoint[] {
     return [...this.#known.values()].map(([it]) => it);
   }
 
   /** @param input as the schema of the verb says: whoever calls has checked it */
-  async ask<Where extends At>(
+  async ask<Where extends Route>(
     at: Where,
-    input: InputAt<Where>,
+    input: InputOf<Where>,
     asked: Asked,
-  ): Promise<OutputAt<Where>> {
+  ): Promise<OutputOf<Where>> {
     // The operation of the verb has given it.
-    return (await this.answer(at, input, asked)) as OutputAt<Where>;
+    return (await this.answer(at, input, asked)) as OutputOf<Where>;
   }
 
   /** The same for who knows the verb only when it runs. */
@@ -81,9 +81,9 @@ interface Known extends Asked {
 }
 
 /** On a node that keeps no audit log: asks for the role alone. */
-export const conductAlone: Conduct<Known> = async (it, input, asked, work) => {
+export const conductAlone: EndpointMiddleware<Known> = async (it, input, asked, work) => {
   const { caller, life } = asked;
-  const role = roleFor(it.needs, input, caller);
+  const role = roleFor(it.role, input, caller);
   requireSignedIn(caller);
   if (role !== null) requireRole(caller, role);
   return await work({ caller, life });
@@ -93,19 +93,19 @@ export const conductAlone: Conduct<Known> = async (it, input, asked, work) => {
  * Asks for what a route needs that is written by hand. Throws UNAUTHENTICATED or PERMISSION_DENIED. Whether a
  * task is the caller's own, its operation asks.
  */
-export function requireNeeds(caller: Caller, needs: Needs): void {
+export function requireNeeds(caller: Caller, needs: RoleRequirement): void {
   if (needs === 'nobody') return;
   requireSignedIn(caller);
   if (needs === 'node') return void requireNode(caller);
   const [role = '', other] = needs.split(' or ');
   if (other === 'node' && caller.principal.kind === 'node') return;
   // What is left of it is another need.
-  const least = roleFor(role as Needs, {}, caller);
+  const least = roleFor(role as RoleRequirement, {}, caller);
   if (least !== null) requireRole(caller, least);
 }
 
 /** Null: any sign-in will do. */
-export function roleFor(needs: Needs, input: object, caller: Caller): ApiRole | null {
+export function roleFor(needs: RoleRequirement, input: object, caller: Caller): ApiRole | null {
   switch (needs) {
     case 'viewer':
     case 'submitter':

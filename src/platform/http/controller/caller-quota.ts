@@ -2,7 +2,7 @@ import { MusterError } from '../../../lib/errors.ts';
 import type { KnownCaller } from '../api/caller.ts';
 
 /** Things that last and are bounded for all callers together: one alone gets no more than half of them. */
-export class Places {
+export class CallerQuota {
   readonly #ownMax: number;
   /** By who holds them, and where. */
   readonly #held = new Map<string, number>();

@@ -26,7 +26,7 @@ export interface LiveCounts {
   gaps: number;
 }
 
-export interface LiveFeedParts {
+export interface LiveFeedDeps {
   readonly clock: Clock;
   /** Tells the frames of this start of the controller from those of others. */
   readonly boot: string;
@@ -59,7 +59,7 @@ export function feedTable<Row extends object>(
  * reads slowly, is sent a `gap` and a new snapshot: nobody's frames pile up here.
  */
 export class LiveFeed {
-  readonly #parts: LiveFeedParts;
+  readonly #deps: LiveFeedDeps;
   readonly #wakers = new Set<() => void>();
   /** Updates, the newest last, whose numbers end with `#sequence`. */
   #past: Frame[] = [];
@@ -71,8 +71,8 @@ export class LiveFeed {
   #refreshing: Promise<void> | null = null;
   #stopTimer: (() => void) | null = null;
 
-  constructor(parts: LiveFeedParts) {
-    this.#parts = parts;
+  constructor(deps: LiveFeedDeps) {
+    this.#deps = deps;
   }
 
   /** How many follow. */
@@ -94,7 +94,7 @@ export class LiveFeed {
     let change = Promise.withResolvers<void>();
     const wake = () => change.resolve();
     this.#wakers.add(wake);
-    this.#parts.counts.readers += 1;
+    this.#deps.counts.readers += 1;
     signal.addEventListener('abort', wake, { once: true });
     try {
       await this.#begin();
@@ -111,7 +111,7 @@ export class LiveFeed {
     } finally {
       signal.removeEventListener('abort', wake);
       this.#wakers.delete(wake);
-      this.#parts.counts.readers -= 1;
+      this.#deps.counts.readers -= 1;
       if (this.#wakers.size === 0) this.#rest();
     }
   }
@@ -128,7 +128,7 @@ export class LiveFeed {
   }
 
   #refreshLater(): void {
-    this.#stopTimer = this.#parts.clock.after(intervalMs, () => {
+    this.#stopTimer = this.#deps.clock.after(intervalMs, () => {
       this.#refreshLater();
       // What cannot be read now may be readable in a second.
       void this.#refresh().catch(() => {});
@@ -145,14 +145,14 @@ export class LiveFeed {
 
   async #read(): Promise<void> {
     const updates: Record<string, TableUpdate> = {};
-    for (const [name, table] of Object.entries(this.#parts.tables)) {
+    for (const [name, table] of Object.entries(this.#deps.tables)) {
       const update = await table.refresh();
       if (update !== null) updates[name] = update;
     }
     if (Object.keys(updates).length === 0) return;
     this.#sequence += 1;
     this.#snapshot = null;
-    this.#keep(this.#frame(this.#parts.updateEvent, updates));
+    this.#keep(this.#frame(this.#deps.updateEvent, updates));
     for (const wake of this.#wakers) wake();
   }
 
@@ -177,7 +177,7 @@ export class LiveFeed {
 
   #whole(): Frame {
     if (this.#snapshot === null) {
-      const entries = Object.entries(this.#parts.tables);
+      const entries = Object.entries(this.#deps.tables);
       const tables = Object.fromEntries(entries.map(([name, table]) => [name, table.snapshot()]));
       this.#snapshot = this.#frame('snapshot', tables);
       this.#snapshotLength = Math.max(pastLengthMin, this.#snapshot.data.length);
@@ -187,13 +187,13 @@ export class LiveFeed {
 
   /** What changed since the caller was here is not known one by one: a snapshot follows. */
   #gap(): Frame {
-    this.#parts.counts.gaps += 1;
+    this.#deps.counts.gaps += 1;
     return { event: 'gap', id: '', data: '{}' };
   }
 
   #frame(event: string, tables: LiveListEvent['tables']): Frame {
-    const at = isoTime(this.#parts.clock.wallNow());
-    const id = `${this.#parts.boot}-${this.#sequence}`;
+    const at = isoTime(this.#deps.clock.wallNow());
+    const id = `${this.#deps.boot}-${this.#sequence}`;
     return { event, id, data: JSON.stringify({ at, tables } satisfies LiveListEvent) };
   }
 
@@ -201,7 +201,7 @@ export class LiveFeed {
   #positionOf(lastId: string | undefined): number | null {
     const [boot, digits] = /^([0-9a-f]+)-(\d{1,15})$/.exec(lastId ?? '')?.slice(1) ?? [];
     const sequence = Number(digits);
-    const isKnown = boot === this.#parts.boot && sequence <= this.#sequence;
+    const isKnown = boot === this.#deps.boot && sequence <= this.#sequence;
     return isKnown && this.#sequence - sequence <= this.#past.length ? sequence : null;
   }
 }

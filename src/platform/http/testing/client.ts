@@ -3,7 +3,7 @@ import { Agent, request } from 'node:https';
 import { Readable } from 'node:stream';
 import { arrayBuffer, text } from 'node:stream/consumers';
 import type { TlsCredentials } from '../../../cluster/identity/ports.ts';
-import type { Door } from '../server.ts';
+import type { ApiServer } from '../server.ts';
 
 export interface TestCall {
   readonly key?: string;
@@ -33,14 +33,14 @@ export interface OpenAnswer {
 
 /** Calls one door, over HTTPS or its local socket. */
 export class TestClient {
-  readonly #target: Door | string;
+  readonly #target: ApiServer | string;
   readonly #agent: HttpAgent;
 
   /**
    * @param target a door (HTTPS), or the path of a local socket
    * @param credentials shown to the door; absent: none
    */
-  constructor(target: Door | string, credentials?: TlsCredentials) {
+  constructor(target: ApiServer | string, credentials?: TlsCredentials) {
     this.#target = target;
     this.#agent =
       typeof target === 'string'

@@ -3,7 +3,7 @@ import { MusterError } from '../../../lib/errors.ts';
 import { limits } from '../../../lib/limits.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { type AnswerTo, type DroppedEntries, type Question, Questions } from '../api.ts';
-import type { DataOf, Draft, LinkMessage, MessageType } from '../model/messages.ts';
+import type { DataOf, LinkMessage, MessageType, OutgoingMessage } from '../model/messages.ts';
 
 /** How long a node may take from the request to its call. */
 const callMsMax = 10_000;
@@ -22,7 +22,7 @@ export interface LinkSession {
   readonly id: number;
   readonly address: string;
   /** Puts the message in the peer's line; lines of one turn leave in one write. */
-  send(draft: Draft): void;
+  send(draft: OutgoingMessage): void;
   close(): void;
 }
 
@@ -32,24 +32,24 @@ export class Links {
   /** Those whose place another has taken, and of which node they are. */
   readonly #formers = new Map<LinkSession, string>();
   /** What nodes that are away are to hear, oldest first. */
-  #waiting: { readonly nodeId: string; readonly draft: Draft }[] = [];
+  #waiting: { readonly nodeId: string; readonly draft: OutgoingMessage }[] = [];
   readonly #clock: Clock;
   readonly #nameOf: (nodeId: string) => string | undefined;
   readonly #questions: Questions;
 
   /** @param boot tells the questions of this start from those of earlier ones */
-  constructor(parts: {
+  constructor(deps: {
     readonly clock: Clock;
     readonly boot: string;
     nameOf(nodeId: string): string | undefined;
     readonly onDropped?: ((dropped: DroppedEntries) => void) | undefined;
   }) {
-    this.#clock = parts.clock;
-    this.#nameOf = (nodeId) => parts.nameOf(nodeId);
+    this.#clock = deps.clock;
+    this.#nameOf = (nodeId) => deps.nameOf(nodeId);
     this.#questions = new Questions(
-      (ms, run) => parts.clock.after(ms, run),
-      parts.boot,
-      parts.onDropped,
+      (ms, run) => deps.clock.after(ms, run),
+      deps.boot,
+      deps.onDropped,
     );
   }
 
@@ -96,14 +96,14 @@ export class Links {
   }
 
   /** Throws UNAVAILABLE when the node is not connected. */
-  tell(nodeId: string, draft: Draft): void {
+  tell(nodeId: string, draft: OutgoingMessage): void {
     const session = this.#sessions.get(nodeId);
     if (session === undefined) throw this.#notConnected(nodeId, draft.message_type);
     session.send(draft);
   }
 
   /** Says it now, or when the node is back: as long as this controller runs, and there are not too many. */
-  tellInTime(nodeId: string, draft: Draft): void {
+  tellInTime(nodeId: string, draft: OutgoingMessage): void {
     const session = this.#sessions.get(nodeId);
     if (session !== undefined) return session.send(draft);
     this.#waiting.push({ nodeId, draft });
@@ -111,12 +111,12 @@ export class Links {
   }
 
   /** Says this to every node that is connected, once. */
-  tellAll(draft: Draft): void {
+  broadcast(draft: OutgoingMessage): void {
     for (const session of this.#sessions.values()) session.send(draft);
   }
 
   /** Rejects with what the node says, or with UNAVAILABLE when it says nothing. */
-  ask<Kind extends Question>(
+  request<Kind extends Question>(
     nodeId: string,
     kind: Kind,
     data: DataOf<Kind>,
@@ -165,7 +165,11 @@ export class Calls<What> {
    * Rejects with UNAVAILABLE when the node is not connected or does not call, and when the signal aborts.
    * @param ask makes the request of the id of the call
    */
-  async from(nodeId: string, ask: (callId: string) => Draft, signal: AbortSignal): Promise<What> {
+  async from(
+    nodeId: string,
+    ask: (callId: string) => OutgoingMessage,
+    signal: AbortSignal,
+  ): Promise<What> {
     const callId = randomUUID();
     const { promise, resolve, reject } = Promise.withResolvers<What>();
     const cancel = this.#clock.after(callMsMax, () => reject(noCall()));

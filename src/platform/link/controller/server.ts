@@ -5,7 +5,7 @@ import type { LineConnection, LineHandlers, LineListener } from '../../../lib/po
 import type { Queue } from '../../../tasks/controller/queue.ts';
 import { handle, isQuestion, type LinkHandlers } from '../api.ts';
 import { type Decoded, decodeLine, type LinkEnvelope } from '../model/line-codec.ts';
-import type { DataOf, Draft, LinkMessage } from '../model/messages.ts';
+import type { DataOf, LinkMessage, OutgoingMessage } from '../model/messages.ts';
 import type { LinkSession } from './links.ts';
 
 /** A peer must say who it is within this time. */
@@ -29,7 +29,7 @@ const zeroCounters = {
 };
 export type LinkCounters = typeof zeroCounters;
 
-export interface LinkServerParts {
+export interface LinkServerDeps {
   readonly listener: LineListener;
   readonly queue: Queue;
   readonly envelope: LinkEnvelope;
@@ -40,29 +40,29 @@ export interface LinkServerParts {
   /** Told of every measurement of a member. */
   measured(nodeId: string, look: DataOf<'metrics'>): void;
   /** The link of a member is open. Returns what it is told. */
-  registered(nodeId: string, data: DataOf<'register'>): readonly Draft[];
+  registered(nodeId: string, data: DataOf<'register'>): readonly OutgoingMessage[];
 }
 
 /** The controller's end of the links: reads what nodes say and hands it to the queue. */
 export class LinkServer {
   readonly counters: LinkCounters = { ...zeroCounters };
-  readonly #parts: LinkServerParts;
+  readonly #deps: LinkServerDeps;
   #sessionCount = 0;
 
-  constructor(parts: LinkServerParts) {
-    this.#parts = parts;
+  constructor(deps: LinkServerDeps) {
+    this.#deps = deps;
   }
 
   async start(): Promise<void> {
-    await this.#parts.listener.start((connection) => this.#accept(connection));
+    await this.#deps.listener.start((connection) => this.#accept(connection));
   }
 
   async stop(): Promise<void> {
-    await this.#parts.listener.stop();
+    await this.#deps.listener.stop();
   }
 
   #accept(connection: LineConnection): LineHandlers {
-    const { queue, clock, log } = this.#parts;
+    const { queue, clock, log } = this.#deps;
     this.#sessionCount += 1;
     const { peerNodeId, address } = connection;
     const session: LinkSession = {
@@ -100,11 +100,11 @@ export class LinkServer {
         if (!isRegistered) return connection.close();
         const ack = { original_message_id: message.message_id, result: { registered: true } };
         session.send({ message_type: 'ack', reply_to: message.message_id, data: ack });
-        return this.#parts.registered(peerNodeId, message.data).forEach(session.send);
+        return this.#deps.registered(peerNodeId, message.data).forEach(session.send);
       }
       if (!isRegistered) return refuse('not_registered', 'register first', message.message_id);
       if (message.message_type === 'heartbeat' || message.message_type === 'metrics') {
-        this.#parts.measured(peerNodeId, message.data);
+        this.#deps.measured(peerNodeId, message.data);
       }
       if (queue.links.answered(peerNodeId, message)) return;
       if (handled(message)) return;
@@ -138,10 +138,10 @@ export class LinkServer {
     refuse: (question: LinkMessage) => void,
   ): (message: LinkMessage) => boolean {
     let openCount = 0;
-    const reply = (draft: Draft) => {
+    const reply = (draft: OutgoingMessage) => {
       openCount -= 1;
       // The node may have changed its link meanwhile.
-      (this.#parts.queue.links.get(peerNodeId) ?? session).send(draft);
+      (this.#deps.queue.links.get(peerNodeId) ?? session).send(draft);
     };
     return (message) => {
       const isAsked = isQuestion(message.message_type);
@@ -149,7 +149,7 @@ export class LinkServer {
         refuse(message);
         return true;
       }
-      const isHandled = handle(this.#parts.handlers, message, peerNodeId, reply);
+      const isHandled = handle(this.#deps.handlers, message, peerNodeId, reply);
       if (isHandled && isAsked) openCount += 1;
       return isHandled;
     };
@@ -157,7 +157,7 @@ export class LinkServer {
 
   /** Does another daemon have its identity? Then it is told so. */
   #isSecond(connection: LineConnection, { boot }: DataOf<'register'>): boolean {
-    const { queue, log } = this.#parts;
+    const { queue, log } = this.#deps;
     const { peerNodeId: node, address } = connection;
     const other = queue.otherDaemon(node, boot);
     if (other === null) return false;
@@ -169,17 +169,17 @@ export class LinkServer {
   }
 
   /** A peer that does not read is cut off: what it missed comes again when it registers anew. */
-  #send(connection: LineConnection, draft: Draft): void {
+  #send(connection: LineConnection, draft: OutgoingMessage): void {
     if (connection.backlogBytes > limits.linkBacklogBytesMax) {
       this.counters.slow_peer += 1;
       return connection.close();
     }
-    const { envelope, clock } = this.#parts;
+    const { envelope, clock } = this.#deps;
     connection.write(envelope.seal(draft, connection.peerNodeId, clock.wallNow()).line);
   }
 }
 
-function secondDaemon(other: string): Draft {
+function secondDaemon(other: string): OutgoingMessage {
   return {
     message_type: 'error',
     data: {
@@ -196,7 +196,7 @@ function refusal(
   kind: keyof LinkCounters | (Decoded & { ok: false })['problem'],
   detail: string,
   messageId?: string,
-): Draft {
+): OutgoingMessage {
   return {
     message_type: 'error',
     data: {

@@ -1,9 +1,14 @@
 import { isTooDeep } from '../../../lib/json-depth.ts';
 import { limits } from '../../../lib/limits.ts';
-import { faultOf } from '../../../lib/validate.ts';
-import { demandOf } from '../../../lib/validation-message.ts';
+import { findViolation } from '../../../lib/validate.ts';
+import { describeViolation } from '../../../lib/validation-message.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
-import { type Draft, type LinkMessage, linkMessages, type MessageType } from './messages.ts';
+import {
+  type LinkMessage,
+  linkMessages,
+  type MessageType,
+  type OutgoingMessage,
+} from './messages.ts';
 
 /** What became of one line. A refused line is counted and answered; the stream goes on. */
 export type Decoded =
@@ -46,10 +51,10 @@ export function decodeLine(line: string): Decoded {
         : 'its message_type is missing or not text';
     return { ok: false, problem: 'unknown_type', detail, ...messageId };
   }
-  const fault = faultOf(linkMessages[type], value);
+  const fault = findViolation(linkMessages[type], value);
   if (fault) {
     // A path in the message can be as long as the message.
-    const detail = `${fault.path.slice(0, 256) || 'the message'} ${demandOf(fault)}`;
+    const detail = `${fault.path.slice(0, 256) || 'the message'} ${describeViolation(fault)}`;
     return { ok: false, problem: 'bad_message', detail, ...messageId };
   }
   // The schema of this message type has just accepted it.
@@ -138,14 +143,14 @@ export class LinkEnvelope {
   #stamp = '';
 
   /** @param boot tells message ids of this start of the daemon from those of earlier ones */
-  constructor(parts: { readonly senderId: string; readonly boot: string }) {
-    this.#senderId = parts.senderId;
-    this.#boot = parts.boot;
+  constructor(deps: { readonly senderId: string; readonly boot: string }) {
+    this.#senderId = deps.senderId;
+    this.#boot = deps.boot;
   }
 
   /** The line, and the id by which its answer will name it. */
   seal(
-    draft: Draft,
+    draft: OutgoingMessage,
     targetId: string,
     wallMs: number,
   ): { readonly line: string; readonly messageId: string } {

@@ -424,7 +424,7 @@ export type LinkMessage = {
 }[MessageType];
 
 /** A message before its sender, target, id and time are filled in by the link. */
-export type Draft = {
+export type OutgoingMessage = {
   [Kind in MessageType]: {
     readonly message_type: Kind;
     readonly message_id?: string;

@@ -12,7 +12,7 @@ import { SourceRates } from '../../../lib/rate-limit.ts';
 import { plainAddress, TlsConnection } from './connection.ts';
 
 /** A handshake must be done by then, unless the options say otherwise. */
-const patienceMs = 10_000;
+const timeoutMs = 10_000;
 
 export interface TlsListenerOptions {
   readonly host: string;
@@ -53,7 +53,7 @@ export class TlsListener implements LineListener {
   }
 
   async start(accept: (connection: LineConnection) => LineHandlers): Promise<void> {
-    const { host, port, refused, handshakeMs = patienceMs } = this.#options;
+    const { host, port, refused, handshakeMs = timeoutMs } = this.#options;
     const server = createServer({
       ...contextOf(this.#options.credentials()),
       requestCert: true,

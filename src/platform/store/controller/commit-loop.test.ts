@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { MusterError } from '../../../lib/errors.ts';
 import { createSystemClock } from '../../../lib/system/clock.ts';
 import type { Store, Write } from '../ports.ts';
-import { Loop, type Turn } from './commit-loop.ts';
+import { CommitLoop, type Turn } from './commit-loop.ts';
 
 const write: Write = { kind: 'document.delete', collection: 'x', id: 'x' };
 
@@ -11,7 +11,7 @@ const write: Write = { kind: 'document.delete', collection: 'x', id: 'x' };
 function played(decide: (count: number) => Partial<Turn>, commit = async () => {}) {
   const happened: string[] = [];
   const failed: unknown[] = [];
-  const loop: Loop = new Loop({
+  const loop: CommitLoop = new CommitLoop({
     // Nothing else of it is used.
     store: { commit } as unknown as Store,
     clock: createSystemClock(),

@@ -17,7 +17,7 @@ export interface Turn {
   takeBack(): void;
 }
 
-export interface LoopParts {
+export interface CommitLoopDeps {
   readonly store: Store;
   readonly clock: Clock;
   /** Takes up what came in, and decides. */
@@ -39,8 +39,8 @@ interface Waiter {
  * The heart of a controller: what came in is decided upon, stored in one commit, and only then let out. What
  * arrives while a commit is under way waits for the next, so that under load one fsync serves everybody.
  */
-export class Loop {
-  readonly #parts: LoopParts;
+export class CommitLoop {
+  readonly #deps: CommitLoopDeps;
   #waiters: Waiter[] = [];
   #isDue = false;
   #isRunning = false;
@@ -53,8 +53,8 @@ export class Loop {
   #activeMs = 0;
   #problem: MusterError | null = null;
 
-  constructor(parts: LoopParts) {
-    this.#parts = parts;
+  constructor(deps: CommitLoopDeps) {
+    this.#deps = deps;
   }
 
   /** Why the last turn could not be stored; null when it was. */
@@ -123,7 +123,7 @@ export class Loop {
     try {
       while (this.#isDue && !this.#isStopped) {
         this.#isDue = false;
-        const turn = this.#parts.turn();
+        const turn = this.#deps.turn();
         // What this turn has sent may have been answered already.
         this.#isDue ||= turn.isMoreToCome;
         const own = this.#waiters;
@@ -150,7 +150,7 @@ export class Loop {
       this.#problem = toMusterError(error);
       this.#isDue = false;
       for (const waiter of waiters) waiter.reject(this.#problem);
-      this.#parts.failed(error);
+      this.#deps.failed(error);
     } finally {
       this.#isRunning = false;
       this.#armTimer();
@@ -161,7 +161,7 @@ export class Loop {
   async #commit(writes: readonly Write[]): Promise<MusterError | null> {
     if (writes.length === 0) return null;
     try {
-      await this.#parts.store.commit(writes);
+      await this.#deps.store.commit(writes);
       return null;
     } catch (error) {
       return toMusterError(error);
@@ -171,7 +171,7 @@ export class Loop {
   #armTimer(): void {
     if (this.#isStopped) return;
     if (this.#isDue) return this.schedule();
-    const { clock, wakeAt, wake } = this.#parts;
+    const { clock, wakeAt, wake } = this.#deps;
     const nowMs = clock.now();
     const wantedMs = this.#problem === null ? wakeAt() : nowMs + commitRetryMs;
     if (wantedMs === null) return;

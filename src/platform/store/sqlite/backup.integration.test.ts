@@ -95,19 +95,19 @@ test('a bad backup is refused with the reason', async (context) => {
   const { store, path } = await temporaryStore(context);
   const tasks = Array.from({ length: 1000 }, (_, n) => newTask(n));
   await store.commit(tasks.map(insert));
-  const folder = dirname(path);
-  const cut = join(folder, 'cut.db');
+  const directory = dirname(path);
+  const cut = join(directory, 'cut.db');
   await store.backup(cut);
   truncateSync(cut, statSync(cut).size / 2);
-  const empty = join(folder, 'empty.db');
+  const empty = join(directory, 'empty.db');
   writeFileSync(empty, '');
-  const text = join(folder, 'text.db');
+  const text = join(directory, 'text.db');
   writeFileSync(text, 'dear diary, '.repeat(1000));
-  const foreign = join(folder, 'foreign.db');
+  const foreign = join(directory, 'foreign.db');
   const other = new DatabaseSync(foreign);
   other.exec('create table notes (text)');
   other.close();
-  const newer = join(folder, 'newer.db');
+  const newer = join(directory, 'newer.db');
   await store.backup(newer);
   const future = new DatabaseSync(newer);
   future.exec("insert into schema_migrations values (9999, '9999-future', 'x', 0)");
@@ -120,10 +120,10 @@ test('a bad backup is refused with the reason', async (context) => {
     { from: empty, code: 'INVALID_ARGUMENT', message: /not a database of Muster/ },
     { from: foreign, code: 'INVALID_ARGUMENT', message: /not a database of Muster/ },
     { from: newer, code: 'INVALID_CONFIG', message: /newer Muster/ },
-    { from: join(folder, 'missing.db'), code: 'NOT_FOUND', message: /no file/ },
+    { from: join(directory, 'missing.db'), code: 'NOT_FOUND', message: /no file/ },
   ];
   for (const { from, code, message } of refusals) {
     assert.throws(() => verifyBackup(from), { name: 'MusterError', code, message }, from);
   }
-  assert.equal(existsSync(join(folder, 'missing.db')), false);
+  assert.equal(existsSync(join(directory, 'missing.db')), false);
 });

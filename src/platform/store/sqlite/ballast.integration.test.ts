@@ -13,7 +13,7 @@ test('on a full disk new tasks are refused, and all else is stored, also after a
 }, async (context) => {
   const disk = createSmallDisk(40);
   afterTest(context, () => disk.remove());
-  const path = join(disk.folder, 'muster.db');
+  const path = join(disk.directory, 'muster.db');
   const store = storeAt(context, path);
   await store.open();
   await store.commit([insert(newTask(1))]);

@@ -3,7 +3,7 @@ import { closeSync, openSync, statSync, truncateSync, writeFileSync, writeSync }
 import { dirname, join } from 'node:path';
 import { test } from 'node:test';
 import { finishedTask, insert, newTask } from '../testing/records.ts';
-import { storeAt, temporaryFolder, temporaryStore } from '../testing/sqlite-store.ts';
+import { storeAt, temporaryDirectory, temporaryStore } from '../testing/sqlite-store.ts';
 
 /** The error names the file and the way out. */
 function isDamaged(path: string) {
@@ -22,7 +22,7 @@ function overwrite(path: string, position: number, sizeBytes: number): void {
 }
 
 test('a file that is no database is refused as damaged', async (context) => {
-  const path = join(temporaryFolder(context), 'muster.db');
+  const path = join(temporaryDirectory(context), 'muster.db');
   writeFileSync(path, 'dear diary, '.repeat(1000), { mode: 0o600 });
   await assert.rejects(storeAt(context, path).open(), isDamaged(path));
 });
@@ -61,7 +61,7 @@ test('a database that was cut short is noticed', async (context) => {
 });
 
 test('a folder that does not exist is named', async (context) => {
-  const path = join(temporaryFolder(context), 'missing', 'muster.db');
+  const path = join(temporaryDirectory(context), 'missing', 'muster.db');
   await assert.rejects(storeAt(context, path).open(), {
     name: 'MusterError',
     code: 'INVALID_CONFIG',

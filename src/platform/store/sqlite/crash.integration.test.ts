@@ -7,7 +7,7 @@ import { test } from 'node:test';
 import { seed } from '../../../../tests/support/soak.ts';
 import { Random } from '../../../lib/testing/random.ts';
 import { taskId } from '../testing/records.ts';
-import { storeAt, temporaryFolder } from '../testing/sqlite-store.ts';
+import { storeAt, temporaryDirectory } from '../testing/sqlite-store.ts';
 
 const writer = new URL('../testing/crash-writer.ts', import.meta.url).pathname;
 
@@ -30,7 +30,7 @@ async function writeAndKill(path: string, first: number, killAfter: number): Pro
 }
 
 test('kill -9 at any moment loses no acknowledged commit and leaves no half of one', async (context) => {
-  const path = join(temporaryFolder(context), 'muster.db');
+  const path = join(temporaryDirectory(context), 'muster.db');
   const acknowledged: number[] = [];
   const random = new Random(seed);
   for (let round = 0; round < 8; round++) {
@@ -49,7 +49,7 @@ test('kill -9 at any moment loses no acknowledged commit and leaves no half of o
 });
 
 test('a database that another process has open is refused, with the name of that process', async (context) => {
-  const path = join(temporaryFolder(context), 'muster.db');
+  const path = join(temporaryDirectory(context), 'muster.db');
   const child = startWriter(path, 0);
   assert.ok(child.stdout);
   await once(child.stdout, 'data');

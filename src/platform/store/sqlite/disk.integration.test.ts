@@ -11,9 +11,9 @@ const skip = whyNoDisks();
 const storageFull = { name: 'MusterError', code: 'STORAGE_FULL' };
 
 /** Writes all but this many bytes of the disk full. */
-function fillDisk(folder: string, freeBytes: number): void {
-  const { bavail, frsize } = statfsSync(folder);
-  writeFileSync(join(folder, 'ballast'), Buffer.alloc(bavail * frsize - freeBytes));
+function fillDisk(directory: string, freeBytes: number): void {
+  const { bavail, frsize } = statfsSync(directory);
+  writeFileSync(join(directory, 'ballast'), Buffer.alloc(bavail * frsize - freeBytes));
 }
 
 /** Commits tasks, ten at a time, until one is refused. Returns what was acknowledged. */
@@ -43,9 +43,9 @@ test('a full disk refuses commits, keeps all before, and works again when space 
   skip,
 }, async (context) => {
   const disk = createDisk(context, 16);
-  const store = storeAt(context, join(disk.folder, 'muster.db'));
+  const store = storeAt(context, join(disk.directory, 'muster.db'));
   await store.open();
-  fillDisk(disk.folder, 4 << 20);
+  fillDisk(disk.directory, 4 << 20);
 
   const first = await commitUntilRefused(store, 0);
   assert.equal(first.error.code, 'STORAGE_FULL');
@@ -55,7 +55,7 @@ test('a full disk refuses commits, keeps all before, and works again when space 
   await assertHoldsJust(store, first.acknowledged);
   await assert.rejects(store.commit([insert(newTask(900_000))]), storageFull);
 
-  rmSync(join(disk.folder, 'ballast'));
+  rmSync(join(disk.directory, 'ballast'));
   const second = await commitUntilRefused(store, 100_000);
   assert.ok(second.acknowledged.length > 100, 'it worked again without being opened again');
   const all = [...first.acknowledged, ...second.acknowledged];
@@ -70,7 +70,7 @@ test('a file system that becomes read-only refuses commits and still answers', {
   skip,
 }, async (context) => {
   const disk = createDisk(context, 16);
-  const store = storeAt(context, join(disk.folder, 'muster.db'));
+  const store = storeAt(context, join(disk.directory, 'muster.db'));
   await store.open();
   await store.commit([insert(newTask(1))]);
   disk.breakDown();
@@ -89,7 +89,7 @@ test('a log that may not be written refuses commits until it may be again', {
   skip,
 }, async (context) => {
   const disk = createDisk(context, 16);
-  const path = join(disk.folder, 'muster.db');
+  const path = join(disk.directory, 'muster.db');
   const store = storeAt(context, path);
   await store.open();
   await store.commit([insert(newTask(1))]);
@@ -104,7 +104,7 @@ test('a power cut loses no acknowledged commit and leaves no half of one', {
   skip,
 }, async (context) => {
   const disk = createDisk(context, 32);
-  const path = join(disk.folder, 'muster.db');
+  const path = join(disk.directory, 'muster.db');
   const acknowledged: string[] = [];
   for (let round = 0; round < 5; round++) {
     const store = storeAt(context, path);

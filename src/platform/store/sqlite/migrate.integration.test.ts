@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import { insert, newTask } from '../testing/records.ts';
-import { storeAt, temporaryFolder, temporaryStore } from '../testing/sqlite-store.ts';
+import { storeAt, temporaryDirectory, temporaryStore } from '../testing/sqlite-store.ts';
 
 function change(path: string, sql: string): void {
   const database = new DatabaseSync(path);
@@ -37,7 +37,7 @@ test('a migration that was changed after it was applied is refused', async (cont
 test('an interrupted first start leaves a file that the next start completes', async (context) => {
   const beginnings = ['', 'pragma journal_mode = wal', 'pragma user_version = 1'];
   for (const sql of beginnings) {
-    const path = join(temporaryFolder(context), 'muster.db');
+    const path = join(temporaryDirectory(context), 'muster.db');
     writeFileSync(path, '', { mode: 0o600 });
     change(path, sql);
     const store = storeAt(context, path);

@@ -4,7 +4,7 @@ import { readFileSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { type TestContext, test } from 'node:test';
-import { storeAt, temporaryFolder } from '../testing/sqlite-store.ts';
+import { storeAt, temporaryDirectory } from '../testing/sqlite-store.ts';
 import { createSqliteStore } from './store.ts';
 import { refuseDamagedLog } from './wal-corruption.ts';
 
@@ -12,7 +12,7 @@ const writer = new URL('../testing/crash-writer.ts', import.meta.url).pathname;
 
 /** A database whose writer was killed, with its log. */
 async function killed(context: TestContext): Promise<string> {
-  const path = join(temporaryFolder(context), 'muster.db');
+  const path = join(temporaryDirectory(context), 'muster.db');
   const child = spawn(process.execPath, [writer, path, '0'], {
     stdio: ['ignore', 'pipe', 'inherit'],
   });

@@ -8,7 +8,7 @@ import { afterTest } from './sqlite-store.ts';
 /** A real file system of its own, in a file, that a test can fill, break and cut the power of. */
 export interface TestDisk {
   /** Where it is mounted. */
-  readonly folder: string;
+  readonly directory: string;
   /** The machine starts again, with what has reached the disk. */
   restart(): void;
   /** The kernel meets an error and makes the file system read-only, as on a failing disk. */
@@ -43,27 +43,27 @@ export function whyNoDisks(): string | false {
 /** An ext4 file system of this size, gone after the test. */
 export function createDisk(context: TestContext, sizeMiB: number): TestDisk {
   const base = mkdtempSync(join(tmpdir(), 'store-disk-'));
-  const folder = join(base, 'disk');
+  const directory = join(base, 'disk');
   let restarts = 0;
   const image = () => join(base, `image-${restarts}`);
-  const mount = () => run('mount', '-o', 'loop,errors=remount-ro', image(), folder);
+  const mount = () => run('mount', '-o', 'loop,errors=remount-ro', image(), directory);
 
-  mkdirSync(folder);
+  mkdirSync(directory);
   run('truncate', '-s', `${sizeMiB}M`, image());
   // No blocks reserved for root, so that full means full.
   run('mkfs.ext4', '-q', '-m', '0', image());
   mount();
   afterTest(context, () => {
-    run('umount', folder);
+    run('umount', directory);
     rmSync(base, { recursive: true });
   });
   return {
-    folder,
-    breakDown: () => writeFileSync(`/sys/fs/ext4/${deviceOf(folder)}/trigger_fs_error`, 'test'),
+    directory,
+    breakDown: () => writeFileSync(`/sys/fs/ext4/${deviceOf(directory)}/trigger_fs_error`, 'test'),
     setWritable: (path, isWritable) => run('chattr', isWritable ? '-i' : '+i', path),
-    cutPower: () => run('python3', '-c', cutPowerScript, folder),
+    cutPower: () => run('python3', '-c', cutPowerScript, directory),
     restart: () => {
-      run('umount', folder);
+      run('umount', directory);
       // A copy, because a sandbox that was started meanwhile may still hold the mount, broken as it is.
       const before = image();
       restarts++;
@@ -73,9 +73,9 @@ export function createDisk(context: TestContext, sizeMiB: number): TestDisk {
   };
 }
 
-function deviceOf(folder: string): string | undefined {
+function deviceOf(directory: string): string | undefined {
   const mounts = readFileSync('/proc/mounts', 'utf8').split('\n');
-  return mounts.find((line) => line.includes(` ${folder} `))?.split(/[/ ]/)[2];
+  return mounts.find((line) => line.includes(` ${directory} `))?.split(/[/ ]/)[2];
 }
 
 function run(command: string, ...args: string[]): void {

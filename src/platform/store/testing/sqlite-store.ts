@@ -20,10 +20,10 @@ export function afterTest(context: TestContext, cleanup: () => unknown): void {
 }
 
 /** A folder that is gone after the test. */
-export function temporaryFolder(context: TestContext): string {
-  const folder = mkdtempSync(join(tmpdir(), 'store-sqlite-'));
-  afterTest(context, () => rmSync(folder, { recursive: true }));
-  return folder;
+export function temporaryDirectory(context: TestContext): string {
+  const directory = mkdtempSync(join(tmpdir(), 'store-sqlite-'));
+  afterTest(context, () => rmSync(directory, { recursive: true }));
+  return directory;
 }
 
 /** A store, not open yet, that is closed after the test. */
@@ -37,7 +37,7 @@ export function storeAt(context: TestContext, path: string): Store {
 export async function temporaryStore(
   context: TestContext,
 ): Promise<{ store: Store; path: string }> {
-  const path = join(temporaryFolder(context), 'muster.db');
+  const path = join(temporaryDirectory(context), 'muster.db');
   const store = storeAt(context, path);
   await store.open();
   return { store, path };

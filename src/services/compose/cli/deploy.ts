@@ -23,31 +23,31 @@ export async function deployCompose(
   names: readonly string[],
   { detach = false, adopt = false }: { readonly detach?: boolean; readonly adopt?: boolean },
 ): Promise<number> {
-  const folder = dirname(resolve(path));
+  const directory = dirname(resolve(path));
   const text = (await readGiven(path)).toString();
-  const beside = await readFile(resolve(folder, '.env')).catch(() => Buffer.alloc(0));
+  const beside = await readFile(resolve(directory, '.env')).catch(() => Buffer.alloc(0));
   const env = { ...parseVariables(beside, '.env'), ...cli.env };
   const file = readCompose(text, path, env);
   const wanted = wantedOf(file, names);
   // All that can be wrong here, before anything is changed there.
-  const project = await projectOf(file.name, folder, env);
+  const project = await projectOf(file.name, directory, env);
   const services = [];
   for (const service of wanted) {
-    const spec = await specOf(cli, service, folder);
+    const spec = await specOf(cli, service, directory);
     services.push({ name: service.name, spec, ...countOf(service.replicas) });
   }
-  const secrets = await readSecrets(file, wanted, { folder, env });
+  const secrets = await readSecrets(file, wanted, { directory, env });
   const client = await cli.client();
   const check = { project, services, secrets: [...secrets.keys()], adopt };
-  const { adopt: adopted } = await client.ask('POST /services/check-project', check);
-  for (const [name, value] of secrets) await client.ask('POST /secrets', { name, value });
+  const { adopt: adopted } = await client.request('POST /services/check-project', check);
+  for (const [name, value] of secrets) await client.request('POST /secrets', { name, value });
   for (const note of wanted.flatMap(loopbackNotes)) await cli.note(note);
   const deployed: ServiceView[] = [];
   const problems: string[] = [];
   for (const planned of services) {
     const { name } = planned;
     const wish = { ...planned, project, adopt: adopted.includes(name) };
-    const first = await client.ask('POST /services', wish);
+    const first = await client.request('POST /services', wish);
     const { service, problem } = detach
       ? { service: first, problem: null }
       : await untilReady(cli, client, first);
@@ -89,13 +89,13 @@ function wantedOf({ services }: ComposeFile, names: readonly string[]): readonly
   return services.filter(({ name }) => wanted.has(name));
 }
 
-async function specOf(cli: Cli, service: ComposeService, folder: string): Promise<TaskSpec> {
+async function specOf(cli: Cli, service: ComposeService, directory: string): Promise<TaskSpec> {
   const { entrypoint, command, env, envFiles, spec } = service;
   const flags = Object.entries(env).flatMap(([name, value]) => {
     if (value !== undefined) return `${name}=${value}`;
     return cli.env[name] === undefined ? [] : name;
   });
-  const envFrom = envFiles.map((path) => resolve(folder, path));
+  const envFrom = envFiles.map((path) => resolve(directory, path));
   const variables = await readEnvironment(cli, { env: flags, envFrom });
   const words =
     spec.image !== undefined && entrypoint.length > 0
@@ -108,7 +108,7 @@ async function specOf(cli: Cli, service: ComposeService, folder: string): Promis
 async function readSecrets(
   { secrets }: ComposeFile,
   services: readonly ComposeService[],
-  { folder, env }: { readonly folder: string; readonly env: NodeJS.Dict<string> },
+  { directory, env }: { readonly directory: string; readonly env: NodeJS.Dict<string> },
 ): Promise<ReadonlyMap<string, string>> {
   const values = new Map<string, string>();
   for (const name of new Set(services.flatMap(({ spec }) => Object.keys(spec.secrets ?? {})))) {
@@ -116,7 +116,7 @@ async function readSecrets(
     const value =
       file === undefined
         ? env[variable ?? '']
-        : (await readGiven(resolve(folder, file))).toString();
+        : (await readGiven(resolve(directory, file))).toString();
     if (value !== undefined) values.set(name, value);
     else if (variable !== undefined) {
       throw new MusterError('INVALID_ARGUMENT', `the secret ${name} has no value`, {

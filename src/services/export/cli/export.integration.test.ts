@@ -25,18 +25,18 @@ function check(
   place: string,
   [program, ...args]: readonly [string, ...string[]],
 ): void {
-  const folder = mkdtempSync(join(tmpdir(), 'muster-proxy-'));
-  t.after(() => rmSync(folder, { recursive: true }));
-  mkdirSync(join(folder, 'certs'));
-  const key = join(folder, 'key.pem');
-  const ca = join(folder, 'muster-ca.pem');
+  const directory = mkdtempSync(join(tmpdir(), 'muster-proxy-'));
+  t.after(() => rmSync(directory, { recursive: true }));
+  mkdirSync(join(directory, 'certs'));
+  const key = join(directory, 'key.pem');
+  const ca = join(directory, 'muster-ca.pem');
   const curve = ['-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256'];
   const made = ['req', '-x509', '-nodes', ...curve, '-subj', '/CN=x', '-keyout', key, '-out', ca];
   execFileSync('openssl', made, { stdio: 'ignore' });
   const both = execFileSync('cat', [key, ca]);
-  writeFileSync(join(folder, 'certs', 'all.pem'), both);
-  const file = join(folder, 'config');
-  writeFileSync(file, text.replaceAll(place, folder));
+  writeFileSync(join(directory, 'certs', 'all.pem'), both);
+  const file = join(directory, 'config');
+  writeFileSync(file, text.replaceAll(place, directory));
   try {
     execFileSync(program, [...args, file], { env, stdio: 'pipe' });
   } catch (error) {

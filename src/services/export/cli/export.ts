@@ -23,7 +23,9 @@ export async function exportServices(
   const client = await cli.client();
   const wanted =
     names.length > 0 ? names : (await client.all('GET /services')).map(({ name }) => name);
-  const services = await Promise.all(wanted.map((id) => client.ask('GET /services/:id', { id })));
+  const services = await Promise.all(
+    wanted.map((id) => client.request('GET /services/:id', { id })),
+  );
   const text =
     format === 'kubernetes'
       ? await forKubernetes(cli, services, domain)
@@ -87,15 +89,15 @@ export interface ProxyPlan {
   readonly gateways: readonly string[];
 }
 
-const about = (program: string, { domain }: ProxyPlan, folder: string) =>
+const about = (program: string, { domain }: ProxyPlan, directory: string) =>
   `# Services of Muster for the internet, as they are now: nodes that join later are to be added.
 # Made by: muster services export --format ${program} --domain ${domain}
-# The CA of the cluster has to be there: muster ca show --pem > ${folder}/muster-ca.pem
+# The CA of the cluster has to be there: muster ca show --pem > ${directory}/muster-ca.pem
 `;
 
 /** A Caddyfile. Caddy gets the certificates for visitors by itself. */
 export function caddyfile(plan: ProxyPlan): string {
-  const folder = '/etc/caddy';
+  const directory = '/etc/caddy';
   const sites = plan.names.map(
     (name) => `
 ${name}.${plan.domain} {
@@ -104,24 +106,24 @@ ${name}.${plan.domain} {
 		lb_try_duration 5s
 		fail_duration 10s
 		transport http {
-			tls_trusted_ca_certs ${folder}/muster-ca.pem
+			tls_trusted_ca_certs ${directory}/muster-ca.pem
 			tls_server_name ${name}.local
 		}
 	}
 }
 `,
   );
-  return about('caddy', plan, folder) + sites.join('');
+  return about('caddy', plan, directory) + sites.join('');
 }
 
 /** A haproxy.cfg. */
 export function haproxyConfig(plan: ProxyPlan): string {
-  const folder = '/etc/haproxy';
+  const directory = '/etc/haproxy';
   const rules = plan.names.map(
     (name) => `	use_backend ${name} if { req.hdr(host),field(1,:) -i ${name}.${plan.domain} }\n`,
   );
   const backends = plan.names.map((name) => {
-    const tls = `ssl verify required ca-file ${folder}/muster-ca.pem sni str(${name}.local)`;
+    const tls = `ssl verify required ca-file ${directory}/muster-ca.pem sni str(${name}.local)`;
     const check = `check check-sni ${name}.local inter 5s`;
     const servers = plan.gateways.map(
       (gateway, at) => `	server node${at + 1} ${gateway} ${tls} ${check}\n`,
@@ -132,7 +134,7 @@ backend ${name}
 	option redispatch
 ${servers.join('')}`;
   });
-  return `${about('haproxy', plan, folder)}# Certificates for visitors, each with its key in one file, stand in ${folder}/certs
+  return `${about('haproxy', plan, directory)}# Certificates for visitors, each with its key in one file, stand in ${directory}/certs
 
 global
 	maxconn 10000
@@ -147,7 +149,7 @@ defaults
 
 frontend visitors
 	bind :80
-	bind :443 ssl crt ${folder}/certs alpn h2,http/1.1
+	bind :443 ssl crt ${directory}/certs alpn h2,http/1.1
 	http-request redirect scheme https unless { ssl_fc }
 ${rules.join('')}${backends.join('')}`;
 }

@@ -16,7 +16,7 @@ type Spec = NonNullable<ServiceView['spec']>;
 
 /** Where a program listens that would have been told a free port. */
 const firstPort = 8080;
-const secretFolder = '/run/secrets/';
+const secretDirectory = '/run/secrets/';
 
 /**
  * A service as objects of Kubernetes, in YAML. Its secrets have to be there, each with its value below
@@ -137,14 +137,14 @@ function withPort(word: string, [variable, value]: readonly [string, string]): s
 
 function secretVariablesOf({ secrets = {} }: Spec): readonly EnvVar[] {
   return Object.entries(secrets)
-    .filter(([, place]) => !place.startsWith(secretFolder))
+    .filter(([, place]) => !place.startsWith(secretDirectory))
     .map(([secret, name]) => {
       return { name, valueFrom: { secretKeyRef: { name: nameOf(secret), key: 'value' } } };
     });
 }
 
 function secretFilesOf({ secrets = {} }: Spec): readonly (readonly [string, string])[] {
-  return Object.entries(secrets).filter(([, place]) => place.startsWith(secretFolder));
+  return Object.entries(secrets).filter(([, place]) => place.startsWith(secretDirectory));
 }
 
 function secretVolumesOf(spec: Spec): readonly Volume[] {

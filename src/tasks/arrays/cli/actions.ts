@@ -1,4 +1,4 @@
-import type { InputAt } from '../../../api.ts';
+import type { InputOf } from '../../../api.ts';
 import { type Cli, commandName, listing, showing } from '../../../cli/cli.ts';
 import type { Tone } from '../../../cli/output.ts';
 import { isAttended, readGiven, readStdin } from '../../../cli/prompt.ts';
@@ -10,7 +10,7 @@ import { formatDuration } from '../../../lib/duration.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { collectInputs, type Input, uploadInputs } from '../../cli/inputs.ts';
 import { tell } from '../../cli/notices.ts';
-import { fetchHint, prepareFolder } from '../../cli/outputs.ts';
+import { fetchHint, prepareDirectory } from '../../cli/outputs.ts';
 import { prepareSpec } from '../../cli/run.ts';
 import type { RunOptions } from '../../cli/spec.ts';
 import type { TaskEnd } from '../../cli/views.ts';
@@ -20,7 +20,7 @@ import { filledIn, hasPlaceholder, shellCommand } from '../model/template.ts';
 import { followGroup, readGroup } from './follow-array.ts';
 
 type Arguments = readonly string[];
-type Wanted = InputAt<'POST /groups'>;
+type Wanted = InputOf<'POST /groups'>;
 
 const listMark = ':::';
 /** Groups above a list of tasks. */
@@ -153,9 +153,9 @@ async function submit(
   wanted: Pick<Wanted, 'spec' | 'array' | 'items' | 'each_node'>,
   options: RunOptions,
 ): Promise<number> {
-  const { output = [], outputDir: folder = '.', keepOrder = false, detach } = options;
+  const { output = [], outputDir: directory = '.', keepOrder = false, detach } = options;
   const hasFiles = output.length > 0;
-  if (hasFiles && !detach) await prepareFolder(folder);
+  if (hasFiles && !detach) await prepareDirectory(directory);
   const client = await cli.client();
   const group = await client.submitGroup({
     ...wanted,
@@ -169,7 +169,7 @@ async function submit(
     if (hasFiles) tell(cli, `muster: its files: ${fetchHint(group.id)} --follow`);
     return 0;
   }
-  const files = hasFiles ? { files: { patterns: [], folder } } : {};
+  const files = hasFiles ? { files: { patterns: [], directory } } : {};
   const followed = followGroup(cli, client, group, { keepOrder, ...files });
   // Whoever reads this may press Ctrl-C, which is heeded from now on.
   tell(cli, `muster: ${group.id} has ${group.count} tasks`);
@@ -199,7 +199,7 @@ export async function showNewestGroups(
 /** What the elements of a group wrote: what there is, or all of it as it comes. */
 export async function groupLogs(cli: Cli, id: string, follow = false): Promise<void> {
   const client = await cli.client();
-  const { ended_at: endedAt } = await client.ask('GET /groups/:id', { id });
+  const { ended_at: endedAt } = await client.request('GET /groups/:id', { id });
   await readGroup(cli, client, id, { keepOrder: endedAt !== null, isOnce: !follow });
 }
 
@@ -207,13 +207,13 @@ export async function fetchGroup(
   cli: Cli,
   id: string,
   patterns: Arguments,
-  { folder, follow }: { readonly folder: string; readonly follow: boolean },
+  { directory, follow }: { readonly directory: string; readonly follow: boolean },
 ): Promise<void> {
   let fetched = 0;
   const onFiles = (count: number) => {
     fetched += count;
   };
-  const files = { patterns, folder, onFiles };
+  const files = { patterns, directory, onFiles };
   const read = { files, isSilent: true, isOnce: !follow };
   const group = await readGroup(cli, await cli.client(), id, read);
   if (fetched > 0) return;
@@ -233,11 +233,11 @@ export async function waitForGroup(
   deadline: number,
 ): Promise<TaskEnd> {
   // A node that has answered once may restart meanwhile.
-  await client.ask('GET /groups/:id/wait', { id, timeout_ms: 0 });
+  await client.request('GET /groups/:id/wait', { id, timeout_ms: 0 });
   for (;;) {
     const leftMs = Math.max(0, deadline - performance.now());
     const asked = { id, timeout_ms: Math.min(20_000, Math.ceil(leftMs)) };
-    const wait = () => client.ask('GET /groups/:id/wait', asked);
+    const wait = () => client.request('GET /groups/:id/wait', asked);
     const group = await patiently(wait, id, leftMs);
     if (group.ended_at !== null) return endOfGroup(group);
     if (performance.now() < deadline) continue;
@@ -319,4 +319,4 @@ const groupView = viewOf<GroupView>('id', {
   is_own: [],
 });
 
-export const showGroup = showing(groupView, (cli, id) => cli.ask('GET /groups/:id', { id }));
+export const showGroup = showing(groupView, (cli, id) => cli.request('GET /groups/:id', { id }));

@@ -12,7 +12,7 @@ import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
 import type { TaskView } from '../../api/tasks.ts';
 import { endNotice, showCut, signalExitCode, tell } from '../../cli/notices.ts';
-import { fetchOutputs, plainGlob, prepareFolder, selectOutputs } from '../../cli/outputs.ts';
+import { fetchOutputs, plainGlob, prepareDirectory, selectOutputs } from '../../cli/outputs.ts';
 import { notStarted } from '../../model/states.ts';
 import type { GroupResultView, GroupView } from '../api.ts';
 
@@ -26,7 +26,7 @@ const noticesMax = 10;
 export interface FilesWanted {
   /** None: what was asked for when it was submitted. */
   readonly patterns: readonly string[];
-  readonly folder: string;
+  readonly directory: string;
   /** Told how many have come with each task. */
   readonly onFiles?: (count: number) => void;
 }
@@ -63,7 +63,7 @@ export async function readGroup(
     for (;;) {
       const timeout_ms = isOnce ? 0 : waitMs;
       const answer = await client
-        .ask('GET /groups/:id/results', { id, order, after, timeout_ms })
+        .request('GET /groups/:id/results', { id, order, after, timeout_ms })
         .catch((error: unknown) => {
           const { code } = toMusterError(error);
           if (isOnce || (code !== 'UNAVAILABLE' && code !== 'TIMEOUT')) throw error;
@@ -108,7 +108,7 @@ export async function followGroup(
 ): Promise<number> {
   const left = new AbortController();
   let interrupted: NodeJS.Signals | undefined;
-  const cancel = () => client.ask('POST /groups/:id/cancel', { id }).catch(() => {});
+  const cancel = () => client.request('POST /groups/:id/cancel', { id }).catch(() => {});
   const leaving = Promise.withResolvers<'left'>();
   const leave = () => {
     left.abort();
@@ -224,15 +224,15 @@ async function fetchFilesOf(
   client: MusterClient,
   task: TaskView,
   filesBy: GroupView['files_by'],
-  { patterns, folder, onFiles }: FilesWanted,
+  { patterns, directory, onFiles }: FilesWanted,
 ): Promise<void> {
   if (task.outputs.length === 0) return;
-  const asked = async () => (await client.ask('GET /tasks/:id', { id: task.id })).spec?.outputs;
+  const asked = async () => (await client.request('GET /tasks/:id', { id: task.id })).spec?.outputs;
   const globs = (patterns.length > 0 ? patterns : ((await asked()) ?? [])).map(plainGlob);
   const { files } = selectOutputs(task.outputs, globs);
   const own = { name: '', node: task.node ?? '', index: String(task.index ?? '') };
-  const into = join(folder, own[filesBy]);
-  await prepareFolder(into);
-  await fetchOutputs(cli, client, task.id, { files, folder: into, globs });
+  const into = join(directory, own[filesBy]);
+  await prepareDirectory(into);
+  await fetchOutputs(cli, client, task.id, { files, directory: into, globs });
   onFiles?.(files.length);
 }

@@ -24,11 +24,11 @@ type Content = AsyncIterable<Uint8Array> & Pick<Readable, 'destroy'>;
 /** Undefined: it is not there. */
 type Open = () => Promise<Content | undefined>;
 
-export interface GroupArchiveParts {
+export interface GroupArchiveDeps {
   readonly store: Pick<Store, 'elements'>;
   readonly blobs: Pick<Blobs, 'get'>;
   /** What the folder of an element is called. */
-  folderOf(task: TaskRecord): string;
+  directoryOf(task: TaskRecord): string;
 }
 
 /**
@@ -37,7 +37,7 @@ export interface GroupArchiveParts {
  * for each file.
  */
 export async function writeGroupArchive(
-  parts: GroupArchiveParts,
+  deps: GroupArchiveDeps,
   group: GroupRecord,
   { next }: GroupProgress,
   reader: ArchiveReader,
@@ -54,11 +54,11 @@ export async function writeGroupArchive(
     position = end + 1;
   };
   for (let after = group.first - 1; ; ) {
-    const tasks = await parts.store.elements(group.id, { by: 'index', after, limit: resultsMax });
+    const tasks = await deps.store.elements(group.id, { by: 'index', after, limit: resultsMax });
     for (const task of tasks) {
       after = task.group?.index ?? after;
       skipTo((after - group.first) / group.step);
-      await addElement(archive, parts, task);
+      await addElement(archive, deps, task);
     }
     if (tasks.length < resultsMax) break;
   }
@@ -75,19 +75,19 @@ function range(group: GroupRecord, start: number, end: number): string {
 
 async function addElement(
   archive: Archive,
-  { blobs, folderOf }: GroupArchiveParts,
+  { blobs, directoryOf }: GroupArchiveDeps,
   task: TaskRecord,
 ): Promise<void> {
   const { id, state, reason, outcome, endedAt } = task;
-  const folder = folderOf(task);
-  if (!isTerminal(state)) return archive.lacks(folder, `it is ${state}`);
+  const directory = directoryOf(task);
+  if (!isTerminal(state)) return archive.lacks(directory, `it is ${state}`);
   const why = reason ?? `exit code ${outcome?.exit_code ?? 'unknown'}`;
-  if (state !== 'completed') archive.lacks(folder, `${state}: ${why}`);
+  if (state !== 'completed') archive.lacks(directory, `${state}: ${why}`);
   const names = new PortableNames();
   const add = async (name: string, mode: number, open: Open) => {
-    const about = { name: `${folder}/${names.place(name)}`, mode: mode & 0o777 };
+    const about = { name: `${directory}/${names.place(name)}`, mode: mode & 0o777 };
     const problem = await archive.add({ ...about, changedAt: endedAt ?? task.createdAt }, open);
-    if (problem !== undefined) archive.lacks(`${folder}/${name}`, problem);
+    if (problem !== undefined) archive.lacks(`${directory}/${name}`, problem);
   };
   for (const stream of ['stdout', 'stderr'] as const) {
     const { size_bytes: size, tail_base64: tail }: OutputTail = outcome?.[stream] ?? noOutput;
@@ -100,7 +100,7 @@ async function addElement(
     if (isWhole) continue;
     const all = `muster tasks logs ${id} --${stream}`;
     archive.lacks(
-      `${folder}/${stream}.txt`,
+      `${directory}/${stream}.txt`,
       `${size} bytes are too many, its end is here; all: ${all}`,
     );
   }
@@ -109,7 +109,7 @@ async function addElement(
   }
   if (outcome?.lacks_outputs) {
     archive.lacks(
-      folder,
+      directory,
       `files could not be stored; its machine keeps them for a day: muster fetch ${id}`,
     );
   }

@@ -4,7 +4,7 @@ import { until } from '../../../../tests/support/until.ts';
 import { limits } from '../../../lib/limits.ts';
 import { createSystemClock } from '../../../lib/system/clock.ts';
 import { createSystemRandom } from '../../../lib/system/random.ts';
-import type { DataOf, Draft } from '../../../platform/link/model/messages.ts';
+import type { DataOf, OutgoingMessage } from '../../../platform/link/model/messages.ts';
 import { commitWith } from '../../../platform/store/controller/collection.ts';
 import {
   createMemoryStore,
@@ -39,11 +39,11 @@ class PlayedNode {
 
   connect(queue: Queue): void {
     const id = ++this.session;
-    const say = (draft: Draft) => {
+    const say = (draft: OutgoingMessage) => {
       const envelope = { sender_id: nodeId, target_id: 'c', message_id: 'm', timestamp: '' };
       if (id === this.session) queue.message(nodeId, id, { ...envelope, ...draft });
     };
-    const send = (draft: Draft) => {
+    const send = (draft: OutgoingMessage) => {
       if (draft.message_type !== 'task_assign') return;
       const { task_id: taskId, attempt, environment } = draft.data.task;
       const index = Number(environment['MUSTER_INDEX']);
@@ -61,7 +61,7 @@ class PlayedNode {
     for (const taskId of this.#held.keys()) say(this.#resultOf(taskId));
   }
 
-  #resultOf(taskId: string): Draft {
+  #resultOf(taskId: string): OutgoingMessage {
     const { attempt = 0, index = 0 } = this.#held.get(taskId) ?? {};
     const status = this.#failing.has(index) ? ('failed' as const) : ('completed' as const);
     const result = { exit_code: status === 'failed' ? 1 : 0, execution_ms: 1 };
@@ -110,8 +110,8 @@ async function openGroups(store: MemoryStore, node: PlayedNode) {
   const groups = new Groups(store, () => queue.wake());
   const schedules = new Schedules(store, clock, () => queue.wake());
   const random = createSystemRandom();
-  const steering = [groups, schedules];
-  const queue = new Queue({ store, clock, random, steering, failed: () => {} });
+  const reconcilers = [groups, schedules];
+  const queue = new Queue({ store, clock, random, reconcilers, failed: () => {} });
   await groups.start();
   await schedules.start();
   await queue.start();
@@ -273,7 +273,7 @@ test('when one is due is found out once, not in each turn: that takes time', asy
   const turn = (wallMs: number) => {
     const places = new PlacesLeft(tasks, roomIn(Number.POSITIVE_INFINITY));
     const changed = { isFleetChanged: false, changedGroups: new Set<string>(), places };
-    const { steps, start } = schedules.steer({ wallMs, nowMs: 0 }, tasks, changed);
+    const { steps, start } = schedules.reconcile({ wallMs, nowMs: 0 }, tasks, changed);
     for (const step of steps) step.apply();
     return start.length;
   };
@@ -309,7 +309,7 @@ test('who has no place left in the queue starts no more by schedules, groups or 
     );
     const changed = { isFleetChanged: true, changedGroups: new Set<string>(), places };
     return [schedules, groups, services].map((one) => {
-      const { steps, start } = one.steer(at, tasks, changed);
+      const { steps, start } = one.reconcile(at, tasks, changed);
       for (const step of steps) step.apply();
       const made = start.map((member, index) =>
         newTask({

@@ -8,7 +8,7 @@ import {
 } from '../../../platform/store/controller/collection.ts';
 import type { Store } from '../../../platform/store/ports.ts';
 import type { Notices } from '../../controller/notifications.ts';
-import type { Steered, Steering, WhatChanged } from '../../controller/queue.ts';
+import type { ReconcileResult, Reconciler, WhatChanged } from '../../controller/queue.ts';
 import type { PlacesLeft } from '../../model/scheduler/active-tasks.ts';
 import type { Dispatcher } from '../../model/scheduler/dispatcher.ts';
 import type { Batch } from '../../model/scheduler/outbox.ts';
@@ -31,7 +31,7 @@ const lastNumber = 'last';
  * Many tasks under one id: starts as many as there is room for, and counts how they end. Only a turn of the
  * queue changes how far a group is; what people want of it stands apart.
  */
-export class Groups implements Steering {
+export class Groups implements Reconciler {
   readonly #store: Store;
   readonly #wake: () => void;
   readonly #notices: Pick<Notices, 'ended'> | undefined;
@@ -144,7 +144,7 @@ export class Groups implements Steering {
     return this.#due.size + this.#over.size > 0 ? 0 : Number.POSITIVE_INFINITY;
   }
 
-  steer(at: Moment, tasks: Dispatcher, changed: WhatChanged): Steered {
+  reconcile(at: Moment, tasks: Dispatcher, changed: WhatChanged): ReconcileResult {
     const { isFleetChanged, changedGroups, places } = changed;
     const ended = [...this.#over].flatMap((id) => {
       const group = this.find(id);
@@ -154,13 +154,13 @@ export class Groups implements Steering {
       return progress.endedAt === null ? [] : [{ id, state: endStateOf(group, progress), name }];
     });
     this.#over.clear();
-    const steered: Steered = { start: [], stop: [], steps: [], ended };
+    const steered: ReconcileResult = { start: [], stop: [], steps: [], ended };
     const looked = new Set([...this.#due, ...changedGroups].filter(isGroupId));
     this.#due.clear();
     const live = isFleetChanged || looked.size > 0 ? this.unfinished() : [];
     for (const group of live) {
       if (isFleetChanged || looked.has(group.id)) {
-        this.#steerOne(at, tasks, group, { count: live.length, places }, steered);
+        this.#reconcileOne(at, tasks, group, { count: live.length, places }, steered);
       }
     }
     return steered;
@@ -174,12 +174,12 @@ export class Groups implements Steering {
     });
   }
 
-  #steerOne(
+  #reconcileOne(
     at: Moment,
     tasks: Dispatcher,
     group: GroupRecord,
     { count, places }: { readonly count: number; readonly places: PlacesLeft },
-    out: Steered,
+    out: ReconcileResult,
   ): void {
     const { id, owner, repeats: generation } = group;
     const turn = this.#turnOf(group);

@@ -6,7 +6,7 @@ import { isoTime, isoTimeOrNull } from '../../../lib/wall-time.ts';
 import { PortableNames } from '../../../lib/zip.ts';
 import { type KnownCaller, requireRole } from '../../../platform/http/api/caller.ts';
 import { type Input, type Operations, pageOf } from '../../../platform/http/api/endpoint.ts';
-import { Places } from '../../../platform/http/controller/caller-quota.ts';
+import { CallerQuota } from '../../../platform/http/controller/caller-quota.ts';
 import { noSuch } from '../../../platform/store/controller/collection.ts';
 import type { Store } from '../../../platform/store/ports.ts';
 import { waitMsMax } from '../../api/tasks.ts';
@@ -15,7 +15,12 @@ import type { TaskOperations } from '../../controller/tasks.ts';
 import type { TaskRecord } from '../../model/records.ts';
 import type { TaskSpec } from '../../model/spec.ts';
 import type { Blobs } from '../../ports/blobs.ts';
-import { type GroupResultView, type GroupView, resultsMax, type groups as verbs } from '../api.ts';
+import {
+  type groups as endpoints,
+  type GroupResultView,
+  type GroupView,
+  resultsMax,
+} from '../api.ts';
 import { elementSpec, type GroupProgress, type GroupRecord, isEnding } from '../model/array.ts';
 import { filledLengthMax, hasPlaceholder } from '../model/template.ts';
 import { type ArchiveReader, noOutput, writeGroupArchive } from './archive.ts';
@@ -25,7 +30,7 @@ import { endStateOf, type Groups } from './arrays.ts';
 const checkedAtOnce = 500;
 
 /** What the operations on groups are made of. */
-export interface GroupOperationsParts {
+export interface GroupOperationsDeps {
   readonly groups: Groups;
   readonly tasks: TaskOperations;
   readonly store: Store;
@@ -43,28 +48,28 @@ interface GroupArchive {
   read(reader: ArchiveReader): Promise<void>;
 }
 
-type Submission = Input<(typeof verbs)['submit']>;
+type Submission = Input<(typeof endpoints)['submit']>;
 
 /** What people do with groups. */
 export class GroupOperations {
-  readonly #parts: GroupOperationsParts;
-  readonly #archivePlaces = new Places(limits.archiveReadersMax);
+  readonly #deps: GroupOperationsDeps;
+  readonly #archivePlaces = new CallerQuota(limits.archiveReadersMax);
 
-  constructor(parts: GroupOperationsParts) {
-    this.#parts = parts;
+  constructor(deps: GroupOperationsDeps) {
+    this.#deps = deps;
   }
 
-  readonly verbs: Operations<typeof verbs, Call> = {
+  readonly endpoints: Operations<typeof endpoints, Call> = {
     list: (page) => {
-      const { items, total } = pageOf(this.#parts.groups.all.toReversed(), page);
+      const { items, total } = pageOf(this.#deps.groups.all.toReversed(), page);
       return { items: items.map((group) => this.#view(group)), total };
     },
     show: ({ id }, { caller }) => {
       const group = this.#find(id);
-      return { ...this.#view(group), is_own: this.#parts.tasks.isOwner(caller, group) };
+      return { ...this.#view(group), is_own: this.#deps.tasks.isOwner(caller, group) };
     },
     submit: async (wanted, { caller, commit }) => {
-      const { groups } = this.#parts;
+      const { groups } = this.#deps;
       const { actor } = caller.principal;
       const { idempotency_key: key = null } = wanted;
       const known = groups.all.find((one) => one.key === key && one.owner === actor);
@@ -74,7 +79,7 @@ export class GroupOperations {
     },
     wait: async ({ id, timeout_ms: timeoutMs }, { life }) => {
       const group = this.#find(id);
-      const isOver = () => this.#parts.groups.progressOf(group).endedAt !== null;
+      const isOver = () => this.#deps.groups.progressOf(group).endedAt !== null;
       await this.#until(id, async () => isOver(), timeoutMs, life());
       return this.#view(this.#find(id));
     },
@@ -89,7 +94,7 @@ export class GroupOperations {
         view = this.#view(this.#find(id));
         if (view.ended_at !== null) {
           // It is over as soon as that is being stored: what has ended last may not be there yet.
-          await this.#parts.store.commit([]);
+          await this.#deps.store.commit([]);
           view = this.#view(this.#find(id));
         }
         results = await this.#results(group, by, last, view.ended_at !== null);
@@ -100,42 +105,42 @@ export class GroupOperations {
     },
     cancel: async ({ id }, { caller, commit }) => {
       const group = this.#findToHandle(caller, id);
-      if (this.#parts.groups.progressOf(group).endedAt !== null) throw hasEnded(group);
+      if (this.#deps.groups.progressOf(group).endedAt !== null) throw hasEnded(group);
       const cancelReason = `cancelled by ${caller.principal.actor}`;
-      await this.#parts.groups.save({ ...group, cancelReason }, commit);
+      await this.#deps.groups.save({ ...group, cancelReason }, commit);
       return this.#view(this.#find(id));
     },
     retry: async ({ id }, { caller, commit }) => {
       const group = this.#findToHandle(caller, id);
-      const { failed, cancelled, next, endedAt } = this.#parts.groups.progressOf(group);
+      const { failed, cancelled, next, endedAt } = this.#deps.groups.progressOf(group);
       const isLeft = endedAt !== null && next < group.count;
       if (failed + cancelled === 0 && !isLeft) throw nothingFailed(group);
-      this.#parts.tasks.refuseForeign(caller, group.spec, group);
+      this.#deps.tasks.refuseForeign(caller, group.spec, group);
       const again = { ...group, cancelReason: null, repeats: group.repeats + 1 };
-      await this.#parts.groups.save(again, commit);
+      await this.#deps.groups.save(again, commit);
       return this.#view(this.#find(id));
     },
   };
 
   /** Everything that there is of a group, as a ZIP archive of a size that is not known. */
   openArchive(caller: KnownCaller, id: string): GroupArchive {
-    const { groups, tasks } = this.#parts;
+    const { groups, tasks } = this.#deps;
     const group = this.#find(id);
     const nodes = new PortableNames();
     const isByNode = filesBy(group) === 'node';
-    const folderOf = (task: TaskRecord) => {
+    const directoryOf = (task: TaskRecord) => {
       const { node, index } = tasks.view(task);
       return isByNode && node !== null ? nodes.place(node) : String(index);
     };
     const write = async (reader: ArchiveReader) =>
-      writeGroupArchive({ ...this.#parts, folderOf }, group, groups.progressOf(group), reader);
+      writeGroupArchive({ ...this.#deps, directoryOf }, group, groups.progressOf(group), reader);
     const read = async (reader: ArchiveReader) =>
       this.#archivePlaces.during(caller, () => write(reader));
     return { name: `${group.id}.zip`, read };
   }
 
   async #fresh(caller: KnownCaller, wanted: Submission): Promise<Omit<GroupRecord, 'id'>> {
-    const { tasks, queue, clock } = this.#parts;
+    const { tasks, queue, clock } = this.#deps;
     // The schema's own type, which only the wire makes read-only: a copy is ours.
     const own = structuredClone(wanted.spec as TaskSpec);
     const [spec = own] = await tasks.withWholeIds(caller, [own]);
@@ -182,9 +187,9 @@ export class GroupOperations {
       const listBytes = JSON.stringify(own).length;
       return { count: own.length, first: 1, step: 1, items: own, listBytes };
     }
-    const nodes = this.#parts.queue.dispatcher.nodesFor(spec).map(({ id }) => ({ node: id }));
+    const nodes = this.#deps.queue.dispatcher.nodesFor(spec).map(({ id }) => ({ node: id }));
     if (nodes.length === 0) {
-      this.#parts.queue.refuseImpossible(spec);
+      this.#deps.queue.refuseImpossible(spec);
       throw new MusterError('UNSATISFIABLE', 'no machine that is online matches', {
         suggestion: 'see: muster nodes list',
       });
@@ -239,7 +244,7 @@ export class GroupOperations {
         `${where}${JSON.stringify(leadsOut.slice(0, 80))} leads out of it`,
       );
     }
-    await this.#parts.tasks.check(own, where, sizes);
+    await this.#deps.tasks.check(own, where, sizes);
   }
 
   async #results(
@@ -248,7 +253,7 @@ export class GroupOperations {
     after: number,
     isOver: boolean,
   ): Promise<readonly GroupResultView[]> {
-    const { store, tasks } = this.#parts;
+    const { store, tasks } = this.#deps;
     const found = await store.elements(id, { by, after, limit: resultsMax });
     const results: GroupResultView[] = [];
     let expected = after < first ? first : after + step;
@@ -272,7 +277,7 @@ export class GroupOperations {
     timeoutMs = waitMsMax,
     life: AbortSignal,
   ): Promise<void> {
-    const { queue, clock } = this.#parts;
+    const { queue, clock } = this.#deps;
     const over = new AbortController();
     let next = Promise.withResolvers<void>();
     const stopWatching = queue.watch(id, () => next.resolve());
@@ -294,20 +299,20 @@ export class GroupOperations {
   }
 
   #find(id: string): GroupRecord {
-    const group = this.#parts.groups.find(id.toLowerCase());
+    const group = this.#deps.groups.find(id.toLowerCase());
     if (group !== undefined) return group;
     throw noSuch('group', id, []);
   }
 
   #findToHandle(caller: KnownCaller, id: string): GroupRecord {
     const group = this.#find(id);
-    if (!this.#parts.tasks.isOwner(caller, group)) requireRole(caller, 'operator');
+    if (!this.#deps.tasks.isOwner(caller, group)) requireRole(caller, 'operator');
     return group;
   }
 
   #view(group: GroupRecord): GroupView {
-    const { dispatcher } = this.#parts.queue;
-    const progress = this.#parts.groups.progressOf(group);
+    const { dispatcher } = this.#deps.queue;
+    const progress = this.#deps.groups.progressOf(group);
     const { done, failed, cancelled } = progress;
     const members = dispatcher.membersOf(group.id);
     const running = members.filter(({ isPlaced }) => isPlaced).length;
@@ -340,7 +345,7 @@ export class GroupOperations {
       (isStopped ? 'stopped at the first failure' : null);
     if (endedAt === null) {
       if (running > 0) return { state: 'running', reason: why };
-      const { queue, clock } = this.#parts;
+      const { queue, clock } = this.#deps;
       const { summary } = queue.dispatcher.explain(
         clock.wallNow(),
         elementSpec(group, Math.min(next, group.count - 1)),
@@ -358,7 +363,7 @@ export class GroupOperations {
     const { done, failed, cancelled, ended, since, endedAt } = progress;
     const passed = ended - since.ended;
     if (endedAt !== null || passed === 0) return null;
-    const tookMs = this.#parts.clock.wallNow() - since.at;
+    const tookMs = this.#deps.clock.wallNow() - since.at;
     return Math.max(0, Math.round((tookMs / passed) * (count - done - failed - cancelled)));
   }
 }

@@ -54,21 +54,21 @@ export type Emit = (event: LogEvent) => Promise<void>;
 const settleMs = 25;
 
 /** Sends what there is now. */
-export async function readPresent(parts: AttemptOutputParts, wanted: LogWanted): Promise<void> {
-  const { watch } = parts;
+export async function readPresent(deps: AttemptOutputDeps, wanted: LogWanted): Promise<void> {
+  const { watch } = deps;
   const attempt = wanted.attempt ?? watch.task.attempt;
   if (attempt > watch.task.attempt) throw noSuchAttempt(watch.task, attempt);
   if (!watch.hasStarted(attempt)) return;
   for (const stream of wanted.streams) {
-    const output = outputOf(parts, wanted, attempt, stream);
+    const output = outputOf(deps, wanted, attempt, stream);
     if (wanted.tailBytes !== null) await output.skipToTail(wanted.tailBytes);
     await output.sendPresent();
   }
 }
 
 /** Sends states and output until the task, or the one attempt asked for, has ended. */
-export async function readFollowing(parts: AttemptOutputParts, wanted: LogWanted): Promise<void> {
-  const { watch, signal, emit } = parts;
+export async function readFollowing(deps: AttemptOutputDeps, wanted: LogWanted): Promise<void> {
+  const { watch, signal, emit } = deps;
   let attempt = wanted.attempt ?? wanted.resume?.attempt ?? Math.max(1, watch.task.attempt);
   let { tailBytes } = wanted;
   let shown = '';
@@ -79,7 +79,7 @@ export async function readFollowing(parts: AttemptOutputParts, wanted: LogWanted
     shown = now;
     if (watch.hasStarted(attempt)) {
       if (task.state === 'running') await watch.changedSince(version, settleMs);
-      await followAttempt(parts, { ...wanted, tailBytes }, attempt);
+      await followAttempt(deps, { ...wanted, tailBytes }, attempt);
       if (wanted.attempt !== null) return;
       tailBytes = null;
       attempt += 1;
@@ -94,14 +94,14 @@ export async function readFollowing(parts: AttemptOutputParts, wanted: LogWanted
 
 /** Both streams at once; when one fails, the other ends. */
 async function followAttempt(
-  parts: AttemptOutputParts,
+  deps: AttemptOutputDeps,
   wanted: LogWanted,
   attempt: number,
 ): Promise<void> {
   const failed = new AbortController();
-  const signal = AbortSignal.any([parts.signal, failed.signal]);
+  const signal = AbortSignal.any([deps.signal, failed.signal]);
   const follow = async (stream: OutputStream) => {
-    const output = outputOf({ ...parts, signal }, wanted, attempt, stream);
+    const output = outputOf({ ...deps, signal }, wanted, attempt, stream);
     // Without a tail there is still everything to show.
     if (wanted.tailBytes !== null) await output.skipToTail(wanted.tailBytes).catch(() => undefined);
     await output.sendAll();
@@ -114,13 +114,13 @@ async function followAttempt(
 }
 
 function outputOf(
-  parts: AttemptOutputParts,
+  deps: AttemptOutputDeps,
   { resume }: LogWanted,
   attempt: number,
   stream: OutputStream,
 ): AttemptOutput {
   const offset = resume?.attempt === attempt ? resume.offsets[stream] : 0;
-  return new AttemptOutput(parts, attempt, stream, offset);
+  return new AttemptOutput(deps, attempt, stream, offset);
 }
 
 function noSuchAttempt(task: TaskRecord, attempt: number): MusterError {
@@ -139,7 +139,7 @@ const farewellMs = 100;
 /** How long an ended attempt's stream may stand still while bytes of it are missing. */
 const standstillMsMax = 10_000;
 
-interface AttemptOutputParts {
+interface AttemptOutputDeps {
   readonly watch: TaskWatch;
   readonly nodeStreams: NodeStreams;
   readonly emit: Emit;
@@ -149,14 +149,14 @@ interface AttemptOutputParts {
 
 /** One stream of one attempt, sent on from wherever its bytes are: the result's tail, or the node. */
 class AttemptOutput {
-  readonly #parts: AttemptOutputParts;
+  readonly #deps: AttemptOutputDeps;
   readonly #attempt: number;
   readonly #stream: OutputStream;
   /** Next byte to send. */
   #offset: number;
 
-  constructor(parts: AttemptOutputParts, attempt: number, stream: OutputStream, offset: number) {
-    this.#parts = parts;
+  constructor(deps: AttemptOutputDeps, attempt: number, stream: OutputStream, offset: number) {
+    this.#deps = deps;
     this.#attempt = attempt;
     this.#stream = stream;
     this.#offset = offset;
@@ -180,7 +180,7 @@ class AttemptOutput {
 
   /** Sends what there is and what comes, until the attempt has ended and all of it is sent. */
   async sendAll(): Promise<void> {
-    const { watch, signal } = this.#parts;
+    const { watch, signal } = this.#deps;
     let unreachableMs = 0;
     while (!signal.aborted) {
       const version = watch.version;
@@ -213,11 +213,11 @@ class AttemptOutput {
   }
 
   #end(): Promise<KnownOutcome | undefined> {
-    return this.#parts.watch.endOf(this.#attempt);
+    return this.#deps.watch.endOf(this.#attempt);
   }
 
   async #untilEnd(): Promise<void> {
-    const { watch, signal } = this.#parts;
+    const { watch, signal } = this.#deps;
     while (!signal.aborted) {
       const { version } = watch;
       if ((await this.#end()) !== undefined) return;
@@ -252,7 +252,7 @@ class AttemptOutput {
     { follow, tailBytes }: { readonly follow: boolean; readonly tailBytes?: number },
     take: (piece: Buffer, offsetBytes: number) => Promise<void>,
   ): Promise<'ended' | 'stopped'> {
-    const { watch, nodeStreams, signal } = this.#parts;
+    const { watch, nodeStreams, signal } = this.#deps;
     const nodeId = await watch.nodeOf(this.#attempt);
     if (nodeId === null) throw new MusterError('UNAVAILABLE', 'nobody knows who ran this attempt');
     const wanted = {
@@ -289,7 +289,7 @@ class AttemptOutput {
    * rest is known, will never come (the attempt was lost), or does not come.
    */
   async #stopAfterEnd(stop: AbortController, finished: AbortSignal): Promise<void> {
-    const { watch, signal } = this.#parts;
+    const { watch, signal } = this.#deps;
     while (!finished.aborted && !signal.aborted) {
       const { version } = watch;
       const end = await this.#end();
@@ -308,7 +308,7 @@ class AttemptOutput {
   async #send(bytes: Buffer): Promise<void> {
     const offsetBytes = this.#offset;
     this.#offset += bytes.length;
-    await this.#parts.emit({
+    await this.#deps.emit({
       kind: 'output',
       stream: this.#stream,
       attempt: this.#attempt,

@@ -2,7 +2,7 @@ import { MusterError } from '../../../lib/errors.ts';
 import { limits } from '../../../lib/limits.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { type Caller, type KnownCaller, requireNode } from '../../../platform/http/api/caller.ts';
-import type { Places } from '../../../platform/http/controller/caller-quota.ts';
+import type { CallerQuota } from '../../../platform/http/controller/caller-quota.ts';
 import type { Links } from '../../../platform/link/controller/links.ts';
 import type { StateEventView } from '../../api/logs.ts';
 import type { TaskView } from '../../api/tasks.ts';
@@ -82,10 +82,10 @@ function tooManyReaders(): MusterError {
 export class LogOperations {
   readonly #logs: Logs;
   readonly #tasks: TaskOperations;
-  readonly #places: Places;
+  readonly #places: CallerQuota;
 
   /** @param places for all who read logs */
-  constructor(logs: Logs, tasks: TaskOperations, places: Places) {
+  constructor(logs: Logs, tasks: TaskOperations, places: CallerQuota) {
     this.#logs = logs;
     this.#tasks = tasks;
     this.#places = places;

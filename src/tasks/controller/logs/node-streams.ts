@@ -1,6 +1,6 @@
 import type { Readable } from 'node:stream';
 import { type Calls, type Links, nobodyWaits } from '../../../platform/link/controller/links.ts';
-import type { Draft } from '../../../platform/link/model/messages.ts';
+import type { OutgoingMessage } from '../../../platform/link/model/messages.ts';
 
 export interface StreamCall {
   readonly body: Readable;
@@ -23,7 +23,7 @@ export class NodeStreams {
    */
   async receive(
     nodeId: string,
-    ask: (streamId: string) => Draft,
+    ask: (streamId: string) => OutgoingMessage,
     signal: AbortSignal,
     take: (piece: Buffer, offsetBytes: number) => Promise<void>,
   ): Promise<number> {

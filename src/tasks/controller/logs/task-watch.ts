@@ -1,4 +1,4 @@
-import { Changes } from '../../../lib/notifier.ts';
+import { Notifier } from '../../../lib/notifier.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { AttemptOutcome } from '../../model/outcome.ts';
 import type { TaskRecord } from '../../model/records.ts';
@@ -14,7 +14,7 @@ export interface KnownOutcome {
 export class TaskWatch {
   readonly #queue: Queue;
   readonly #clock: Clock;
-  readonly #changes = new Changes();
+  readonly #changes = new Notifier();
   readonly #stop: () => void;
   readonly #signal: AbortSignal;
   #task: TaskRecord;

@@ -34,7 +34,7 @@ export interface Candidate {
   /** All of the cluster; absent: there are none. */
   readonly volumes?: VolumePlaces;
   /** Folders that its owner lets tasks read; absent: none. */
-  readonly folders?: readonly string[];
+  readonly directories?: readonly string[];
   /** Caches that are there, by account and name; absent: none is known. */
   readonly caches?: ReadonlySet<string>;
   /** How many members of each group it holds; absent: none. */

@@ -21,7 +21,7 @@ export interface RankedNode extends Candidate {
 interface Change<Node> {
   readonly node: Node;
   /** Counts the nodes as they come: ties go to the first. */
-  readonly seat: number;
+  readonly deps: number;
   readonly number: number;
   /** Has the node not changed again? */
   isLast: boolean;
@@ -67,7 +67,7 @@ export class Rankings<Node extends RankedNode> {
   /** Oldest first; of each node at least the last. */
   #changes: Change<Node>[] = [];
   #count = 0;
-  #seats = 0;
+  #deps = 0;
   readonly #rankings = new Map<string, Ranking<Node>>();
   #rankedCount = 0;
   /** Where to look for those who ask again. */
@@ -77,9 +77,9 @@ export class Rankings<Node extends RankedNode> {
 
   /** Something is new that rules or costs look at: all but measurements, of which the node decides. */
   changed(node: Node): void {
-    const seat = this.#forget(node) ?? this.#seats++;
+    const deps = this.#forget(node) ?? this.#deps++;
     this.#count += 1;
-    const change = { node, seat, number: this.#count, isLast: true, worsened: 0 };
+    const change = { node, deps, number: this.#count, isLast: true, worsened: 0 };
     this.#lastOf.set(node, change);
     this.#changes.push(change);
     if (this.#changes.length < 2 * this.#lastOf.size + 1000) return;
@@ -102,7 +102,7 @@ export class Rankings<Node extends RankedNode> {
   #forget(node: Node): number | undefined {
     const last = this.#lastOf.get(node);
     if (last) last.isLast = false;
-    return last?.seat;
+    return last?.deps;
   }
 
   /**
@@ -199,10 +199,10 @@ export function admits(node: RankedNode, demand: Demand, among = rules): boolean
 
 /** Says how well the node suits the task now. */
 function weigh(ranked: Ranked<RankedNode>, demand: Demand): void {
-  const { node, seat, worsened } = ranked.change;
+  const { node, deps, worsened } = ranked.change;
   ranked.worsened = worsened;
   ranked.cost = costOf(node, demand);
-  ranked.tie = node.attemptCount * 2 ** 32 + seat;
+  ranked.tie = node.attemptCount * 2 ** 32 + deps;
 }
 
 function isBefore(a: Ranked<unknown>, b: Ranked<unknown>): boolean {

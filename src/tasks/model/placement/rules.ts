@@ -34,7 +34,9 @@ export const freeMemory = ({ capacity, reserved, memoryFreeBytes }: Candidate) =
 
 /** The first of them that its owner does not let tasks read, by itself or with one that it is in. */
 const unshared = (node: Candidate, paths: readonly string[]) =>
-  paths.find((path) => !node.folders?.some((one) => path === one || path.startsWith(`${one}/`)));
+  paths.find(
+    (path) => !node.directories?.some((one) => path === one || path.startsWith(`${one}/`)),
+  );
 
 export const rules: readonly Rule[] = [
   {
@@ -131,7 +133,7 @@ export const rules: readonly Rule[] = [
     describe: (node, { mounts }) => {
       const path = unshared(node, mounts);
       if (path === undefined) return 'it shares all folders that are asked for';
-      return `needs ${path}, shares ${list(node.folders ?? [])}: muster share, there`;
+      return `needs ${path}, shares ${list(node.directories ?? [])}: muster share, there`;
     },
   },
   {

@@ -1,5 +1,9 @@
 import type { GossipVerdict, NodeChange } from '../../../cluster/nodes/model/liveness.ts';
-import type { DataOf, Draft, LinkMessage } from '../../../platform/link/model/messages.ts';
+import type {
+  DataOf,
+  LinkMessage,
+  OutgoingMessage,
+} from '../../../platform/link/model/messages.ts';
 import type { AttemptOutcome } from '../outcome.ts';
 import { type Demand, demandOf } from '../placement/demand.ts';
 import type { Explanation } from '../placement/explanation.ts';
@@ -24,7 +28,7 @@ import {
   type Send,
   type Signal,
 } from './outbox.ts';
-import { KeptPlace } from './reservation.ts';
+import { Reservation } from './reservation.ts';
 import { whyWaiting } from './wait-reason.ts';
 
 /** What may happen to a controller. */
@@ -88,7 +92,7 @@ export class Dispatcher {
   /** Has something changed that may let a waiting task be placed? */
   #isPlacementDue = false;
   readonly #shares = new Shares();
-  readonly #kept: KeptPlace;
+  readonly #kept: Reservation;
   readonly #accountOf: AccountOf;
 
   /** @param accountOf absent: every owner stands for themselves */
@@ -100,7 +104,7 @@ export class Dispatcher {
     this.#timing = timing;
     this.#accountOf = accountOf;
     this.#tasks = new ActiveTasks(timing, this.#outbox, accountOf);
-    this.#kept = new KeptPlace((id) => this.#tasks.get(id), this.#shares);
+    this.#kept = new Reservation((id) => this.#tasks.get(id), this.#shares);
     this.#fleet = new Fleet(timing, volumes, () => {
       this.#isPlacementDue = true;
     });
@@ -357,11 +361,11 @@ export class Dispatcher {
     this.#send(node, this.#assignment(task, node));
   }
 
-  #assignment({ record, account }: ActiveTask, { gpus, leaseMs }: FleetNode): Draft {
+  #assignment({ record, account }: ActiveTask, { gpus, leaseMs }: FleetNode): OutgoingMessage {
     return assignDraft(record, { leaseMs, account, gpus: gpus.reservations.of(record.id) });
   }
 
-  #send(node: FleetNode, draft: Draft): void {
+  #send(node: FleetNode, draft: OutgoingMessage): void {
     if (node.session !== null) this.#outbox.send({ nodeId: node.id, session: node.session, draft });
   }
 

@@ -298,7 +298,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
     this.changed();
   }
 
-  get folders(): readonly string[] {
+  get directories(): readonly string[] {
     return this.lending?.rules.folders ?? [];
   }
 

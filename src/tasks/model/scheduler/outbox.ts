@@ -1,4 +1,4 @@
-import type { DataOf, Draft } from '../../../platform/link/model/messages.ts';
+import type { DataOf, OutgoingMessage } from '../../../platform/link/model/messages.ts';
 import type { AttemptRecord, TaskRecord } from '../records.ts';
 import type { ActiveTask } from './active-tasks.ts';
 
@@ -6,7 +6,7 @@ import type { ActiveTask } from './active-tasks.ts';
 export interface Send {
   readonly nodeId: string;
   readonly session: number;
-  readonly draft: Draft;
+  readonly draft: OutgoingMessage;
 }
 
 /**
@@ -126,7 +126,7 @@ export function assignDraft(
     /** UUIDs of those reserved for it. */
     readonly gpus?: readonly string[];
   },
-): Draft {
+): OutgoingMessage {
   // These are over.
   const { env, after: _after, start_at: _startAt, ...payload } = record.spec;
   const { id, index } = record.group ?? {};
@@ -160,12 +160,12 @@ export function cancelDraft(
   { task_id, attempt }: AttemptRef,
   signal: Signal,
   stale = false,
-): Draft {
+): OutgoingMessage {
   const data = { task_id, attempt, signal, ...(stale ? { stale } : {}) };
   return { message_type: 'task_cancel', data };
 }
 
-export function ackDraft(messageId: string, result: unknown): Draft {
+export function ackDraft(messageId: string, result: unknown): OutgoingMessage {
   return {
     message_type: 'ack',
     reply_to: messageId,

@@ -5,7 +5,7 @@ import { defaultTiming } from '../timing.ts';
 import { ActiveTask } from './active-tasks.ts';
 import { Shares } from './fair-share.ts';
 import { FleetNode } from './fleet-node.ts';
-import { KeptPlace } from './reservation.ts';
+import { Reservation } from './reservation.ts';
 
 test('the end of a task for which a place was kept has others asked only if one was kept from it', () => {
   const node = new FleetNode({ id: 'n', name: 'n', draining: false }, 0, defaultTiming, false);
@@ -14,7 +14,7 @@ test('the end of a task for which a place was kept has others asked only if one 
   const task = (id: string, cpus: number) =>
     new ActiveTask(newRecord(id, { resources: { cpus } }), true);
   const [large, small] = [task('large', 4), task('small', 1)];
-  const kept = new KeptPlace(() => undefined, new Shares());
+  const kept = new Reservation(() => undefined, new Shares());
   const late = { nowMs: 1e6, wallMs: 1e6 };
   const askOthers = (isTried: boolean) => {
     large.record.state = 'queued';

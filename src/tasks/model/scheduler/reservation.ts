@@ -6,7 +6,7 @@ import type { Shares } from './fair-share.ts';
 import type { FleetNode } from './fleet-node.ts';
 
 /** So long a task waits before a place is kept for it. */
-const patienceMs = 30_000;
+const reserveAfterMs = 30_000;
 /** Kinds of tasks for which every node is looked at in one pass through the queue. */
 const looksMax = 4;
 /** Kinds of tasks that no node could take. */
@@ -18,7 +18,7 @@ const passing = new Set(['cpus', 'memory', 'gpus', 'attempts']);
  * The node that is kept for the task that has waited longest and fits nowhere, because smaller ones always
  * take what gets free. Others may go there only if they end before it can begin.
  */
-export class KeptPlace {
+export class Reservation {
   #kept: { readonly task: ActiveTask; readonly node: FleetNode } | null = null;
   /** Was anybody kept from a node? Else nobody has to be asked again when it is free for all. */
   #hasBarred = false;
@@ -70,7 +70,7 @@ export class KeptPlace {
    * @returns when it may be its turn, if it is not yet: monotonic ms
    */
   missed({ nowMs, wallMs }: Moment, task: ActiveTask, nodes: Iterable<FleetNode>): number {
-    const leftMs = patienceMs - (wallMs - task.record.createdAt);
+    const leftMs = reserveAfterMs - (wallMs - task.record.createdAt);
     if (leftMs > 0) return nowMs + leftMs;
     if (this.#kept !== null || this.#looks === looksMax) return nowMs;
     const hopelessMs = this.#hopeless.get(task.demandKey) ?? nowMs;
@@ -91,8 +91,8 @@ export class KeptPlace {
       return nowMs;
     }
     if (this.#hopeless.size === hopelessMax) this.#hopeless.clear();
-    this.#hopeless.set(task.demandKey, nowMs + patienceMs);
-    return nowMs + patienceMs;
+    this.#hopeless.set(task.demandKey, nowMs + reserveAfterMs);
+    return nowMs + reserveAfterMs;
   }
 
   /** Must this task leave the node to the one that it is kept for? */

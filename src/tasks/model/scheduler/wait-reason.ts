@@ -7,11 +7,11 @@ import { progressOf } from '../states.ts';
 import type { ActiveTask } from './active-tasks.ts';
 import type { AccountLimits } from './fair-share.ts';
 import type { FleetNode } from './fleet-node.ts';
-import type { KeptPlace } from './reservation.ts';
+import type { Reservation } from './reservation.ts';
 
 interface Known {
   readonly nodes: readonly FleetNode[];
-  readonly kept: KeptPlace;
+  readonly kept: Reservation;
   /** What keeps its account from starting more; null: nothing. */
   readonly bound: AccountLimits | null;
   taskOf(id: string): ActiveTask | undefined;

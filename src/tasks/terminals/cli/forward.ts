@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { createServer, type Socket } from 'node:net';
 import type { Cli } from '../../../cli/cli.ts';
 import type { MusterClient } from '../../../client/muster-client.ts';
-import { MusterError, problemText, toMusterError } from '../../../lib/errors.ts';
+import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
 import { limits } from '../../../lib/limits.ts';
 import { signalExitCode } from '../../cli/notices.ts';
 
@@ -30,7 +30,7 @@ export async function forward(
       const target = targets[turn++ % targets.length] ?? name;
       await client.carryTo(target, port, connection);
     } catch (error) {
-      await cli.note(`muster: ${problemText(error)}`);
+      await cli.note(`muster: ${errorText(error)}`);
     } finally {
       connection.destroy();
     }
@@ -56,7 +56,7 @@ export async function forward(
 /** The replicas of a service that are ready; of a task, itself. Rejects with NOT_FOUND. */
 async function targetsOf(client: MusterClient, name: string): Promise<readonly string[]> {
   try {
-    const { tasks = [] } = await client.ask('GET /services/:id', { id: name });
+    const { tasks = [] } = await client.request('GET /services/:id', { id: name });
     const ready = tasks.filter((task) => task.is_ready).map(({ id }) => id);
     if (ready.length > 0) return ready;
     throw new MusterError('UNAVAILABLE', 'no replica is ready', {
@@ -64,6 +64,6 @@ async function targetsOf(client: MusterClient, name: string): Promise<readonly s
     });
   } catch (error) {
     if (toMusterError(error).code !== 'NOT_FOUND') throw error;
-    return [(await client.ask('GET /tasks/:id', { id: name })).id];
+    return [(await client.request('GET /tasks/:id', { id: name })).id];
   }
 }

@@ -12,7 +12,7 @@ import {
   toMember,
 } from './serf-types.ts';
 
-interface Parts {
+interface Deps {
   readonly name: string;
   readonly timers: Timers;
   readonly timing: SerfTiming;
@@ -29,12 +29,12 @@ interface Parts {
  * A node that goes after a leave intent has left; without one it has failed.
  */
 export class MemberTable {
-  readonly #parts: Parts;
+  readonly #deps: Deps;
   readonly #entries = new Map<string, MemberEntry>();
   readonly #intents = new Intents();
 
-  constructor(parts: Parts) {
-    this.#parts = parts;
+  constructor(deps: Deps) {
+    this.#deps = deps;
   }
 
   get size(): number {
@@ -64,7 +64,7 @@ export class MemberTable {
       goneAt: 0,
     };
     this.#entries.set(swim.name, entry);
-    this.#parts.changed('join', entry);
+    this.#deps.changed('join', entry);
   }
 
   updated(swim: SwimMember): void {
@@ -72,22 +72,22 @@ export class MemberTable {
     if (entry === undefined) return;
     entry.member = toMember(swim, entry.member.status);
     entry.ip = swim.ip;
-    this.#parts.changed('update', entry);
+    this.#deps.changed('update', entry);
   }
 
   gone(swim: SwimMember): void {
     const entry = this.#entries.get(swim.name);
     const status = entry?.member.status;
     if (entry === undefined || (status !== 'leaving' && status !== 'alive')) return;
-    entry.goneAt = this.#parts.timers.now;
+    entry.goneAt = this.#deps.timers.now;
     const hasLeft = status === 'leaving';
     this.#setStatus(entry, hasLeft ? 'left' : 'failed');
-    this.#parts.changed(hasLeft ? 'leave' : 'failed', entry);
+    this.#deps.changed(hasLeft ? 'leave' : 'failed', entry);
   }
 
   /** True when it is news, to be gossiped on. */
   joinIntent({ lTime, node }: JoinIntent): boolean {
-    const { clock, timers } = this.#parts;
+    const { clock, timers } = this.#deps;
     if (!clock.witness(lTime)) return false;
     const entry = this.#entries.get(node);
     if (entry === undefined) {
@@ -101,7 +101,7 @@ export class MemberTable {
 
   /** True when it is news, to be gossiped on. */
   leaveIntent({ lTime, node, prune }: LeaveIntent): boolean {
-    const { clock, timers, name, isLeaving, refuteLeave, changed } = this.#parts;
+    const { clock, timers, name, isLeaving, refuteLeave, changed } = this.#deps;
     if (!clock.witness(lTime)) return false;
     const entry = this.#entries.get(node);
     if (entry === undefined) {
@@ -124,7 +124,7 @@ export class MemberTable {
 
   /** A node that is still leaving gets the time to do so before it is forgotten. */
   #prune(entry: MemberEntry): void {
-    const { timers, timing } = this.#parts;
+    const { timers, timing } = this.#deps;
     const isLeaving = entry.member.status === 'leaving';
     const delayMs = isLeaving ? timing.broadcastTimeoutMs + timing.leavePropagateMs : 0;
     timers.after(delayMs, () => {
@@ -135,7 +135,7 @@ export class MemberTable {
 
   #forget(entry: MemberEntry): void {
     this.#entries.delete(entry.member.name);
-    this.#parts.changed('reap', entry);
+    this.#deps.changed('reap', entry);
   }
 
   #setStatus(entry: MemberEntry, status: MemberStatus): void {
@@ -144,7 +144,7 @@ export class MemberTable {
 
   /** Forgets who was gone for long. */
   reap(): void {
-    const { timers, timing } = this.#parts;
+    const { timers, timing } = this.#deps;
     for (const entry of this.all()) {
       const { status } = entry.member;
       const keptMs = status === 'failed' ? timing.reconnectTimeoutMs : timing.tombstoneTimeoutMs;
@@ -156,7 +156,7 @@ export class MemberTable {
 
   /** A failed member to try now; chosen so that the cluster tries each about once per interval. */
   pickForReconnect(): MemberEntry | undefined {
-    const { random } = this.#parts;
+    const { random } = this.#deps;
     const failed = this.withStatus('failed');
     const others = this.#entries.size - failed.length - this.withStatus('left').length;
     if (randomFraction(random) > failed.length / Math.max(1, others)) return undefined;

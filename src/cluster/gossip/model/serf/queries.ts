@@ -43,7 +43,7 @@ export interface QueryRequest {
   readonly timeoutMs?: number;
 }
 
-interface Parts {
+interface Deps {
   readonly name: string;
   readonly address: Address;
   readonly tags: () => Tags;
@@ -59,17 +59,17 @@ interface Parts {
 
 /** Questions to many nodes, ours and those of others. */
 export class Queries {
-  readonly #parts: Parts;
+  readonly #deps: Deps;
   readonly #open: OpenQueries;
   readonly #recent = new Recent<number>((a, b) => a === b);
 
-  constructor(parts: Parts) {
-    this.#parts = parts;
-    this.#open = new OpenQueries(parts.swim.timers);
+  constructor(deps: Deps) {
+    this.#deps = deps;
+    this.#open = new OpenQueries(deps.swim.timers);
   }
 
   get clock(): LamportClock {
-    return this.#parts.clock;
+    return this.#deps.clock;
   }
 
   ignoreBefore(lTime: number): void {
@@ -77,7 +77,7 @@ export class Queries {
   }
 
   get defaultTimeoutMs(): number {
-    const { profile, swim } = this.#parts;
+    const { profile, swim } = this.#deps;
     const scale = Math.ceil(Math.log10(swim.aliveCount + 1));
     return profile.gossipIntervalMs * serfTiming.queryTimeoutMultiplier * scale;
   }
@@ -87,7 +87,7 @@ export class Queries {
    * @returns ends it early
    */
   ask(request: QueryRequest, handlers: QueryHandlers): () => void {
-    const { clock, random, queue } = this.#parts;
+    const { clock, random, queue } = this.#deps;
     const { queryBytesMax } = serfLimits;
     if (this.#open.size >= serfLimits.openQueriesMax) {
       throw new MusterError('RESOURCE_EXHAUSTED', 'too many queries are open', {
@@ -113,7 +113,7 @@ export class Queries {
   }
 
   #message(request: QueryRequest, lTime: number, id: number, timeoutMs: number): QueryMessage {
-    const { name, address } = this.#parts;
+    const { name, address } = this.#deps;
     const { payload = new Uint8Array(0), filter = {}, requestAck = false } = request;
     return {
       lTime,
@@ -132,7 +132,7 @@ export class Queries {
 
   /** True when it is news, to be gossiped on. */
   handle(message: QueryMessage): boolean {
-    const { clock, name, tags, received, swim } = this.#parts;
+    const { clock, name, tags, received, swim } = this.#deps;
     if (!clock.witness(message.lTime)) return false;
     if (!this.#recent.add(message.lTime, message.id, clock.time)) return false;
     const isSpread = (message.flags & queryFlags.noBroadcast) === 0;
@@ -159,7 +159,7 @@ export class Queries {
 
   /** Answers a query. Throws PAYLOAD_TOO_LARGE; TIMEOUT when nobody listens any more. */
   respond(incoming: IncomingQuery, payload: Uint8Array): void {
-    if (this.#parts.swim.timers.now > incoming.deadline) {
+    if (this.#deps.swim.timers.now > incoming.deadline) {
       throw new MusterError('TIMEOUT', 'the query has ended', {
         suggestion: 'answer sooner, or let the asking node set a longer timeout',
       });
@@ -171,7 +171,7 @@ export class Queries {
     incoming: IncomingQuery,
     { flags, payload }: { flags: number; payload: Uint8Array },
   ): void {
-    const { name, swim } = this.#parts;
+    const { name, swim } = this.#deps;
     const { lTime, id, address } = incoming;
     const response = { lTime, id, from: name, flags, payload };
     const message = encodeMessage(serfTypes.queryResponse, queryResponse, response);
@@ -187,7 +187,7 @@ export class Queries {
 
   /** Sends copies through other nodes, if there are enough of them. */
   #relay({ relayFactor, address, from }: IncomingQuery, message: Uint8Array): void {
-    const { name, members, random, swim } = this.#parts;
+    const { name, members, random, swim } = this.#deps;
     if (relayFactor === 0 || members.size < relayFactor + 1) return;
     const header = encodeMessage(serfTypes.relay, relayHeader, {
       destAddr: { ip: ipToBytes(address.host) ?? new Uint8Array(0), port: address.port, zone: '' },

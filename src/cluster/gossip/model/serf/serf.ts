@@ -90,8 +90,8 @@ export class Serf {
     const versions = { ...defaultVersions, ...options.versions };
     const delegate = this.#delegate();
     const userBytesMax = Math.max(eventBytesMax(options), serfLimits.queryBytesMax);
-    const swimParts = { name, address, ip, profile, wire, versions, random, delegate };
-    this.#swim = new Swim({ ...swimParts, userBytesMax });
+    const swimDeps = { name, address, ip, profile, wire, versions, random, delegate };
+    this.#swim = new Swim({ ...swimDeps, userBytesMax });
     this.#clock = this.#newClock();
     this.#queues = new GossipQueues(() => retransmitLimit(profile, this.#members.size));
     this.#delays = new DelaySpace(random);
@@ -497,7 +497,7 @@ function eventBytesMax({ userEventBytesMax }: SerfOptions): number {
   return Math.min(wanted, serfLimits.userEventBytesMax);
 }
 
-interface Parts {
+interface Deps {
   readonly clock: LamportClock;
   readonly members: MemberTable;
   readonly events: UserEvents;
@@ -506,7 +506,7 @@ interface Parts {
 }
 
 /** What this node knows, for another one. */
-function encodeState({ clock, members, events, queries }: Parts): Uint8Array {
+function encodeState({ clock, members, events, queries }: Deps): Uint8Array {
   return encodeMessage(serfTypes.pushPull, serfState, {
     lTime: clock.time,
     statusLTimes: new Map(members.all().map((entry) => [entry.member.name, entry.statusLTime])),
@@ -521,33 +521,33 @@ function encodeState({ clock, members, events, queries }: Parts): Uint8Array {
  * Takes in what another node knows; false when it cannot be read.
  * @param ignoreOldEvents events from before are not told
  */
-function mergeState(parts: Parts, state: Uint8Array, ignoreOldEvents: boolean): boolean {
+function mergeState(deps: Deps, state: Uint8Array, ignoreOldEvents: boolean): boolean {
   const decoded = decode(serfState, state, 1);
   if (state[0] !== serfTypes.pushPull || decoded.problem !== undefined) return false;
   const { lTime, eventLTime, queryLTime, statusLTimes, leftMembers, events } = decoded.value;
   // Nothing was sent yet with the times themselves.
-  parts.clock.witness(lTime - 1);
-  parts.events.clock.witness(eventLTime - 1);
-  parts.queries.clock.witness(queryLTime - 1);
+  deps.clock.witness(lTime - 1);
+  deps.events.clock.witness(eventLTime - 1);
+  deps.queries.clock.witness(queryLTime - 1);
   const left = new Set(leftMembers);
   // The leave itself came after the last known intent.
   for (const node of left) {
     const intent = { lTime: (statusLTimes.get(node) ?? 0) + 1, node, prune: false };
-    const isNews = parts.members.leaveIntent(intent);
+    const isNews = deps.members.leaveIntent(intent);
     // Who came back after leaving is here all the same, and has to hear of it to contradict.
-    if (isNews && parts.members.get(node)?.member.status === 'leaving') {
-      parts.queues.intents.add(encodeMessage(serfTypes.leave, leaveIntent, intent));
+    if (isNews && deps.members.get(node)?.member.status === 'leaving') {
+      deps.queues.intents.add(encodeMessage(serfTypes.leave, leaveIntent, intent));
     }
   }
   for (const [node, statusLTime] of statusLTimes) {
-    if (!left.has(node)) parts.members.joinIntent({ lTime: statusLTime, node });
+    if (!left.has(node)) deps.members.joinIntent({ lTime: statusLTime, node });
   }
   if (ignoreOldEvents) {
-    parts.events.ignoreBefore(Math.min(eventLTime, parts.events.clock.time));
+    deps.events.ignoreBefore(Math.min(eventLTime, deps.events.clock.time));
   }
   for (const { lTime: eventTime, events: sameTime } of events) {
     for (const { name, payload } of sameTime) {
-      parts.events.handle({ lTime: eventTime, name, payload, canCoalesce: false });
+      deps.events.handle({ lTime: eventTime, name, payload, canCoalesce: false });
     }
   }
   return true;
@@ -584,13 +584,13 @@ class GossipQueues {
   }
 }
 
-interface Receivers extends Omit<Parts, 'clock'> {
+interface Receivers extends Omit<Deps, 'clock'> {
   readonly relay: (to: Address, message: Uint8Array) => void;
 }
 
 /** Hands a message of another node to its part, and gossips on what was news. False: unreadable. */
-function receive(parts: Receivers, message: Uint8Array): boolean {
-  const { members, events, queries, queues } = parts;
+function receive(deps: Receivers, message: Uint8Array): boolean {
+  const { members, events, queries, queues } = deps;
   const type = message[0];
   if (type === serfTypes.leave) {
     return read(leaveIntent, message, (intent) => {
@@ -615,7 +615,7 @@ function receive(parts: Receivers, message: Uint8Array): boolean {
   if (type === serfTypes.queryResponse) {
     return read(queryResponse, message, (response) => queries.handleResponse(response));
   }
-  return type === serfTypes.relay && passOn(parts, message);
+  return type === serfTypes.relay && passOn(deps, message);
 }
 
 function read<T>(type: WireType<T>, message: Uint8Array, then: (value: T) => void): boolean {

@@ -19,16 +19,16 @@ export class UserEvents {
     (a, b) => a.name === b.name && equalBytes(a.payload, b.payload),
   );
 
-  constructor(parts: {
+  constructor(deps: {
     clock: LamportClock;
     queue: BroadcastQueue;
     bytesMax: number;
     emit: (output: SerfOutput) => void;
   }) {
-    this.clock = parts.clock;
-    this.#queue = parts.queue;
-    this.#bytesMax = parts.bytesMax;
-    this.#emit = parts.emit;
+    this.clock = deps.clock;
+    this.#queue = deps.queue;
+    this.#bytesMax = deps.bytesMax;
+    this.#emit = deps.emit;
   }
 
   /** Sends an event to all, this node included. Throws PAYLOAD_TOO_LARGE. */
