@@ -96,7 +96,8 @@ async function compareLatency(proxies: readonly Proxy[], server: Proxy, director
   console.log(`the server alone: p50 ${own.p50}, p99 ${own.p99} µs`);
   for (const { name, cpu, ...times } of [peer, ...others]) {
     const parts = (['p50', 'p99'] as const).map((part) => {
-      const [added, peers] = [times[part] - own[part], peer[part] - own[part]];
+      const added = times[part] - own[part];
+      const peers = peer[part] - own[part];
       return `${part} ${added} µs, ${(added / peers).toFixed(2)} of HAProxy`;
     });
     console.log(
@@ -312,7 +313,13 @@ async function startGateways(directory: string, server: number): Promise<readonl
       };
       gateway.listen(heard, () => reject(new Error('the gateway ended')));
       gateway.tell({
-        ...{ kind: 'listen', nodeId, place, takesOver: null, published: [], credentials, routes },
+        kind: 'listen',
+        nodeId,
+        place,
+        takesOver: null,
+        published: [],
+        credentials,
+        routes,
       });
     });
     const pid = (await listenersOf(port))[0] ?? 0;

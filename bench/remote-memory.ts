@@ -82,7 +82,9 @@ export async function run(): Promise<void> {
     stops.unshift(() => node.stop());
     const { code } = await node.client.request('POST /join/codes');
     const other = await startNode('127.0.0.2', {
-      ...{ MUSTER_JOIN: code, MUSTER_NAME: 'second', MUSTER_MEMORY_LEND: '1g' },
+      MUSTER_JOIN: code,
+      MUSTER_NAME: 'second',
+      MUSTER_MEMORY_LEND: '1g',
     });
     stops.unshift(() => other.stop());
     const { key } = await node.client.request('POST /keys', { name: 'bench', role: 'operator' });
@@ -93,7 +95,8 @@ export async function run(): Promise<void> {
         { ...redis, name: 'redis', isTls: false },
         { ...muster, name: 'muster', prepare },
         {
-          ...{ ...muster, name: 'muster, on two machines' },
+          ...muster,
+          name: 'muster, on two machines',
           prepare: async (bytes) => await prepareMuster(port, key, bytes, 2),
         },
       ],
@@ -150,22 +153,32 @@ async function compare(
 }
 
 async function startRedis(directory: string) {
-  const [port, tlsPort] = [await freePort('127.0.0.1'), await freePort('127.0.0.1')];
+  const port = await freePort('127.0.0.1');
+  const tlsPort = await freePort('127.0.0.1');
   const { certificateFor } = await testCertificates();
   const { keyPem, certificatePem } = await certificateFor('redis');
-  const [key, certificate] = [join(directory, 'key.pem'), join(directory, 'cert.pem')];
+  const key = join(directory, 'key.pem');
+  const certificate = join(directory, 'cert.pem');
   writeFileSync(key, keyPem);
   writeFileSync(certificate, certificatePem);
   const options = {
-    ...{ bind: '127.0.0.1 ::1', port, save: '', appendonly: 'no', 'tls-port': tlsPort },
-    ...{ 'tls-cert-file': certificate, 'tls-key-file': key, 'tls-ca-cert-file': certificate },
+    bind: '127.0.0.1 ::1',
+    port,
+    save: '',
+    appendonly: 'no',
+    'tls-port': tlsPort,
+    'tls-cert-file': certificate,
+    'tls-key-file': key,
+    'tls-ca-cert-file': certificate,
     'tls-auth-clients': 'no',
   };
   const words = Object.entries(options).flatMap(([name, value]) => [`--${name}`, String(value)]);
   const redis = spawn('redis-server', words, { stdio: 'ignore' });
   while (!(await isPortTaken('127.0.0.1', tlsPort))) await delay(20);
   return {
-    ...{ port, tlsPort, pid: redis.pid ?? 0 },
+    port,
+    tlsPort,
+    pid: redis.pid ?? 0,
     prepare: async (bytes: number) => await prepareRedis(port, bytes),
     stop: () => redis.kill(),
   };
@@ -184,7 +197,8 @@ async function prepareRedis(port: number, bytes: number): Promise<Prepared> {
   socket.destroy();
   const answerBytes = `$${bytes}\r\n\r\n`.length + bytes;
   return {
-    ...{ greeting: Buffer.alloc(0), greetedBytes: 0 },
+    greeting: Buffer.alloc(0),
+    greetedBytes: 0,
     read: { request: command('GET', 'key'), answerBytes },
     write: { request: write, answerBytes: '+OK\r\n'.length },
   };
@@ -214,7 +228,8 @@ async function prepareMuster(
   socket.destroy();
   const data = encodeWrite(0, Buffer.alloc(bytes, 'x'));
   return {
-    ...{ greeting, greetedBytes },
+    greeting,
+    greetedBytes,
     read: {
       request: encodeFrame({ command: commands.READ, handle }, encodeRead(0, bytes)),
       answerBytes: headerBytes + bytes,

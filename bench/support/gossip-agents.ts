@@ -59,7 +59,8 @@ export async function startAgents(
   heard: (by: string, ...what: Parameters<HeardMembers>) => void,
 ): Promise<readonly GossipAgent[]> {
   const started = Array.from({ length: count }, (_, index) => {
-    const [name, host] = [`n${index}`, `127.20.0.${index + 1}`];
+    const name = `n${index}`;
+    const host = `127.20.0.${index + 1}`;
     return { name, host, process: startAgent(kind, name, host) };
   });
   return Promise.all(

@@ -5,6 +5,7 @@ export function median(values: readonly number[]): number {
 
 /** What rounds in turns with a peer have shown: `0.56 (0.48–0.61)`, their median and range. */
 export function spread(ratios: readonly number[]): string {
-  const [least, most] = [Math.min(...ratios), Math.max(...ratios)];
+  const least = Math.min(...ratios);
+  const most = Math.max(...ratios);
   return `${median(ratios).toFixed(2)} (${least.toFixed(2)}–${most.toFixed(2)})`;
 }

@@ -14,7 +14,8 @@ export interface Plot {
   readonly series: readonly Series[];
 }
 
-const [width, height] = [640, 400];
+const width = 640;
+const height = 400;
 const margin = { left: 64, right: 24, top: 40, bottom: 96 };
 /** Readable on white and on dark, and told apart without colour by their dashes and labels. */
 const colours = ['#1f6feb', '#bf4b00', '#1a7f37', '#8250df'];

@@ -85,7 +85,7 @@ export function useLive<Data>(
 }
 
 /** The same for what one verb of the API gives. */
-export function callEndpoint<Where extends At>(
+export function useEndpoint<Where extends At>(
   at: Where,
   input?: Arguments<Where>[0],
   intervalMs?: number,

@@ -16,12 +16,24 @@ test('what one owner has under one label is one, and says when the first of it e
   const regions = [region('anna', 'a', 1), region(null, 'a', 5), region('anna', 'a', 9, 60)];
   assert.deepEqual(holdingsOf({ regions }), [
     {
-      ...{ owner: 'anna', label: 'a', bytes: 10, regions: 2, persistent: 1 },
-      ...{ replicated: 2, alone: 1, endsInSeconds: 60 },
+      owner: 'anna',
+      label: 'a',
+      bytes: 10,
+      regions: 2,
+      persistent: 1,
+      replicated: 2,
+      alone: 1,
+      endsInSeconds: 60,
     },
     {
-      ...{ owner: null, label: 'a', bytes: 5, regions: 1, persistent: 0 },
-      ...{ replicated: 1, alone: 1, endsInSeconds: null },
+      owner: null,
+      label: 'a',
+      bytes: 5,
+      regions: 1,
+      persistent: 0,
+      replicated: 1,
+      alone: 1,
+      endsInSeconds: null,
     },
   ]);
 });

@@ -2,8 +2,17 @@ import type { TaskSpec } from '../../src/tasks/model/spec.ts';
 
 /** The fields of the form for a service, as typed. */
 export const emptyService = {
-  ...{ name: '', image: '', command: '', port: 'http', health: '', replicas: '1' },
-  ...{ memory: '', node: '', secrets: '', volume: '', expose: '' },
+  name: '',
+  image: '',
+  command: '',
+  port: 'http',
+  health: '',
+  replicas: '1',
+  memory: '',
+  node: '',
+  secrets: '',
+  volume: '',
+  expose: '',
 };
 
 /** What fills in the form for a service that many people want. */

@@ -1,7 +1,7 @@
 import { useSignal } from '@preact/signals';
 import type { AlertRuleView } from '../../src/client/client.ts';
 import { checked, request } from '../api/api.ts';
-import { callEndpoint, type Live } from '../api/live.ts';
+import { type Live, useEndpoint } from '../api/live.ts';
 import { Asking, Confirm, Opener } from '../parts/dialog.tsx';
 import { Choice, TextField } from '../parts/form.tsx';
 import { type PlainColumn, PlainTable } from '../parts/plain-table.tsx';
@@ -24,7 +24,7 @@ const columns: readonly PlainColumn<AlertRuleView>[] = [
 const everyMs = 10_000;
 
 export function useAlertRules(): Live<readonly AlertRuleView[]> {
-  return callEndpoint('GET /alerts/rules', {}, everyMs);
+  return useEndpoint('GET /alerts/rules', {}, everyMs);
 }
 
 /** What is an alert, and after how long: as it is in force, and how to change it. */

@@ -8,7 +8,7 @@ import type {
 } from '../../src/client/client.ts';
 import { useAct } from '../api/act.ts';
 import { request } from '../api/api.ts';
-import { callEndpoint, type Live } from '../api/live.ts';
+import { type Live, useEndpoint } from '../api/live.ts';
 import { Confirm, Opener } from '../parts/dialog.tsx';
 import { Choice, TextField } from '../parts/form.tsx';
 import { Empty, Loading, Problem } from '../parts/notice.tsx';
@@ -22,8 +22,8 @@ const silencesEveryMs = 10_000;
 
 /** What is wrong now, what may be soon, what was; and who is told of it. */
 export function Alerts() {
-  const alerts = callEndpoint('GET /alerts');
-  const silences = callEndpoint('GET /alerts/silences', {}, silencesEveryMs);
+  const alerts = useEndpoint('GET /alerts');
+  const silences = useEndpoint('GET /alerts/silences', {}, silencesEveryMs);
   const onChanged = () => {
     alerts.refresh();
     silences.refresh();
@@ -144,7 +144,7 @@ function Silences({ silences }: { readonly silences: Live<readonly SilenceView[]
 
 /** The ways by which people are told, and how they do. */
 function AlertChannels() {
-  const channels = callEndpoint('GET /alerts/channels', {}, everyMs);
+  const channels = useEndpoint('GET /alerts/channels', {}, everyMs);
   const all = channels.data.value ?? [];
   const isFailing = all.some(({ state }) => state === 'failing');
   return (

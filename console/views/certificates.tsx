@@ -1,6 +1,6 @@
 import { type Signal, useSignal } from '@preact/signals';
 import { request } from '../api/api.ts';
-import { callEndpoint } from '../api/live.ts';
+import { useEndpoint } from '../api/live.ts';
 import { Confirm, Opener, Remove } from '../parts/dialog.tsx';
 import { Field, TextField } from '../parts/form.tsx';
 import { PlainTable } from '../parts/plain-table.tsx';
@@ -8,7 +8,7 @@ import { until, visible } from '../pure/format.ts';
 
 /** What gateways show for names of one's own domain, as `muster certificates` has it. */
 export function Certificates() {
-  const { data, refresh } = callEndpoint('GET /certificates');
+  const { data, refresh } = useEndpoint('GET /certificates');
   if (data.value === null) return null;
   return (
     <>
@@ -52,7 +52,8 @@ export function Certificates() {
 /** Asks for a certificate and its key. */
 function NewCertificate({ onClose }: { readonly onClose: () => void }) {
   const name = useSignal('');
-  const [certificate, key] = [useSignal<File | null>(null), useSignal<File | null>(null)];
+  const certificate = useSignal<File | null>(null);
+  const key = useSignal<File | null>(null);
   return (
     <Confirm
       title="Bring a certificate"

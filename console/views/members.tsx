@@ -1,5 +1,5 @@
 import type { MemberView, NetworkView, StrangerView } from '../../src/client/client.ts';
-import { callEndpoint } from '../api/live.ts';
+import { useEndpoint } from '../api/live.ts';
 import { ListBar } from '../parts/list-bar.tsx';
 import { Empty, Meanwhile, Problem } from '../parts/notice.tsx';
 import { type PlainColumn, PlainTable } from '../parts/plain-table.tsx';
@@ -10,7 +10,7 @@ import { count, duration, plural, visible } from '../pure/format.ts';
 
 /** Who takes part in gossip, as the node that answers sees it, and who is heard besides. */
 export function Members() {
-  const { data, error } = callEndpoint('GET /members');
+  const { data, error } = useEndpoint('GET /members');
   const view = viewState('members', memberColumns);
   if (data.value === null) return <Meanwhile error={error.value} />;
   const shown = shownRows(data.value, memberColumns, view, { usualSort: 'name' });
@@ -140,7 +140,7 @@ const columns: readonly PlainColumn<StrangerView>[] = [
 
 /** Who is heard on the local network and is no member. What they say of themselves is not checked. */
 function Strangers() {
-  const { data, error } = callEndpoint('GET /network', {}, everyMs);
+  const { data, error } = useEndpoint('GET /network', {}, everyMs);
   const network = data.value;
   if (network === null) return <Problem error={error.value} />;
   return (

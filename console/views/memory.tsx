@@ -1,13 +1,13 @@
 import { useSignal } from '@preact/signals';
 import type { NodeMemoryView } from '../../src/client/client.ts';
-import { callEndpoint } from '../api/live.ts';
+import { useEndpoint } from '../api/live.ts';
 import { Empty, Meanwhile } from '../parts/notice.tsx';
 import { duration, person, plural, size, visible } from '../pure/format.ts';
 import { type Holding, holdingsOf, ownersOf } from '../pure/memory-map.ts';
 
 /** Who holds which memory of which machine. */
 export function Memory() {
-  const { data, error } = callEndpoint('GET /memory');
+  const { data, error } = useEndpoint('GET /memory');
   /** Whose memory stands out; absent: nobody's. */
   const chosen = useSignal<string | null | undefined>(undefined);
   const nodes = data.value;

@@ -8,7 +8,7 @@ import type {
 } from '../../src/client/client.ts';
 import { request } from '../api/api.ts';
 import { closePanel } from '../api/keyboard.ts';
-import { callEndpoint, useLive } from '../api/live.ts';
+import { useEndpoint, useLive } from '../api/live.ts';
 import { useFleet } from '../api/live-tables.ts';
 import { Chart } from '../parts/chart.tsx';
 import { Asking, Confirm, Opener } from '../parts/dialog.tsx';
@@ -33,7 +33,7 @@ import { titleOf } from './task-columns.tsx';
 
 /** All about one machine, and what can be done with it. */
 export function NodePanel({ nodeId }: { readonly nodeId: string }) {
-  const { data, error, refresh } = callEndpoint('GET /nodes/:id', { id: nodeId });
+  const { data, error, refresh } = useEndpoint('GET /nodes/:id', { id: nodeId });
   const node = data.value;
   if (node === null) {
     return (
@@ -341,7 +341,7 @@ const charts: readonly ChartOf[] = [
 
 /** How the node was doing in the last 15 minutes. */
 function NodeCharts({ nodeId }: { readonly nodeId: string }) {
-  const { data, error } = callEndpoint('GET /nodes/:id/metrics', { id: nodeId });
+  const { data, error } = useEndpoint('GET /nodes/:id/metrics', { id: nodeId });
   if (data.value === null) return <Problem error={error.value} />;
   const { at_ms: atMs, series } = data.value.recent;
   const shown = charts.filter(({ lines }) => lines.some(([name]) => series[name] !== undefined));

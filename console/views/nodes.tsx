@@ -1,7 +1,7 @@
 import { useSignal } from '@preact/signals';
 import type { JoinRequestView, NodeView } from '../../src/client/client.ts';
-import { request } from '../api/api.ts';
-import { callEndpoint } from '../api/live.ts';
+import { request as apiRequest } from '../api/api.ts';
+import { useEndpoint } from '../api/live.ts';
 import { trends, useFleet, useTrends } from '../api/live-tables.ts';
 import { search } from '../api/location.ts';
 import { Sparkline } from '../parts/chart.tsx';
@@ -78,17 +78,17 @@ export function Nodes({ nodeId }: { readonly nodeId: string | undefined }) {
 
 /** Machines that ask to be let in; nothing for those who may not decide it. */
 function JoinRequests() {
-  const { data, refresh } = callEndpoint('GET /nodes/requests');
+  const { data, refresh } = useEndpoint('GET /nodes/requests');
   const asked = useSignal<{
     readonly request: JoinRequestView;
-    readonly endpoint: 'approve' | 'deny';
+    readonly verb: 'approve' | 'deny';
   } | null>(null);
   const waiting = (data.value ?? []).filter(
     ({ state }) => state === 'opened' || state === 'revealed',
   );
   if (waiting.length === 0 && asked.value === null) return null;
-  const decide = (request: JoinRequestView, endpoint: 'approve' | 'deny') => {
-    asked.value = { request, endpoint };
+  const decide = (request: JoinRequestView, verb: 'approve' | 'deny') => {
+    asked.value = { request, verb };
   };
   return (
     <section class="box warning-edge" aria-label="Machines that ask to join">
@@ -128,14 +128,14 @@ function JoinRequests() {
 
 function Decision({
   request,
-  endpoint,
+  verb,
   onClose,
 }: {
   readonly request: JoinRequestView;
-  readonly endpoint: 'approve' | 'deny';
+  readonly verb: 'approve' | 'deny';
   readonly onClose: () => void;
 }) {
-  const isApproval = endpoint === 'approve';
+  const isApproval = verb === 'approve';
   const localRole = useSignal<LocalRoleOption>('submitter');
   return (
     <Confirm
@@ -144,10 +144,10 @@ function Decision({
       onClose={onClose}
       onConfirm={async () => {
         const { id, digits } = request;
-        if (!isApproval) return void (await request('POST /nodes/requests/:id/deny', { id }));
+        if (!isApproval) return void (await apiRequest('POST /nodes/requests/:id/deny', { id }));
         const compared = digits === null ? {} : { digits };
         const wanted = { id, local_role: localRole.value, ...compared };
-        await request('POST /nodes/requests/:id/approve', wanted);
+        await apiRequest('POST /nodes/requests/:id/approve', wanted);
       }}
     >
       {isApproval ? (

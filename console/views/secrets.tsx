@@ -78,7 +78,8 @@ export function SecretsAndVolumes() {
 
 /** Asks for a secret and its value. */
 function NewSecret({ onClose }: { readonly onClose: () => void }) {
-  const [name, value] = [useSignal(''), useSignal('')];
+  const name = useSignal('');
+  const value = useSignal('');
   return (
     <Confirm
       title="Set a secret"

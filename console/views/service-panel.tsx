@@ -3,7 +3,7 @@ import type { ServiceView } from '../../src/client/client.ts';
 import { useAct } from '../api/act.ts';
 import { checked, request } from '../api/api.ts';
 import { closePanel } from '../api/keyboard.ts';
-import { callEndpoint, useLive } from '../api/live.ts';
+import { useEndpoint, useLive } from '../api/live.ts';
 import { navigate, query, search } from '../api/location.ts';
 import { Remove } from '../parts/dialog.tsx';
 import { Form, TextField } from '../parts/form.tsx';
@@ -17,7 +17,7 @@ import { TaskLog } from './task-log.tsx';
 
 /** All about one service, and what can be done with it. */
 export function ServicePanel({ name }: { readonly name: string }) {
-  const { data, error, refresh } = callEndpoint('GET /services/:id', { id: name });
+  const { data, error, refresh } = useEndpoint('GET /services/:id', { id: name });
   const service = data.value;
   if (service === null) {
     return (
@@ -149,7 +149,8 @@ function ChangeService({ service: { name, image } }: { readonly service: Service
   const form = { image: useSignal(image ?? ''), command: useSignal(''), memory: useSignal('') };
   const toReplicas = () => navigate(location.pathname + search({ tab: null }));
   const send = async () => {
-    const [newImage, typed] = [form.image.value, form.command.value];
+    const newImage = form.image.value;
+    const typed = form.command.value;
     const wanted = specOf({
       ...emptyForm,
       image: newImage,

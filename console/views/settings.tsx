@@ -2,7 +2,7 @@ import { useSignal } from '@preact/signals';
 import type { ComponentType } from 'preact';
 import type { AuditView } from '../../src/client/client.ts';
 import { call, isSignedOut } from '../api/api.ts';
-import { callEndpoint } from '../api/live.ts';
+import { useEndpoint } from '../api/live.ts';
 import { Empty, Meanwhile, Problem } from '../parts/notice.tsx';
 import { Facts } from '../parts/panel.tsx';
 import { type PlainColumn, PlainTable } from '../parts/plain-table.tsx';
@@ -45,7 +45,7 @@ export function Settings({ part = 'account' }: { readonly part: string | undefin
 
 /** Who is signed in here, and for how long. */
 function AccountSettings() {
-  const { data, error } = callEndpoint('GET /session');
+  const { data, error } = useEndpoint('GET /session');
   const isAsked = useSignal(false);
   const who = data.value;
   if (who === null) return <Meanwhile error={error.value} />;
@@ -104,7 +104,7 @@ function AuthoritySettings() {
 
 /** Whether one CA replaces another just now, who has moved to it, and what is left to do. */
 function AuthorityStanding() {
-  const { data, error } = callEndpoint('GET /ca');
+  const { data, error } = useEndpoint('GET /ca');
   const ca = data.value;
   if (ca === null) return <Problem error={error.value} />;
   const moved = ca.nodes_total - ca.nodes_behind.length;
@@ -161,7 +161,7 @@ const columns: readonly PlainColumn<AuditView>[] = [
 
 /** Who has changed what, for admins. */
 export function AuditLog() {
-  const { data, error } = callEndpoint('GET /audit', { page_size: linesMax });
+  const { data, error } = useEndpoint('GET /audit', { page_size: linesMax });
   const lines = data.value?.items ?? null;
   if (lines === null) return <Meanwhile error={error.value} />;
   return (

@@ -3,7 +3,7 @@ import type { TaskView } from '../../src/client/client.ts';
 import { shellWords } from '../../src/lib/command-text.ts';
 import { useAct } from '../api/act.ts';
 import { call, request } from '../api/api.ts';
-import { callEndpoint } from '../api/live.ts';
+import { useEndpoint } from '../api/live.ts';
 import { navigate, query, search } from '../api/location.ts';
 import { Asking } from '../parts/dialog.tsx';
 import { Meanwhile, Problem } from '../parts/notice.tsx';
@@ -25,7 +25,7 @@ const tabs = [
 
 /** All about one task, and what can be done with it. */
 export function TaskPanel({ taskId }: { readonly taskId: string }) {
-  const { data, error, refresh } = callEndpoint('GET /tasks/:id', { id: taskId });
+  const { data, error, refresh } = useEndpoint('GET /tasks/:id', { id: taskId });
   const task = data.value;
   if (task === null) {
     return (
@@ -145,7 +145,7 @@ function cancellationOf(task: TaskView) {
 
 /** Why a task waits: each node, and what each rule said of it. */
 function TaskWhy({ taskId }: { readonly taskId: string }) {
-  const { data, error } = callEndpoint('GET /tasks/:id/why', { id: taskId });
+  const { data, error } = useEndpoint('GET /tasks/:id/why', { id: taskId });
   if (data.value === null) return <Meanwhile error={error.value} />;
   return (
     <>

@@ -42,7 +42,8 @@ const cleanUpMsMax = 2000;
 
 /** The process that was started for one command line. */
 export function ownProcess(daemonCode: DaemonCode): CliContext {
-  const [stdout, stderr] = [ownOutput('stdout', 1), ownOutput('stderr', 2)];
+  const stdout = ownOutput('stdout', 1);
+  const stderr = ownOutput('stderr', 2);
   return { env: process.env, stdout, stderr, guest: null, daemonCode };
 }
 

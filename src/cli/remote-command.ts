@@ -60,9 +60,13 @@ export async function runGuestLine(line: GuestLine): Promise<number> {
   interrupted.addEventListener('abort', interrupt, { once: true });
   stopping.addEventListener('abort', stop, { once: true });
   try {
-    const [stdout, stderr] = [outputOf(line, 'stdout'), outputOf(line, 'stderr')];
+    const stdout = outputOf(line, 'stdout');
+    const stderr = outputOf(line, 'stderr');
     return await runCommandLine(line.argv, {
-      ...{ env: {}, stdout, stderr, guest },
+      env: {},
+      stdout,
+      stderr,
+      guest,
       daemonCode: null,
     });
   } finally {

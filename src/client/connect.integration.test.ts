@@ -110,7 +110,8 @@ test('a server with another CA never sees the key', async (t) => {
 });
 
 test('a key still finds its cluster when each CA since has vouched for the next', async (t) => {
-  const [second, third] = [await makeAuthority('second'), await makeAuthority('third')];
+  const second = await makeAuthority('second');
+  const third = await makeAuthority('third');
   const history = [second.pem, await linkOf(second, third), own.pem, await linkOf(own, second)];
   const { server } = await startServer(t, third, third.pem, 'nas.lab', history.join('\n'));
   const client = await connect({ server, apiKey: own.apiKey });

@@ -125,7 +125,8 @@ test('an output has the name that its task gave it, byte by byte', async (t) => 
 });
 
 test('an archive of outputs is taken apart, and only what is wanted of it is written', async (t) => {
-  const [from, to] = [await makeDirectory(t), await makeDirectory(t)];
+  const from = await makeDirectory(t);
+  const to = await makeDirectory(t);
   const produced = [];
   for (const [path, sizeBytes] of [
     ['frames/1', 0],

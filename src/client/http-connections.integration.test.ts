@@ -137,7 +137,8 @@ test('over a socket, a short exchange says and gives what a request does', async
   });
   const call = { ...get, path: '/a?b=ü', headers: { 'x-own': 'yes' } };
   assert.deepEqual(await connections.exchange({ ...call, method: 'POST', body: 'ö' }), {
-    ...{ status: 302, text: 'POST /a?b=%C3%BC yes ö' },
+    status: 302,
+    text: 'POST /a?b=%C3%BC yes ö',
   });
 });
 

@@ -78,7 +78,9 @@ export class MemoryClient {
     const { host, port, node_id: nodeId, ca_pem: ca, ticket } = access;
     const place = `${access.node} (${host}:${port})`;
     const socket = connect({
-      ...{ host, port, ca },
+      host,
+      port,
+      ca,
       rejectUnauthorized: true,
       // Nodes are known by their ids: their addresses change.
       checkServerIdentity: (_, certificate) => {

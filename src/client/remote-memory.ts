@@ -88,15 +88,20 @@ export class RemoteMemory {
     }: AllocateOptions = {},
   ): Promise<{ readonly handle: string; readonly node: string }> {
     const access = await this.#find({
-      ...{ size_bytes: sizeBytes, ...(node !== undefined && { node }), ...(gpu && { gpu }) },
+      size_bytes: sizeBytes,
+      ...(node !== undefined && { node }),
+      ...(gpu && { gpu }),
     });
     const lease = keep ? leases.untilFreed : leases.connection;
     // No time at all is refused by the node, with its reason.
     const wantedSeconds = Math.max(0, Math.ceil(seconds ?? 0));
     const asked = encodeAllocation({
-      ...{ size: sizeBytes, label, seconds: Math.min(wantedSeconds, secondsMax) },
+      size: sizeBytes,
+      label,
+      seconds: Math.min(wantedSeconds, secondsMax),
       lease: seconds === undefined ? lease : leases.time,
-      ...{ isPersistent: persist, replicas },
+      isPersistent: persist,
+      replicas,
     });
     const client = await this.#open(access);
     const handle = handleText((await client.request(commands.ALLOC, undefined, asked)).handle);

@@ -53,7 +53,15 @@ export async function openControllerDeps(
   let listener: TlsListener | null = null;
   const controllerDeps: ControllerDeps = {
     ...around,
-    ...{ clock, random, log, boot, nodeLog, blobs, programs, ownProcess, commandLine },
+    clock,
+    random,
+    log,
+    boot,
+    nodeLog,
+    blobs,
+    programs,
+    ownProcess,
+    commandLine,
     node: () => ({ ...membership().node, version }),
     passwords: new ScryptPasswords(),
     secretBox: await openSecretBox(join(home, secretsDirectory)),

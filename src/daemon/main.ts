@@ -32,7 +32,12 @@ export async function main(
   const { log, path: logPath } = openLog(home, textOf(config, 'log.level'));
   survive(log);
   const node = await startNode({
-    ...{ ...given, home, config, log, logPath, report },
+    ...given,
+    home,
+    config,
+    log,
+    logPath,
+    report,
     join: joinTarget(given.isJoining),
   });
   if (!node.isController) compileSparingly();

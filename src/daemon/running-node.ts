@@ -157,7 +157,10 @@ export class RunningNode {
     const { config, clock, log, credentials, membership, nodeLog } = context;
     const node = this.#node;
     const options = {
-      ...{ clock, log, credentials, authorities: membership },
+      clock,
+      log,
+      credentials,
+      authorities: membership,
       host: textOf(config, 'bind'),
       port: Number(textOf(config, 'ports.https')),
       socketPath: nodeSocketPath(home),
@@ -182,7 +185,10 @@ export class RunningNode {
     const { createControllerServer } = await import('./routes/controller-app.ts');
     const { operations, queue, enrolment, identities } = controller;
     return createControllerServer({
-      ...{ ...options, operations, version, identities },
+      ...options,
+      operations,
+      version,
+      identities,
       storeHealth: () => queue.storeHealth(),
       memberOf: (certificate) => enrolment.memberOf(certificate),
     });

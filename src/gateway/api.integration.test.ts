@@ -24,7 +24,8 @@ after(async () => {
 
 test('a certificate is taken with its own key only, and its key is shown to nobody', async () => {
   const { certificateFor } = await testCertificates();
-  const [home, other] = [await certificateFor('home'), await certificateFor('other')];
+  const home = await certificateFor('home');
+  const other = await certificateFor('other');
   const set = async (certificate: string, key: string) => {
     const json = { name: 'home', certificate_pem: certificate, key_pem: key };
     return await client.call('POST', '/api/v1/certificates', { key: admin, json });
@@ -37,7 +38,8 @@ test('a certificate is taken with its own key only, and its key is shown to nobo
   };
   // The CA adds one.
   const most = limits.ownCertificateHostsMax;
-  const [fitting, many] = [await issueFor(most - 1), await issueFor(most)];
+  const fitting = await issueFor(most - 1);
+  const many = await issueFor(most);
   const problems: [string, string, RegExp][] = [
     [many.pem, home.keyPem, /host names.*at most 256/],
     [home.certificatePem, other.keyPem, /belongs to another/],

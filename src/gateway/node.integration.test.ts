@@ -45,7 +45,9 @@ async function testHome(context: TestContext) {
         processes: detachedProcesses(home, 'gw'),
         clock: createSystemClock(),
         log,
-        ...{ nodeId, version, place: { host: '127.0.0.1', port, ownPorts: [] } },
+        nodeId,
+        version,
+        place: { host: '127.0.0.1', port, ownPorts: [] },
         credentials: () => credentials,
         certify: certificateFor,
         portChanged: () => {},
@@ -56,7 +58,11 @@ async function testHome(context: TestContext) {
     },
     async ask(): Promise<string> {
       const asked = request({
-        ...{ host: '127.0.0.1', port, ca: caPem, servername: 'web.local', agent: false },
+        host: '127.0.0.1',
+        port,
+        ca: caPem,
+        servername: 'web.local',
+        agent: false,
         headers: { host: 'web.local' },
       });
       asked.end();

@@ -63,7 +63,8 @@ test('a name is like another that is at most 3 edits away, and more than 40 % th
   const text = fc.stringMatching(/^[abc]{1,6}$/);
   fc.assert(
     fc.property(text, text, (one, other) => {
-      const [edits, length] = [distance(one, other), Math.max(one.length, other.length)];
+      const edits = distance(one, other);
+      const length = Math.max(one.length, other.length);
       const isLike = edits <= 3 && (length - edits) / length > 0.4;
       assert.equal(mostSimilar(one, [other]), isLike ? other : undefined, `${one} ${other}`);
     }),

@@ -46,7 +46,8 @@ function editDistance(from: string, to: string): number {
   const tooMany = distanceMax + 1;
   if (Math.abs(from.length - to.length) > distanceMax) return tooMany;
   // Each row is one longer than the text, and stays `tooMany` beside what is looked at.
-  let [before, last] = [rowOf(to), rowOf(to)];
+  let before = rowOf(to);
+  let last = rowOf(to);
   for (let column = 0; column <= distanceMax && column <= to.length; column++)
     last[column] = column;
   for (let row = 1; row <= from.length; row++) {
@@ -77,7 +78,8 @@ function costAt(
   { before, last, line }: Readonly<Record<'before' | 'last' | 'line', Uint8Array>>,
 ): number {
   const at = (numbers: Uint8Array, place: number) => numbers[place] ?? distanceMax + 1;
-  const [own, other] = [from[row - 1], to[column - 1]];
+  const own = from[row - 1];
+  const other = to[column - 1];
   const replaced = at(last, column - 1) + (own === other ? 0 : 1);
   const isSwap = row > 1 && column > 1 && own === to[column - 2] && from[row - 2] === other;
   const swapped = isSwap ? at(before, column - 2) + 1 : replaced;

@@ -177,7 +177,9 @@ export function reworded(
   const known = toMusterError(error);
   const { details, suggestion } = known;
   return new MusterError(known.code, message ?? known.message, {
-    ...{ details, suggestion, cause: error },
+    details,
+    suggestion,
+    cause: error,
     ...extras,
   });
 }

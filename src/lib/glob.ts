@@ -143,7 +143,10 @@ function toSet(codes: readonly number[], start: number) {
 /** Of all `*` only the last ever has to take one letter more: so there is no way back to earlier ones. */
 function matchesGlob({ letters, hasDot }: Glob, codes: readonly number[], effort: Effort): boolean {
   if (codes[0] === dot && !hasDot) return false;
-  let [at, place, star, taken] = [0, 0, -1, 0];
+  let at = 0;
+  let place = 0;
+  let star = -1;
+  let taken = 0;
   for (let code = codes[0]; code !== undefined; code = codes[place]) {
     effort.steps += 1;
     const letter = letters[at];

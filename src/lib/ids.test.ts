@@ -20,7 +20,8 @@ test('ids are 20 characters that can be read aloud, and are recognised', () => {
 test('the first characters tell tasks that were made one after the other', () => {
   fc.assert(
     fc.property(wallMs, sequence, sequence, random, (ms, a, b, chance) => {
-      const [one, other] = [makeTaskId(ms, a, chance), makeTaskId(ms, b, chance)];
+      const one = makeTaskId(ms, a, chance);
+      const other = makeTaskId(ms, b, chance);
       assert.equal(one.slice(0, 4) === other.slice(0, 4), a === b);
     }),
   );

@@ -3,7 +3,8 @@ const depthMax = 200;
 /** What is shorter is read in no time, however deep it is. */
 const shortLength = 32 << 10;
 
-const [quote, backslash] = [34, 92];
+const quote = 34;
+const backslash = 92;
 const opening = new Set([91, 123]);
 const closing = new Set([93, 125]);
 

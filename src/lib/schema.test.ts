@@ -17,7 +17,8 @@ function sample(make: typeof Type) {
       nested: make.Optional(make.Object({ only: make.Optional(make.Boolean()) })),
       record: make.Record(make.String(), make.Unknown(), { additionalProperties: false }),
       patterned: make.Record(make.String({ pattern: '^[a-z]$' }), make.Null(), {
-        ...{ maxProperties: 2, additionalProperties: false },
+        maxProperties: 2,
+        additionalProperties: false,
       }),
       unsafe: make.Unsafe<number>({ $ref: 'Other#' }),
     },

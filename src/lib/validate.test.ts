@@ -13,7 +13,9 @@ import { describeViolation } from './validation-message.ts';
 const schemas: readonly (readonly [string, TSchema])[] = [
   ...Object.entries(linkMessages),
   ...Object.values(apiResources).flatMap((endpoints) =>
-    Object.values(endpoints).map(({ at, takes }) => [at, Type.Object(takes, closed)] as const),
+    Object.values(endpoints).map(
+      ({ route, input }) => [route, Type.Object(input, closed)] as const,
+    ),
   ),
 ];
 

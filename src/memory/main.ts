@@ -232,7 +232,11 @@ class RunningMemory {
       isStorable: (bytes) => store.hasRoomFor(bytes),
     });
     const store = new RegionStore({
-      ...{ home: this.#home, nodeId, regions, clock: this.#clock, random },
+      home: this.#home,
+      nodeId,
+      regions,
+      clock: this.#clock,
+      random,
       report: ({ message: problem, details = '' }) =>
         this.#say({ kind: 'problem', problem, details }),
     });
@@ -243,7 +247,9 @@ class RunningMemory {
 
   #replicasOf(regions: Regions, nodeId: string): Replication {
     return new Replication({
-      ...{ regions, nodeId, nowMs: () => this.#clock.now() },
+      regions,
+      nodeId,
+      nowMs: () => this.#clock.now(),
       after: (delayMs, run) => this.#clock.after(delayMs, run),
       claim: (handle, claim, done) =>
         this.#ask({ kind: 'claim', handle: handleText(handle), claim }, (answer) => {
@@ -364,8 +370,15 @@ class RunningMemory {
       const owner = regions.ownerNameOf(slot);
       return [
         {
-          ...{ handle: handleText(handle), owner, label, lease, seconds },
-          ...{ isPersistent, replicas, replicasNow, isBackup },
+          handle: handleText(handle),
+          owner,
+          label,
+          lease,
+          seconds,
+          isPersistent,
+          replicas,
+          replicasNow,
+          isBackup,
           sizeBytes: size,
         },
       ];

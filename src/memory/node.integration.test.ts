@@ -60,7 +60,11 @@ async function testHome(context: TestContext) {
         processes: detachedProcesses(home, isForGpu ? 'gpu' : 'mem', home),
         ...(isForGpu && { gpu: () => ({ bus: '0000:01:00.0', lentBytes }) }),
         clock: createSystemClock(),
-        ...{ log, nodeId, version, lentBytes, place: { host: '127.0.0.1', port: 0 } },
+        log,
+        nodeId,
+        version,
+        lentBytes,
+        place: { host: '127.0.0.1', port: 0 },
         credentials: () => credentials,
         server: 'https://127.0.0.1:1',
         newTicket: () => `${version}-${++tickets}`,
@@ -78,8 +82,12 @@ async function testHome(context: TestContext) {
     },
     client: (memory: NodeMemory, ticket = memory.ticketFor('user:anna')) =>
       MemoryClient.open({
-        ...{ node: 'here', node_id: nodeId, host: '127.0.0.1', port: memory.port },
-        ...{ ca_pem: caPem, ticket },
+        node: 'here',
+        node_id: nodeId,
+        host: '127.0.0.1',
+        port: memory.port,
+        ca_pem: caPem,
+        ticket,
       }),
   };
 }
@@ -162,7 +170,8 @@ test('it goes on when somebody stops it, also for a daemon that starts meanwhile
 test('who is removed loses the connections that are open', async (context) => {
   const home = await testHome(context);
   const memory = await home.daemon();
-  const [stays, goes] = [await home.client(memory), await home.client(memory, 'good')];
+  const stays = await home.client(memory);
+  const goes = await home.client(memory, 'good');
   home.removed.add('key:good');
   const isCut = () =>
     goes.request(commands.PING).then(

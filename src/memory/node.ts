@@ -269,7 +269,8 @@ export class NodeMemory {
         else if (message.kind === 'problem') {
           const { problem, details } = message;
           this.#deps.log.warn('remote memory that survives a reboot has a problem', {
-            ...{ problem, details },
+            problem,
+            details,
           });
         } else if (message.kind === 'regions' || message.kind === 'holding')
           this.#requests.get(message.id)?.(message);

@@ -33,7 +33,8 @@ export async function startMuster(bind: string, controller?: string): Promise<Mu
   // To try a container engine takes a quarter of a node's start, and no page needs one.
   const env = {
     ...Object.fromEntries(own),
-    ...{ MUSTER_HOME: home, MUSTER_WORKER_ISOLATION_MAX: 'sandbox' },
+    MUSTER_HOME: home,
+    MUSTER_WORKER_ISOLATION_MAX: 'sandbox',
   };
   const muster = async (...args: readonly string[]) => {
     if (onlyAsks(args)) {

@@ -129,7 +129,8 @@ test('a certificate for a domain of one’s own is brought, and removed', async 
   t.after(() => rm(directory, { recursive: true, force: true }));
   const { certificateFor } = await testCertificates();
   const { certificatePem, keyPem } = await certificateFor('home');
-  const [certificate, key] = [join(directory, 'fullchain.pem'), join(directory, 'privkey.pem')];
+  const certificate = join(directory, 'fullchain.pem');
+  const key = join(directory, 'privkey.pem');
   await writeFile(certificate, certificatePem);
   await writeFile(key, keyPem);
   await page.goto(`${muster.origin}/services`);

@@ -75,7 +75,10 @@ export function commandTests(subject: DriverSubject, level: number): void {
     process.env['MUSTER_TEST_LEAK'] = 'the daemon has secrets in its environment';
     t.after(() => delete process.env['MUSTER_TEST_LEAK']);
     const env: Record<string, string> = {
-      ...{ PATH: '/usr/bin:/bin', HOME: '/nowhere', USER: 'somebody', LOGNAME: 'somebody' },
+      PATH: '/usr/bin:/bin',
+      HOME: '/nowhere',
+      USER: 'somebody',
+      LOGNAME: 'somebody',
       TMPDIR: '/elsewhere',
     };
     for (const [index, text] of awkwardTexts.entries()) env[`TEXT_${index}`] = text;

@@ -422,7 +422,9 @@ describe('an image in a container', { skip: missing ?? false }, () => {
     const told: (readonly number[])[] = [];
     const changed = ({ isolationLevels }: DriverCapabilities) => void told.push(isolationLevels);
     const { isolationLevels } = await driver.start({
-      ...{ started: () => undefined, exited: () => undefined, changed },
+      started: () => undefined,
+      exited: () => undefined,
+      changed,
     });
     assert.deepEqual(isolationLevels, []);
     await symlink((engine.env['DOCKER_HOST'] ?? '').slice('unix://'.length), socket);
@@ -463,7 +465,8 @@ describe('an image in a container', { skip: missing ?? false }, () => {
 /** A Podman whose images and settings are its own, and no Docker. */
 async function podmanIn(t: TestContext): Promise<NodeJS.ProcessEnv> {
   const directory = await mkdtemp(join(tmpdir(), 'muster-podman-'));
-  const [settings, storage] = [join(directory, 'containers.conf'), join(directory, 'storage.conf')];
+  const settings = join(directory, 'containers.conf');
+  const storage = join(directory, 'storage.conf');
   const ulimits = 'default_ulimits = ["nofile=1024:1024", "nproc=1024:1024"]';
   const engineSettings = 'cgroup_manager = "cgroupfs"\nevents_logger = "file"\nruntime = "runc"';
   await writeFile(settings, `[containers]\n${ulimits}\n[engine]\n${engineSettings}\n`);
@@ -517,7 +520,8 @@ test('where there is no Docker, Podman runs images', { skip: missing ?? noPodman
   const id = String(at?.image);
   execFileSync('podman', ['tag', id, 'localhost/own/app:1'], { env });
   const held = await world.driver.findImage('own/app:1');
-  const [digest, sizeBytes] = [String(held?.digest), held?.sizeBytes ?? 0];
+  const digest = String(held?.digest);
+  const sizeBytes = held?.sizeBytes ?? 0;
   const body = Buffer.concat(await (await world.driver.packImage('own/app:1')).toArray());
   execFileSync('podman', ['rmi', '--force', id], { env });
   const fromMember = async () => ({ digest, sizeBytes, node: 'nas', body: Readable.from([body]) });

@@ -37,7 +37,8 @@ export function enterTests(subject: DriverSubject, level: number): void {
     const command = await world.driver.enter(attempt.key, []);
     const screen = await openScreen(t, command);
     await screen.run('while ! [ -e file ]; do sleep 0.05; done');
-    const [seen, now] = [await screen.run('cat seen'), await screen.run(look)];
+    const seen = await screen.run('cat seen');
+    const now = await screen.run(look);
     assert.equal(now.replace(/NoNewPrivs:\s+\d/, ''), seen.replace(/NoNewPrivs:\s+\d/, ''));
     assert.match(now, /it's me/);
     assert.equal(await screen.run('cat file; echo new >file; cat file'), 'here\nnew');
@@ -151,7 +152,9 @@ export function enterTests(subject: DriverSubject, level: number): void {
       const script =
         'trap "echo in""terrupted" INT; trap "echo sa""ved; exit 7" TERM; echo be""gun; while :; do sleep 0.1; done';
       const attempt = await world.launch(['sh', '-c', script], {
-        ...{ ...launchAt(level), terminal: true, stdin: true },
+        ...launchAt(level),
+        terminal: true,
+        stdin: true,
       });
       await attempt.started;
       const command = await world.driver.enter(attempt.key, []);

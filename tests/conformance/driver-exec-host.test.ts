@@ -159,7 +159,8 @@ test('what attempts left while no daemon saw their end is deleted by the next on
 
 test('daemons of one machine do not share uids', { skip: needsRoot }, async (t) => {
   const claims = await makeDirectory(t);
-  const [one, two] = [await makeDirectory(t), await makeDirectory(t)];
+  const one = await makeDirectory(t);
+  const two = await makeDirectory(t);
   const base = await claimUidRange(one, claims);
   assert.equal(await claimUidRange(one, claims), base);
   // As if the second folder had been chosen the same range.

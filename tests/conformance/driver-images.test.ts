@@ -123,7 +123,8 @@ describe('an image in a sandbox', () => {
     const many = Array.from({ length: 3000 }, (_, at) => [`var/lib/dpkg/${at}`, ''] as const);
     const files = {
       ...Object.fromEntries(many),
-      ...{ 'var/log/own': 'of the image\n', 'data/large/x': 'x'.repeat(2 << 20) },
+      'var/log/own': 'of the image\n',
+      'data/large/x': 'x'.repeat(2 << 20),
     };
     const config = { Volumes: { '/data': {}, '/etc': {} }, StopSignal: 'SIGQUIT' };
     const at = await ready(t, world, { files, config });
@@ -298,7 +299,8 @@ describe('an image in a sandbox', () => {
     t.after(() => rm(directory, { recursive: true, force: true }));
     const storeOf = (machine: string) =>
       new ImageStore(join(directory, machine), createSystemClock());
-    const [nas, other] = [storeOf('nas'), storeOf('other')];
+    const nas = storeOf('nas');
+    const other = storeOf('other');
     const registry = await startRegistry(t, await makeImage(t, { isOci: true }));
     const name = `${registry.name}@${registry.digest}`;
     await nas.bring({ name, isolationLevel: 2 }, silent);
@@ -350,7 +352,9 @@ describe('an image in a sandbox', () => {
     const held = await machine.find(registry.name);
     assert.equal(held?.digest, registry.digest);
     const fromMember = async () => ({
-      ...{ digest: registry.digest, sizeBytes: 1, node: 'laptop' },
+      digest: registry.digest,
+      sizeBytes: 1,
+      node: 'laptop',
       body: await machine.pack(registry.name),
     });
     const nobody = async () => 'nobody has it';
@@ -366,7 +370,8 @@ describe('an image in a sandbox', () => {
     const world = await start(t, makeWorld);
     if (!world) return;
     const archive = await makeImage(t, { isOci: true });
-    const [bad, good] = [await startRegistry(t, archive), await startRegistry(t, archive)];
+    const bad = await startRegistry(t, archive);
+    const good = await startRegistry(t, archive);
     bad.fault = 'endless';
     const end = new AbortController();
     const coming = bring(world, { name: bad.name, abort: end.signal });

@@ -51,7 +51,9 @@ async function rig(t: TestContext) {
   const serve = async (address: string, network = false) => {
     const { http: host = 0 } = await ports.choose({ http: {} });
     const attempt = await world.launch(['python3', '-c', server, address], {
-      ...{ isolationLevel: 2, network, ports: [{ host, container: 8080 }] },
+      isolationLevel: 2,
+      network,
+      ports: [{ host, container: 8080 }],
     });
     await until(
       `it answers at ${address}`,

@@ -66,7 +66,8 @@ for fd in 1, 2:
     assert.equal((await world.run(['echo', 'next'], at)).stdout, 'next\n');
     await writeFile(join(attempt.directory, 'work', 'go'), '');
     assert.equal((await attempt.exited).exitCode, 0);
-    const [stdout, stderr] = [await attempt.stdout(), await attempt.stderr()];
+    const stdout = await attempt.stdout();
+    const stderr = await attempt.stderr();
     assert.deepEqual([stdout.length, stderr], [3893 + 588_895, 'end\n']);
   });
 

@@ -126,8 +126,10 @@ async function endAlone(place: Place): Promise<void> {
 
 /** What the death of a daemon does to its attempts, at one level: nothing. */
 export function restartTests(subject: DriverSubject, level: number): void {
-  const [lost, fed] = [uniqueSeconds(), uniqueSeconds()];
-  const [leased, lone] = [uniqueSeconds(), uniqueSeconds()];
+  const lost = uniqueSeconds();
+  const fed = uniqueSeconds();
+  const leased = uniqueSeconds();
+  const lone = uniqueSeconds();
   const killSupervisor = async ({ directory }: Place) => {
     process.kill(await subject.supervisorPid(directory), 'SIGKILL');
   };

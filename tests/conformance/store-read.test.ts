@@ -99,7 +99,8 @@ storeTest(
     for (const order of ['newest', 'oldest'] as const) {
       const wanted = { states: ['failed'] } as const;
       const all = (await store.tasks(wanted, { offset: 0, limit: 1000, order })).items;
-      const [first, last] = [all[3], all[4]];
+      const first = all[3];
+      const last = all[4];
       assert.ok(first && last);
       // It is no longer on the list itself.
       await store.commit([{ kind: 'task.update', task: { ...first, state: 'completed' } }]);

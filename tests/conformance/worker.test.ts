@@ -63,7 +63,12 @@ class Rig {
         store: (...asked) => this.store(...asked),
       }),
       wayToRegion: async () => ({
-        ...{ node: 'nas', node_id: 'nas', host: 'nas', port: 9999, ticket: '', ca_pem: '' },
+        node: 'nas',
+        node_id: 'nas',
+        host: 'nas',
+        port: 9999,
+        ticket: '',
+        ca_pem: '',
       }),
       lend: ({ isolationLevels }) => ({
         capacity: { milliCpus: 1e9, memoryBytes: 2 ** 50 },

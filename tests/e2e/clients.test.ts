@@ -130,7 +130,8 @@ true 20971520 tour
 const goEnvironment = {
   // What it has compiled stays, since that takes most of the time.
   GOCACHE: join(clients, '../node_modules/.cache/go'),
-  ...{ GOPROXY: 'off', GOFLAGS: '-mod=mod' },
+  GOPROXY: 'off',
+  GOFLAGS: '-mod=mod',
 };
 
 const rustProgram = (example: string) => [

@@ -201,7 +201,8 @@ describe('joining a cluster', () => {
   });
 
   test('a controller that comes back beside a copy of its data lets that go on', async () => {
-    const [old, copy] = [await bed.node('old'), await bed.node('young')];
+    const old = await bed.node('old');
+    const copy = await bed.node('young');
     await old.up();
     const id = await old.submit(['--on', 'nowhere', '--queue-if-unsatisfiable'], 'true');
     await old.stop();

@@ -117,10 +117,8 @@ describe('memory of other machines, for programs', () => {
 
   test('who wants it has it again after a power cut, with the same handle', async () => {
     const flags = ['--node', 'nas', '--persist', '--label', 'ledger'];
-    const [handle, plain] = [
-      await allocate('24m', ...flags),
-      await allocate('1m', '--node', 'nas'),
-    ];
+    const handle = await allocate('24m', ...flags);
+    const plain = await allocate('1m', '--node', 'nas');
     const data = randomBytes(24 << 20);
     const written = await first.muster(['mem', 'write', handle], { stdin: data });
     assert.equal(written.exitCode, 0, written.stderr);
@@ -191,7 +189,8 @@ describe('memory of other machines, for programs', () => {
       };
       return async (...args: readonly string[]) => await nas.muster(['mem', ...args], { env });
     };
-    const [anna, ben] = [await key('anna'), await key('ben')];
+    const anna = await key('anna');
+    const ben = await key('ben');
     const handle = (await anna('alloc', '1m')).stdout.trim();
     assert.match((await ben('read', handle)).stderr, /PERMISSION_DENIED/);
     assert.equal((await anna('grant', handle, 'key:ben')).exitCode, 0);

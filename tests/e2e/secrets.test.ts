@@ -81,7 +81,8 @@ describe('secrets', () => {
     assert.match(refused.stderr, /operator/);
     assert.notEqual(refused.exitCode, 0);
     const overwritten = await controller.muster(['secrets', 'set', 'DB_PASSWORD'], {
-      ...{ env, stdin: 'mine' },
+      env,
+      stdin: 'mine',
     });
     assert.match(overwritten.stderr, /operator/);
   });

@@ -155,7 +155,9 @@ test('who asks without end, and waits for no answer, is cut off', () => {
   const random = new Random(seed);
   let isClosed = false;
   const link = cluster.link({
-    ...{ peerNodeId: liar.nodeId, address: '127.0.0.9', backlogBytes: 0 },
+    peerNodeId: liar.nodeId,
+    address: '127.0.0.9',
+    backlogBytes: 0,
     write: () => undefined,
     close: () => (isClosed = true),
   });
@@ -204,12 +206,10 @@ test('nobody keeps copies of regions for it but those of who has come to its mem
   const memory = { port: 1, ticket: 'ticket:1', lent_bytes: 2 ** 30, used_bytes: 0 };
   const answers = new Map<string, (answer: LinkMessage) => void>();
   const link = own.cluster.link({
-    ...{
-      peerNodeId: primary.nodeId,
-      address: '127.0.0.9',
-      backlogBytes: 0,
-      close: () => undefined,
-    },
+    peerNodeId: primary.nodeId,
+    address: '127.0.0.9',
+    backlogBytes: 0,
+    close: () => undefined,
     write: (line) => {
       const message: LinkMessage = JSON.parse(line);
       const about = { original_message_id: message.message_id, result: memory };

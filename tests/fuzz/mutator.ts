@@ -101,7 +101,9 @@ export class Mutator {
     const random = this.#random;
     const at = random.integer(0, text.length);
     const to = Math.min(text.length, at + random.integer(0, 8));
-    const [head, middle, tail] = [text.slice(0, at), text.slice(at, to), text.slice(to)];
+    const head = text.slice(0, at);
+    const middle = text.slice(at, to);
+    const tail = text.slice(to);
     switch (random.integer(0, 5)) {
       case 0:
         return head + tail;

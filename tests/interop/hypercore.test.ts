@@ -47,7 +47,8 @@ const ClusterService = makeClientConstructor(
         serialize: (value: object) => Buffer.from(type?.encode(value).finish() ?? []),
         deserialize: (bytes: Buffer) => type?.toObject(type.decode(bytes), { arrays: true }) ?? {},
       });
-      const [asked, answered] = [codec(takes), codec(gives)];
+      const asked = codec(takes);
+      const answered = codec(gives);
       const about = {
         path: `/cluster.services.api.ClusterService/${name}`,
         requestStream: false,
@@ -111,7 +112,10 @@ test('a client of Hypercore spawns, opens, reads and stops a workload', async (t
   assert.match(id, /^image-[0-9a-f]{6}$/);
   const { hostname, port } = new URL(`https://${url}`);
   const page = request({
-    ...{ host: address, port: port || 443, ca, servername: hostname },
+    host: address,
+    port: port || 443,
+    ca,
+    servername: hostname,
     headers: { host: url },
   });
   page.end();

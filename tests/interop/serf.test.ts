@@ -78,7 +78,8 @@ for (const key of [undefined, randomBytes(32).toString('base64')]) {
       for (const member of all()) {
         await until(`${member.name} sees the new tags`, async () => {
           const members = await member.members();
-          const [theirs, our] = [members.get('real1')?.tags, members.get('our6')?.tags];
+          const theirs = members.get('real1')?.tags;
+          const our = members.get('our6')?.tags;
           return theirs?.zone === 'a' && our?.zone === 'b' && our.role === 'our6';
         });
       }
@@ -190,10 +191,8 @@ for (const key of [undefined, randomBytes(32).toString('base64')]) {
     it('a partition is noticed on both sides, and heals', async () => {
       const apart = [4, 5, 9, 10];
       await lab.separate(apart, true);
-      const [here, there] = [
-        [nth(ours, 0), nth(real, 0)],
-        [nth(ours, 4), nth(real, 4)],
-      ];
+      const here = [nth(ours, 0), nth(real, 0)];
+      const there = [nth(ours, 4), nth(real, 4)];
       await seen(['our10', 'real5'], 'failed', here);
       await seen(['our6', 'real1'], 'failed', there);
       await lab.separate(apart, false);
@@ -210,7 +209,8 @@ for (const key of [undefined, randomBytes(32).toString('base64')]) {
     });
 
     it('graceful leaves of both sides are told from failures', async () => {
-      const [leaver, realLeaver] = [last(ours), last(real)];
+      const leaver = last(ours);
+      const realLeaver = last(real);
       await Promise.all([leaver.leave(), realLeaver.leave()]);
       await seen(namesOf([leaver, realLeaver]), 'left');
     });
@@ -232,7 +232,8 @@ for (const key of [undefined, randomBytes(32).toString('base64')]) {
     });
 
     it('crashes of both sides are told as failed, and removal as left or forgotten', async () => {
-      const [ourVictim, realVictim] = [last(ours), last(real)];
+      const ourVictim = last(ours);
+      const realVictim = last(real);
       await Promise.all([ourVictim.signal('SIGKILL'), realVictim.signal('SIGKILL')]);
       await seen(namesOf([ourVictim, realVictim]), 'failed');
       await nth(real, 0).serf('force-leave', ourVictim.name);

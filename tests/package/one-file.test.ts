@@ -22,7 +22,8 @@ const root = join(import.meta.dirname, '..', '..');
 const directory = mkdtempSync(join(tmpdir(), 'muster-one-file-'));
 const program = builtProgram ?? join(directory, 'muster');
 /** Loopback addresses of its own, so that the default ports are free. */
-const [first, second] = ['127.0.78.1', '127.0.78.2'];
+const first = '127.0.78.1';
+const second = '127.0.78.2';
 const execute = promisify(execFile);
 
 /** To try the container engines takes a third of a node's start. */

@@ -98,7 +98,9 @@ function skippedStage(name, reason) {
  * @param {readonly Outcome[]} outcomes
  */
 function summary(name, outcomes) {
-  let [passed, failed, seconds] = [0, 0, 0];
+  let passed = 0;
+  let failed = 0;
+  let seconds = 0;
   for (const outcome of outcomes.filter(({ stage }) => stage === name)) {
     passed += outcome.passed;
     failed += outcome.failed;

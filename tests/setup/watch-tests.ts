@@ -97,5 +97,9 @@ const describe = Object.assign((...args: unknown[]) => {
 
 mock.module('node:test', () => ({
   ...real,
-  ...{ default: test, test, it: telling(real.it), describe, suite: describe },
+  default: test,
+  test,
+  it: telling(real.it),
+  describe,
+  suite: describe,
 }));

@@ -158,7 +158,8 @@ test('a node that came back after leaving contradicts who has not heard of it ye
 test('a member contradicts again for those who have missed it, and is not called failed', () => {
   const network = cluster(1, 5);
   network.run(10_000);
-  const [n1, n3] = [network.get('n1'), network.get('n3')];
+  const n1 = network.get('n1');
+  const n3 = network.get('n3');
   const accused = { incarnation: 1, node: 'n3', from: 'n2' };
   const bytes = makePacket(encodeMessage(messageTypes.suspect, accusation, accused), wire, false);
   for (const node of [n1, n3]) network.feed(node, { type: 'packet', from: n1.address, bytes });
@@ -175,7 +176,8 @@ test('who hears only of an old suspicion, and from many, asks the suspect before
   for (const seed of seeds) {
     const network = cluster(seed, 20);
     network.run(10_000);
-    const [n1, n3] = [network.get('n1'), network.get('n3')];
+    const n1 = network.get('n1');
+    const n3 = network.get('n3');
     const accuse = (node: typeof n1, from: string) => {
       const message = encodeMessage(messageTypes.suspect, accusation, {
         incarnation: 1,

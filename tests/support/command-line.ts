@@ -15,7 +15,8 @@ export function onlyAsks([word = '', ...rest]: readonly string[]): boolean {
  * as long as what most commands do.
  */
 export async function typeHere(argv: readonly string[], env: Environment) {
-  const [stdout, stderr] = [new Collected(), new Collected()];
+  const stdout = new Collected();
+  const stderr = new Collected();
   // This process may have a stdin, which is not meant.
   const typed = argv[0] === 'run' ? ['run', '--no-stdin', ...argv.slice(1)] : argv;
   const surroundings = { env, stdout, stderr, guest: null, daemonCode: null };

@@ -12,7 +12,8 @@ const soakMs = 10_000;
 
 fc.configureGlobal({ seed });
 
-const [surrogatesFrom, surrogates] = [0xd800, 0x800];
+const surrogatesFrom = 0xd800;
+const surrogates = 0x800;
 
 /** Any code point that is a character. By the way back, texts such as `__proto__` are tried, too. */
 const character = fc.integer({ min: 0, max: 0x10ffff - surrogates }).map(

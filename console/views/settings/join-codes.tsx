@@ -1,7 +1,7 @@
 import { useSignal } from '@preact/signals';
 import type { JoinCodeView, OpenJoinCodeView } from '../../../src/client/client.ts';
 import { request } from '../../api/api.ts';
-import { callEndpoint } from '../../api/live.ts';
+import { useEndpoint } from '../../api/live.ts';
 import { Asking, Confirm, Dialog, Opener } from '../../parts/dialog.tsx';
 import { Choice } from '../../parts/form.tsx';
 import { Empty, Meanwhile } from '../../parts/notice.tsx';
@@ -21,7 +21,7 @@ const columns: readonly PlainColumn<OpenJoinCodeView>[] = [
 
 /** Codes that still let a machine in, and how to make one. */
 export function JoinCodes() {
-  const { data, error, refresh } = callEndpoint('GET /join/codes');
+  const { data, error, refresh } = useEndpoint('GET /join/codes');
   if (data.value === null) return <Meanwhile error={error.value} />;
   return (
     <section aria-label="Join codes">

@@ -1,7 +1,7 @@
 import { useSignal } from '@preact/signals';
 import type { ApiRole, CreatedKeyView, KeyView } from '../../../src/client/client.ts';
 import { request } from '../../api/api.ts';
-import { callEndpoint } from '../../api/live.ts';
+import { useEndpoint } from '../../api/live.ts';
 import { Asking, Confirm, Dialog, Opener } from '../../parts/dialog.tsx';
 import { Choice, TextField } from '../../parts/form.tsx';
 import { Empty, Meanwhile } from '../../parts/notice.tsx';
@@ -24,7 +24,7 @@ const columns: readonly PlainColumn<KeyView>[] = [
 
 /** What programs and other machines call the API with. */
 export function Keys() {
-  const { data, error, refresh } = callEndpoint('GET /keys');
+  const { data, error, refresh } = useEndpoint('GET /keys');
   if (data.value === null) return <Meanwhile error={error.value} />;
   return (
     <section aria-label="API keys">

@@ -1,6 +1,6 @@
 import type { SessionView } from '../../../src/client/client.ts';
 import { isSignedOut, request } from '../../api/api.ts';
-import { callEndpoint } from '../../api/live.ts';
+import { useEndpoint } from '../../api/live.ts';
 import { Asking } from '../../parts/dialog.tsx';
 import { Empty, Meanwhile } from '../../parts/notice.tsx';
 import { type PlainColumn, PlainTable } from '../../parts/plain-table.tsx';
@@ -31,7 +31,7 @@ const columns: readonly PlainColumn<SessionView>[] = [
 
 /** Browsers that are signed in: an admin sees all, others their own. */
 export function Sessions() {
-  const { data, error, refresh } = callEndpoint('GET /sessions');
+  const { data, error, refresh } = useEndpoint('GET /sessions');
   if (data.value === null) return <Meanwhile error={error.value} />;
   return (
     <section aria-label="Sessions">

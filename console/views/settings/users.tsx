@@ -2,7 +2,7 @@ import { type Signal, useSignal } from '@preact/signals';
 import type { ApiRole, UserView } from '../../../src/client/client.ts';
 import { useAct } from '../../api/act.ts';
 import { request } from '../../api/api.ts';
-import { callEndpoint } from '../../api/live.ts';
+import { useEndpoint } from '../../api/live.ts';
 import { Asking, Confirm, Opener } from '../../parts/dialog.tsx';
 import { Choice, TextField } from '../../parts/form.tsx';
 import { Empty, Meanwhile, Problem } from '../../parts/notice.tsx';
@@ -13,8 +13,8 @@ import { roleOptions } from './role-text.ts';
 
 /** The accounts of people. */
 export function Users() {
-  const { data, error: unread, refresh } = callEndpoint('GET /users');
-  const who = callEndpoint('GET /session', {}, 60_000).data.value;
+  const { data, error: unread, refresh } = useEndpoint('GET /users');
+  const who = useEndpoint('GET /session', {}, 60_000).data.value;
   const { error, run } = useAct();
   const setRole = ({ name }: UserView, role: ApiRole) =>
     run(() => request('POST /users/:name/role', { name, role })).then(refresh);

@@ -72,7 +72,8 @@ export async function listClusters(cli: Cli): Promise<void> {
   const { current, clusters } = readLogins(cli.env);
   const isLocal = await cli.isLocal();
   const lines = Object.entries(clusters).map(([name, { server }]) => ({
-    ...{ name, server },
+    name,
+    server,
     is_used: name === current && !isLocal,
   }));
   await cli.showList(clusterView, lines, 'you are signed in to no cluster: muster login SERVER');

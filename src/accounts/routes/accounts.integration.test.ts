@@ -189,7 +189,8 @@ test('a disabled account opens nothing until it is enabled again, and is kept', 
 
 test('a person changes their own password with the current one; their other browsers are signed out', async () => {
   await createUser('carol');
-  const [here, there] = [await cookieFor('carol'), await cookieFor('carol')];
+  const here = await cookieFor('carol');
+  const there = await cookieFor('carol');
   const change = (json: unknown, name = 'carol') =>
     client.call('POST', `/api/v1/users/${name}/password`, { cookie: here, headers: own, json });
   assert.equal((await change({ password: 'a new long one' })).status, 401);
@@ -209,7 +210,8 @@ test('a person changes their own password with the current one; their other brow
 
 test('people see and end their own sessions, admins those of all', async () => {
   await createUser('dave', 'viewer');
-  const [one, two] = [await cookieFor('dave'), await cookieFor('dave')];
+  const one = await cookieFor('dave');
+  const two = await cookieFor('dave');
   const admin = await cluster.key('admin');
   const list = async (cookie: string) =>
     (await client.call('GET', '/api/v1/sessions', { cookie })).json.data as readonly SessionView[];

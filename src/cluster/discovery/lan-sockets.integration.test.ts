@@ -41,7 +41,8 @@ class Node {
 }
 
 describe('two nodes of one machine, on addresses of the loopback', () => {
-  const [a, b] = [new Node(hosts[0]), new Node(hosts[1])];
+  const a = new Node(hosts[0]);
+  const b = new Node(hosts[1]);
 
   before(async () => {
     await a.start();

@@ -229,7 +229,8 @@ function peersFromFiles({ alive }: Snapshot, standing: Standing | null): readonl
   const { membership, identity } = standing;
   const peers = new Map<string, KnownPeer>();
   for (const controller of membership.controllers) {
-    const [https, link] = [splitHostPort(controller.https), splitHostPort(controller.link)];
+    const https = splitHostPort(controller.https);
+    const link = splitHostPort(controller.link);
     if (controller.node_id === identity.nodeId || link === undefined) continue;
     const gossip = splitHostPort(controller.gossip ?? '');
     peers.set(link.host, {

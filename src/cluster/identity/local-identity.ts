@@ -147,7 +147,9 @@ export async function controllerAt(
     path: '/internal/controller',
     agent: false,
     signal: AbortSignal.timeout(answerMs),
-    ...{ key: keyPem, cert: certificatePem, ca: caPem },
+    key: keyPem,
+    cert: certificatePem,
+    ca: caPem,
     rejectUnauthorized: true,
     checkServerIdentity: checkNodeIdentity(nodeId),
   });

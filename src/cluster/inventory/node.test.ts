@@ -23,13 +23,16 @@ class TestNode {
   constructor() {
     this.measuring = new Measuring({
       probe: {
-        ...{ start: async () => {}, stop() {}, diskFreeBytes: async () => 0 },
+        start: async () => {},
+        stop() {},
+        diskFreeBytes: async () => 0,
         deviceInfo: () => ({ hostname: '', platform: '', architecture: '' }),
         machine: () => assert.fail('not asked'),
         metrics: async () => ({ cpu_usage: (this.looks += 1) }),
       },
       gpus: {
-        ...{ start: async () => {}, stop: async () => {} },
+        start: async () => {},
+        stop: async () => {},
         gpus: async () => this.gpus,
         setPace: (ms) => this.paces.push(ms),
         access: () => ({ devices: [], env: {} }),

@@ -114,7 +114,8 @@ export class Measuring {
     const disk = this.#deps.canWrite() ? {} : { disk_free_bytes: 0 };
     this.#latest = {
       system_metrics: {
-        ...{ ...metrics, ...disk },
+        ...metrics,
+        ...disk,
         ...(drift === undefined ? {} : { clock_drift_s: drift }),
       },
       ...(owned.length === 0 ? {} : { gpus: owned }),

@@ -54,7 +54,8 @@ test('no path leads out of what is shared', async () => {
 });
 
 test('an engine is shown no folder that a task could move away meanwhile', async () => {
-  const [scratch, inner] = [at('scratch'), at('scratch/ours/data')];
+  const scratch = at('scratch');
+  const inner = at('scratch/ours/data');
   await mkdir(inner, { recursive: true });
   await chmod(scratch, 0o777);
   await assert.rejects(directories.find(inner, [scratch], true), {

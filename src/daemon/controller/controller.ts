@@ -191,13 +191,17 @@ export class Controller {
     );
     const wake = () => this.queue.wake();
     this.services = new Services({
-      ...{ store, clock, random },
+      store,
+      clock,
+      random,
       wake,
       addressOf: (nodeId) => this.queue.addressOf(nodeId),
       tellRoutes: (data) => this.queue.links.broadcast({ message_type: 'service_routes', data }),
     });
     this.notices = new Notices({
-      ...{ store, clock, log },
+      store,
+      clock,
+      log,
       channels: [...deps.alertChannels, browserChannel(clock, (all) => this.events.record(all))],
       cluster: { id: cluster.id, name: cluster.name },
       consoleOrigin: this.#consoleOrigin,
@@ -206,12 +210,18 @@ export class Controller {
     this.schedules = new Schedules(store, clock, wake);
     this.queue = this.#createQueue(store);
     this.secrets = new Secrets({
-      ...{ store, clock, box: deps.secretBox },
-      ...{ services: this.services, groups: this.groups, schedules: this.schedules },
+      store,
+      clock,
+      box: deps.secretBox,
+      services: this.services,
+      groups: this.groups,
+      schedules: this.schedules,
       tasks: this.queue.dispatcher,
     });
     this.certificates = new Certificates({
-      ...{ store, clock, box: deps.secretBox },
+      store,
+      clock,
+      box: deps.secretBox,
       tell: (data) => this.queue.links.broadcast({ message_type: 'own_certificates', data }),
     });
     this.metrics = new NodeMetrics({
@@ -222,7 +232,11 @@ export class Controller {
     this.alerts = this.#createAlerts(store, cluster);
     this.ca = this.#createCa(store, cluster, authority);
     this.enrolment = new Enrolment({
-      ...{ store, authority: this.ca, clock, random, cluster },
+      store,
+      authority: this.ca,
+      clock,
+      random,
+      cluster,
       facts: () => this.#facts(),
       neighbourhood: deps.neighbourhood,
       isService: (name) => this.services.find(name) !== undefined,
@@ -238,8 +252,13 @@ export class Controller {
     this.#uploads = this.#createUploads();
     this.stdin = new StdinSpool(deps.stdinDirectory, this.queue, clock, this.#uploads);
     this.#retention = new Retention({
-      ...{ store, blobs, clock, log, filesKept: deps.filesKept },
-      ...{ uploads: this.#uploads, neededFiles: () => this.#neededFiles() },
+      store,
+      blobs,
+      clock,
+      log,
+      filesKept: deps.filesKept,
+      uploads: this.#uploads,
+      neededFiles: () => this.#neededFiles(),
     });
     this.#serviceCertificates = this.#createServiceCertificates();
     this.#replicas = new ReplicaRecords(store);
@@ -414,7 +433,11 @@ export class Controller {
     const reconcilers = [this.services, this.groups, this.schedules, this.notices];
     return new Queue({
       store,
-      ...{ clock, random, boot, reconcilers, volumes: this.volumes },
+      clock,
+      random,
+      boot,
+      reconcilers,
+      volumes: this.volumes,
       memoryBytes: ownProcess.memoryBytesMax,
       accountOf: (owner) => this.#accountOf(owner),
       happened: (all) => this.#happened(all),
@@ -467,7 +490,9 @@ export class Controller {
 
   #createServiceCertificates(): ServiceCertificates {
     return new ServiceCertificates({
-      ...{ clock: this.#deps.clock, neighbourhood: this.#deps.neighbourhood, authority: this.ca },
+      clock: this.#deps.clock,
+      neighbourhood: this.#deps.neighbourhood,
+      authority: this.ca,
       nodes: () => this.#members(),
       isService: (name) => this.services.find(name) !== undefined,
     });
@@ -554,9 +579,25 @@ export class Controller {
     const { links } = queue;
     return createOperations({
       ...this.#deps,
-      ...{ events, queue, services, groups, schedules, secrets, volumes, certificates },
-      ...{ metrics, alerts, ca, enrolment, stdin, notices: this.notices },
-      ...{ keys, sessions, users, hostSignins, identities },
+      events,
+      queue,
+      services,
+      groups,
+      schedules,
+      secrets,
+      volumes,
+      certificates,
+      metrics,
+      alerts,
+      ca,
+      enrolment,
+      stdin,
+      notices: this.notices,
+      keys,
+      sessions,
+      users,
+      hostSignins,
+      identities,
       memory: this.#memory,
       store,
       cluster,
@@ -566,7 +607,8 @@ export class Controller {
       logs: new Logs(queue, links, clock),
       terminals: new Terminals(links, clock),
       gateways: new Gateways({
-        ...{ links, clock },
+        links,
+        clock,
         nameOf: (nodeId) => queue.nodes().find(({ id }) => id === nodeId)?.name,
         isService: (name) => services.find(name) !== undefined,
       }),
@@ -601,7 +643,10 @@ export class Controller {
     const controllers = [this.#deps.address()];
     const removed = this.enrolment.revocations.told();
     return {
-      ...{ controllers, gossip_key: key, other_gossip_keys: others, removed_nodes: removed },
+      controllers,
+      gossip_key: key,
+      other_gossip_keys: others,
+      removed_nodes: removed,
       ...this.ca.facts,
     };
   }

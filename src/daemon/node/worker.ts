@@ -97,9 +97,16 @@ export class NodeWorker {
     this.#door = workerDeps.controllerServer(() => this.#controllerTarget());
     this.#kept = new KeptFileSender({ directories, files: this.#door, log });
     this.#worker = new Worker({
-      ...{ driver, gpus, directories, files: this.#door, ports: workerDeps.ownPorts, clock, log },
+      driver,
+      gpus,
+      directories,
+      files: this.#door,
+      ports: workerDeps.ownPorts,
+      clock,
+      log,
       nodeName: () => membership().node.name,
-      ...{ baseEnv: workerDeps.baseEnv, regionFiles: workerDeps.regionFiles },
+      baseEnv: workerDeps.baseEnv,
+      regionFiles: workerDeps.regionFiles,
       lend: (capabilities) => this.#lend(capabilities),
       secretsOf: (key) => this.#secretsOf(key),
       wayToRegion: ({ taskId: task_id, attempt }, wanted) =>
@@ -112,7 +119,9 @@ export class NodeWorker {
     });
     const isShellAllowed = textOf(config, 'worker.shell') === 'on';
     this.#terminals = new NodeTerminals({
-      ...{ ptys, driver, log },
+      ptys,
+      driver,
+      log,
       nodeCommand: (command) => (isShellAllowed ? workerDeps.loginCommand(command) : null),
       dial: (terminalId) => this.#door.openChannel('terminals', terminalId),
     });
@@ -122,7 +131,11 @@ export class NodeWorker {
       ask: workerDeps.askTimeServer,
     });
     this.#measuring = new Measuring({
-      ...{ probe, gpus, driver, clock, log },
+      probe,
+      gpus,
+      driver,
+      clock,
+      log,
       heartbeatMs: defaultTiming.heartbeatMs,
       clockDrift: () => this.#drift.seconds,
       canWrite: () => directories.isWritable,
@@ -131,7 +144,10 @@ export class NodeWorker {
     });
     const { cpus, memoryBytes } = workerDeps.capacity();
     this.#lending = new Lending({
-      ...{ clock, log, file: workerDeps.lendingFile, presence: workerDeps.presence },
+      clock,
+      log,
+      file: workerDeps.lendingFile,
+      presence: workerDeps.presence,
       folders: workerDeps.sharedDirectories,
       zone: (wallMs) => -new Date(wallMs).getTimezoneOffset(),
       machine: { milliCpus: Math.floor(cpus * 1000), memoryBytes },
@@ -150,15 +166,20 @@ export class NodeWorker {
   }
 
   #createGateway(): NodeGateway {
-    const [context, workerDeps] = [this.#context, this.#workerDeps];
+    const context = this.#context;
+    const workerDeps = this.#workerDeps;
     const { config, clock, log } = context;
     const { text: gatewayPort } = config['ports.gateway'];
     return new NodeGateway({
-      ...{ clock, log, version, credentials: context.credentials },
+      clock,
+      log,
+      version,
+      credentials: context.credentials,
       processes: workerDeps.gateways,
       nodeId: context.identity.nodeId,
       place: {
-        ...{ host: textOf(config, 'bind'), ownPorts: portsOf(config) },
+        host: textOf(config, 'bind'),
+        ownPorts: portsOf(config),
         port: gatewayPort === null ? null : Number(gatewayPort),
       },
       certify: (service) =>
@@ -175,7 +196,12 @@ export class NodeWorker {
     const { text: port } = config['ports.memory'];
     const ownPort = port === null ? null : Number(port);
     return new NodeMemory({
-      ...{ clock, log, version, credentials, processes, ...(gpu && { gpu }) },
+      clock,
+      log,
+      version,
+      credentials,
+      processes,
+      ...(gpu && { gpu }),
       nodeId: identity.nodeId,
       place: { host: textOf(config, 'bind'), port: gpu ? 0 : ownPort },
       lentBytes: this.#lentMemory('memory.lend', this.#workerDeps.capacity().memoryBytes),
@@ -239,7 +265,9 @@ export class NodeWorker {
       dial: this.#workerDeps.dial,
       targets: () => this.#controllers().flatMap((it) => this.#targetOf(it)),
       envelope: new LinkEnvelope({ senderId: identity.nodeId, boot }),
-      ...{ clock, random, log },
+      clock,
+      random,
+      log,
       heartbeatMs: paceOf(config).heartbeatMs,
       handlers: {
         register: () => this.#registration(),
@@ -425,9 +453,14 @@ export class NodeWorker {
         lent_bytes: lentBytes,
         used_bytes: usedBytes,
         regions: regions.map(({ sizeBytes, lease, isPersistent, ...region }) => ({
-          ...{ handle: region.handle, owner: region.owner, label: region.label },
-          ...{ seconds: region.seconds, size_bytes: sizeBytes, is_persistent: isPersistent },
-          ...{ replicas: region.replicas, replicas_now: region.replicasNow },
+          handle: region.handle,
+          owner: region.owner,
+          label: region.label,
+          seconds: region.seconds,
+          size_bytes: sizeBytes,
+          is_persistent: isPersistent,
+          replicas: region.replicas,
+          replicas_now: region.replicasNow,
           is_backup: region.isBackup,
           lease: (['connection', 'time', 'until_freed'] as const)[lease] ?? 'until_freed',
         })),

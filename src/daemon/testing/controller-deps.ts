@@ -54,7 +54,11 @@ export async function testControllerDeps(
   await blobs.start();
   const ownProcess = new NodeProcess();
   const controllerDeps: ControllerDeps = {
-    ...{ clock, log, blobs, ownProcess, commandLine },
+    clock,
+    log,
+    blobs,
+    ownProcess,
+    commandLine,
     random: createSystemRandom(),
     boot: 'abcdef',
     node: () => ({ ...membership.node, version: '1.2.3' }),

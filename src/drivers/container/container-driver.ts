@@ -208,7 +208,9 @@ export class ContainerDriver implements Driver {
         stdin,
         ...made,
       },
-      ...{ pid: 0, usage: {}, renewing: Promise.resolve() },
+      pid: 0,
+      usage: {},
+      renewing: Promise.resolve(),
       stdin: client.stdin,
       begun: Promise.withResolvers<void>(),
     };

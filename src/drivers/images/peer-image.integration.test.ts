@@ -15,7 +15,8 @@ test('what another machine sends is unpacked once, and only while somebody waits
   const config = JSON.stringify({ rootfs: { diff_ids: [digestOf(layer)] } });
   const layers = [{ file: 'layer', start: 0, size: packed.length }];
   const pieces = await Array.fromAsync(archiveOf({ documents: [], config, layers }, directory));
-  const [archive, twice] = [join(directory, 'archive'), join(directory, 'twice')];
+  const archive = join(directory, 'archive');
+  const twice = join(directory, 'twice');
   await writeFile(archive, Buffer.concat(pieces));
   await writeFile(twice, gzipSync(Buffer.concat(pieces)));
   assert.equal((await provenParts(archive, digestOf(config))).layers.length, 1);

@@ -67,7 +67,7 @@ export async function openRegistryImage(
   return {
     config: parseDocument(ImageConfig, config),
     layers: manifest.layers.map((layer, index) => () => openLayer(layer, index)),
-    deps: { documents, config, layers: files },
+    parts: { documents, config, layers: files },
   };
 }
 

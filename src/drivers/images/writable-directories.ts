@@ -45,7 +45,9 @@ export async function copyOwnDirectories(
     copies += names.length;
     // A name that is no text cannot be told to who makes the sandbox.
     for (const name of names.filter((each) => !each.includes('\ufffd'))) {
-      const [from, at, within] = [join(root, place, name), join(to, name), join(place, name)];
+      const from = join(root, place, name);
+      const at = join(to, name);
+      const within = join(place, name);
       const found = await lstat(from);
       if (found.isDirectory()) await copy(within, at);
       else if (found.isSymbolicLink()) await symlink(await readlink(from), at);

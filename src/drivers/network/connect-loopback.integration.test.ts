@@ -18,7 +18,8 @@ test('all that is written arrives, however slowly it is read, and the end is hea
   const { port } = server.address() as AddressInfo;
   const accepted = once(server, 'connection');
   let heard = '';
-  let [drains, ends] = [0, 0];
+  let drains = 0;
+  let ends = 0;
   const stream = await loopback.stream(port, {
     data: (bytes) => {
       heard += String(bytes);

@@ -45,7 +45,8 @@ if (process.getuid?.() !== 0)
     const ports = new LoopbackPorts(createSystemRandom(), new OwnNetworks('/nowhere'));
     const directory = await mkdtemp(join(tmpdir(), 'muster-port-'));
     t.after(() => rm(directory, { recursive: true }));
-    const [own, other] = [join(directory, 'own.1'), join(directory, 'other.1')];
+    const own = join(directory, 'own.1');
+    const other = join(directory, 'other.1');
     for (const path of [own, other]) await mkdir(path);
     const { http = 0 } = await ports.choose({ http: {} });
     assert.equal(await ports.strangerAt([http], own), null);

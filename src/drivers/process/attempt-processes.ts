@@ -286,7 +286,8 @@ function unsettled(attempt: Attempt, { report, endedAt }: FoundEnd): DriverExit 
 /** What is started while the rest is being stopped is found in the next round. */
 const roundsMax = 20;
 /** How often, and how many times, it is looked whether there is anything to stop. */
-const [beginLookMs, looksMax] = [50, 200];
+const beginLookMs = 50;
+const looksMax = 200;
 
 /**
  * Stops every process of the attempt. SIGSTOP and not a control group's freezer, because it works on every

@@ -215,7 +215,12 @@ export class ExecDriver implements Driver {
       failed: (error) => log.error('attempts could not be looked at', { problem: String(error) }),
     });
     const ending = {
-      ...{ host, clock, log, pool, outputs, volumes: this.#volumes },
+      host,
+      clock,
+      log,
+      pool,
+      outputs,
+      volumes: this.#volumes,
       sweep: new SharedUidSweep(clock),
       inBackground: (work: Promise<void>) => this.#track(work),
     };

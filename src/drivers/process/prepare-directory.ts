@@ -224,7 +224,8 @@ async function openDevices(
 function numbersOf(device: number): { readonly major: number; readonly minor: number } {
   const high = Math.floor(device / 2 ** 32);
   const low = device % 2 ** 32;
-  const [middle, end] = [Math.floor(low / 2 ** 8) % 2 ** 12, low % 2 ** 8];
+  const middle = Math.floor(low / 2 ** 8) % 2 ** 12;
+  const end = low % 2 ** 8;
   return {
     major: middle + (high >>> 12) * 2 ** 12,
     minor: end + Math.floor(low / 2 ** 20) * 2 ** 8,

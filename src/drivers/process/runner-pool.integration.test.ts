@@ -92,7 +92,8 @@ test('who had a uid below the sandbox gets nothing of who comes next', async (t)
 test('below the sandbox a runner serves its account again, unless that has left something', async (t) => {
   const littered = new Set<number>();
   const pool = makePool(t, 5000, undefined, littered);
-  const [ada, ben] = [{ account: 'ada' }, { account: 'ben' }];
+  const ada = { account: 'ada' };
+  const ben = { account: 'ben' };
   const first = await pool.acquire('host', ada);
   await pool.giveBack(first.slot, first);
   const other = await pool.acquire('host', ben);

@@ -127,7 +127,8 @@ export class VolumeDirectories {
   }
 
   async #give(directory: string, uid: number | undefined): Promise<void> {
-    const [files, changing] = [join(directory, filesDirectory), join(directory, changingDirectory)];
+    const files = join(directory, filesDirectory);
+    const changing = join(directory, changingDirectory);
     await mkdir(directory, { recursive: true });
     await chmod(join(this.#attemptsDirectory, volumesDirectory), 0o711);
     const owner = (await ownerOf(files)) ?? (await ownerOf(changing));

@@ -18,7 +18,8 @@ function decide(program: Uint8Array, architecture: number, call: number, argumen
   let accumulator = 0;
   for (let at = 0; at < program.length / 8; at++) {
     const code = view.getUint16(at * 8, true);
-    const [ifTrue, ifFalse] = [view.getUint8(at * 8 + 2), view.getUint8(at * 8 + 3)];
+    const ifTrue = view.getUint8(at * 8 + 2);
+    const ifFalse = view.getUint8(at * 8 + 3);
     const operand = view.getUint32(at * 8 + 4, true);
     const jump = (holds: boolean) => {
       at += holds ? ifTrue : ifFalse;

@@ -8,7 +8,7 @@ import type { GatewayReport, ServiceCounts } from '../model/access-log.ts';
 const answerMs = 2000;
 
 interface GatewaysDeps {
-  readonly links: Pick<Links, 'nodeIds' | 'ask'>;
+  readonly links: Pick<Links, 'nodeIds' | 'request'>;
   readonly clock: Clock;
   nameOf(nodeId: string): string | undefined;
   isService(name: string): boolean;
@@ -68,7 +68,10 @@ export class Gateways {
       report.lines.map(({ number, at, ms, ...line }) => ({
         at,
         view: {
-          ...{ id: `${nodeId}-${at}-${number}`, time: isoTime(at), node, ...line },
+          id: `${nodeId}-${at}-${number}`,
+          time: isoTime(at),
+          node,
+          ...line,
           duration_ms: Math.round(ms),
         },
       })),

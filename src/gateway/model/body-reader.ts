@@ -6,7 +6,8 @@ type State = 'size' | 'extension' | 'size-end' | 'data' | 'data-end' | 'trailer'
 const sizeDigitsMax = 13;
 /** Extensions of one chunk, or all trailers: nobody needs them, and they are no way to say more. */
 const asideBytesMax = 8192;
-const [cr, lf] = [13, 10];
+const cr = 13;
+const lf = 10;
 
 /**
  * Finds the end of a body in what comes of it. A chunked one passes as it is, so that each byte of what is

@@ -72,7 +72,8 @@ function readMessage(message: Buffer): ClientHello | null {
     let host: string | null = null;
     const protocols: string[] = [];
     for (at += 2; at < message.length; ) {
-      const [type, length] = [message.readUInt16BE(at), message.readUInt16BE(at + 2)];
+      const type = message.readUInt16BE(at);
+      const length = message.readUInt16BE(at + 2);
       const content = message.subarray(at + 4, at + 4 + length);
       // Behind the length of the list, and the kind of its only entry.
       if (type === serverNameExtension) host = content.toString('latin1', 5);

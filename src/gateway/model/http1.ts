@@ -93,7 +93,8 @@ export function readRequest(text: string): RequestHead | HeadProblem {
   }
   const framing = requestFraming(read, isOld);
   if (framing instanceof HeadProblem) return framing;
-  let [host, target] = [read.host, written];
+  let host = read.host;
+  let target = written;
   if (!written.startsWith('/') && written !== '*') {
     const [, authority, rest = ''] = absoluteTarget.exec(written) ?? [];
     if (authority === undefined) {

@@ -75,7 +75,10 @@ function read(view: DataView): MdnsMessage {
 /** Names may point to others before them. Throws RangeError when it is none. */
 function readName(view: DataView, from: number): { readonly name: string; readonly end: number } {
   const labels: string[] = [];
-  let [at, end, length, pointers] = [from, 0, 0, 0];
+  let at = from;
+  let end = 0;
+  let length = 0;
+  let pointers = 0;
   for (;;) {
     const size = view.getUint8(at);
     if (size === 0) return { name: labels.join('.').toLowerCase(), end: end || at + 1 };

@@ -26,8 +26,10 @@ function cpuMicroseconds(work: () => unknown, times: number): number {
  * compilation only add time, so the comparison uses the minimum of several runs.
  */
 function assertLinear(name: string, bytes: number, prepare: (bytes: number) => () => unknown) {
-  const [small, large] = [prepare(bytes / scale), prepare(bytes)];
-  let [smallCost, largeCost] = [Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY];
+  const small = prepare(bytes / scale);
+  const large = prepare(bytes);
+  let smallCost = Number.POSITIVE_INFINITY;
+  let largeCost = Number.POSITIVE_INFINITY;
   for (let run = 0; run < 10; run++) {
     smallCost = Math.min(smallCost, cpuMicroseconds(small, scale));
     largeCost = Math.min(largeCost, cpuMicroseconds(large, 1));

@@ -194,7 +194,8 @@ export class Exchange implements StreamHandlers {
   }
 
   closed(isClean: boolean): void {
-    const [connection, replica] = [this.#connection, this.#replica];
+    const connection = this.#connection;
+    const replica = this.#replica;
     this.#connection = null;
     if (this.#isOver || replica === null) return;
     if (this.#answer !== null) {
@@ -274,7 +275,8 @@ export class Exchange implements StreamHandlers {
   }
 
   #upgrade(head: AnswerHead, rest: Buffer): void {
-    const [connection, socket] = [this.#connection, this.#connection?.socket ?? null];
+    const connection = this.#connection;
+    const socket = this.#connection?.socket ?? null;
     const isGranted = this.#request.isWebSocket && head.isWebSocket;
     if (connection === null || socket === null || !isGranted) {
       return this.#wrong('it speaks another protocol than it was asked for');

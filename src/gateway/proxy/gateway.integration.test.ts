@@ -110,7 +110,8 @@ test('a service that announces its answer without end gives none', async (contex
 
 test('uploads and downloads of any length pass whole', async (context) => {
   const { gateway: create, caPem } = await testGateways(context);
-  const [near, far] = [await create(), await create()];
+  const near = await create();
+  const far = await create();
   const server = await testServer(context, (asked, answer) => void asked.pipe(answer));
   const there = replica(far.nodeId, server.port, { gateway: far.address });
   for (const { gateway } of [near, far]) {
@@ -130,7 +131,8 @@ test('uploads and downloads of any length pass whole', async (context) => {
 
 test('a replica on another node is reached through the gateway there, and by nobody else', async (context) => {
   const { gateway: create, caPem } = await testGateways(context);
-  const [near, far] = [await create(), await create()];
+  const near = await create();
+  const far = await create();
   const server = await testServer(context, (_asked, answer) => void answer.end('from afar'));
   const there = replica(far.nodeId, server.port, { gateway: far.address });
   near.gateway.follow({ services: [{ name: 'web', replicas: [there] }] });
@@ -151,15 +153,21 @@ test('a replica on another node is reached through the gateway there, and by nob
 
 test('a node that was removed opens no tunnels, and those that it has are cut', async (context) => {
   const { gateway: create } = await testGateways(context);
-  const [near, far] = [await create(), await create()];
+  const near = await create();
+  const far = await create();
   const server = await testServer(context, (_asked, answer) => void answer.end('secret'));
   const there = replica(far.nodeId, server.port);
   far.gateway.follow({ services: [{ name: 'db', replicas: [there] }] });
   const tunnel = async () => {
     const { keyPem: key, certificatePem: cert, caPem: ca } = near.credentials;
     const socket = connectTls({
-      ...{ host: '127.0.0.1', port: far.gateway.port, key, cert, ca },
-      ...{ checkServerIdentity: () => undefined, ALPNProtocols: ['muster-tunnel/1'] },
+      host: '127.0.0.1',
+      port: far.gateway.port,
+      key,
+      cert,
+      ca,
+      checkServerIdentity: () => undefined,
+      ALPNProtocols: ['muster-tunnel/1'],
     });
     socket.on('error', () => {});
     socket.write(`${there.id}\n`);
@@ -207,7 +215,8 @@ test('a service without replicas, and a name that no service has, are told apart
 
 test('a WebSocket passes both ways, also to another node', async (context) => {
   const { gateway: create, caPem } = await testGateways(context);
-  const [near, far] = [await create(), await create()];
+  const near = await create();
+  const far = await create();
   const server = await testServer(context, () => {});
   const sockets = new WebSocketServer({ server });
   sockets.on('connection', (socket) => {
@@ -411,7 +420,8 @@ test('HTTP/2 has each answer that HTTP/1.1 can give', async (context) => {
 
 test('calls of gRPC pass with their trailers', async (context) => {
   const { gateway: create, caPem } = await testGateways(context);
-  const [near, far] = [await create(), await create()];
+  const near = await create();
+  const far = await create();
   const server = createHttp2Server();
   const told: IncomingHttpHeaders[] = [];
   server.on('stream', (stream: ServerHttp2Stream, asked) => {
@@ -443,7 +453,9 @@ test('calls of gRPC pass with their trailers', async (context) => {
   });
   for (let count = 0; count < 3; count++) {
     const headers = {
-      ...{ 'content-type': 'application/grpc+proto', te: 'trailers', 'x-real-ip': '10.0.0.1' },
+      'content-type': 'application/grpc+proto',
+      te: 'trailers',
+      'x-real-ip': '10.0.0.1',
       cookie: 'a=b; __Host-muster_session=secret; c=d',
     };
     const call = session.request({ ':method': 'POST', ':path': '/a.B/C', ...headers });
@@ -609,7 +621,8 @@ test('who takes too long with a request, and a service that says nothing, are gi
 
 test('a published port leads to a replica anywhere, whatever is spoken there', async (t) => {
   const { gateway } = await testGateways(t);
-  const [here, there] = [await gateway(), await gateway()];
+  const here = await gateway();
+  const there = await gateway();
   const echo = createTcpServer((socket) => {
     socket.on('data', (bytes: Buffer) => socket.end(`heard ${bytes}`));
   }).listen(0, '127.0.0.1');
@@ -617,7 +630,8 @@ test('a published port leads to a replica anywhere, whatever is spoken there', a
   await once(echo, 'listening');
   // It listens on TCP.
   const inner = (echo.address() as AddressInfo).port;
-  const [port, free] = [await freePort('127.0.0.1'), await freePort('127.0.0.1')];
+  const port = await freePort('127.0.0.1');
+  const free = await freePort('127.0.0.1');
   const dead = { ...replica(there.nodeId, free), gateway: there.address };
   const live = { ...replica(there.nodeId, inner), gateway: there.address };
   const route = { name: 'db', port, replicas: [dead, live] };
@@ -652,7 +666,8 @@ test('a program that speaks TLS at a published port hears of no session either',
   await once(program, 'listening');
   // It listens on TCP.
   const inner = (program.address() as AddressInfo).port;
-  const [port, other] = [await freePort('127.0.0.1'), await freePort('127.0.0.1')];
+  const port = await freePort('127.0.0.1');
+  const other = await freePort('127.0.0.1');
   const [ownName = ''] =
     /(?<=DNS:)[^,]+/.exec(new X509Certificate(cert).subjectAltName ?? '') ?? [];
   const replicas = [replica(nodeId, inner)];

@@ -247,7 +247,9 @@ export class Gateway {
     const { counts: services, lines } = this.visits;
     const taken = this.#published.taken;
     return {
-      ...{ connections: this.#sockets.size, services, lines },
+      connections: this.#sockets.size,
+      services,
+      lines,
       ...(taken.length > 0 && { taken_ports: [...taken] }),
     };
   }

@@ -149,7 +149,8 @@ export class Http1Connection implements Asker {
   }
 
   #readBody(bytes: Buffer): void {
-    const [body, exchange] = [this.#body, this.#exchange];
+    const body = this.#body;
+    const exchange = this.#exchange;
     if (body === null || bytes.length === 0) return;
     const end = body.read(bytes, 0);
     if (end < 0) {

@@ -51,7 +51,11 @@ export async function testGateways(test: TestContext, clock: Clock = createSyste
       const { nodeId, credentials } = await node();
       const refused: string[] = [];
       const gateway = new Gateway({
-        ...{ clock, nodeId, credentials, certificateFor, loopback },
+        clock,
+        nodeId,
+        credentials,
+        certificateFor,
+        loopback,
         networks: { linkedNetworks: () => [], watch() {} },
         publishFailed: (port, problem) => void refused.push(`${port}: ${problem}`),
         isPortTaken,

@@ -169,7 +169,8 @@ export function placeInTree(
 /** What the kernel counts for the control group of a process that another program has put there. */
 export function usageOfGroupOf(pid: number): Partial<GroupUsage> {
   const read = (path: string) => readControl('/', path) ?? '';
-  const [mounts, membership] = [read('proc/self/mounts'), read(`proc/${pid}/cgroup`)];
+  const mounts = read('proc/self/mounts');
+  const membership = read(`proc/${pid}/cgroup`);
   const directoryOf = (controller: string): string => {
     const { mountPoint = '', path } = placeInTree(mounts, membership, controller) ?? {};
     return path === undefined ? '' : join(mountPoint, path);

@@ -9,13 +9,20 @@ test('once a port is passed on, all new visitors come to the next listener, and 
   const counts: [number, number] = [0, 0];
   const listen = (at: 0 | 1, port: number) =>
     Bun.listen<undefined>({
-      ...{ hostname: '127.0.0.1', port, reusePort: true },
+      hostname: '127.0.0.1',
+      port,
+      reusePort: true,
       socket: {
         open(socket) {
           counts[at] += 1;
           socket.end();
         },
-        ...{ data() {}, drain() {}, end() {}, close() {}, error() {}, connectError() {} },
+        data() {},
+        drain() {},
+        end() {},
+        close() {},
+        error() {},
+        connectError() {},
       },
     });
   const old = listen(0, 0);

@@ -7,7 +7,9 @@ import { openCLibrary } from '../system/libc.ts';
 const handshakeMs = 1000;
 
 // As Linux has them on x64 and arm64: SOL_SOCKET, SO_ATTACH_REUSEPORT_CBPF, and BPF_RET | BPF_K.
-const [socketLevel, attachChooser, returnConstant] = [1, 51, 6];
+const socketLevel = 1;
+const attachChooser = 51;
+const returnConstant = 6;
 
 const openSystem = () =>
   openCLibrary({ setsockopt: { args: ['int', 'int', 'int', 'ptr', 'int'], returns: 'int' } });

@@ -51,7 +51,10 @@ export function mcpRoutes(
       // 30 MB that most nodes never need.
       const { serveMcp } = await import('./server.ts');
       const context: ToolContext = {
-        ...{ operations, caller, log, life },
+        operations,
+        caller,
+        log,
+        life,
         ask: (at, input) => operations.answers.ask(at, input, { caller, life: () => life }),
       };
       const response = await serveMcp(exchange, body, context, version);

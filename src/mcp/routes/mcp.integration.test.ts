@@ -122,10 +122,8 @@ test('a node that sends output without end is cut off once there is as much as w
 test('a command that is repeated with its idempotency key runs once', async () => {
   const client = await as('operator');
   const args = { command: ['true'], wait_seconds: 0, idempotency_key: 'abc' };
-  const [one, other] = [
-    await call(client, 'run_command', args),
-    await call(client, 'run_command', args),
-  ];
+  const one = await call(client, 'run_command', args);
+  const other = await call(client, 'run_command', args);
   assert.equal(JSON.parse(one.texts[0] ?? '').id, JSON.parse(other.texts[0] ?? '').id);
   worker.end(await worker.run());
 });

@@ -105,7 +105,9 @@ export async function list(cli: Cli): Promise<void> {
   const all = nodes.flatMap(({ node, is_gpu, regions }) =>
     regions.map(({ handle, owner, lease, seconds, ...region }) => ({
       ...region,
-      ...{ node, is_gpu, ends: endOf(lease, seconds) },
+      node,
+      is_gpu,
+      ends: endOf(lease, seconds),
       handle: handle ?? '-',
       owner: owner ?? 'a program there',
     })),
@@ -114,7 +116,8 @@ export async function list(cli: Cli): Promise<void> {
   const sum = (of: (node: NodeMemoryView) => number) =>
     formatSize(nodes.reduce((total, node) => total + of(node), 0));
   const machines = new Set(nodes.map(({ node }) => node)).size;
-  const [used, lent] = [sum((it) => it.used_bytes), sum((it) => it.lent_bytes)];
+  const used = sum((it) => it.used_bytes);
+  const lent = sum((it) => it.lent_bytes);
   await cli.note(
     `muster: ${used} of ${lent} in use, on ${machines} ${machines === 1 ? 'machine' : 'machines'}`,
   );
@@ -127,8 +130,12 @@ export async function stat(cli: Cli, [handle = '']: Arguments): Promise<void> {
   const { size, lease, seconds, label, rights: own, isPersistent, replicas, replicasNow } = facts;
   const may = Object.entries(rights).flatMap(([name, bit]) => ((own & bit) === 0 ? [] : [name]));
   await cli.showOne(statView, {
-    ...{ handle, size_bytes: size, label, is_persistent: isPersistent },
-    ...{ replicas, replicas_now: replicasNow },
+    handle,
+    size_bytes: size,
+    label,
+    is_persistent: isPersistent,
+    replicas,
+    replicas_now: replicasNow,
     ends: endOf(leaseNames[lease] ?? '', seconds),
     may: may.join(', '),
   });

@@ -26,7 +26,7 @@ test('a machine that refuses to say what it has keeps nobody from seeing the mem
     return { lent_bytes: 5, used_bytes: 0, regions: [] };
   };
   // Nothing else of them is looked at.
-  const parts = { queue: { nodes: () => nodes }, links: { ask } } as unknown as MemoryDeps;
+  const parts = { queue: { nodes: () => nodes }, links: { request: ask } } as unknown as MemoryDeps;
   const list = new Memory(parts).operations().list({}, {} as Parameters<MemoryList>[1]);
   assert.deepEqual(
     (await list).map(({ node }) => node),
@@ -44,7 +44,11 @@ test('a region is not said to be gone because its machine does not answer', asyn
   for (const [state, said, code] of cases) {
     const nodes = [{ id: 'abcd01', name: 'nas', state, address: '10.0.0.2' }];
     const ask = () => Promise.reject(new MusterError(said, 'no memory here now'));
-    const known = { queue: { nodes: () => nodes }, links: { ask }, replicas: { get: () => null } };
+    const known = {
+      queue: { nodes: () => nodes },
+      links: { request: ask },
+      replicas: { get: () => null },
+    };
     // Nothing else of them is looked at.
     const memory = new Memory(known as unknown as MemoryDeps);
     await assert.rejects(memory.find('abcd000000000001', 0, null, 'local', false), { code });

@@ -31,7 +31,7 @@ const askedMax = 8;
 interface MemoryDeps {
   readonly tasks: Pick<DispatcherView, 'task'>;
   readonly queue: Pick<Queue, 'nodes'>;
-  readonly links: Pick<Links, 'ask'>;
+  readonly links: Pick<Links, 'request'>;
   readonly identities: Pick<Identities, 'ofKey' | 'roleOfOwner'>;
   readonly replicas: ReplicaRecords;
   readonly clock: Clock;
@@ -166,7 +166,11 @@ export class Memory {
 
   #accessTo({ node, host, way: { port, ticket } }: Found): MemoryAccessView {
     return {
-      ...{ node: node.name, node_id: node.id, host, port, ticket },
+      node: node.name,
+      node_id: node.id,
+      host,
+      port,
+      ticket,
       ca_pem: this.#deps.caPem(),
     };
   }

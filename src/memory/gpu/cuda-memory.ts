@@ -61,7 +61,8 @@ export class CudaMemory implements FarMemory {
     check('cuCtxCreate', driver.cuCtxCreate_v2(context, 0, device[0] ?? 0));
     const memory = new CudaMemory(driver);
     const tried = memory.take(testBytes);
-    const [written, read] = [new Uint8Array(testBytes), new Uint8Array(testBytes)];
+    const written = new Uint8Array(testBytes);
+    const read = new Uint8Array(testBytes);
     const isZero = tried?.read(0, read) === true && read.every((byte) => byte === 0);
     for (const at of written.keys()) written[at] = at * 7 + (at >> 8);
     const isKept = tried?.write(0, written) === true && tried.read(0, read);
@@ -81,7 +82,8 @@ export class CudaMemory implements FarMemory {
 
   /** So much can be had without harm to others. */
   get freeBytes(): number {
-    const [free, total] = [new BigUint64Array(1), new BigUint64Array(1)];
+    const free = new BigUint64Array(1);
+    const total = new BigUint64Array(1);
     if (!this.#did(this.#driver.cuMemGetInfo_v2(free, total))) return 0;
     return Math.max(0, Number(free[0]) - Number(total[0]) * keptFreeShare);
   }
@@ -96,7 +98,8 @@ export class CudaMemory implements FarMemory {
     if (!this.#did(driver.cuMemsetD8_v2(address, 0, size))) return null;
     const at = (offset: number) => address + BigInt(offset);
     return {
-      ...{ length: size, address },
+      length: size,
+      address,
       read: (offset, into) =>
         this.#try(into, () => driver.cuMemcpyDtoH_v2(into, at(offset), into.length)),
       write: (offset, from) =>

@@ -47,9 +47,13 @@ const own = { handle, requestId: 7 };
 const text = (content: string) => Buffer.from(content);
 const all = rights.read | rights.write | rights.own;
 const region = {
-  ...{ size: 1024, lease: leases.time, seconds: 3600, label: 'weights' },
+  size: 1024,
+  lease: leases.time,
+  seconds: 3600,
+  label: 'weights',
   isPersistent: false,
-  ...{ replicas: 1, replicasNow: 1 },
+  replicas: 1,
+  replicasNow: 1,
 };
 
 const kept = { size: 2048, lease: leases.untilFreed, seconds: 0, label: '' };
@@ -61,7 +65,10 @@ function encodeWord(value: number): Uint8Array {
 }
 
 const spawned = {
-  ...{ memoryMb: 64, cpuCores: 0, gpuCount: 0, timeoutSeconds: 60 },
+  memoryMb: 64,
+  cpuCores: 0,
+  gpuCount: 0,
+  timeoutSeconds: 60,
   command: ['echo', 'hello'],
 };
 
@@ -131,8 +138,11 @@ const frames: Readonly<Record<string, Uint8Array>> = {
   'OK 7 to STAT without a handle': encodeFrame(
     { command: commands.OK, requestId: 7 },
     encodeMemoryFacts({
-      ...{ lentBytes: 2 ** 33, usedBytes: 4096, regions: 2 },
-      ...{ ownBytes: 1024, ownBytesMax: 2 ** 32 },
+      lentBytes: 2 ** 33,
+      usedBytes: 4096,
+      regions: 2,
+      ownBytes: 1024,
+      ownBytesMax: 2 ** 32,
     }),
   ),
   'BATCH 7: PING 1, FREE 2': encodeFrame(
@@ -173,8 +183,13 @@ const frames: Readonly<Record<string, Uint8Array>> = {
   'OK 7 to GPU_INFO: the second one': encodeFrame(
     { command: commands.OK, requestId: 7 },
     encodeGpu({
-      ...{ index: 1, name: 'GeForce RTX 3090', totalBytes: 24 * 2 ** 30, freeBytes: 2 ** 30 },
-      ...{ capability: 86, utilization: 7, temperature: 45.5 },
+      index: 1,
+      name: 'GeForce RTX 3090',
+      totalBytes: 24 * 2 ** 30,
+      freeBytes: 2 ** 30,
+      capability: 86,
+      utilization: 7,
+      temperature: 45.5,
     }),
   ),
   'ROUTE_REQUEST 7 for a region': encodeFrame({ command: commands.ROUTE_REQUEST, ...own }),
@@ -214,8 +229,12 @@ test('16 MiB fit one frame', () => {
 test('what is encoded is decoded as it was', () => {
   const heads = fc.record(
     {
-      ...{ version: byte, command: byte, flags: fc.integer({ min: 0, max: 2 ** 16 - 1 }) },
-      ...{ handle: handles, size: uint32, requestId: uint32 },
+      version: byte,
+      command: byte,
+      flags: fc.integer({ min: 0, max: 2 ** 16 - 1 }),
+      handle: handles,
+      size: uint32,
+      requestId: uint32,
     },
     { noNullPrototype: true },
   );
@@ -228,7 +247,8 @@ test('what is encoded is decoded as it was', () => {
       rights: fc.integer({ min: 0, max: 7 }),
       label,
       isPersistent: fc.boolean(),
-      ...{ replicas: fc.constant(2), replicasNow: fc.integer({ min: 1, max: 2 }) },
+      replicas: fc.constant(2),
+      replicasNow: fc.integer({ min: 1, max: 2 }),
     },
     { noNullPrototype: true },
   );
@@ -246,8 +266,12 @@ test('what is encoded is decoded as it was', () => {
         assert.deepEqual(parseHandle(handleText(head.handle)), head.handle);
         assert.deepEqual(decodeFacts(Buffer.concat(regions.map(encodeFacts))), regions);
         const asked = {
-          ...{ size: most, seconds, lease: 1, label: said },
-          ...{ isPersistent: said.length > 4, replicas: 1 + (seconds % 2) },
+          size: most,
+          seconds,
+          lease: 1,
+          label: said,
+          isPersistent: said.length > 4,
+          replicas: 1 + (seconds % 2),
           isOnGpu: said.length > 5,
         };
         assert.deepEqual(decodeAllocation(encodeAllocation(asked)), asked);
@@ -256,8 +280,11 @@ test('what is encoded is decoded as it was', () => {
         const refusal = { code: -7, text: said };
         assert.deepEqual(decodeRefusal(encodeRefusal(refusal)), refusal);
         const node = {
-          ...{ lentBytes: most, usedBytes: seconds, regions: seconds },
-          ...{ ownBytes: most, ownBytesMax: most },
+          lentBytes: most,
+          usedBytes: seconds,
+          regions: seconds,
+          ownBytes: most,
+          ownBytesMax: most,
         };
         assert.deepEqual(decodeMemoryFacts(encodeMemoryFacts(node)), node);
       },

@@ -178,7 +178,8 @@ export class RegionMemory {
       (isCopied ? far : piece).free();
       return isCopied ? 0 : memoryErrors.CORRUPT;
     }
-    const [bytes, start] = [this.bytesOf(slot), this.startOf(slot)];
+    const bytes = this.bytesOf(slot);
+    const start = this.startOf(slot);
     const place = this.#places[slot] ?? none;
     this.keep(slot, piece);
     this.bytesOf(slot).set(bytes.subarray(start, start + length), this.startOf(slot));

@@ -159,7 +159,8 @@ test('regions are whose they are, as long as they should be, and hold what was w
 
 test('nobody gets more than is lent, or than one may have', () => {
   const regions = regionsOf(10 << 20);
-  const [anna, ben] = [regions.owners.newUser('user:anna'), regions.owners.newUser('user:ben')];
+  const anna = regions.owners.newUser('user:anna');
+  const ben = regions.owners.newUser('user:ben');
   const ask = (by: RegionUser, wanted: number) => regions.allocate(by, untilFreed(wanted), '', 0);
   assert.equal(ask(anna, 0), INVALID);
   assert.equal(ask(anna, 11 << 20), NOMEM);
@@ -217,7 +218,8 @@ test('names of those who may use regions take room, too, and give it back', () =
 
 test('who did not say who they are has memory only for this connection', () => {
   const regions = regionsOf(10 << 20);
-  const [one, other] = [regions.owners.newUser(null), regions.owners.newUser(null)];
+  const one = regions.owners.newUser(null);
+  const other = regions.owners.newUser(null);
   assert.equal(regions.allocate(one, untilFreed(5), '', 0), DENIED);
   const slot = regions.allocate(one, { ...untilFreed(5), lease: leases.connection }, '', 0);
   assert.equal(regions.find(regions.handleOf(slot), other, rights.read), DENIED);
@@ -300,7 +302,8 @@ test('whatever happens, what was stored is what there was', () => {
   fc.assert(
     fc.property(fc.array(diskStep, { minLength: 20, maxLength: 60 }), (steps) => {
       // One of 48 random bits does not come again before the disk has heard that its region was freed.
-      const [regions, disk] = [regionsOf(1 << 30, { isUnique: true }), new Disk()];
+      const regions = regionsOf(1 << 30, { isUnique: true });
+      const disk = new Disk();
       const anna = regions.owners.newUser('user:anna');
       let slots: number[] = [];
       const isThere = (slot: number) => regions.handleOf(slot).key !== 0;
@@ -332,7 +335,8 @@ test('whatever happens, what was stored is what there was', () => {
       assert.equal(answer, 0);
       slots = slots.filter(isThere);
       const later = disk.read();
-      const [then, ben] = [later.owners.newUser('user:anna'), later.owners.newUser('user:1')];
+      const then = later.owners.newUser('user:anna');
+      const ben = later.owners.newUser('user:1');
       assert.equal(later.count, slots.length);
       assert.equal(later.persistent.bytes, regions.persistent.bytes);
       for (const slot of slots) {
@@ -353,7 +357,8 @@ test('whatever happens, what was stored is what there was', () => {
 });
 
 test('a region that is not back from the disk says so to its owner, and can be freed', () => {
-  const [before, disk] = [regionsOf(1 << 30), new Disk()];
+  const before = regionsOf(1 << 30);
+  const disk = new Disk();
   const wanted = { ...untilFreed(50_000), isPersistent: true };
   const slots = [0, 1].map(() =>
     before.allocate(before.owners.newUser('user:anna'), wanted, '', 0),
@@ -361,7 +366,8 @@ test('a region that is not back from the disk says so to its owner, and can be f
   disk.take(before, 9, false);
   const after = regionsOf(1 << 30);
   for (const { facts } of disk.regions.values()) after.restore(facts, 0);
-  const [anna, ben] = [after.owners.newUser('user:anna'), after.owners.newUser('user:ben')];
+  const anna = after.owners.newUser('user:anna');
+  const ben = after.owners.newUser('user:ben');
   const [loading = { node, key: 0 }, damaged = loading] = slots.map((it) => before.handleOf(it));
   after.fill(damaged.key, 1, null);
   after.wake(damaged.key);

@@ -103,12 +103,15 @@ class World {
 
   #start(id: string): Machine {
     const regions = new Regions({
-      ...{ node: Number(id), isFree: () => true },
+      node: Number(id),
+      isFree: () => true,
       newKey: () => this.random.integer(1, 2 ** 31),
     });
     regions.lentBytes = 1 << 24;
     const replicas = new Replication({
-      ...{ regions, nodeId: id, nowMs: () => this.nowMs },
+      regions,
+      nodeId: id,
+      nowMs: () => this.nowMs,
       after: (delayMs, run) => this.after(delayMs, () => machine.isUp && run()),
       claim: (_, claim, done) => {
         let isDone = false;
@@ -146,7 +149,9 @@ class World {
       this.after(this.latencyMs(), () => to.isUp && to.replicas.closed(from.id, handle));
     };
     /** In order, and not at all once something is cut: that is noticed later. */
-    let [thereMs, backMs, isBroken] = [0, 0, false];
+    let thereMs = 0;
+    let backMs = 0;
+    let isBroken = false;
     const pass = (isBack: boolean, run: () => void) => {
       const dueMs = Math.max(this.nowMs + this.latencyMs(), isBack ? backMs : thereMs);
       if (isBack) backMs = dueMs;

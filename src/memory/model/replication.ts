@@ -186,7 +186,12 @@ export class Replication {
 
   #lead(handle: Handle, epoch: number): void {
     const led: Led = {
-      ...{ handle, epoch, backup: null, waiting: [], isFresh: false, isFreed: false },
+      handle,
+      epoch,
+      backup: null,
+      waiting: [],
+      isFresh: false,
+      isFreed: false,
       cancelSeek: () => {},
     };
     this.#led.set(handle.key, led);
@@ -197,7 +202,8 @@ export class Replication {
 
   /** The same for several regions. */
   whenAllSafe(handles: readonly Handle[], done: (code: number) => void): void {
-    let [left, worst] = [handles.length, 0];
+    let left = handles.length;
+    let worst = 0;
     for (const handle of handles) {
       this.whenSafe(handle, (code) => {
         left -= 1;
@@ -286,8 +292,14 @@ export class Replication {
     const { regions, open } = this.#deps;
     const slot = regions.slotOf(led.handle);
     const backup: Backup = {
-      ...{ nodeId: '', wire: null, sent: 0, confirmed: 0, isNeeded: false, isGone: false },
-      ...{ awaited: 0, awaitedMs: this.#deps.nowMs() },
+      nodeId: '',
+      wire: null,
+      sent: 0,
+      confirmed: 0,
+      isNeeded: false,
+      isGone: false,
+      awaited: 0,
+      awaitedMs: this.#deps.nowMs(),
       // A new one is zero there, too.
       copiedBytes: led.epoch === 0 ? regions.sizeOf(slot) : 0,
     };
@@ -323,10 +335,8 @@ export class Replication {
     const slot = regions.slotOf(led.handle);
     const size = regions.sizeOf(slot);
     while (backup.copiedBytes < size && backup.sent - backup.confirmed < piecesMax) {
-      const [offset, start] = [
-        backup.copiedBytes,
-        regions.memory.startOf(slot) + backup.copiedBytes,
-      ];
+      const offset = backup.copiedBytes;
+      const start = regions.memory.startOf(slot) + backup.copiedBytes;
       const length = Math.min(pieceBytes, size - offset);
       const bytes = regions.memory.bytesOf(slot).subarray(start, start + length);
       this.#send(led, words.bytes, encodeWrite(offset, bytes));

@@ -126,7 +126,10 @@ const guide: MemoryGuide = {
 function newNode(): Node {
   let key = 0;
   const regions = new Regions({
-    ...{ node: 7, newKey: () => (key += 1), isFree: () => true, isStorable: () => true },
+    node: 7,
+    newKey: () => (key += 1),
+    isFree: () => true,
+    isStorable: () => true,
   });
   regions.lentBytes = 1 << 30;
   return { regions, answers, guide };
@@ -158,7 +161,8 @@ test('what is written is read, changed and counted', () => {
     rights: 7,
     label: 'weights',
     isPersistent: false,
-    ...{ replicas: 1, replicasNow: 1 },
+    replicas: 1,
+    replicasNow: 1,
   };
   assert.deepEqual(list, [facts]);
   assert.deepEqual(decodeFacts(client.ask(commands.STAT, handle).payload), [facts]);
@@ -170,7 +174,8 @@ test('what is written is read, changed and counted', () => {
 
 test('mistakes are named, and hurt nobody', () => {
   const node = newNode();
-  const [anna, ben] = [new Client(node, 'user:anna'), new Client(node, 'user:ben')];
+  const anna = new Client(node, 'user:anna');
+  const ben = new Client(node, 'user:ben');
   const handle = anna.allocate();
   const hello = Buffer.from('hello');
   assert.equal(ben.codeOf(commands.READ, handle, encodeRead(0, 1)), DENIED);
@@ -216,7 +221,8 @@ test('why a region cannot be as it is wanted is said in words', () => {
 test('who comes for one region has nothing else of its owner, but what it allocates', () => {
   const node = newNode();
   const owner = new Client(node, 'key:ci');
-  const [wanted, other] = [owner.allocate({ lease: 2 }), owner.allocate({ lease: 2 })];
+  const wanted = owner.allocate({ lease: 2 });
+  const other = owner.allocate({ lease: 2 });
   const identify: MemoryGuide['identify'] = (_, done) => done(`key:ci\n${handleText(wanted)}`);
   const helper = new Client({ ...node, guide: { ...guide, identify } }, null, false);
   assert.equal(decodeText(helper.ask(commands.AUTH).payload), 'key:ci');
@@ -509,8 +515,10 @@ test('who has a large region copied or wiped holds up nobody else', () => {
 
 test('whatever a request says, it has one answer, and the next one and others are well', () => {
   const node = newNode();
-  const [anna, ben] = [new Client(node, 'user:anna'), new Client(node, null)];
-  const [hers, his] = [anna.allocate(), ben.allocate()];
+  const anna = new Client(node, 'user:anna');
+  const ben = new Client(node, null);
+  const hers = anna.allocate();
+  const his = ben.allocate();
   const hello = Buffer.from('hello');
   anna.ask(commands.WRITE, hers, encodeWrite(0, hello));
   const known = Object.values(commands);

@@ -138,7 +138,8 @@ interface Request {
 export class MemorySession {
   static readonly #requests = byCommand({
     [commands.PING]: {
-      ...{ size: 0, isOpen: true },
+      size: 0,
+      isOpen: true,
       run: (it, head) => it.#out.answer(head, empty, commands.PONG),
     },
     [commands.AUTH]: { isOpen: true, isAlone: true, run: (it, head) => it.#identify(head) },
@@ -340,7 +341,8 @@ export class MemorySession {
    * one is safe: the answers of both wait for the same.
    */
   #isNextAlike(from: number): boolean {
-    const [incoming, { answers }] = [this.#in, this.#out];
+    const incoming = this.#in;
+    const { answers } = this.#out;
     if (!incoming.peek(headerBytes)) return false;
     const { version, command, flags, handle, size } = readHeader(incoming.view, incoming.start);
     const last = readHandle(answers.view, answers.lastStart + handleAt);
@@ -972,7 +974,9 @@ export class MemorySession {
 
   /** All of its frames are done before anybody else's, and answered in one frame. */
   #batch(head: Header): void {
-    const [source, view, start] = [this.#in.bytes, this.#in.view, this.#in.start];
+    const source = this.#in.bytes;
+    const view = this.#in.view;
+    const start = this.#in.start;
     const end = start + head.size;
     const heads: { head: Header; at: number }[] = [];
     for (let at = start; at < end; ) {

@@ -108,7 +108,8 @@ class Seal {
   /** Null: that is not what was stored there. */
   open(name: string, sealed: unknown): Uint8Array | null {
     if (!(sealed instanceof Uint8Array)) return null;
-    const [nonce, rest] = [sealed.subarray(0, nonceBytes), sealed.subarray(nonceBytes)];
+    const nonce = sealed.subarray(0, nonceBytes);
+    const rest = sealed.subarray(nonceBytes);
     return this.#cipher.open(nonce, rest, Buffer.from(name)) ?? null;
   }
 }

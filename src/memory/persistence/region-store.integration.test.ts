@@ -41,7 +41,10 @@ async function startProcess(context: TestContext, home: string, clock = createSy
   await store.load();
   const anna = regions.owners.newUser('user:anna');
   return {
-    ...{ regions, store, problems, anna },
+    regions,
+    store,
+    problems,
+    anna,
     stored: () => new Promise<number>((done) => regions.persistent.changes.whenStored(done)),
     allocate(size: number): Handle {
       const wanted = { size, lease: leases.untilFreed, seconds: 0, isPersistent: true };
@@ -75,7 +78,8 @@ function diskOf(home: string): string {
 test('what was stored comes back, is unreadable on the disk, and leaves it with its region', async (context) => {
   const home = await testDirectory(context);
   const first = await startProcess(context, home);
-  const [small, large] = [first.allocate(100), first.allocate(10 * megabyte)];
+  const small = first.allocate(100);
+  const large = first.allocate(10 * megabyte);
   first.write(small, 7, 'a small secret');
   first.write(large, 9 * megabyte, 'a large secret');
   assert.equal(await first.stored(), 0);
@@ -147,7 +151,8 @@ test('on a full disk writes are refused, regions can be freed, and all is stored
 }, async (context) => {
   const { directory } = createDisk(context, 64);
   const first = await startProcess(context, directory);
-  const [ledger, other] = [first.allocate(8 * megabyte), first.allocate(8 * megabyte)];
+  const ledger = first.allocate(8 * megabyte);
+  const other = first.allocate(8 * megabyte);
   first.write(other, 0, 'y'.repeat(8 * megabyte));
   assert.equal(await first.stored(), 0);
   const { bavail, frsize } = statfsSync(directory);
@@ -204,7 +209,8 @@ test('a clock that is wrong at a start ends no lease', async (context) => {
     assert.equal(await first.stored(), 0);
     await first.store.close();
 
-    let [offMs, settle] = [wrongMs, () => {}];
+    let offMs = wrongMs;
+    let settle = () => {};
     const second = await startProcess(context, home, {
       ...system,
       // The second lease is over.

@@ -19,7 +19,8 @@ function startEcho(batch?: null) {
     } else if (unsent.delete(line)) line.resume();
   };
   const server = Bun.listen<SocketLine>({
-    ...{ hostname: '127.0.0.1', port: 0 },
+    hostname: '127.0.0.1',
+    port: 0,
     socket: {
       open: (socket) => {
         const line = sockets.lineOf(socket, (chunk, length) => {
@@ -98,9 +99,13 @@ async function tryEcho(context: TestContext, batch?: null) {
 test('what the system does not take of gathered answers goes out before all others', (context) => {
   const sockets = new BusySockets(new ManualClock());
   context.after(() => sockets.close());
-  let [room, said] = [0, ''];
+  let room = 0;
+  let said = '';
   const socket = {
-    ...{ fd: -1, pause() {}, resume() {}, end() {} },
+    fd: -1,
+    pause() {},
+    resume() {},
+    end() {},
     write(bytes: Uint8Array, start = 0, length = bytes.length) {
       const taken = Math.min(room, length);
       room -= taken;

@@ -21,8 +21,12 @@ const busyPieces = 1000;
 const heavyBytes = 4 << 10;
 
 // As Linux has them on all processors.
-const [closeOnExec, addOne, deleteOne, isReadable] = [0x80000, 1, 2, 1];
-const [dontWait, noSignal] = [0x40, 0x4000];
+const closeOnExec = 0x80000;
+const addOne = 1;
+const deleteOne = 2;
+const isReadable = 1;
+const dontWait = 0x40;
+const noSignal = 0x4000;
 /** Words of `struct epoll_event`: what happened, then 64 bits of ours, on most processors aligned. */
 const eventWords = process.arch === 'x64' ? 3 : 4;
 const dataWord = eventWords - 2;

@@ -148,7 +148,11 @@ async function tellGpu(
   const { memory_total_bytes: totalBytes = 0, memory_used_bytes: usedBytes = 0 } = gpu;
   const { compute_capability: capability = '0', utilization = 0, temperature = 0 } = gpu;
   const facts = {
-    ...{ index, name: gpu.model, totalBytes, utilization, temperature },
+    index,
+    name: gpu.model,
+    totalBytes,
+    utilization,
+    temperature,
     freeBytes: gpu.memory_free_bytes ?? totalBytes - usedBytes,
     capability: Math.round(10 * Number.parseFloat(capability)) || 0,
   };

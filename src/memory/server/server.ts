@@ -94,7 +94,9 @@ export class MemoryServer {
     this.useCredentials(credentials);
     const isLocal = isLoopback(host);
     const local = Bun.listen({
-      ...{ hostname: isLocal ? host : '127.0.0.1', port, reusePort: true },
+      hostname: isLocal ? host : '127.0.0.1',
+      port,
+      reusePort: true,
       socket: this.#handlers((socket) => this.#open(socket)),
     });
     this.#listeners = [local];

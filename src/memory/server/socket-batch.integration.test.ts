@@ -19,7 +19,8 @@ test('many sockets are read and written at once, and none is waited for', {
   const batch = new SocketBatch(4);
   const opened: Bun.Socket<null>[] = [];
   const server = Bun.listen<null>({
-    ...{ hostname: '127.0.0.1', port: 0 },
+    hostname: '127.0.0.1',
+    port: 0,
     socket: {
       open(socket) {
         socket.pause();

@@ -3,17 +3,23 @@ import { closeSync, readFileSync } from 'node:fs';
 import { openCLibrary } from '../../lib/system/libc.ts';
 
 // As Linux has them on all processors.
-const [setUpCall, enterCall] = [425, 426];
-const [sendCode, receiveCode] = [26, 27];
-const [dontWait, noSignal] = [0x40, 0x4000];
+const setUpCall = 425;
+const enterCall = 426;
+const sendCode = 26;
+const receiveCode = 27;
+const dontWait = 0x40;
+const noSignal = 0x4000;
 const untilDone = 1;
-const [readAndWrite, sharedAndThere] = [3, 0x8001];
+const readAndWrite = 3;
+const sharedAndThere = 0x8001;
 const entriesOffset = 0x10000000;
 /** Both queues are in one piece, and all codes above are known: Linux 5.7. */
 const neededFeatures = 1 | (1 << 5);
 
 /** Words of 32 bits of `struct io_uring_params`, of what is to be done and of what was. */
-const [factWords, entryWords, resultWords] = [30, 16, 4];
+const factWords = 30;
+const entryWords = 16;
+const resultWords = 4;
 const wordBytes = 4;
 const failed = -1;
 /** Which of the first tell how many results there can be, what the system can do, and where it put what. */
@@ -62,8 +68,11 @@ export class SocketBatch {
     if (this.#ring < 0) throw new Error('io_uring is not to be had here');
     const wordOf = (place: keyof typeof places) => (told[places[place]] ?? 0) / wordBytes;
     this.#at = {
-      ...{ head: wordOf('head'), tail: wordOf('tail'), order: wordOf('order') },
-      ...{ doneHead: wordOf('doneHead'), doneTail: wordOf('doneTail') },
+      head: wordOf('head'),
+      tail: wordOf('tail'),
+      order: wordOf('order'),
+      doneHead: wordOf('doneHead'),
+      doneTail: wordOf('doneTail'),
       results: wordOf('results'),
     };
     this.#sizeMax = sizeMax;
@@ -121,7 +130,10 @@ export class SocketBatch {
 
   /** Does all that was added. */
   run(): void {
-    const [queues, at, results, count] = [this.#queues, this.#at, this.results, this.#count];
+    const queues = this.#queues;
+    const at = this.#at;
+    const results = this.results;
+    const count = this.#count;
     this.#count = 0;
     results.fill(failed, 0, count);
     queues[at.tail] = (queues[at.tail] ?? 0) + count;

@@ -20,7 +20,8 @@ function startEcho(
   /** Of a wire that is closed: how often it was written to, and what was said of that. */
   const cut = { writes: 0, taken: 0, unsentBytes: 0 };
   const server = Bun.listen<{ tls: TlsLayer; drained(): void }>({
-    ...{ hostname: '127.0.0.1', port: 0 },
+    hostname: '127.0.0.1',
+    port: 0,
     socket: {
       open(socket) {
         let unsent = Buffer.alloc(0);
@@ -109,7 +110,8 @@ test('what is said by TLS is what was heard, however little the socket takes', a
 });
 
 test('only who shows a certificate of the same CA is known by it, also when they come again', async (context) => {
-  const [ours, others] = [await testCertificates(), await testCertificates()];
+  const ours = await testCertificates();
+  const others = await testCertificates();
   const { credentials } = await ours.node();
   const { dial, peers } = startEcho(context, credentials);
   const come = async (shown: TlsCredentials | null, session?: Buffer) => {
@@ -136,7 +138,8 @@ test('only who shows a certificate of the same CA is known by it, also when they
 test('a defect in who receives it ends a connection, and no more', async (context) => {
   const { node } = await testCertificates();
   const { dial } = startEcho(context, (await node()).credentials);
-  const [one, other] = [await dial(), await dial()];
+  const one = await dial();
+  const other = await dial();
   const closed = once(one, 'close');
   one.resume().write('defect');
   await closed;
@@ -162,11 +165,17 @@ test('an end is told to the other end, and so is what is no TLS', async (context
   await closed;
   const handlers = Promise.withResolvers<Buffer>();
   const plain = await Bun.connect({
-    ...{ hostname: '127.0.0.1', port, data: null },
+    hostname: '127.0.0.1',
+    port,
+    data: null,
     socket: {
       open: (opened) => void opened.write(Buffer.from([0x16, 3, 1, 0, 5, 1, 2, 3, 4, 5, 6, 7, 8])),
       data: (_, bytes) => handlers.resolve(Buffer.from(bytes)),
-      ...{ drain() {}, end() {}, close() {}, error() {}, connectError() {} },
+      drain() {},
+      end() {},
+      close() {},
+      error() {},
+      connectError() {},
     },
   });
   const alert = 0x15;

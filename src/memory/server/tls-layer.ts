@@ -5,7 +5,8 @@ import { type SecureContext, TLSSocket } from 'node:tls';
  * So much is encrypted, or decrypted, at a time. The runtime keeps room for as much on each connection from
  * then on; who has not said who they are can only have it decrypt.
  */
-const [outBytesMax, inBytesMax] = [48 << 10, 16 << 10];
+const outBytesMax = 48 << 10;
+const inBytesMax = 16 << 10;
 /** Pieces from this size on are freed at once: what waits for the collector makes others wait for that. */
 const largeBytes = 4 << 10;
 const empty: Uint8Array = new Uint8Array(0);

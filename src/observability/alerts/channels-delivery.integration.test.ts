@@ -49,7 +49,8 @@ test('a webhook gets the message as JSON, signed so that it knows whose it is', 
 });
 
 test('a webhook that refuses, redirects or is not there is a failure that says so, without secrets', async (t) => {
-  const [hook, other] = [await testWebhook(t), await testWebhook(t)];
+  const hook = await testWebhook(t);
+  const other = await testWebhook(t);
   const channel = createWebhookChannel({ url: hook.url, secret: 's3cret', clock });
   hook.answer(500);
   await assert.rejects(channel.send(message, never), { details: 'it answered 500: not now' });

@@ -114,7 +114,8 @@ function quietly(work: () => void): void {
 /** Is this the file that standard output goes to? */
 export function isStandardOutput(path: string): boolean {
   try {
-    const [output, file] = [fstatSync(1), statSync(path)];
+    const output = fstatSync(1);
+    const file = statSync(path);
     return output.isFile() && output.ino === file.ino && output.dev === file.dev;
   } catch {
     return false;

@@ -31,7 +31,11 @@ async function waitingServer(t: TestContext) {
   const socketPath = join(cluster.home, 'waiting.sock');
   const door = new ApiServer({
     makeApp: async () => ({ answer: (_, response) => void asked.push(response) }),
-    ...{ isLazy: false, clock: createSystemClock(), host: '127.0.0.1', port: 0, socketPath },
+    isLazy: false,
+    clock: createSystemClock(),
+    host: '127.0.0.1',
+    port: 0,
+    socketPath,
     credentials: cluster.credentials,
     timing: { ...serverTiming, stopMs: 1 },
     stopping: new AbortController(),
@@ -125,7 +129,9 @@ async function forwarding(t: TestContext, id: string) {
   });
   const send = (source: string, life = new AbortController()) => {
     const request = Object.assign(new IncomingMessage(new Socket()), {
-      ...{ method: 'GET', url: '/', rawHeaders: ['host', 'x'] },
+      method: 'GET',
+      url: '/',
+      rawHeaders: ['host', 'x'],
     });
     return forwarder
       .send(request, source, [], life.signal)

@@ -147,7 +147,10 @@ export class Forwarder {
     const known = this.#agents.get(`${id} ${https}`);
     if (known !== undefined) return known;
     const agent = new Agent({
-      ...{ keepAlive: true, key, cert, ca },
+      keepAlive: true,
+      key,
+      cert,
+      ca,
       rejectUnauthorized: true,
       checkServerIdentity: checkNodeIdentity(id),
     });

@@ -307,10 +307,8 @@ test('a controller that is slow to answer is passed over, but not when there is 
     const forwarding = await testForwardingServer(cluster, await cluster.join('x'), () => targets);
     return { ...forwarding, http: new TestClient(forwarding.door) };
   };
-  const [choosing, waiting] = [
-    await clientOf(at(silent), controller.https),
-    await clientOf(at(slow)),
-  ];
+  const choosing = await clientOf(at(silent), controller.https);
+  const waiting = await clientOf(at(slow));
   const waited = waiting.http.call('GET', '/api/v1/status', { key });
   const [held] = (await once(slow, 'connection')) as [Socket];
   assert.equal((await choosing.http.call('GET', '/api/v1/status', { key })).status, 200);

@@ -77,7 +77,9 @@ function operationOf(schema: RouteSchema): object {
     ...parametersOf('header', headers),
   ];
   return {
-    ...{ summary, tags: own, description },
+    summary,
+    tags: own,
+    description,
     ...(body && { requestBody: { required: true, ...contentOf(body) } }),
     ...(parameters.length > 0 && { parameters }),
     ...(security && { security }),
@@ -98,7 +100,9 @@ function parametersOf(
     const { description, ...type }: JsonSchema = property;
     return {
       schema: shown(type),
-      ...{ in: where, name, required: where === 'path' || required.includes(name) },
+      in: where,
+      name,
+      required: where === 'path' || required.includes(name),
       ...(description !== undefined && { description }),
     };
   });

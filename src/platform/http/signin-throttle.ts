@@ -39,7 +39,8 @@ export class SigninGuard {
     const { account, address, isKnownThere } = who;
     return await this.#addresses.attempt(address, async () => {
       if (isKnownThere) return await work();
-      const [there, all] = [`${account} ${placeOf(address)}`, account];
+      const there = `${account} ${placeOf(address)}`;
+      const all = account;
       this.#check(there, perAddressMax);
       this.#check(all, perAccountMax);
       for (const name of [there, all]) this.#count(name, 1);

@@ -97,12 +97,23 @@ test('a message without a handler is for somebody else', () => {
 
 test('invalid list entries in a response are dropped and reported, and the others are kept', async () => {
   const line = {
-    ...{ number: 1, at: 1, service: 'web', method: 'GET', path: '/', address: '10.0.0.1' },
-    ...{ status: 200, bytes: 1, ms: 1 },
+    number: 1,
+    at: 1,
+    service: 'web',
+    method: 'GET',
+    path: '/',
+    address: '10.0.0.1',
+    status: 200,
+    bytes: 1,
+    ms: 1,
   };
   const region = {
-    ...{ handle: '0'.repeat(16), owner: null, label: '', size_bytes: 1 },
-    ...{ lease: 'time', seconds: 1 },
+    handle: '0'.repeat(16),
+    owner: null,
+    label: '',
+    size_bytes: 1,
+    lease: 'time',
+    seconds: 1,
   };
   const reports: unknown[] = [];
   const questions = new Questions(

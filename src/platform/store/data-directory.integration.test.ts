@@ -32,7 +32,8 @@ test('a full disk has room for a start: what is of least use goes first, and no 
 test('ended attempts make room wherever they are, when it is their disk that is full', {
   skip: whyNoSmallDisks,
 }, async (t) => {
-  const [full, other] = [createSmallDisk(64), createSmallDisk(64)];
+  const full = createSmallDisk(64);
+  const other = createSmallDisk(64);
   t.after(() => full.remove());
   t.after(() => other.remove());
   const home = join(other.directory, 'home');

@@ -23,8 +23,16 @@ const version = (volumes: Record<string, string>) => ({
 
 const service: ServiceRecord = {
   ...version({ 'db.2': '/data', log: '/log' }),
-  ...{ id: 'x', name: 'db', owner: 'me', createdAt: 0, replicas: 2, lastGeneration: 2 },
-  ...{ isStopped: false, isProven: true, failure: null, earlier: [version({ old: '/data' })] },
+  id: 'x',
+  name: 'db',
+  owner: 'me',
+  createdAt: 0,
+  replicas: 2,
+  lastGeneration: 2,
+  isStopped: false,
+  isProven: true,
+  failure: null,
+  earlier: [version({ old: '/data' })],
 };
 
 test('each replica has volumes of its own, by which it is known again', () => {
@@ -117,11 +125,9 @@ test('a service gets as many members as it should have', () => {
 });
 
 test('of too many, those go that do not serve, and then the youngest', () => {
-  const [old, young, unready] = [
-    member({ ageMs: 9 }),
-    member({ ageMs: 1 }),
-    member({ isReady: false }),
-  ];
+  const old = member({ ageMs: 9 });
+  const young = member({ ageMs: 1 });
+  const unready = member({ isReady: false });
   assert.deepEqual(reconcile(shape(1), [old, young, unready]).stop, [unready.taskId, young.taskId]);
 });
 
@@ -149,7 +155,8 @@ test('where there is no room for one more, an old one makes room, after a while'
 });
 
 test('where both would need the same, the old one ends at once', () => {
-  const [old, waiting] = [member(), member({ generation: 2, state: 'queued', isReady: false })];
+  const old = member();
+  const waiting = member({ generation: 2, state: 'queued', isReady: false });
   const exclusive = { ...shape(1, 2), isExclusive: true };
   assert.deepEqual(reconcile(exclusive, [old, waiting]).stop, [old.taskId]);
 });

@@ -106,7 +106,10 @@ export function changed(
   const generation = service.lastGeneration + 1;
   return {
     ...service,
-    ...{ spec, image, generation, lastGeneration: generation },
+    spec,
+    image,
+    generation,
+    lastGeneration: generation,
     earlier: service.isProven ? withVersion(service) : service.earlier,
     isProven: false,
     isStopped: false,

@@ -43,7 +43,8 @@ test('who took a name in advance gets nothing of those who may do more', async (
   const spec = { ...own, env: { TOKEN: 'x' }, secrets: { PROD: 'PROD' } };
   assert.equal(await call('POST', 'secrets', { name: 'PASSWORD', value: 'junk' }), 200);
   assert.equal(await call('POST', 'services', { name: 'postgres', spec: own }), 200);
-  const [kept, volumes] = [{ ...own, volumes: { pgdata: '/data' } }, { pgdata: '/var/db' }];
+  const kept = { ...own, volumes: { pgdata: '/data' } };
+  const volumes = { pgdata: '/var/db' };
   assert.equal(await call('POST', 'tasks', kept), 201);
 
   const asOperator = (path: string, json: object) => call('POST', path, json, operator);

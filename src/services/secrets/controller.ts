@@ -118,7 +118,8 @@ export function secretOperations(deps: {
 }): Operations<typeof endpoints, Call> {
   const { secrets, tasks } = deps;
   const view = ({ name, owner, changedAt }: SecretRecord): SecretView => ({
-    ...{ name, owner },
+    name,
+    owner,
     changed_at: isoTime(changedAt),
     used_by: secrets.usersOf(name),
   });

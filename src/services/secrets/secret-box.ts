@@ -27,7 +27,8 @@ export async function openSecretBox(directory: string): Promise<SecretBox> {
     },
     open(name, sealed) {
       const bytes = Buffer.from(sealed, 'base64');
-      const [nonce, rest] = [bytes.subarray(0, nonceBytes), bytes.subarray(nonceBytes)];
+      const nonce = bytes.subarray(0, nonceBytes);
+      const rest = bytes.subarray(nonceBytes);
       const plain = key.open(nonce, rest, Buffer.from(name));
       return plain === undefined ? null : Buffer.from(plain).toString();
     },

@@ -152,7 +152,7 @@ export class Volumes {
 interface VolumeDeps extends Starters {
   readonly volumes: Volumes;
   readonly queue: Pick<Queue, 'dispatcher' | 'nodes'>;
-  readonly links: Pick<Links, 'ask'>;
+  readonly links: Pick<Links, 'request'>;
   readonly tasks: TaskOperations;
 }
 
@@ -165,7 +165,9 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof endpoints,
   const view = (volume: VolumeRecord): VolumeView => {
     const node = nodeOf(volume);
     return {
-      ...{ name: volume.name, owner: volume.owner, is_cache: false },
+      name: volume.name,
+      owner: volume.owner,
+      is_cache: false,
       node: node?.name ?? null,
       is_reachable: node?.state === 'online',
       used_by: usersOf(volume.name),
@@ -202,7 +204,9 @@ function cacheOperations({ volumes, queue, links, tasks }: VolumeDeps) {
     return {
       // Without what tells it from earlier holders of the name.
       name: `${cache.account.replace(/\/\d+$/, '')}/${cache.name}@${node.name}`,
-      ...{ owner: cache.owner, is_cache: true, node: node.name },
+      owner: cache.owner,
+      is_cache: true,
+      node: node.name,
       is_reachable: node.state === 'online',
       used_by: users.slice(0, usersToldMax),
       created_at: isoTime(cache.createdAt),

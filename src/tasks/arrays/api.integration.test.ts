@@ -45,7 +45,8 @@ test('who hears that a group is over has what ended last, also while that is bei
 test('all results are one archive, which says what it lacks, and who is cut off knows it', async () => {
   const files = { 'out/A.txt': 'one', 'out/a.txt': 'two', gone: 'three', '../../x': 'four' };
   const outputs = Object.entries(files).map(([path, text]) => ({
-    ...{ path, sha256: createHash('sha256').update(text).digest('hex') },
+    path,
+    sha256: createHash('sha256').update(text).digest('hex'),
     size_bytes: text.length,
   }));
   for (const [at, { sha256 }] of outputs.entries()) {

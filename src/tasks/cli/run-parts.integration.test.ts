@@ -169,7 +169,8 @@ test('names in a folder are bytes, whatever wrote them', async (t) => {
 
 test('what stands in a folder and is no file is left out and told, and refused by its own name', async (t) => {
   const directory = await makeDirectory(t);
-  const [pipe, link] = [join(directory, 'pipe'), join(directory, 'link')];
+  const pipe = join(directory, 'pipe');
+  const link = join(directory, 'link');
   execFileSync('mkfifo', [pipe]);
   await symlink('nowhere', link);
   await writeFile(join(directory, 'file'), '');

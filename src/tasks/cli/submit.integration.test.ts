@@ -20,15 +20,20 @@ test('a file has the words of flags and of the API, and tasks by name', async ()
   const [prepare, train, ...others] = await readJobs('x.toml', toml);
   assert.deepEqual(others, []);
   assert.deepEqual(prepare, {
-    ...{ spec: {}, command: ['sh', '-c', 'make data > x'], options: { name: 'prepare' } },
+    spec: {},
+    command: ['sh', '-c', 'make data > x'],
+    options: { name: 'prepare' },
   });
   // The tables of the parser have no prototype.
   assert.deepEqual(JSON.parse(JSON.stringify(train)), {
     spec: { env: { A: '1' }, timeout_ms: 5 },
     command: ['python3', 'train.py'],
     options: {
-      ...{ name: 'train', after: ['prepare', 'check:any'], memory: 2 ** 31 },
-      ...{ gpuMemory: 2 ** 30, network: true },
+      name: 'train',
+      after: ['prepare', 'check:any'],
+      memory: 2 ** 31,
+      gpuMemory: 2 ** 30,
+      network: true,
     },
   });
 });

@@ -7,14 +7,15 @@ test('a machine that does not answer keeps nobody from an image that another has
   const digest = `sha256:${'a'.repeat(64)}`;
   const task = {
     ...newRecord('t', { image: `example/x@${digest}` }),
-    ...{ nodeId: 'asks', attempt: 1 },
+    nodeId: 'asks',
+    attempt: 1,
   };
   const nodes = ['asks', 'silent', 'has'].map((id) => ({ id, name: id, state: 'online' }));
   const answer = { digest, size_bytes: 5 };
   // Only what is asked of each part is there.
   const images = new Images({
     queue: { nodes: () => nodes, dispatcher: { node: () => ({ closedBecause: null }) } },
-    links: { ask: async (id: string) => (id === 'has' ? answer : await new Promise(() => {})) },
+    links: { request: async (id: string) => (id === 'has' ? answer : await new Promise(() => {})) },
     clock: { after: (_delayMs: number, run: () => void) => setImmediate(run) },
     tasks: { find: async () => task },
     node: () => ({ id: 'controller' }),

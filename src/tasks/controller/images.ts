@@ -21,7 +21,7 @@ const othersMs = 1000;
 
 interface ImagesDeps {
   readonly queue: Pick<Queue, 'nodes'> & { readonly dispatcher: Pick<DispatcherView, 'node'> };
-  readonly links: Pick<Links, 'ask'>;
+  readonly links: Pick<Links, 'request'>;
   readonly logs: Pick<Logs, 'receive'>;
   readonly tasks: Pick<TaskOperations, 'find'>;
   readonly clock: Clock;

@@ -70,7 +70,9 @@ export class Notices implements Reconciler {
     this.#feeders = deps.channels.map(
       (channel) =>
         new ChannelFeeder({
-          ...{ channel, clock, log },
+          channel,
+          clock,
+          log,
           owed: () => this.#owed.all().filter(([, notice]) => notice.channel === channel.name),
           told: (notices) => this.#forget(notices.map(([id]) => id)),
           messageOf: (notices) => this.#message(notices.map(([, notice]) => notice)),

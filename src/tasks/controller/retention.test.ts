@@ -63,7 +63,7 @@ async function keptOf(
 }
 
 test('files past the bytes that are kept go, the oldest first, and never one that a task needs', async () => {
-  const kept = { ...{ bytesMax: 3 * sizeBytes, accountBytesMax: null }, ageMsMax: 30 * dayMs };
+  const kept = { bytesMax: 3 * sizeBytes, accountBytesMax: null, ageMsMax: 30 * dayMs };
   assert.deepEqual(await keptOf([9, 1, 8, 2, 7], kept), [9, 1, 2]);
   assert.deepEqual(await keptOf([9, 1, 8], kept), [9, 1, 8]);
 });

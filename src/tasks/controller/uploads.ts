@@ -129,7 +129,9 @@ export class Uploads {
   take({ account, isBounded }: Sender, name: string, bytes: number): void {
     if (!isBounded) return;
     const share = this.#shares.get(name) ?? {
-      ...{ account, bytes: 0, usedMs: 0 },
+      account,
+      bytes: 0,
+      usedMs: 0,
       uncheckedBytes: uncheckedBytesMax,
     };
     this.release([name]);

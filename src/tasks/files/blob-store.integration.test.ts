@@ -55,7 +55,8 @@ test('what is put under its hash comes back byte for byte, in whatever pieces it
 
 test('a file takes no more of the disk than it took where it was made, however its holes are spread', async () => {
   const { blobs } = await setup();
-  const [pieceBytes, count] = [64 << 10, 64];
+  const pieceBytes = 64 << 10;
+  const count = 64;
   const whole = Buffer.alloc(pieceBytes * count);
   for (let at = 5000; at < whole.length; at += pieceBytes) whole[at] = 1;
   const sha256 = hashOf(whole);
@@ -151,12 +152,10 @@ test('a sweep takes what is old and not kept; looking at a file makes it young',
     await utimes(join(root, sha256.slice(0, 2), sha256), at, at);
     return sha256;
   };
-  const [young, old, kept, used] = [
-    await put('young', 0),
-    await put('old', 90_000),
-    await put('kept', 90_000),
-    await put('used', 90_000),
-  ];
+  const young = await put('young', 0);
+  const old = await put('old', 90_000);
+  const kept = await put('kept', 90_000);
+  const used = await put('used', 90_000);
   await blobs.stat(used);
   const swept = await blobs.sweep(Date.now() - 60_000, (sha256) => sha256 === kept);
   assert.deepEqual(

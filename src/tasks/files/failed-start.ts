@@ -7,7 +7,8 @@ const headBytes = 256;
 const namesMax = 100;
 
 /** What a shell says of a program that may not be executed, and of one that is not there. */
-const [notExecutable, notFound] = [126, 127];
+const notExecutable = 126;
+const notFound = 127;
 /** What a shell makes of a program for other processors, which it takes for a script. */
 const syntaxError = 2;
 

@@ -57,7 +57,8 @@ test('a variable needs the name of a variable', () => {
 });
 
 test('a secret has a place of its own, and as a file a sandbox', () => {
-  const [variable, file] = ['PASSWORD', '/run/secrets/key'];
+  const variable = 'PASSWORD';
+  const file = '/run/secrets/key';
   assert.equal(details({ secrets: { a: variable, b: file }, env: { OTHER: '' } }), undefined);
   const taken = /secrets .*"PASSWORD" has another value already/;
   assert.match(details({ secrets: { a: variable, b: variable } }) ?? '', taken);

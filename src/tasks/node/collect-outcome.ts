@@ -138,7 +138,10 @@ async function storeOutputs(
     for (const file of isPacked ? [await deps.directories.pack(directory, good)] : good) {
       const sha256 = await storeWithPatience(deps, taskId, file, stopping);
       outputs.push({
-        ...{ path: file.path, sha256, size_bytes: file.sizeBytes, mode: file.mode },
+        path: file.path,
+        sha256,
+        size_bytes: file.sizeBytes,
+        mode: file.mode,
         ...(isPacked ? { packed_files: good.length } : {}),
       });
     }

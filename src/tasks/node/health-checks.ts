@@ -180,7 +180,9 @@ function judge(
     ? `it was not healthy any more: ${problem}`
     : `it was not healthy within ${startMs / 1000} s: ${problem}`;
   return {
-    ...{ isReady, failures, problem },
+    isReady,
+    failures,
+    problem,
     endBecause: wasGood || isLate ? endBecause : null,
     // Who starts is waited for; the longer it takes, the less it matters when exactly.
     askAgainMs: before.isReady ? intervalMs : Math.min(intervalMs, Math.max(firstAskMs, ageMs / 4)),

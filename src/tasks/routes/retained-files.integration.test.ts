@@ -39,7 +39,8 @@ const isKept = async (sha256: string) =>
   (await call('GET', `blobs/${sha256}`, operator)).status === 200;
 
 test('an ended task is deleted by its owner or an operator, with the files that no other names', async () => {
-  const [own, shared] = [await upload('a'), await upload('b')];
+  const own = await upload('a');
+  const shared = await upload('b');
   const other = await submit(theirs, shared);
   const id = await submit(ours, own, shared);
   const early = await call('DELETE', `tasks/${id}`);
@@ -61,7 +62,8 @@ test('an ended task is deleted by its owner or an operator, with the files that 
 });
 
 test('a file of a deleted task stays when somebody is about to submit another with it', async () => {
-  const [own, awaited] = [await upload('c'), await upload('d')];
+  const own = await upload('c');
+  const awaited = await upload('d');
   const id = await submit(ours, own, awaited);
   await call('POST', `tasks/${id}/cancel`);
   assert.equal((await call('HEAD', `blobs/${awaited}`, theirs)).status, 200);
@@ -77,7 +79,9 @@ test('a file of a deleted task stays for what starts tasks with it later', async
   const start = async (path: string, letter: string, about: object) => {
     const sha256 = await upload(letter);
     const spec = {
-      ...{ command: ['true'], requirements: { node: 'none' }, queue_if_unsatisfiable: true },
+      command: ['true'],
+      requirements: { node: 'none' },
+      queue_if_unsatisfiable: true,
       inputs: [{ path: 'data', sha256, size_bytes: 1 }],
     };
     const answer = await client.call('POST', `/api/v1/${path}`, {
@@ -101,7 +105,9 @@ test('a file of a deleted task stays for what starts tasks with it later', async
 });
 
 test('pruning says what it would delete, and leaves what a waiting task needs or is about to', async () => {
-  const [needed, done, fresh] = [await upload('x'), await upload('y'), await upload('z')];
+  const needed = await upload('x');
+  const done = await upload('y');
+  const fresh = await upload('z');
   await submit(ours, needed);
   await call('POST', `tasks/${await submit(ours, done, needed)}/cancel`);
   const would = await call('GET', 'files/prunable', operator);

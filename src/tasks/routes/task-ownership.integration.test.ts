@@ -162,7 +162,8 @@ test('that is what people at a machine may do that joins, unless the invitation 
 });
 
 test('a machine that calls itself as a removed one did has nothing of what people did there', async () => {
-  const [old, gone] = [await cluster.join('elder'), await cluster.join('desk')];
+  const old = await cluster.join('elder');
+  const gone = await cluster.join('desk');
   const at = async (member: typeof old, work: (there: TestClient) => Promise<void>) => {
     const { door, socketPath } = await testForwardingServer(cluster, member);
     const there = new TestClient(socketPath);

@@ -238,7 +238,14 @@ function viewOf(
 ): ScheduleView {
   const { id, spec, cron, zone, overlap, missed, owner } = schedule;
   return {
-    ...{ id, cron, zone, overlap, missed, owner, runs, skipped },
+    id,
+    cron,
+    zone,
+    overlap,
+    missed,
+    owner,
+    runs,
+    skipped,
     name: spec.name ?? null,
     is_paused: schedule.isPaused,
     next_at: isoTimeOrNull(schedule.isPaused ? null : (nextAt ?? nextRun(schedule, wallNow))),

@@ -38,13 +38,15 @@ class Played implements Channel {
 
 function bridged() {
   const clock = new ManualClock();
-  const [person, node] = [new Played(), new Played()];
+  const person = new Played();
+  const node = new Played();
   return { clock, person, node, end: bridge(person, node, clock) };
 }
 
 test('bytes go both ways; of what is said beside them only what belongs to a terminal', async () => {
   const { person, node, end } = bridged();
-  const [typed, shown] = [Uint8Array.of(1), Uint8Array.of(2)];
+  const typed = Uint8Array.of(1);
+  const shown = Uint8Array.of(2);
   await person.says(typed);
   await person.says('{"type":"resize","columns":80,"rows":24,"evil":1}');
   await person.says('{"type":"exit","exit_code":0}');

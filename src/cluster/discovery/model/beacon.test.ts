@@ -233,7 +233,8 @@ describe('a beacon', () => {
   });
 
   test('during a change of the gossip key, members with the old one and with the new one are members', () => {
-    const [newer, older] = [clusterKey('newer'), clusterKey('older')];
+    const newer = clusterKey('newer');
+    const older = clusterKey('older');
     const both = new TestNode({ name: 'both', proofKeys: [newer, older] }, 0);
     for (const [name, key] of [
       ['n', newer],

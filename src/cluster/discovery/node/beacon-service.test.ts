@@ -79,7 +79,8 @@ test('a beacon names the addresses first that most can use', () => {
 
 describe('the service of beacons', () => {
   test('tells who is heard when that changes: who comes, and who falls silent', async () => {
-    const [wire, clock] = [new Wire(), new ManualClock()];
+    const wire = new Wire();
+    const clock = new ManualClock();
     const a = node(wire, clock, 'a', '10.0.0.1');
     const b = node(wire, clock, 'b', '10.0.0.2');
     await a.service.start();
@@ -98,7 +99,8 @@ describe('the service of beacons', () => {
   });
 
   test('speaks soon after the interfaces have changed, and not at all once it is stopped', async () => {
-    const [wire, clock] = [new Wire(), new ManualClock()];
+    const wire = new Wire();
+    const clock = new ManualClock();
     const a = node(wire, clock, 'a', '10.0.0.1');
     await a.service.start();
     const { handlers } = a.lan;
@@ -113,7 +115,8 @@ describe('the service of beacons', () => {
   });
 
   test('warns once of a machine with the same identity', async () => {
-    const [wire, clock] = [new Wire(), new ManualClock()];
+    const wire = new Wire();
+    const clock = new ManualClock();
     const a = node(wire, clock, 'a', '10.0.0.1');
     await a.service.start();
     clock.advance(1000);

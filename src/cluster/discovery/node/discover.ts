@@ -23,8 +23,16 @@ const heartbeatsMs = 7000;
 
 /** Of a machine that is nobody yet. */
 const noFacts = {
-  ...{ gpus: [], net_kbps: 0, link_speed: 0, link_speed_max: 0, ntp_drift: null },
-  ...{ name: '', cluster_name: '', roles: [], ver: version, addr: [] },
+  gpus: [],
+  net_kbps: 0,
+  link_speed: 0,
+  link_speed_max: 0,
+  ntp_drift: null,
+  name: '',
+  cluster_name: '',
+  roles: [],
+  ver: version,
+  addr: [],
   ports: { https: 0, link: 0, gossip: 0 },
 };
 

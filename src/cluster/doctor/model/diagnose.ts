@@ -347,10 +347,8 @@ function multicastFinding({ beaconsOn, peers }: NetworkFacts): Finding {
   const present = peers.filter(({ answers, heard }) => answers !== 'no' || heard !== 'none');
   const telling = present.filter(({ hearsUs }) => hearsUs !== null);
   if (present.length === 0) return ok('multicast', 'nobody is there to be heard');
-  const [there, back] = [
-    present.filter(({ heard }) => heard === 'multicast').length,
-    telling.filter(({ hearsUs }) => hearsUs === 'multicast').length,
-  ];
+  const there = present.filter(({ heard }) => heard === 'multicast').length;
+  const back = telling.filter(({ hearsUs }) => hearsUs === 'multicast').length;
   const details = present.map(hearingText);
   const summary = `${there} of ${present.length} others are heard by multicast, ${back} of ${telling.length} hear this node`;
   const todo =

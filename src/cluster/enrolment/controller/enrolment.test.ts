@@ -201,7 +201,8 @@ test('the only controller cannot be removed, whatever another node is called', a
 
 test('a removed node is forgotten a month after its certificate ended', async () => {
   const controller = await testController();
-  const [old, recent] = [testApplicant('old'), testApplicant('recent')];
+  const old = testApplicant('old');
+  const recent = testApplicant('recent');
   await join(controller, old);
   await controller.enrolment.removeNode(old.identity.nodeId, audit);
   controller.clock.advance(121 * dayMs);
@@ -238,7 +239,8 @@ test('a member renews its certificate and its addresses, and keeps the rest', as
 });
 
 test('a node whose certificate could be from here but is not on record is refused', async () => {
-  const [controller, other] = [await testController(), await testController()];
+  const controller = await testController();
+  const other = await testController();
   const stranger = await join(other, testApplicant('x'));
   for (const certificate of [legacy(stranger), null, undefined, {}]) {
     assert.throws(() => controller.enrolment.memberOf(certificate), { code: 'UNAUTHENTICATED' });
@@ -303,7 +305,8 @@ test('a member has the addresses at which it answers, and names that lead to nob
   const nas = testApplicant('nas', ['10.0.0.9']);
   const controller = await testController();
   const { node } = await join(controller, nas, '10.0.0.9');
-  const [printer, here] = ['10.0.0.50', ['10.0.0.9', '10.0.0.10', '10.1.0.9']];
+  const printer = '10.0.0.50';
+  const here = ['10.0.0.9', '10.0.0.10', '10.1.0.9'];
   const owners: Record<string, string[]> = { 'nas.local': ['10.0.0.9'] };
   const enrolment = await controller.restart({
     domain: () => 'lan',
@@ -346,7 +349,8 @@ test('a member that renews without end keeps nobody from removing it', async () 
 
 test('only the node itself gets a new certificate, whatever certificate somebody shows', async () => {
   const controller = await testController();
-  const [victim, thief] = [testApplicant('victim'), testApplicant('thief')];
+  const victim = testApplicant('victim');
+  const thief = testApplicant('thief');
   await join(controller, victim);
   const forged = { ...thief, identity: { ...thief.identity, nodeId: victim.identity.nodeId } };
   await assert.rejects(renew(controller, forged), { code: 'UNAUTHENTICATED' });
@@ -378,7 +382,8 @@ test('one name means one machine, also the names that machines had before', asyn
   const controller = await testController();
   const { enrolment } = controller;
   const idOf = async (name: string) => (await join(controller, testApplicant(name))).node.id;
-  const [nas, pi] = [await idOf('nas'), await idOf('pi')];
+  const nas = await idOf('nas');
+  const pi = await idOf('pi');
   const nameOf = (id: string) => enrolment.node(id)?.name;
   for (const name of ['pi', 'web']) {
     await assert.rejects(enrolment.renameNode(nas, name, audit), { code: 'CONFLICT' });

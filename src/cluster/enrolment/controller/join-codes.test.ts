@@ -69,7 +69,8 @@ test('a code gives the roles that it was made with', async () => {
 
 test('a code lives ten minutes, to the millisecond', async () => {
   const controller = await testController();
-  const [first, second] = [await newCode(controller), await newCode(controller)];
+  const first = await newCode(controller);
+  const second = await newCode(controller);
   controller.clock.advance(10 * 60 * 1000 - 1);
   await joinByCode(testApplicant('in-time'), first, testServer(controller));
   controller.clock.advance(1);
@@ -136,7 +137,8 @@ test('of machines that come with one code at the same time, exactly one gets in'
 });
 
 test('a code of another cluster is refused, and its secret is never sent', async () => {
-  const [controller, other] = [await testController(), await testController()];
+  const controller = await testController();
+  const other = await testController();
   const code = await newCode(other);
   const sent: string[] = [];
   const door = testServer(controller);
@@ -230,7 +232,8 @@ test('strangers without a code keep no admin from inviting, nor machines from as
   const controller = await testController();
   const { enrolment } = controller;
   const door = testServer(controller);
-  const [mine, other] = [await newCode(controller), await newCode(await testController())];
+  const mine = await newCode(controller);
+  const other = await newCode(await testController());
   const strangers = Array.from({ length: limits.enrolmentQueueMax + 50 }, () =>
     joinByCode(testApplicant('stranger'), { ...other, caFingerprint: mine.caFingerprint }, door),
   );

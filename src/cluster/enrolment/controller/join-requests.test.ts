@@ -107,7 +107,8 @@ test('a person who approves may give other roles', async () => {
 });
 
 test('a man in the middle with his own CA and keys makes the digits differ', async () => {
-  const [controller, middle] = [await testController(), await testController()];
+  const controller = await testController();
+  const middle = await testController();
   const victim = await startJoining(testApplicant('pi'), testServer(middle), middle);
   const attacker = await startJoining(testApplicant('pi'), testServer(controller), controller);
   const shownAtController = onlyRequest(controller).digits;

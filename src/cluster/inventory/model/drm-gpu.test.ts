@@ -45,9 +45,13 @@ test('an AMD card is measured by what its driver shows', () => {
 test('the graphics of a large APU compute in the memory of the machine', () => {
   // Strix Halo: 512 MiB are its own.
   const halo = {
-    ...{ vendor: '0x1002\n', device: '0x1586\n', uevent: 'DRIVER=amdgpu\n' },
-    ...{ mem_info_vram_total: '536870912\n', mem_info_vram_used: '155189248\n' },
-    ...{ mem_info_gtt_total: '103079215104\n', mem_info_gtt_used: '18874368\n' },
+    vendor: '0x1002\n',
+    device: '0x1586\n',
+    uevent: 'DRIVER=amdgpu\n',
+    mem_info_vram_total: '536870912\n',
+    mem_info_vram_used: '155189248\n',
+    mem_info_gtt_total: '103079215104\n',
+    mem_info_gtt_used: '18874368\n',
   };
   const gpu = parseDrmGpu(0, 'b', halo);
   assert.deepEqual([gpu?.is_memory_unified, gpu?.memory_total_bytes], [true, 96 * 2 ** 30]);

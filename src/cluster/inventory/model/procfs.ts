@@ -127,7 +127,8 @@ export function parseNetDev(text: string, cards: ReadonlySet<string> = new Set()
     const name = line.slice(0, colon).trim();
     if (colon < 0 || (cards.size > 0 ? !cards.has(name) : innerInterface.test(name))) continue;
     const fields = fieldsOf(line.slice(colon + 1)).map(amountOf);
-    const [received, sent] = [fields[0], fields[8]];
+    const received = fields[0];
+    const sent = fields[8];
     if (received === undefined || sent === undefined) continue;
     found.set(name, { inBytes: received, outBytes: sent });
   }
@@ -146,7 +147,8 @@ export function parseDiskStats(text: string): DeviceTraffic {
     const fields = fieldsOf(line);
     const [, , name = ''] = fields;
     if (!wholeDisk.test(name)) continue;
-    const [read, written] = [amountOf(fields[5]), amountOf(fields[9])];
+    const read = amountOf(fields[5]);
+    const written = amountOf(fields[9]);
     if (read === undefined || written === undefined) continue;
     found.set(name, { inBytes: read * sectorBytes, outBytes: written * sectorBytes });
   }
@@ -184,8 +186,10 @@ export interface ProcessTraffic {
 export function parseProcessIo(text: string): ProcessTraffic | undefined {
   const value = (name: string) =>
     amountOf(new RegExp(`^${name}: (\\d+)$`, 'm').exec(text)?.[1] ?? '');
-  const [read, written] = [value('rchar'), value('wchar')];
-  const [diskReadBytes, diskWrittenBytes] = [value('read_bytes'), value('write_bytes')];
+  const read = value('rchar');
+  const written = value('wchar');
+  const diskReadBytes = value('read_bytes');
+  const diskWrittenBytes = value('write_bytes');
   if (read === undefined || written === undefined) return undefined;
   if (diskReadBytes === undefined || diskWrittenBytes === undefined) return undefined;
   const otherBytes = Math.max(0, read - diskReadBytes) + Math.max(0, written - diskWrittenBytes);

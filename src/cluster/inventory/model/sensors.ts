@@ -13,7 +13,8 @@ export interface TemperatureSensor {
 /** What measures the processor; others (disks, radios, batteries) count only where none of these is. */
 const processorSensor = /cpu|soc|x86_pkg|coretemp|k10temp|zenpower|core|tctl/i;
 /** Sensors that are not connected say such things. */
-const [coldest, hottest] = [-40, 150];
+const coldest = -40;
+const hottest = 150;
 
 /** The hottest place of the processor, °C with one decimal; undefined when nothing plausible is measured. */
 export function hottestOf(sensors: readonly TemperatureSensor[]): number | undefined {
@@ -131,7 +132,8 @@ export function parseTegraGpu(
   files: TegraFiles,
 ): Gpu {
   const load = amountOf(files.load);
-  const [clock, clockMax] = [amountOf(files.cur_freq), amountOf(files.max_freq)];
+  const clock = amountOf(files.cur_freq);
+  const clockMax = amountOf(files.max_freq);
   const temperature = amountOf(files.temp);
   const capability = capabilities[tegraDevice.exec(device)?.[2] ?? ''];
   return {

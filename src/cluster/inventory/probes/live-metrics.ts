@@ -184,11 +184,9 @@ class OwnUse {
     const elapsedMs = before ? atMs - before.atMs : 0;
     const rate = (kind: keyof ProcessTraffic) =>
       ratePerSecond(before?.traffic?.[kind], traffic?.[kind], elapsedMs);
-    const [network, diskRead, diskWritten] = [
-      rate('otherBytes'),
-      rate('diskReadBytes'),
-      rate('diskWrittenBytes'),
-    ];
+    const network = rate('otherBytes');
+    const diskRead = rate('diskReadBytes');
+    const diskWritten = rate('diskWrittenBytes');
     const cpuUs = before ? look.cpuUs - before.cpuUs : 0;
     return {
       cpu_percent: elapsedMs > 0 ? Math.round(cpuUs / elapsedMs) / 10 : 0,

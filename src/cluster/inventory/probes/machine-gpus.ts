@@ -406,7 +406,8 @@ function cudaPlaces(all: readonly Gpu[], reserved: readonly Gpu[]): string | und
 }
 
 function byBus(a: Gpu, b: Gpu): number {
-  const [one, other] = [a.bus ?? '', b.bus ?? ''];
+  const one = a.bus ?? '';
+  const other = b.bus ?? '';
   return one === other ? a.id - b.id : one < other ? -1 : 1;
 }
 

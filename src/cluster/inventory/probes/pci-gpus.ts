@@ -107,7 +107,8 @@ export class PciGpus {
   async #lookUp(bus: string): Promise<string | undefined> {
     const read = async (file: string) =>
       (await this.#files.read(`${busDirectory}/${bus}/${file}`))?.trim().replace(/^0x/, '') ?? '';
-    const [vendor, device] = [await read('vendor'), await read('device')];
+    const vendor = await read('vendor');
+    const device = await read('device');
     for (const path of pciLists) {
       const name = pciName(await readFile(path, 'utf8').catch(() => ''), vendor, device);
       if (name !== undefined) return name;

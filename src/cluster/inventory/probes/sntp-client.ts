@@ -50,7 +50,8 @@ export async function askTimeServer(
       socket = createSocket(isIP(address) === 6 ? 'udp6' : 'udp4');
       socket.on('error', (error) => reject(toMusterError(error)));
       const nonce = random.bytes(ntpNonceBytes);
-      const [askedAtMs, begunAtMs] = [clock.wallNow(), clock.now()];
+      const askedAtMs = clock.wallNow();
+      const begunAtMs = clock.now();
       socket.on('message', (packet) => {
         const tookMs = clock.now() - begunAtMs;
         const decoded = decodeNtpReply(packet, nonce);

@@ -104,7 +104,8 @@ function spansOf(part: string, text: string): Span[] {
 
 function daysOf(first: string | undefined, last: string | undefined, text: string): number[] {
   if (first === undefined || last === undefined) return dayNames.map((_, day) => day);
-  const [from, to] = [dayNumber(first, text), dayNumber(last, text)];
+  const from = dayNumber(first, text);
+  const to = dayNumber(last, text);
   return Array.from({ length: ((to - from + 7) % 7) + 1 }, (_, index) => (from + index) % 7);
 }
 

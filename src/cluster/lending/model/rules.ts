@@ -167,7 +167,8 @@ export function changedRules(
 }
 
 function refuseTooMuch({ cpus, memory_bytes: memoryBytes }: LendingChange, machine: Resources) {
-  const [cpusMax, memoryMax] = [machine.milliCpus / 1000, machine.memoryBytes];
+  const cpusMax = machine.milliCpus / 1000;
+  const memoryMax = machine.memoryBytes;
   if (typeof cpus === 'number' && cpus > cpusMax) {
     throw tooMuch(`${cpus} CPUs`, `it has ${cpusMax}`);
   }

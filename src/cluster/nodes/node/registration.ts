@@ -35,7 +35,13 @@ export function registration(
   const { cpus: cpuCount, memoryBytes } = capacity();
   const tags = nodeTags({
     ...device,
-    ...{ cpuCount, memoryBytes, diskFreeBytes: diskBytes, isTermux, roles, machine, gpus },
+    cpuCount,
+    memoryBytes,
+    diskFreeBytes: diskBytes,
+    isTermux,
+    roles,
+    machine,
+    gpus,
     hasBattery: metrics.battery !== undefined,
   });
   return {

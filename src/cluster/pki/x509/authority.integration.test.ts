@@ -146,7 +146,10 @@ test('a certificate has the further names that its CA may vouch for, and stays g
     const issuer = openAuthority({ ...made, domain: home.domain, wallNow: () => Date.now() });
     const { requestPem } = await testNode(authority);
     const { pem } = await issuer.issue(requestPem, {
-      ...{ nodeId: 'a'.repeat(32), name: 'nas', addresses: [], names },
+      nodeId: 'a'.repeat(32),
+      name: 'nas',
+      addresses: [],
+      names,
     });
     await writeFile(join(directory, 'other.pem'), made.certificatePem);
     await writeFile(join(directory, 'node.pem'), pem);

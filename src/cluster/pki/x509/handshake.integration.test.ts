@@ -46,7 +46,8 @@ function identityOf(node: TestNode): ConnectionOptions {
 
 test('two nodes know each other by their ids, whatever the address', async () => {
   const { authority } = await testAuthority();
-  const [server, client] = [await testNode(authority), await testNode(authority)];
+  const server = await testNode(authority);
+  const client = await testNode(authority);
   const result = await handshake(server, authority.certificatePem, {
     ...identityOf(client),
     checkServerIdentity: checkNodeIdentity(server.nodeId),
@@ -73,7 +74,8 @@ test('a client that trusts the CA accepts a node at its address and by its name'
 
 test('another node at the expected address is refused by its id', async () => {
   const { authority } = await testAuthority();
-  const [server, expected] = [await testNode(authority), await testNode(authority)];
+  const server = await testNode(authority);
+  const expected = await testNode(authority);
   const { clientError } = await handshake(server, authority.certificatePem, {
     checkServerIdentity: checkNodeIdentity(expected.nodeId),
   });
@@ -81,7 +83,8 @@ test('another node at the expected address is refused by its id', async () => {
 });
 
 test('a node of another cluster is not authorized, on either end', async () => {
-  const [home, foreign] = [await testAuthority(), await testAuthority()];
+  const home = await testAuthority();
+  const foreign = await testAuthority();
   const server = await testNode(home.authority);
   const stranger = await testNode(foreign.authority);
   const trusting = { ...identityOf(stranger), checkServerIdentity: () => undefined };
@@ -93,7 +96,8 @@ test('a node of another cluster is not authorized, on either end', async () => {
 
 test('a removed node is authorized by TLS and refused by the revocation list', async () => {
   const { authority } = await testAuthority();
-  const [server, removed] = [await testNode(authority), await testNode(authority)];
+  const server = await testNode(authority);
+  const removed = await testNode(authority);
   const list = new RevocationList();
   const { serial, notAfter } = removed.certificate;
   list.add({ nodeId: removed.nodeId, serial, revokedAt: 0, notAfter });
@@ -125,7 +129,8 @@ test('a clock less than an hour behind does no harm, one further behind is named
 });
 
 test('who knows only the CA before or only the one of now is content with a node of either', async () => {
-  const [before, now] = [await testAuthority(), await testAuthority()];
+  const before = await testAuthority();
+  const now = await testAuthority();
   const link = await before.authority.vouchFor(now.authority.certificatePem);
   const withLink = (node: TestNode): TestNode => {
     const pem = `${node.certificate.pem}\n${link}`;
@@ -134,7 +139,8 @@ test('who knows only the CA before or only the one of now is content with a node
   const server = withLink(await testNode(now.authority));
   const client = withLink(await testNode(now.authority));
   const checkServerIdentity = checkNodeIdentity(server.nodeId);
-  const [oldPem, newPem] = [before.authority.certificatePem, now.authority.certificatePem];
+  const oldPem = before.authority.certificatePem;
+  const newPem = now.authority.certificatePem;
   for (const servers of [oldPem, newPem, `${newPem}\n${oldPem}`]) {
     for (const ca of [oldPem, newPem]) {
       const options = { ...identityOf(client), ca, checkServerIdentity };

@@ -120,7 +120,8 @@ export class Alerts {
     const { store, clock } = this.#deps;
     const wanted = { states: ['failed', 'timeout'] } as const;
     const { items } = await store.tasks(wanted, { offset: 0, limit: recalledMax });
-    const [nowMs, wallMs] = [clock.now(), clock.wallNow()];
+    const nowMs = clock.now();
+    const wallMs = clock.wallNow();
     const agesMs = items.map(({ endedAt }) => Math.max(0, wallMs - (endedAt ?? 0)));
     for (const ageMs of agesMs.sort((a, b) => b - a)) {
       if (ageMs < failuresWindowMs) this.#failures.add(nowMs - ageMs);

@@ -30,7 +30,10 @@ const records = new WeakMap<AlertChannel, ChannelRecord>();
 
 function recordOf(channel: AlertChannel): ChannelRecord {
   const known = records.get(channel) ?? {
-    ...{ lastSentAt: null, lastFailedAt: null, problem: null, waiting: new Set() },
+    lastSentAt: null,
+    lastFailedAt: null,
+    problem: null,
+    waiting: new Set(),
     counts: { sent: 0, failed: 0, given_up: 0 },
   };
   records.set(channel, known);
@@ -114,7 +117,9 @@ export class ChannelFeeder<Item> {
       target: channel.target,
       state: isTried ? state : 'unused',
       waiting: [...waiting].reduce((sum, count) => sum + count(), 0),
-      ...{ lastSentAt, lastFailedAt, problem },
+      lastSentAt,
+      lastFailedAt,
+      problem,
     };
   }
 

@@ -80,7 +80,8 @@ test('an alert outlives ten minutes without measurements, not more', () => {
 
 test('a service that is removed takes its alert with it', () => {
   const book = new AlertTracker();
-  const [about, value] = [{ subject: 'web', node: null, nodeId: null, text: '0 of 1' }, 1];
+  const about = { subject: 'web', node: null, nodeId: null, text: '0 of 1' };
+  const value = 1;
   const short = look([{ ...about, rule: 'service_short', value }]);
   book.look(moment(0), short);
   assert.equal(book.look(moment(60), short).length, 1);

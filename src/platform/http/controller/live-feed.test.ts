@@ -91,7 +91,8 @@ test('a follower gets the list, then what changes in it, and nothing where nothi
 
 test('all followers are handed the same objects', async () => {
   const { follow, change } = testFeed();
-  const [one, other] = [await follow(), await follow()];
+  const one = await follow();
+  const other = await follow();
   await change('2');
   assert.deepEqual(eventsOf(one.frames), ['snapshot', 'row_update']);
   for (const [at, frame] of one.frames.entries()) assert.equal(other.frames[at], frame);

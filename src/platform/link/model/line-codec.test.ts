@@ -89,7 +89,10 @@ test('a wrong field is refused with its place', () => {
 
 test('a number that JSON cannot say again is refused', () => {
   const line = JSON.stringify({
-    ...{ sender_id: 'a', target_id: 'b', message_id: 'm', timestamp: '' },
+    sender_id: 'a',
+    target_id: 'b',
+    message_id: 'm',
+    timestamp: '',
     message_type: 'metrics',
     data: { system_metrics: { cpu_usage: 7e99 } },
   });

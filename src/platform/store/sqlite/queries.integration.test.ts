@@ -88,7 +88,8 @@ test('whatever a list asks for, it has the tasks that a look at each of them fin
   const later = { offset: 1, limit: 3, order: 'oldest', after: taskId(130) } as const;
   for (const filter of filters) {
     for (const page of [first, later]) {
-      const [found, wanted] = [await store.tasks(filter, page), await plain.tasks(filter, page)];
+      const found = await store.tasks(filter, page);
+      const wanted = await plain.tasks(filter, page);
       assert.ok(wanted.total > 0);
       assert.deepEqual(found, wanted, JSON.stringify({ filter, page }));
     }

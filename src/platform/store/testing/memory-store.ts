@@ -391,7 +391,8 @@ function putAttempt(attempts: Map<number, Row>, attempt: number, row: Row): () =
 /** Taken back, it stands where it was: tasks are listed in the order of the map. */
 function deleteTask({ tasks, attempts }: Tables, id: string): () => void {
   if (taskCell(existingTask({ tasks }, id), 'finished_at') === null) throw noSuchTask(id);
-  const [before, attemptsBefore] = [[...tasks], attempts.get(id)];
+  const before = [...tasks];
+  const attemptsBefore = attempts.get(id);
   tasks.delete(id);
   attempts.delete(id);
   return () => {

@@ -101,7 +101,8 @@ function readFile(root: Place): ComposeFile {
 function readSecret(at: Place): ComposeSecret {
   refuseOthers(at, ['environment', 'external', 'file', 'name']);
   const fields = new Map(at.fields().map((field) => [field.key, field]));
-  const [file, variable] = [fields.get('file')?.text(), fields.get('environment')?.text()];
+  const file = fields.get('file')?.text();
+  const variable = fields.get('environment')?.text();
   return { ...(file !== undefined && { file }), ...(variable !== undefined && { variable }) };
 }
 
@@ -113,8 +114,15 @@ function readService(at: Place): ComposeService {
   const service: ComposeService = {
     name: at.key,
     at,
-    ...{ entrypoint: [], command: [], replicas: undefined, isOptional: false },
-    ...{ envFiles: [], env: {}, needs: new Map(), loopbackPorts: new Map(), spec: {} },
+    entrypoint: [],
+    command: [],
+    replicas: undefined,
+    isOptional: false,
+    envFiles: [],
+    env: {},
+    needs: new Map(),
+    loopbackPorts: new Map(),
+    spec: {},
   };
   if (!serviceName.test(at.key)) {
     at.problem('a service is called by small letters, digits and dashes: it is also a host name');

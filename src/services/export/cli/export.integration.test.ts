@@ -114,7 +114,9 @@ test('a service becomes what Kubernetes calls so, with its files, secrets and po
   const asked = {
     ...service,
     spec: {
-      ...{ image: 'postgres:17', command: [], ports: { http: {}, admin: { number: 9000 } } },
+      image: 'postgres:17',
+      command: [],
+      ports: { http: {}, admin: { number: 9000 } },
       health: { command: ['pg_isready'] },
     },
   };

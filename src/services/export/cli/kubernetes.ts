@@ -61,7 +61,8 @@ export function kubernetesObjects(
     claims.length === 0
       ? ({ ...about, kind: 'Deployment', spec: pod } satisfies Deployment)
       : ({
-          ...{ ...about, kind: 'StatefulSet' },
+          ...about,
+          kind: 'StatefulSet',
           spec: { serviceName: name, ...pod, volumeClaimTemplates: claims },
         } satisfies StatefulSet),
     ...(ports.length === 0 ? [] : [serviceOf(name, labels, ports, linkedAt)]),
@@ -186,7 +187,9 @@ function serviceOf(
     return { name: `link-${port}`, port, targetPort: target?.number ?? port };
   });
   return {
-    ...{ apiVersion: 'v1', kind: 'Service', metadata: { name } },
+    apiVersion: 'v1',
+    kind: 'Service',
+    metadata: { name },
     spec: { selector: { ...selector }, ports: [...shown, ...linked] },
   };
 }
@@ -206,7 +209,9 @@ function policyOf(
   const open = ports.flatMap(({ number, isPrivate }) => (isPrivate ? [] : [{ port: number }]));
   const from = linkedBy.map((app) => ({ podSelector: { matchLabels: { app } } }));
   return {
-    ...{ apiVersion: 'networking.k8s.io/v1', kind: 'NetworkPolicy', metadata: { name } },
+    apiVersion: 'networking.k8s.io/v1',
+    kind: 'NetworkPolicy',
+    metadata: { name },
     spec: {
       podSelector: { matchLabels: { app: name } },
       policyTypes: ['Ingress'],
@@ -223,7 +228,9 @@ function ingressOf(name: string, domain: string, port: number): Ingress {
   const backend = { service: { name, port: { number: port } } };
   const host = `${name}.${domain}`;
   return {
-    ...{ apiVersion: 'networking.k8s.io/v1', kind: 'Ingress', metadata: { name } },
+    apiVersion: 'networking.k8s.io/v1',
+    kind: 'Ingress',
+    metadata: { name },
     spec: {
       tls: [{ hosts: [host], secretName: `${name}-tls` }],
       rules: [{ host, http: { paths: [{ path: '/', pathType: 'Prefix', backend }] } }],

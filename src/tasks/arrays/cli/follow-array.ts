@@ -148,7 +148,8 @@ function watchInterrupts(
   cancel: (signal: NodeJS.Signals) => void,
 ): () => void {
   const over = new AbortController();
-  let [isAsking, isCancelled] = [false, false];
+  let isAsking = false;
+  let isCancelled = false;
   const stop = (signal: NodeJS.Signals) => {
     isCancelled = true;
     tell(cli, `muster: cancelling ${id}; once more not to wait for its end`);

@@ -159,7 +159,8 @@ class Archive {
 
   /** Reads it twice: its checksum stands before it. False: it is not there. */
   async #add(about: Pick<ZipFile, 'name' | 'mode' | 'changedAt'>, open: Open): Promise<boolean> {
-    let [checksum, sizeBytes] = [0, 0];
+    let checksum = 0;
+    let sizeBytes = 0;
     for await (const piece of (await open()) ?? []) {
       checksum = crc32(piece, checksum);
       sizeBytes += piece.length;

@@ -290,8 +290,12 @@ test('who has no place left in the queue starts no more by schedules, groups or 
   const schedules = new Schedules(store, clock, () => {});
   const groups = new Groups(store, () => {});
   const services = new Services({
-    ...{ store, clock, random: createSystemRandom() },
-    ...{ wake() {}, addressOf: () => undefined, tellRoutes() {} },
+    store,
+    clock,
+    random: createSystemRandom(),
+    wake() {},
+    addressOf: () => undefined,
+    tellRoutes() {},
   });
   const times = { cron: '* * * * *', zone: 'UTC', overlap: 'allow', missed: 'run' } as const;
   await schedules.add({ ...about, ...times, isPaused: false }, commitWith());

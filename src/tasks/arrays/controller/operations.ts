@@ -153,7 +153,9 @@ export class GroupOperations {
       ...elements,
       maxRunning: wanted.max_running ?? null,
       failFast: wanted.fail_fast ?? false,
-      ...{ cancelReason: null, repeats: 0, key: wanted.idempotency_key ?? null },
+      cancelReason: null,
+      repeats: 0,
+      key: wanted.idempotency_key ?? null,
     };
     await this.#check({ ...group, id: '' });
     tasks.refuseForeign(caller, spec);
@@ -323,7 +325,10 @@ export class GroupOperations {
       owner: group.owner,
       command: group.spec.command,
       count: group.count,
-      ...{ done, failed, cancelled, running },
+      done,
+      failed,
+      cancelled,
+      running,
       max_running: group.maxRunning,
       left_ms: this.#leftMs(group, progress),
       files_by: filesBy(group),

@@ -134,8 +134,14 @@ export class GroupTurn {
     }
     this.progress = {
       ...this.progress,
-      ...{ repeats, failed: 0, cancelled: 0, again: again + failed + cancelled },
-      ...{ since: { at, ended }, endedAt: null, isOpen: false, blockedBecause: null },
+      repeats,
+      failed: 0,
+      cancelled: 0,
+      again: again + failed + cancelled,
+      since: { at, ended },
+      endedAt: null,
+      isOpen: false,
+      blockedBecause: null,
     };
   }
 
@@ -197,7 +203,8 @@ export class GroupTurn {
     const { done, failed, cancelled, ended } = this.progress;
     const isFirst = isClosed(this.#group, this.progress);
     const counted = {
-      ...{ ...this.progress, ended: ended + 1 },
+      ...this.progress,
+      ended: ended + 1,
       ...(isFirst && (attempt > 0 ? { isOpen: true } : { blockedBecause: reason })),
     };
     if (state === 'completed') this.progress = { ...counted, done: done + 1 };

@@ -67,7 +67,8 @@ test('a task goes where its volume is, once nobody else uses it, or says what ke
   const volumes = new VolumePlaces();
   const of = { volumes, features: new Set(['volumes']) };
   const wish = demand({ volumes: { data: '/data' } });
-  const [a, b] = [node('a', of), node('b', of)];
+  const a = node('a', of);
+  const b = node('b', of);
   volumes.hold('first', ['data'], 'b');
   assert.equal(place([a, b], wish), null);
   const why = 'name-b, where its volume data is, cannot take it now: ';

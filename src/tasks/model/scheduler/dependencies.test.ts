@@ -43,7 +43,8 @@ function submitAfter(cluster: TestCluster, id: string, after: TaskSpec['after'] 
 test('a task begins when all before it have ended as it wants, also after a restart', () => {
   const cluster = new TestCluster();
   cluster.join('a');
-  const [first, second] = [cluster.add(), cluster.add()];
+  const first = cluster.add();
+  const second = cluster.add();
   submitAfter(cluster, 'x', { [first]: 'ok', [second]: 'failed' });
   assert.equal(cluster.state('x'), 'pending');
   cluster.start(first);

@@ -372,7 +372,8 @@ test('tasks of a group go to different machines where that is asked for, and rep
 test('a task that was young when it was asked last has a place kept once it has waited long', () => {
   const cluster = new TestCluster();
   cluster.join('a', { cpus: 2 });
-  const [first, second] = [cluster.add(), cluster.add()];
+  const first = cluster.add();
+  const second = cluster.add();
   const large = makeTaskId(cluster.at.wallMs, 1, 2);
   const record = newRecord(large, { resources: { cpus: 2 } });
   cluster.handle({ type: 'submit', tasks: [{ ...record, createdAt: cluster.at.wallMs }] });

@@ -174,7 +174,8 @@ test('a task that gets a node costs one look at the shares, however many kinds w
   const queue = new ReadyQueue<Waiting>();
   const kinds = 300;
   for (let at = 0; at < kinds; at++) queue.push(waiting(String(at), 1 + at / 1000));
-  let [given, looks] = [0, 0];
+  let given = 0;
+  let looks = 0;
   queue.assignAll({
     ...willing,
     assign: (task) => {

@@ -13,7 +13,8 @@ test('the end of a task for which a place was kept has others asked only if one 
   node.online = true;
   const task = (id: string, cpus: number) =>
     new ActiveTask(newRecord(id, { resources: { cpus } }), true);
-  const [large, small] = [task('large', 4), task('small', 1)];
+  const large = task('large', 4);
+  const small = task('small', 1);
   const kept = new Reservation(() => undefined, new Shares());
   const late = { nowMs: 1e6, wallMs: 1e6 };
   const askOthers = (isTried: boolean) => {

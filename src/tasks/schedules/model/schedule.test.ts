@@ -6,8 +6,14 @@ const berlin = { cron: '30 2 * * *', zone: 'Europe/Berlin' };
 
 function daily(changes: Partial<ScheduleRecord> = {}): ScheduleRecord {
   return {
-    ...{ id: 's1', owner: 'local', createdAt: 0, spec: { command: ['true'] }, ...berlin },
-    ...{ overlap: 'skip', missed: 'run', isPaused: false },
+    id: 's1',
+    owner: 'local',
+    createdAt: 0,
+    spec: { command: ['true'] },
+    ...berlin,
+    overlap: 'skip',
+    missed: 'run',
+    isPaused: false,
     ...changes,
   };
 }

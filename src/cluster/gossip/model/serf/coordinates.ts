@@ -178,7 +178,8 @@ export class DelaySpace {
 
   /** Estimated round-trip time; undefined while one of the two is not known. */
   roundTripMs(a: string | null, b: string | null): number | undefined {
-    const [from, to] = [this.coordinateOf(a), this.coordinateOf(b)];
+    const from = this.coordinateOf(a);
+    const to = this.coordinateOf(b);
     return from === undefined || to === undefined ? undefined : distanceMs(from, to);
   }
 }

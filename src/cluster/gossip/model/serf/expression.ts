@@ -71,7 +71,8 @@ function follow(
 function holds(assertion: Assertion, { codes, at }: Cursor): boolean {
   if (assertion === 'start') return at === 0;
   if (assertion === 'end') return at === codes.length;
-  const [before, after] = [codes[at - 1], codes[at]];
+  const before = codes[at - 1];
+  const after = codes[at];
   const isBoundary =
     (before !== undefined && isWord(before)) !== (after !== undefined && isWord(after));
   return isBoundary === (assertion === 'boundary');
@@ -248,7 +249,8 @@ class Compiler {
   #group(): readonly Instruction[] {
     this.#depth += 1;
     if (this.#depth > groupDepthMax) throw new MalformedExpression('nested too deep');
-    const [ignoreCase, dotAll] = [this.#ignoreCase, this.#dotAll];
+    const ignoreCase = this.#ignoreCase;
+    const dotAll = this.#dotAll;
     if (this.#take('?') && this.#groupHead()) {
       this.#depth -= 1;
       return [];

@@ -113,8 +113,12 @@ export const memberRecord = struct({
 /** Versions under Serf's names. */
 export function versionFields({ pMin, pMax, pCur, dMin, dMax, dCur }: Versions) {
   return {
-    ...{ protocolMin: pMin, protocolMax: pMax, protocolCur: pCur },
-    ...{ delegateMin: dMin, delegateMax: dMax, delegateCur: dCur },
+    protocolMin: pMin,
+    protocolMax: pMax,
+    protocolCur: pCur,
+    delegateMin: dMin,
+    delegateMax: dMax,
+    delegateCur: dCur,
   };
 }
 
