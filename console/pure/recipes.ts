@@ -43,7 +43,7 @@ export const recipes: readonly Recipe[] = [
   {
     title: 'Jellyfin',
     about:
-      'Films and music: where they are, type muster share /srv/media; then: muster services update jellyfin --mount /srv/media',
+      'Films and music: where they are, type muster shares create /srv/media; then: muster services update jellyfin --mount /srv/media',
     source: 'https://jellyfin.org/docs/general/installation/container',
     form: {
       name: 'jellyfin',

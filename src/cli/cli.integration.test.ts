@@ -67,7 +67,7 @@ test('nodes list prints a table, and the same data as JSON, CSV and TSV', async 
   const json = await runCli(['nodes', 'list', '--format', 'json'], { home });
   assert.deepEqual(JSON.parse(json.stdout), [nas, hostile]);
   assert.doesNotMatch(json.stdout, /\p{Cc}(?<!\n)|\u202e/u);
-  const csv = await runCli(['nodes', 'list', '-f', 'csv'], { home });
+  const csv = await runCli(['nodes', 'list', '--format', 'csv'], { home });
   assert.equal(
     csv.stdout,
     [
@@ -77,7 +77,7 @@ test('nodes list prints a table, and the same data as JSON, CSV and TSV', async 
       '',
     ].join('\n'),
   );
-  const tsv = await runCli(['nodes', 'list', '-f', 'tsv', '--state', 'online'], { home });
+  const tsv = await runCli(['nodes', 'list', '--format', 'tsv', '--state', 'online'], { home });
   assert.equal(
     tsv.stdout.split('\n')[1],
     'nas\tonline\tworker\t192.168.1.10\t4\t8589934592\t0\t2\t0.1.0\tn1',
@@ -97,7 +97,7 @@ test('global flags work before the noun, at it, and after the command', async (t
     const { stdout } = await askCli(line.split(' '), { home });
     assert.deepEqual(JSON.parse(stdout), [nas], line);
   }
-  const nearest = await runCli(['-f', 'csv', 'nodes', 'list', '-f', 'json'], { home });
+  const nearest = await runCli(['--format', 'csv', 'nodes', 'list', '--format', 'json'], { home });
   assert.deepEqual(JSON.parse(nearest.stdout), [nas]);
 });
 

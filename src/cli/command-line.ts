@@ -87,7 +87,7 @@ async function reportFailure(
 function guessOptions(argv: readonly string[]): GlobalOptions {
   const end = argv.indexOf('--');
   const flags = end < 0 ? argv : argv.slice(0, end);
-  const wantsJson = /(^| )(--format|-f)[= ]?json( |$)/.test(flags.join(' '));
+  const wantsJson = /(^| )--format[= ]json( |$)/.test(flags.join(' '));
   return {
     format: wantsJson ? 'json' : 'table',
     quiet: false,

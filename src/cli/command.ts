@@ -35,10 +35,8 @@ export function addGlobalOptions(program: Command): void {
   const commands: Command[] = [program];
   for (const command of commands) {
     const isResource = command !== program && command.commands.length > 0;
-    // One command has another use for the letter.
-    const isTaken = command.options.some(({ short }) => short === '-f');
     const options = [
-      new Option(`${isTaken ? '' : '-f, '}--format <format>`, 'how to print data').choices(formats),
+      new Option('--format <format>', 'how to print data').choices(formats),
       new Option('--cluster <name>', 'with a cluster that you are signed in to: muster login'),
       new Option('-q, --quiet', 'print only ids and errors'),
       new Option('--no-color', 'no colours; so does NO_COLOR, and any output that is no terminal'),
@@ -60,11 +58,22 @@ export function group(parent: MusterCommand, name: string, summary: string): Mus
   return parent.command(name).description(summary).enablePositionalOptions().helpCommand(false);
 }
 
+/** The subcommands that help, completion and the command reference list. */
+export function listedCommands(command: Command): readonly Command[] {
+  const visible = command.createHelp().visibleCommands(command);
+  return command.commands.filter((child) => visible.includes(child));
+}
+
+/** Finds a subcommand by its name or by an alias. */
+export function findCommand(parent: Command, word: string): Command | undefined {
+  return parent.commands.find((child) => child.name() === word || child.aliases().includes(word));
+}
+
 export interface LeafOptions {
   /** It is what the noun alone does; a list always is. */
   readonly isDefault?: boolean;
-  /** A word of other tools for something that has its place: it works, and no help lists it. */
-  readonly isHabit?: boolean;
+  /** The command works, but help and completion do not list it. Used for shortcuts such as `ps`. */
+  readonly isHidden?: boolean;
 }
 
 /** @param usage name and arguments, e.g. `show <task>` */
@@ -73,9 +82,9 @@ export function leaf(
   usage: string,
   summary: string,
   examples: readonly Example[],
-  { isDefault = usage === 'list', isHabit = false }: LeafOptions = {},
+  { isDefault = usage === 'list', isHidden = false }: LeafOptions = {},
 ): MusterCommand {
-  const command = parent.command(usage, { isDefault, hidden: isHabit }).description(summary);
+  const command = parent.command(usage, { isDefault, hidden: isHidden }).description(summary);
   const width = Math.max(...examples.map(([line]) => line.length));
   const lines = examples.map(([line, meaning]) => `  ${line.padEnd(width)}  # ${meaning}`);
   return command.addHelpText('after', `\nExamples:\n${lines.join('\n')}`);

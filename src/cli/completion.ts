@@ -4,7 +4,7 @@ import { shellWords } from '../lib/command-text.ts';
 import { version } from '../lib/executable.ts';
 import { printable } from '../lib/printable.ts';
 import type { Cli } from './cli.ts';
-import { keepGuestCommands } from './command.ts';
+import { findCommand, keepGuestCommands, listedCommands } from './command.ts';
 import { buildProgram } from './program.ts';
 
 type Arguments = readonly string[];
@@ -110,7 +110,7 @@ export function candidatesFor(program: Command, words: readonly string[]): Candi
       at++;
       continue;
     }
-    const next = command.commands.find((one) => one.name() === word);
+    const next = findCommand(command, word);
     if (next && operands === 0) command = next;
     else if (isVerbatim(command)) return filesHere;
     else operands++;
@@ -131,7 +131,10 @@ function inCommand(command: Command, current: string, operands: number): Candida
   }
   if (current.startsWith('-')) return { words: flagWords(command), files: false };
   if (command.commands.length > 0) {
-    return { words: command.commands.map((one) => [one.name(), one.description()]), files: false };
+    return {
+      words: listedCommands(command).map((one) => [one.name(), one.description()]),
+      files: false,
+    };
   }
   const declared = command.registeredArguments;
   const argument = declared[Math.min(operands, declared.length - 1)];

@@ -1,4 +1,4 @@
-import type { Command } from 'commander';
+import { type Command, Help } from 'commander';
 import { addGlobalOptions, MusterCommand, type Run } from './command.ts';
 
 interface Described {
@@ -24,7 +24,7 @@ export const files: readonly (readonly [
   ['Work:', 'attach shell', () => import('../tasks/terminals/cli/commands.ts')],
   [
     'Cluster:',
-    'status members network events logs doctor backup restore config',
+    'status network members events logs doctor backup restore config',
     () => import('../cluster/cli/commands.ts'),
   ],
   ['Cluster:', 'nodes', () => import('../cluster/nodes/cli/commands.ts')],
@@ -39,10 +39,14 @@ export const files: readonly (readonly [
   ['Cluster:', 'login logout clusters', () => import('../accounts/cli/login-commands.ts')],
   [
     'This machine:',
-    'up join down leave upgrade uninstall lab service',
+    'up join down leave upgrade uninstall lab daemon',
     () => import('../daemon/cli/commands.ts'),
   ],
-  ['This machine:', 'lend share unshare', () => import('../cluster/lending/cli/commands.ts')],
+  [
+    'This machine:',
+    'lend shares share unshare',
+    () => import('../cluster/lending/cli/commands.ts'),
+  ],
   ['Help:', 'completion mcp version', () => import('./help-commands.ts')],
 ];
 
@@ -74,7 +78,7 @@ export async function buildProgram(run: Run, argv: readonly string[] = []): Prom
     .description('One cluster out of the machines you already have.')
     .usage('[flags] <command> [arguments]')
     .addHelpText('after', after)
-    .configureHelp({ subcommandTerm: commandTerm })
+    .configureHelp({ subcommandTerm: commandTerm, commandUsage })
     .enablePositionalOptions();
 
   const [word = ''] = argv;
@@ -97,4 +101,11 @@ function commandTerm(command: Command): string {
     return argument.required ? `<${name}>` : `[${name}]`;
   });
   return [command.name(), ...names].join(' ');
+}
+
+/** The usage line without the alias that commander appends to the name: aliases are hidden. */
+function commandUsage(command: Command): string {
+  const usage = new Help().commandUsage(command);
+  const [alias] = command.aliases();
+  return alias === undefined ? usage : usage.replace(`|${alias}`, '');
 }

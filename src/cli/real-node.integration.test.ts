@@ -301,7 +301,7 @@ test('what a task left under another name than it was to have is fetched from it
     .map((attempts) => join(attempts, 'ended', `${id}.1`))
     .find(existsSync);
   assert.ok(kept);
-  assert.equal((await muster(`tasks delete ${id}`)).code, 0);
+  assert.equal((await muster(`tasks remove ${id}`)).code, 0);
   await until('it is gone from its node', () => !existsSync(kept));
 });
 
@@ -333,7 +333,7 @@ test('Ctrl-C ends the task, not only the command line', async () => {
   child.stdout?.once('data', () => child.kill('SIGINT'));
   await once(child, 'close');
   assert.ok((child.exitCode ?? 0) > 128, String(child.exitCode));
-  const tasks = JSON.parse((await muster('tasks list --name interrupted -f json')).stdout);
+  const tasks = JSON.parse((await muster('tasks list --name interrupted --format json')).stdout);
   assert.equal(tasks[0].state, 'cancelled');
   assert.match((await muster('status')).stdout, /^TASKS .*\b\d+ cancelled$/m);
 });
@@ -350,7 +350,7 @@ test('tasks read the folders that are shared, and write only in caches', async (
   await chmod(data, 0o755);
   await writeFile(join(data, 'weights'), 'w');
   const place = `--mount ${data}:/models`;
-  assert.match((await muster(`run ${place} -- ls`)).stderr, /shares none: muster share, there/);
+  assert.match((await muster(`run ${place} -- ls`)).stderr, /shares none: muster shares, there/);
   assert.equal((await muster(`share ${data} -q`)).stdout, `${data}\n`);
   const script = 'cat weights; touch new 2>/dev/null; echo $?; echo kept > ~/.cache/x/y';
   const flags = `${place} --workdir /models --cache x`;
@@ -425,7 +425,7 @@ test('a batch from stdin is submitted in order, and waited for as a whole', asyn
   const submitted = await muster('tasks submit', { stdin: JSON.stringify(specs) });
   const ids = submitted.stdout.trim().split('\n');
   assert.equal(ids.length, 20);
-  const waited = await muster(`tasks wait ${ids.join(' ')} -f json`);
+  const waited = await muster(`tasks wait ${ids.join(' ')} --format json`);
   const tasks: TaskView[] = JSON.parse(waited.stdout);
   assert.ok(tasks.every(({ state }) => state === 'completed'));
   assert.equal((await muster(`logs ${ids[19]}`)).stdout, '19\n');
@@ -452,10 +452,10 @@ test('an API key with a scope runs tasks, and sees nothing else', async () => {
 });
 
 test('a join code is listed without its secret, and ended by its id', async () => {
-  const { code } = JSON.parse((await muster('nodes invite -f json')).stdout);
+  const { code } = JSON.parse((await muster('nodes invite --format json')).stdout);
   const [listed = ''] = (await muster('nodes invites -q')).stdout.split('\n');
   assert.match(listed, /^[0-9a-f]{10}$/);
-  assert.ok(!(await muster('nodes invites -f json')).stdout.includes(code));
+  assert.ok(!(await muster('nodes invites --format json')).stdout.includes(code));
   assert.equal((await muster(`nodes uninvite ${listed}`)).code, 0);
   assert.equal((await muster(`nodes uninvite ${listed}`)).code, 6);
 });
@@ -468,12 +468,12 @@ test('an account is made with a password from stdin, never from the command line
   assert.equal((await muster('users role eve emperor')).code, 2);
   assert.equal((await muster('users passwd eve', { stdin: 'short' })).code, 2);
   assert.equal((await muster('users passwd eve', { stdin: 'another long one' })).code, 0);
-  const [listed] = JSON.parse((await muster('users list -f json')).stdout);
+  const [listed] = JSON.parse((await muster('users list --format json')).stdout);
   assert.deepEqual([listed.name, listed.role, listed.sessions], ['eve', 'operator', 0]);
   assert.equal((await muster('sessions list -q')).stdout, '');
-  assert.equal((await muster('sessions revoke none')).code, 6);
+  assert.equal((await muster('sessions remove none')).code, 6);
   assert.equal((await muster('users disable eve')).code, 0);
-  const [disabled] = JSON.parse((await muster('users list -f json')).stdout);
+  const [disabled] = JSON.parse((await muster('users list --format json')).stdout);
   assert.equal(disabled.disabled, true);
   assert.equal((await muster('users enable eve')).code, 0);
   assert.equal((await muster('users remove eve')).code, 0);
@@ -481,7 +481,7 @@ test('an account is made with a password from stdin, never from the command line
 });
 
 test('the configuration is shown with where it comes from', async () => {
-  const { stdout } = await muster('config show -f json', { env: { MUSTER_NAME: 'other' } });
+  const { stdout } = await muster('config show --format json', { env: { MUSTER_NAME: 'other' } });
   const settings: { key: string; value: string | null }[] = JSON.parse(stdout);
   const find = (wanted: string) => settings.find(({ key }) => key === wanted);
   assert.deepEqual(find('name'), { key: 'name', value: 'other', origin: 'MUSTER_NAME' });

@@ -4,42 +4,44 @@ import { mostSimilar } from '../lib/compare-names.ts';
 import { errorMeanings, MusterError } from '../lib/errors.ts';
 import { commandFor } from '../lib/legacy-names.ts';
 import { printable } from '../lib/printable.ts';
+import { findCommand, listedCommands } from './command.ts';
 import type { Paint } from './output.ts';
 
-/** The command that the arguments name, as far as they do: where to look for help. */
-function helpCommand(program: Command, argv: readonly string[]): string {
+/** The deepest command that the arguments name, its full name, and the word that follows it. */
+function resolveCommand(program: Command, argv: readonly string[]) {
   let command = program;
+  let nextWord: string | undefined;
   const names = ['muster'];
-  for (const word of argv) {
-    const next = command.commands.find((one) => one.name() === word);
+  for (const [index, word] of argv.entries()) {
+    const next = findCommand(command, word);
     if (!next) continue;
     command = next;
-    names.push(word);
+    nextWord = argv[index + 1];
+    names.push(next.name());
     if (command.commands.length === 0) break;
   }
-  return [...names, '--help'].join(' ');
+  return { command, path: names.join(' '), nextWord };
+}
+
+/** The command line that prints help for the command that the arguments name. */
+function helpCommand(program: Command, argv: readonly string[]): string {
+  return `${resolveCommand(program, argv).path} --help`;
 }
 
 function missingCommand(program: Command, argv: readonly string[]): MusterError {
-  const help = helpCommand(program, argv);
-  const resource = help.split(' ').at(-2) ?? '';
-  const group = program.commands.find((one) => one.name() === resource) ?? program;
-  const names = group.commands.map((one) => one.name());
-  return new MusterError('INVALID_ARGUMENT', `${resource}: say what to do`, {
+  const { command } = resolveCommand(program, argv);
+  const names = listedCommands(command).map((one) => one.name());
+  return new MusterError('INVALID_ARGUMENT', `${command.name()}: say what to do`, {
     details: `one of ${names.join(', ')}`,
-    suggestion: `see: ${help}`,
+    suggestion: `see: ${helpCommand(program, argv)}`,
   });
 }
 
-/** For commander, what follows a noun that does something by itself is an argument too many. */
+/** When a noun has a default subcommand, commander reports an unknown subcommand as an excess argument. */
 function unknownCommand(program: Command, argv: readonly string[]): MusterError | undefined {
-  const at = argv.findIndex((word) => program.commands.some((one) => one.name() === word));
-  const resource = program.commands.find((one) => one.name() === argv[at]);
-  const word = argv[at + 1];
-  const names = resource?.commands.map((one) => one.name()) ?? [];
-  if (names.length === 0 || word === undefined || word.startsWith('-') || names.includes(word)) {
-    return undefined;
-  }
+  const { command, nextWord: word } = resolveCommand(program, argv);
+  const names = listedCommands(command).map((one) => one.name());
+  if (names.length === 0 || word === undefined || word.startsWith('-')) return undefined;
   const meant = mostSimilar(word, names);
   const help = `see: ${helpCommand(program, argv)}`;
   return new MusterError('INVALID_ARGUMENT', `unknown command '${word}'`, {

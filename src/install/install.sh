@@ -92,9 +92,9 @@ MUSTER_JOIN=$code "$folder/muster" join --detach
 if [ "$(id -u)" = 0 ] && [ -d /run/systemd/system ]; then
   # From now on it starts with the machine.
   "$folder/muster" down
-  "$folder/muster" service install
+  "$folder/muster" daemon install
 elif [ -d /run/systemd/system ]; then
-  echo "muster: the node does not start with this machine until: muster down && muster service install" >&2
+  echo "muster: the node does not start with this machine until: muster down && muster daemon install" >&2
 else
   echo "muster: there is no systemd here: let this machine run $folder/muster up --detach when it starts" >&2
 fi

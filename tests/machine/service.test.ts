@@ -18,7 +18,7 @@ describe('a node as a service of systemd', () => {
   const machine = new BootedMachine();
   before(async () => {
     // Makes the console and the cache of compiled code while the machine boots: there it takes a minute.
-    await promisify(execFile)(muster, ['service', 'install', '--print']);
+    await promisify(execFile)(muster, ['daemon', 'install', '--print']);
     await machine.boot();
     await succeed(`export MUSTER_HOME=/srv/muster; muster() { ${muster} "$@"; }`);
   });
@@ -31,8 +31,8 @@ describe('a node as a service of systemd', () => {
   }
 
   test('is installed, enabled and started by one command', async () => {
-    await succeed('muster service install');
-    assert.match(await succeed('muster service status'), /STATE +active[^]*AT BOOT +enabled/);
+    await succeed('muster daemon install');
+    assert.match(await succeed('muster daemon status'), /STATE +active[^]*AT BOOT +enabled/);
     await succeed(untilUp(1));
   });
 
@@ -52,7 +52,7 @@ describe('a node as a service of systemd', () => {
   });
 
   test('is removed without a trace in systemd', async () => {
-    await succeed('muster service uninstall');
+    await succeed('muster daemon uninstall');
     await succeed(`[ ! -e ${unit} ] && ! systemctl cat muster`);
   });
 });

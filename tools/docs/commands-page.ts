@@ -1,4 +1,5 @@
 import type { Command } from 'commander';
+import { listedCommands } from '../../src/cli/command.ts';
 import { buildProgram } from '../../src/cli/program.ts';
 import { generatedFrom } from './generated-from.ts';
 
@@ -20,7 +21,9 @@ export async function commandsPage(): Promise<string> {
 
 function sections(command: Command, name: string): readonly string[] {
   const own = ['', `## ${name}`, '', '```text', help(command), '```'];
-  const below = command.commands.flatMap((child) => sections(child, `${name} ${child.name()}`));
+  const below = listedCommands(command).flatMap((child) =>
+    sections(child, `${name} ${child.name()}`),
+  );
   return [...own, ...below];
 }
 

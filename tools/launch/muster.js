@@ -18,7 +18,7 @@ const root = dirname(dirname(dirname(launcher)));
 const isClone = existsSync(join(root, 'package-lock.json'));
 
 /** Commands whose node will serve the console. */
-const startsNode = ['up', 'join', 'lab', 'service'];
+const startsNode = ['up', 'join', 'lab', 'daemon'];
 
 try {
   if (isClone) {

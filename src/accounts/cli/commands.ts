@@ -107,7 +107,9 @@ function defineAccounts(program: MusterCommand, run: Run): void {
     ['muster sessions list', 'the newest first'],
   ]).guestAction(run(async () => (await actions()).listSessions));
 
-  leaf(sessions, 'revoke <session>', 'sign a browser out', [
-    ['muster sessions revoke 0123456789abcdef', 'by its id in the list'],
-  ]).guestAction(run(async () => (await actions()).endSession));
+  leaf(sessions, 'remove <session>', 'sign a browser out', [
+    ['muster sessions remove 0123456789abcdef', 'by its id in the list'],
+  ])
+    .alias('revoke')
+    .guestAction(run(async () => (await actions()).endSession));
 }

@@ -1,8 +1,8 @@
-import { group, leaf, type MusterCommand, type Run } from '../../cli/command.ts';
+import { group, type LeafOptions, leaf, type MusterCommand, type Run } from '../../cli/command.ts';
 import { logLevels } from '../../observability/logs/model/log-line.ts';
 import { linesOption, tailOption } from '../../tasks/cli/commands.ts';
 
-/** The cluster as a whole (`status`, `members`, `network`, `events`), and what it stands on. */
+/** The cluster as a whole (`status`, `network`, `events`), and what it stands on. */
 export function define(program: MusterCommand, run: Run): void {
   const actions = () => import('./actions.ts');
 
@@ -11,15 +11,19 @@ export function define(program: MusterCommand, run: Run): void {
     ['muster status --format json', 'for programs'],
   ]).guestAction(run(async () => (await actions()).showStatus));
 
-  leaf(program, 'members', 'list who takes part in gossip, as the node here sees it', [
-    ['muster members', 'also when no controller can be reached'],
-    ['muster members --format json', 'with all tags, for programs'],
-  ]).guestAction(run(async () => (await import('./actions.ts')).listMembers));
-
-  leaf(program, 'network', 'list who is heard on the local network, members or not', [
-    ['muster network', 'also other clusters, and machines that want to join'],
-    ['muster network --format json', 'with interfaces and counters, for programs'],
-  ]).guestAction(run(async () => (await import('./actions.ts')).showNetwork));
+  const network = group(program, 'network', 'peer discovery and gossip membership');
+  leaf(
+    network,
+    'show',
+    'list who is heard on the local network, members or not',
+    [
+      ['muster network', 'also other clusters, and machines that want to join'],
+      ['muster network show --format json', 'with interfaces and counters, for programs'],
+    ],
+    { isDefault: true },
+  ).guestAction(run(async () => (await import('./actions.ts')).showNetwork));
+  defineMembers(network, run);
+  defineMembers(program, run, { isHidden: true });
 
   leaf(program, 'events', 'show what happened to nodes and tasks, and why', [
     ['muster events', 'the last 50'],
@@ -67,6 +71,19 @@ export function define(program: MusterCommand, run: Run): void {
   ])
     .option('--config <file>', 'configuration file (default: MUSTER_HOME/muster.toml)')
     .action(run(async () => (await actions()).showConfig));
+}
+
+function defineMembers(parent: MusterCommand, run: Run, options?: LeafOptions): void {
+  leaf(
+    parent,
+    'members',
+    'list who takes part in gossip, as the node here sees it',
+    [
+      ['muster network members', 'also when no controller can be reached'],
+      ['muster network members --format json', 'with all tags, for programs'],
+    ],
+    options,
+  ).guestAction(run(async () => (await import('./actions.ts')).listMembers));
 }
 
 function defineLogs(program: MusterCommand, run: Run): void {

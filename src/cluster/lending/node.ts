@@ -175,7 +175,7 @@ function refuseAdmin({ admins }: LendingRules, change: LendingChange): void {
     details: admins
       ? 'what admins of the cluster may do, and what tasks may read, is for its owner to say'
       : 'its owner has not allowed admins of the cluster to say how it is lent',
-    suggestion: 'on that machine: muster lend set --admins on, or muster share FOLDER',
+    suggestion: 'on that machine: muster lend set --admins on, or muster shares create FOLDER',
   });
 }
 

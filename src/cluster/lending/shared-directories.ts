@@ -94,7 +94,7 @@ async function realDirectory(path: string, answerMs: number): Promise<string> {
   if (signal.aborted) {
     throw new MusterError('UNAVAILABLE', `the folder ${path} does not answer`, {
       details: 'is it on a disk of the network, and that away?',
-      suggestion: 'have its owner look, or stop sharing it: muster unshare',
+      suggestion: 'have its owner look, or stop sharing it: muster shares remove',
     });
   }
   throw notShared(path, 'there is no such folder on this machine');
@@ -149,7 +149,7 @@ async function hasMountsBelow(directory: string): Promise<boolean> {
 function notShared(
   path: string,
   details: string,
-  { suggestion = 'see what is shared: muster share' } = {},
+  { suggestion = 'see what is shared: muster shares' } = {},
 ): MusterError {
   return new MusterError('INVALID_ARGUMENT', `tasks cannot have the folder ${path}`, {
     details,

@@ -26,7 +26,7 @@ export function addDaemonOptions(command: MusterCommand): MusterCommand {
     .option('-d, --detach', 'run in the background; returns once the node is ready');
 }
 
-/** The node on this machine: `up`, `join`, `down`, `leave`, `upgrade`, `uninstall`, `lab`, `service`. */
+/** The node on this machine: `up`, `join`, `down`, `leave`, `upgrade`, `uninstall`, `lab`, `daemon`. */
 export function define(program: MusterCommand, run: Run): void {
   addDaemonOptions(
     leaf(program, 'up', 'start the node on this machine; the first start makes a cluster', [
@@ -76,16 +76,16 @@ export function define(program: MusterCommand, run: Run): void {
   leaf(program, 'lab', 'a cluster of several nodes on this machine, for trying things', [
     ['muster lab', 'three nodes on 127.0.0.1, .2 and .3, until Ctrl-C; also beside a node'],
     ['muster lab --nodes 5', 'five nodes'],
-    ['muster lab --folder ~/lab', 'keep the nodes and their tasks in a folder'],
+    ['muster lab --directory ~/lab', 'keep the nodes and their tasks in a folder'],
   ])
     .number('--nodes <n>', 'how many nodes (default: 3)', { min: 1, max: 9 })
     .option(
-      '--folder <folder>',
+      '--directory <directory>',
       'keep the state here (default: a temporary folder, removed at the end)',
     )
     .action(run(async () => (await import('./lab.ts')).lab));
 
-  defineService(program, run);
+  defineDaemon(program, run);
 }
 
 /** Muster itself, as it is installed on this machine. */
@@ -108,29 +108,29 @@ function defineProgram(program: MusterCommand, run: Run): void {
 }
 
 /** The node as a service of systemd. */
-function defineService(program: MusterCommand, run: Run): void {
-  const service = group(program, 'service', 'let systemd run the node here, from every boot on');
+function defineDaemon(program: MusterCommand, run: Run): void {
+  const daemon = group(program, 'daemon', 'let systemd run the node here, from every boot on');
   const actions = () => import('../../install/cli/system-service.ts');
 
   addScopeOptions(
-    leaf(service, 'install', 'write, enable and start a systemd unit for the node here', [
-      ['sudo muster service install', 'for the machine; state in /var/lib/muster'],
-      ['muster service install', 'for you alone, without root'],
-      ['muster service install --print', 'show the unit, change nothing'],
+    leaf(daemon, 'install', 'write, enable and start a systemd unit for the node here', [
+      ['sudo muster daemon install', 'for the machine; state in /var/lib/muster'],
+      ['muster daemon install', 'for you alone, without root'],
+      ['muster daemon install --print', 'show the unit, change nothing'],
     ]),
   )
     .option('--print', 'print the unit and change nothing')
     .action(run(async () => (await actions()).installService));
 
   addScopeOptions(
-    leaf(service, 'uninstall', 'stop the node and remove its unit; its state and tasks stay', [
-      ['muster service uninstall', 'removes only a unit that `muster service install` wrote'],
+    leaf(daemon, 'uninstall', 'stop the node and remove its unit; its state and tasks stay', [
+      ['muster daemon uninstall', 'removes only a unit that `muster daemon install` wrote'],
     ]),
   ).action(run(async () => (await actions()).uninstallService));
 
   addScopeOptions(
-    leaf(service, 'status', 'show whether the node runs as a service; ends with 1 if not', [
-      ['muster service status', 'state, process, restarts'],
+    leaf(daemon, 'status', 'show whether the node runs as a service; ends with 1 if not', [
+      ['muster daemon status', 'state, process, restarts'],
     ]),
   ).action(run(async () => (await actions()).showService));
 }

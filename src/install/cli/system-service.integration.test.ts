@@ -11,26 +11,26 @@ test('the unit for the node here can be seen without any change to the machine',
   t.after(() => rm(directory, { recursive: true }));
   const options = { home: join(directory, 'a home'), env: { XDG_CONFIG_HOME: directory } };
 
-  const printed = await runCli(['service', 'install', '--user', '--print'], options);
+  const printed = await runCli(['daemon', 'install', '--user', '--print'], options);
   assert.deepEqual([printed.code, printed.stderr], [0, '']);
   assert.ok(printed.stdout.includes(`\nEnvironment="MUSTER_HOME=${directory}/a home"\n`));
   assert.ok(printed.stdout.includes(`\nExecStart="${musterProgram.join('" "')}" "__daemon"\n`));
 
-  const status = await runCli(['service', 'status', '--user', '--format', 'json'], options);
+  const status = await runCli(['daemon', 'status', '--user', '--format', 'json'], options);
   assert.equal(status.code, 1);
   // What the command prints is what is to be seen.
   const shown = JSON.parse(status.stdout) as Record<string, unknown>;
   assert.equal(shown['unit'], join(directory, 'systemd/user/muster.service'));
   assert.equal(shown['state'], 'not installed');
 
-  const uninstalled = await runCli(['service', 'uninstall', '--user'], options);
+  const uninstalled = await runCli(['daemon', 'uninstall', '--user'], options);
   assert.deepEqual([uninstalled.code, uninstalled.stdout], [0, '']);
   assert.match(uninstalled.stderr, /there is no service to remove/);
   assert.deepEqual(await readdir(directory), []);
 });
 
 test('a service is of the system or of a user, not both', async () => {
-  const { code, stderr } = await runCli(['service', 'install', '--user', '--system', '--print']);
+  const { code, stderr } = await runCli(['daemon', 'install', '--user', '--system', '--print']);
   assert.equal(code, 2);
   assert.match(stderr, /--system.*--user/);
 });

@@ -132,7 +132,7 @@ const system: UnitFacts = {
   command: ['/opt/muster/bun', '/opt/muster/src/main.ts', '__daemon'],
 };
 
-const systemText = `# Written by \`muster service install\`, which also replaces it.
+const systemText = `# Written by \`muster daemon install\`, which also replaces it.
 # Your own changes: \`systemctl edit\`; settings of the node: muster.toml in MUSTER_HOME.
 [Unit]
 Description=Muster node
@@ -199,6 +199,7 @@ test('a line break in a path cannot add a line to the unit', () => {
 
 test('only a unit with the mark is ours', () => {
   assert.ok(isOurUnit(renderUnit(system)));
+  assert.ok(isOurUnit('# Written by `muster service install`, which also replaces it.\n[Unit]'));
   assert.ok(!isOurUnit(`[Unit]\n${renderUnit(system)}`));
 });
 

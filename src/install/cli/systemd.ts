@@ -71,7 +71,7 @@ function refuseForeign(path: string, before: string, text: string): void {
   if (homeLine(before) === homeLine(text)) return;
   throw new MusterError('CONFLICT', 'there is a service for another MUSTER_HOME', {
     details: `${path}: ${homeLine(before)}`,
-    suggestion: 'set MUSTER_HOME to that, or remove it first: muster service uninstall',
+    suggestion: 'set MUSTER_HOME to that, or remove it first: muster daemon uninstall',
   });
 }
 
@@ -185,7 +185,7 @@ async function requireSystemd(bootedMark: string): Promise<void> {
   throw new MusterError('UNAVAILABLE', 'there is no systemd on this machine', {
     details: `${bootedMark} is not there`,
     suggestion:
-      'let what starts programs here run `muster up`; `muster service install --print` shows what a unit would say',
+      'let what starts programs here run `muster up`; `muster daemon install --print` shows what a unit would say',
   });
 }
 
@@ -241,7 +241,9 @@ export interface UnitFacts {
 export const unitName = 'muster.service';
 
 /** The first line of a unit that Muster has written, and may replace or remove. */
-const mark = '# Written by `muster service install`, which also replaces it.';
+const mark = '# Written by `muster daemon install`, which also replaces it.';
+/** The first line of units that were written before the command was renamed. */
+const legacyMark = mark.replace('daemon', 'service');
 
 /** Capabilities of root that neither the node nor a driver of GPUs has a use for. */
 const droppedCapabilities =
@@ -302,9 +304,9 @@ export function renderUnit({ scope, home, command }: UnitFacts): string {
   return `${lines.join('\n')}\n`;
 }
 
-/** Was this text written by `muster service install`? */
+/** Was this text written by `muster daemon install`? */
 export function isOurUnit(text: string): boolean {
-  return text.startsWith(`${mark}\n`);
+  return [mark, legacyMark].some((line) => text.startsWith(`${line}\n`));
 }
 
 /** One word of a unit: in quotes, with its escapes (systemd.syntax(7)); `%` is a specifier everywhere. */

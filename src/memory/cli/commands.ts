@@ -15,6 +15,7 @@ export function define(program: MusterCommand, run: Run): void {
     ['muster mem alloc 64m --replicas 2', 'on two machines: it outlives each of them'],
     ['muster mem alloc 4g --gpu', 'of the NVIDIA card with most free'],
   ])
+    .alias('create')
     .duration('--lease <duration>', 'free it after so long (default: never)')
     .option('--label <text>', 'what `muster mem list` calls it')
     .option('--node <node>', 'on this machine')
@@ -44,7 +45,9 @@ export function define(program: MusterCommand, run: Run): void {
 
   leaf(mem, 'stat <handle>', 'show its size, and when it is freed', [
     ['muster mem stat HANDLE', 'also whether you may write'],
-  ]).action(run(async () => (await actions()).stat));
+  ])
+    .alias('show')
+    .action(run(async () => (await actions()).stat));
 
   leaf(mem, 'grant <handle> <whom>', 'let somebody else read it', [
     ['muster mem grant HANDLE key:ci', 'who shows this API key'],
@@ -57,5 +60,7 @@ export function define(program: MusterCommand, run: Run): void {
 
   leaf(mem, 'free <handle>', 'free it, and wipe what was in it', [
     ['muster mem free HANDLE', 'at once'],
-  ]).action(run(async () => (await actions()).free));
+  ])
+    .alias('remove')
+    .action(run(async () => (await actions()).free));
 }

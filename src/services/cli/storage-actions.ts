@@ -2,6 +2,7 @@ import { type Cli, listing, showing } from '../../cli/cli.ts';
 import { confirm, readGiven, readSecret } from '../../cli/prompt.ts';
 import { viewOf, yesNo } from '../../cli/render/column.ts';
 import type { CertificateView } from '../../gateway/api.ts';
+import { MusterError } from '../../lib/errors.ts';
 import type { SecretView } from '../secrets/api.ts';
 import type { VolumeView } from '../volumes/api.ts';
 
@@ -22,6 +23,24 @@ export const listSecrets = listing(
 export const removeSecret = showing(secretView, (cli, id) =>
   cli.request('DELETE /secrets/:id', { id }),
 );
+
+/** Throws CONFLICT if the name is taken, so that `create` does not overwrite an existing value. */
+async function requireUnusedName(
+  cli: Cli,
+  noun: 'secrets' | 'certificates',
+  name: string,
+): Promise<void> {
+  const existing = await cli.request(`GET /${noun}`);
+  if (!existing.some((item) => item.name === name)) return;
+  throw new MusterError('CONFLICT', `'${name}' already exists`, {
+    suggestion: `to replace it, run: muster ${noun} set ${name}`,
+  });
+}
+
+export async function createSecret(cli: Cli, [name = '']: Arguments): Promise<void> {
+  await requireUnusedName(cli, 'secrets', name);
+  await setSecret(cli, [name]);
+}
 
 export async function setSecret(cli: Cli, [name = '']: Arguments): Promise<void> {
   const client = await cli.client();
@@ -82,6 +101,11 @@ export const listCertificates = listing(
 export const removeCertificate = showing(certificateView, (cli, id) =>
   cli.request('DELETE /certificates/:id', { id }),
 );
+
+export async function createCertificate(cli: Cli, args: Arguments): Promise<void> {
+  await requireUnusedName(cli, 'certificates', args[0] ?? '');
+  await setCertificate(cli, args);
+}
 
 export async function setCertificate(
   cli: Cli,

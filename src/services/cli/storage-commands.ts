@@ -5,6 +5,10 @@ export function define(program: MusterCommand, run: Run): void {
   const secrets = group(program, 'secrets', 'passwords and keys that only programs are told');
   const actions = () => import('./storage-actions.ts');
 
+  leaf(secrets, 'create <name>', 'create a secret; fails if the name is taken', [
+    ['muster secrets create DB_PASSWORD', 'prompt for the value without echoing it'],
+  ]).action(run(async () => (await actions()).createSecret));
+
   leaf(secrets, 'set <name>', 'make a secret, or give it another value', [
     ['muster secrets set DB_PASSWORD', 'asks for it, and shows nothing'],
     ['muster secrets set TLS_KEY < key.pem', 'from a file, without its last line end'],
@@ -39,6 +43,13 @@ export function define(program: MusterCommand, run: Run): void {
 
   const certificates = group(program, 'certificates', 'your own, for services at your own domain');
   const own = () => import('./storage-actions.ts');
+
+  leaf(
+    certificates,
+    'create <name> <certificate> <key>',
+    'upload a certificate; fails if the name is taken',
+    [['muster certificates create home fullchain.pem privkey.pem', 'upload a chain and its key']],
+  ).action(run(async () => (await own()).createCertificate));
 
   leaf(certificates, 'set <name> <certificate> <key>', 'show it, or its next one, on every node', [
     ['muster certificates set home fullchain.pem privkey.pem', 'the files of an ACME client'],

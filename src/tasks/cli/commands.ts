@@ -13,7 +13,7 @@ import { taskStates } from '../model/states.ts';
 
 const signalNames = ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGKILL', 'SIGUSR1', 'SIGUSR2'];
 
-/** `muster tasks`: what runs, ran and waits; `muster why`, `fetch` and `prune`. */
+/** `muster tasks`: what runs, ran and waits; `muster why` and `fetch`. */
 export function define(program: MusterCommand, run: Run): void {
   const tasks = group(program, 'tasks', 'what runs, ran and waits to run');
   defineReading(tasks, run);
@@ -40,11 +40,22 @@ export function define(program: MusterCommand, run: Run): void {
     .option('-f, --follow', 'wait until the task has ended')
     .action(run(async () => (await import('./fetch.ts')).fetchFiles));
 
-  leaf(program, 'prune', 'delete the inputs and outputs of ended tasks', [
-    ['muster prune', 'says what it would free, and asks'],
-    ['muster prune --unused 7d --yes', 'only what nobody has used for a week'],
-    ['muster prune --unused 0', 'also outputs of the last half hour, which stay otherwise'],
-  ])
+  definePrune(tasks, run);
+  definePrune(program, run, { isHidden: true });
+}
+
+function definePrune(parent: MusterCommand, run: Run, options?: LeafOptions): void {
+  leaf(
+    parent,
+    'prune',
+    'delete the inputs and outputs of ended tasks',
+    [
+      ['muster tasks prune', 'says what it would free, and asks'],
+      ['muster tasks prune --unused 7d --yes', 'only what nobody has used for a week'],
+      ['muster tasks prune --unused 0', 'also outputs of the last half hour, which stay otherwise'],
+    ],
+    options,
+  )
     .duration('--unused <duration>', 'only files that nobody has used for so long')
     .option('-y, --yes', 'do not ask')
     .guestAction(run(async () => (await import('./actions.ts')).prune));
@@ -74,7 +85,7 @@ function defineList(parent: MusterCommand, run: Run, habit?: string): void {
 }
 
 function habitOf(name: string | undefined): LeafOptions {
-  return name === undefined ? {} : { isHabit: true };
+  return name === undefined ? {} : { isHidden: true };
 }
 
 function defineReading(tasks: MusterCommand, run: Run): void {
@@ -154,10 +165,12 @@ function defineChanging(tasks: MusterCommand, run: Run): void {
 
   defineCancel(tasks, run);
 
-  leaf(tasks, 'delete <task...>', 'delete ended tasks, with their files', [
-    ['muster tasks delete 01hf3k', 'inputs and outputs go, too, unless another task names them'],
-    ['muster tasks delete $(muster tasks list --state failed -q)', 'all that failed'],
-  ]).guestAction(run(async () => (await actions()).deleteTasks));
+  leaf(tasks, 'remove <task...>', 'delete ended tasks, with their files', [
+    ['muster tasks remove 01hf3k', 'inputs and outputs go, too, unless another task names them'],
+    ['muster tasks remove $(muster tasks list --state failed -q)', 'all that failed'],
+  ])
+    .alias('delete')
+    .guestAction(run(async () => (await actions()).deleteTasks));
 
   defineRetry(tasks, run);
 }

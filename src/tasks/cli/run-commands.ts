@@ -6,6 +6,8 @@ import { missedRuns, overlaps } from '../schedules/model/schedule.ts';
 
 /** What its fields may say. */
 const { priority, isolation, placement, on_oom, on_disconnect } = TaskSpec.properties;
+/** No driver implements `microvm`, so the CLI does not offer it. */
+const isolationChoices = isolation.enum.filter((level) => level !== 'microvm');
 
 /** `muster run`: everything after the flags is the command, as it is. */
 export function define(program: MusterCommand, run: Run): void {
@@ -184,7 +186,7 @@ export function defineInputs(command: MusterCommand): void {
     )
     .repeated('--link <name:port>', 'a service that it reaches by name, e.g. db:5432')
     .repeated('--volume <name:path>', 'a folder that outlives it, e.g. data:/data')
-    .repeated('--mount <folder[:path]>', 'a folder that owners share, to read: muster share')
+    .repeated('--mount <folder[:path]>', 'a folder that owners share, to read: muster shares')
     .repeated('--cache <name>', 'a folder ~/.cache/NAME that your later tasks find again: pip')
     .option('--workdir <path>', 'where it begins (default: its work folder)')
     .repeated(
@@ -210,7 +212,7 @@ export function defineResources(command: MusterCommand): void {
       fractions: true,
     })
     .number('--pids <n>', 'processes and threads at once', { min: 1, max: 4_194_304 })
-    .choice('--isolation <level>', 'how far it is kept from the node', isolation.enum)
+    .choice('--isolation <level>', 'how far it is kept from the node', isolationChoices)
     .option('--network', 'a sandboxed task may use the network')
     .repeated(
       '-p, --port <port>',

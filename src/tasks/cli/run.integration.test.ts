@@ -374,7 +374,7 @@ test('detached, the id is printed and nothing is followed', async (t) => {
   const { stdout, code } = await askCli(['run', '-d', '--', 'x'], { home });
   assert.deepEqual([stdout, code], [`${id}\n`, 0]);
   assert.equal(node.seen.length, 1);
-  const json = await askCli(['run', '-d', '-f', 'json', '--', 'x'], { home });
+  const json = await askCli(['run', '-d', '--format', 'json', '--', 'x'], { home });
   assert.equal(JSON.parse(json.stdout).id, id);
 });
 

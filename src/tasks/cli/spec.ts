@@ -184,7 +184,7 @@ function mountsOf(flags: readonly string[]): Record<string, string> {
     const [, path, place = path] = /^(\/[^:]*?)\/*(?::(\/.*))?$/s.exec(flag) ?? [];
     if (path !== undefined && place !== undefined) return [path, place];
     throw notPossible('--mount', flag, {
-      details: 'it takes the path of a folder that the owner of a machine shares: muster share',
+      details: 'it takes the path of a folder that the owner of a machine shares: muster shares',
       suggestion: 'write --mount /mnt/models, or --mount /mnt/models:/models',
     });
   });

@@ -95,7 +95,7 @@ test('what concerns the machine, its files or its keyboard does not exist for gu
     ['join'],
     ['leave'],
     ['lab'],
-    ['service', 'install'],
+    ['daemon', 'install'],
     ['backup', '/tmp/x'],
     ['restore', '/tmp/x'],
     ['config', 'show'],

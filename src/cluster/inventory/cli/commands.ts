@@ -1,4 +1,4 @@
-import { leaf, type MusterCommand, type Run } from '../../../cli/command.ts';
+import { type LeafOptions, leaf, type MusterCommand, type Run } from '../../../cli/command.ts';
 import { topIntervals, topSorts } from './top-view.ts';
 
 /** The machines of the cluster, live: `top`, `gpus`, `metrics`. */
@@ -24,11 +24,22 @@ export function define(program: MusterCommand, run: Run): void {
     .option('--node <node>', 'only those of this node')
     .guestAction(run(async () => (await actions()).listGpus));
 
-  leaf(program, 'metrics <node>', 'show how a node is doing, and was in the last 15 minutes', [
-    ['muster metrics nas', 'now, with least, mean and most of 15 minutes'],
-    ['muster metrics nas --follow', 'a line for every second, until Ctrl+C'],
-    ['muster metrics nas --format json', 'every point, and the last day thinned'],
-  ])
-    .option('--follow', 'keep going')
-    .guestAction(run(async () => (await actions()).showMetrics));
+  defineMetrics(program, run, { isHidden: true });
+}
+
+/** `muster nodes metrics`, which is also a hidden top-level command. */
+export function defineMetrics(parent: MusterCommand, run: Run, options?: LeafOptions): void {
+  leaf(
+    parent,
+    'metrics <node>',
+    'show how a node is doing, and was in the last 15 minutes',
+    [
+      ['muster nodes metrics nas', 'now, with least, mean and most of 15 minutes'],
+      ['muster nodes metrics nas --follow', 'a line for every second, until Ctrl+C'],
+      ['muster nodes metrics nas --format json', 'every point, and the last day thinned'],
+    ],
+    options,
+  )
+    .option('-f, --follow', 'keep going')
+    .guestAction(run(async () => (await import('./actions.ts')).showMetrics));
 }

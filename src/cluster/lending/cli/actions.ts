@@ -101,7 +101,11 @@ export async function unshare(cli: Cli, [directory = '']: Arguments): Promise<vo
 
 async function showDirectories(cli: Cli, folders: readonly string[]): Promise<void> {
   const view = { id: (path: string) => path, columns: [{ key: 'folder', value: String }] };
-  await cli.showList(view, folders, 'no folder is shared; share one: muster share /mnt/models');
+  await cli.showList(
+    view,
+    folders,
+    'no folder is shared; share one: muster shares create /mnt/models',
+  );
 }
 
 async function change(cli: Cli, wanted: LendingChange, node?: string): Promise<void> {

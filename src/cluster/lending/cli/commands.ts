@@ -1,4 +1,10 @@
-import { group, leaf, type MusterCommand, type Run } from '../../../cli/command.ts';
+import {
+  group,
+  type LeafOptions,
+  leaf,
+  type MusterCommand,
+  type Run,
+} from '../../../cli/command.ts';
 import { parseDuration } from '../../../lib/duration.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { limits } from '../../../lib/limits.ts';
@@ -45,16 +51,39 @@ export function define(program: MusterCommand, run: Run): void {
 
   defineRules(lend, run);
 
-  leaf(program, 'share [folder]', 'let tasks read a folder of this machine; alone: list these', [
-    ['muster share /mnt/models', 'then, anywhere: muster run --mount /mnt/models -- COMMAND'],
-    ['muster share', 'what is shared'],
-  ])
-    .option('--read-only', 'as always: what tasks write has other places')
-    .action(run(async () => (await actions()).share));
+  defineShares(program, run);
+}
 
-  leaf(program, 'unshare <folder>', 'let no new task read a folder of this machine', [
-    ['muster unshare /mnt/models', 'tasks that have it keep it until they end'],
-  ]).action(run(async () => (await actions()).unshare));
+/** `muster shares`, and its hidden shortcuts `share` and `unshare`. */
+function defineShares(program: MusterCommand, run: Run): void {
+  const shares = group(program, 'shares', 'directories on this machine that tasks may mount');
+  const actions = () => import('./actions.ts');
+  const defineCreate = (parent: MusterCommand, usage: string, options?: LeafOptions) =>
+    leaf(
+      parent,
+      usage,
+      'give tasks read-only access to a directory on this machine',
+      [['muster shares create /mnt/models', 'then: muster run --mount /mnt/models -- COMMAND']],
+      options,
+    )
+      .option('--read-only', 'no effect: shared directories are always read-only')
+      .action(run(async () => (await actions()).share));
+  const defineRemove = (parent: MusterCommand, usage: string, options?: LeafOptions) =>
+    leaf(
+      parent,
+      usage,
+      'stop sharing a directory with new tasks',
+      [['muster shares remove /mnt/models', 'running tasks keep their access']],
+      options,
+    ).action(run(async () => (await actions()).unshare));
+
+  defineCreate(shares, 'create <directory>');
+  leaf(shares, 'list', 'list the shared directories', [
+    ['muster shares list', 'one path per line'],
+  ]).action(run(async () => (await actions()).share));
+  defineRemove(shares, 'remove <directory>');
+  defineCreate(program, 'share [directory]', { isHidden: true });
+  defineRemove(program, 'unshare <directory>', { isHidden: true });
 }
 
 function defineRules(lend: MusterCommand, run: Run): void {

@@ -2,6 +2,7 @@ import { Option } from 'commander';
 import { localRoles } from '../../../accounts/model/roles.ts';
 import { choiceOption, group, leaf, type MusterCommand, type Run } from '../../../cli/command.ts';
 import { limits } from '../../../lib/limits.ts';
+import { defineMetrics } from '../../inventory/cli/commands.ts';
 import { nodeStates } from '../model/liveness.ts';
 
 /** A node that was removed is in no list. */
@@ -34,6 +35,8 @@ export function define(program: MusterCommand, run: Run): void {
   leaf(nodes, 'show <node>', 'show everything about a node', [
     ['muster nodes show nas', 'by name; the id works too'],
   ]).guestAction(run(async () => (await actions()).showNode));
+
+  defineMetrics(nodes, run);
 
   defineJoining(nodes, run);
 

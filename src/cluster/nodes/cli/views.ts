@@ -288,7 +288,7 @@ export const machineView = viewOf<NodeDetailView>('name', {
   machine: profileColumns,
   metrics: columnsWithin(({ metrics }) => metrics, liveColumns),
   gpus: { value: ({ gpus }) => gpus.map(gpuText).join(', ') },
-  // `muster metrics` has them.
+  // `muster nodes metrics` has them.
   loads: [],
 });
 

@@ -1,4 +1,11 @@
-import { durationOption, group, leaf, type MusterCommand, type Run } from '../../../cli/command.ts';
+import {
+  durationOption,
+  group,
+  type LeafOptions,
+  leaf,
+  type MusterCommand,
+  type Run,
+} from '../../../cli/command.ts';
 import { limits } from '../../../lib/limits.ts';
 import { alertRuleNames } from '../model/rules.ts';
 
@@ -7,7 +14,8 @@ export function define(program: MusterCommand, run: Run): void {
   const alerts = group(program, 'alerts', 'what is wrong in the cluster, and who is told of it');
   defineReading(alerts, run);
   defineRules(alerts, run);
-  defineTelling(alerts, run);
+  defineSilences(alerts, run);
+  defineChannels(alerts, run);
 }
 
 function defineReading(alerts: MusterCommand, run: Run): void {
@@ -42,46 +50,93 @@ function defineReading(alerts: MusterCommand, run: Run): void {
 function defineRules(alerts: MusterCommand, run: Run): void {
   const actions = () => import('./actions.ts');
 
-  leaf(alerts, 'rules', 'list the rules: what is an alert, after how long', [
-    ['muster alerts rules', 'as they are in force'],
+  const rules = group(alerts, 'rules', 'conditions that raise an alert');
+
+  leaf(rules, 'list', 'list the rules: what is an alert, after how long', [
+    ['muster alerts rules list', 'as they are in force'],
   ]).guestAction(run(async () => (await actions()).listRules));
 
-  leaf(alerts, 'rule <rule>', 'change a rule', [
-    ['muster alerts rule gpu_hot --threshold 80 --for 2m', 'hotter than 80 °C for two minutes'],
-    ['muster alerts rule tasks_failed --threshold 0', 'at every task that fails'],
-    ['muster alerts rule clock_drift --off', 'not at all'],
-    ['muster alerts rule gpu_hot --reset', 'as it was at first'],
-  ])
+  defineSetRule(rules, run, 'set');
+  defineSetRule(alerts, run, 'rule', { isHidden: true });
+}
+
+function defineSetRule(parent: MusterCommand, run: Run, name: string, options?: LeafOptions): void {
+  leaf(
+    parent,
+    `${name} <rule>`,
+    'change a rule',
+    [
+      [
+        'muster alerts rules set gpu_hot --threshold 80 --for 2m',
+        'hotter than 80 °C for two minutes',
+      ],
+      ['muster alerts rules set tasks_failed --threshold 0', 'at every task that fails'],
+      ['muster alerts rules set clock_drift --off', 'not at all'],
+      ['muster alerts rules set gpu_hot --reset', 'as it was at first'],
+    ],
+    options,
+  )
     .number('--threshold <n>', 'above it is bad', numbers)
     .duration('--for <duration>', 'bad for this long before it is an alert')
     .option('--on', 'look at it')
     .option('--off', 'do not')
     .option('--reset', 'as it was at first')
-    .guestAction(run(async () => (await actions()).changeRule));
+    .guestAction(run(async () => (await import('./actions.ts')).changeRule));
 }
 
 const numbers = { min: 0, max: 1e9, fractions: true };
 
-function defineTelling(alerts: MusterCommand, run: Run): void {
-  const actions = () => import('./actions.ts');
+function defineSilences(alerts: MusterCommand, run: Run): void {
+  const silences = group(alerts, 'silences', 'suppress alert notifications for a period');
+  leaf(silences, 'list', 'list what nobody is told of for now', [
+    ['muster alerts silences list', 'with how long'],
+  ]).guestAction(run(async () => (await import('./actions.ts')).listSilences));
+  defineCreateSilence(silences, run, 'create');
+  defineRemoveSilence(silences, run, 'remove');
+  defineCreateSilence(alerts, run, 'silence', { isHidden: true });
+  defineRemoveSilence(alerts, run, 'unsilence', { isHidden: true });
+}
 
-  leaf(alerts, 'silence', 'tell nobody for a while', [
-    ['muster alerts silence --node nas --for 2h', 'while it is repaired'],
-    ['muster alerts silence --rule gpu_hot --for 1d --note "heat wave"', 'on all nodes'],
-  ])
+function defineCreateSilence(
+  parent: MusterCommand,
+  run: Run,
+  name: string,
+  options?: LeafOptions,
+): void {
+  leaf(
+    parent,
+    name,
+    'tell nobody for a while',
+    [
+      ['muster alerts silences create --node nas --for 2h', 'while it is repaired'],
+      ['muster alerts silences create --rule gpu_hot --for 1d --note "heat wave"', 'on all nodes'],
+    ],
+    options,
+  )
     .addOption(durationOption('--for <duration>', 'for how long, e.g. 2h').makeOptionMandatory())
     .option('--node <node>', 'only of this node')
     .choice('--rule <rule>', 'only of this rule', alertRuleNames)
     .option('--note <note>', 'why')
-    .guestAction(run(async () => (await actions()).silence));
+    .guestAction(run(async () => (await import('./actions.ts')).silence));
+}
 
-  leaf(alerts, 'silences', 'list what nobody is told of for now', [
-    ['muster alerts silences', 'with how long'],
-  ]).guestAction(run(async () => (await actions()).listSilences));
+function defineRemoveSilence(
+  parent: MusterCommand,
+  run: Run,
+  name: string,
+  options?: LeafOptions,
+): void {
+  leaf(
+    parent,
+    `${name} <silence>`,
+    'end a silence',
+    [['muster alerts silences remove 0a1b2c3d', 'by its id in the list']],
+    options,
+  ).guestAction(run(async () => (await import('./actions.ts')).endSilence));
+}
 
-  leaf(alerts, 'unsilence <silence>', 'end a silence', [
-    ['muster alerts unsilence 0a1b2c3d', 'by its id in the list'],
-  ]).guestAction(run(async () => (await actions()).endSilence));
+function defineChannels(alerts: MusterCommand, run: Run): void {
+  const actions = () => import('./actions.ts');
 
   leaf(alerts, 'channels', 'list the ways by which people are told, and how they do', [
     ['muster alerts channels', 'they are set in muster.toml of the controller'],

@@ -133,7 +133,7 @@ export const rules: readonly Rule[] = [
     describe: (node, { mounts }) => {
       const path = unshared(node, mounts);
       if (path === undefined) return 'it shares all folders that are asked for';
-      return `needs ${path}, shares ${list(node.directories ?? [])}: muster share, there`;
+      return `needs ${path}, shares ${list(node.directories ?? [])}: muster shares, there`;
     },
   },
   {
