@@ -1,9 +1,10 @@
+/** Builds JSON Schemas with static types. validate.ts validates values against them. */
 import type TypeBox from 'typebox';
 import type { Static, TSchema } from 'typebox';
 
 export type { Static, TSchema } from 'typebox';
 
-/** Of JSON Schema, the words that Muster uses; `matches.ts` checks each of them. */
+/** The JSON Schema keywords that Muster reads, for error messages and query parsing. */
 export interface JsonSchema {
   readonly type?: string | readonly string[];
   readonly const?: unknown;
@@ -28,7 +29,7 @@ export interface JsonSchema {
   readonly default?: unknown;
 }
 
-/** In a schema that only names another one (`$ref`): that one. Copies have it, too, and JSON does not. */
+/** Key of the referenced schema in a `$ref` schema. Spreading copies it; `JSON.stringify` omits it. */
 export const target = Symbol('target of $ref');
 
 type Options = Readonly<Record<string, unknown>>;
@@ -55,7 +56,7 @@ const constructors = {
     optionals.add(copy);
     return copy;
   },
-  /** Closed: else a value whose name is not like `keys`, or has a line break, could be anything. */
+  /** Closed, because a key that does not match the pattern would otherwise allow any value. */
   Record: (keys: { readonly pattern?: string }, values: TSchema, options?: Options) => ({
     type: 'object',
     additionalProperties: false,
@@ -73,22 +74,23 @@ function isRequired(schema: TSchema | undefined): boolean {
 }
 
 /**
- * The constructors of TypeBox that Muster uses, with TypeBox's types: they make the same JSON Schema, but for
- * closed records, as plain data. TypeBox itself is 700 modules, which cost every node 20 MB of memory.
+ * The TypeBox constructors that Muster uses, with TypeBox's types. They produce the same JSON Schema, except
+ * that records are closed. Most CLI commands load the endpoint schemas, and importing TypeBox itself would add
+ * about 110 ms to the 145 ms of CPU time that `muster --help` takes.
  */
-// What each returns is, by the test beside this, what TypeBox's own returns; only its types are kept.
+// schema.test.ts checks that the results equal those of TypeBox.
 export const Type = constructors as unknown as Pick<typeof TypeBox, keyof typeof constructors>;
 
 type Optional<Schema extends TSchema> = ReturnType<typeof Type.Optional<Schema>>;
 
-/** Fields that may be left out. */
+/** Makes all of the given fields optional. */
 export function optional<const Fields extends Readonly<Record<string, TSchema>>>(fields: Fields) {
   const all = Object.entries(fields).map(([name, schema]) => [name, Type.Optional(schema)]);
-  // Under the same names.
+  // `Object.fromEntries` loses the key types.
   return Object.fromEntries(all) as { readonly [Name in keyof Fields]: Optional<Fields[Name]> };
 }
 
-/** What a schema describes, as data that nobody changes. */
+/** The deeply read-only type of the values that a schema describes. */
 export type Wire<Schema extends TSchema> = Frozen<Static<Schema>>;
 type Frozen<Data> = Data extends readonly (infer Item)[]
   ? readonly Frozen<Item>[]
@@ -96,7 +98,7 @@ type Frozen<Data> = Data extends readonly (infer Item)[]
     ? { readonly [Name in keyof Data]: Frozen<Data[Name]> }
     : Data;
 
-/** Null, where something has not happened or is not known. Not a union: those are slow and hard to read. */
+/** Also allows null. A type list gives clearer errors and documentation than a union. */
 export function nullable<Schema extends TSchema & { readonly type: string }>(schema: Schema) {
   return Type.Unsafe<Static<Schema> | null>({ ...schema, type: [schema.type, 'null'] });
 }

@@ -73,7 +73,7 @@ const allowedLayers: Readonly<Record<Layer, readonly Layer[]>> = {
 };
 
 /** The only packages that the model layer may import. None of them performs I/O. */
-const purePackages = /^(typebox(\/.*)?|smol-toml|croner)$/;
+const purePackages = /^(ajv|typebox(\/.*)?|smol-toml|croner)$/;
 
 /** Finds imports that break the layer rules. Tests may import anything. */
 export function importRules(files: readonly SourceFile[]): readonly Finding[] {
