@@ -28,61 +28,65 @@ async function testServer(context: TestContext, socketsMax: number, name?: strin
   let key = 0;
   const regions = new Regions({ node: 1, newKey: () => ++key, isFree: () => true });
   regions.lentBytes = 1 << 30;
-  const door = new MemoryServer({
+  const server = new MemoryServer({
     regions,
     clock,
     socketsMax,
-    ask: (_, done) => void setImmediate(() => done(name ?? assert.fail('nobody is asked'))),
-    askOthers: () => assert.fail('nothing is started'),
+    ask: (_, done) =>
+      void setImmediate(() => done(name ?? assert.fail('unexpected authentication request'))),
+    askOthers: () => assert.fail('unexpected cluster request'),
   });
   const { caPem, node } = await testCertificates();
   const { nodeId, credentials } = await node();
-  door.listen('127.0.0.1', 0, credentials);
-  context.after(() => door.close());
-  const place = { node: 'nas', node_id: nodeId, host: '127.0.0.1', port: door.port };
-  return { door, clock, access: { ...place, ca_pem: caPem, ticket: 'a key' } };
+  server.listen('127.0.0.1', 0, credentials);
+  context.after(() => server.close());
+  const place = { node: 'nas', node_id: nodeId, host: '127.0.0.1', port: server.port };
+  return { server, clock, access: { ...place, ca_pem: caPem, ticket: 'a key' } };
 }
 
-test('who begins with TLS and does not say who they are is cut off in time', async (context) => {
-  const { door, clock } = await testServer(context, 1000);
-  const socket = connect(door.port, '127.0.0.1').on('error', () => {});
+test('a TLS client that does not authenticate is disconnected after the timeout', async (context) => {
+  const { server, clock } = await testServer(context, 1000);
+  const socket = connect(server.port, '127.0.0.1').on('error', () => {});
   socket.resume().write(Buffer.from([0x16, 3, 1, 0xff]));
-  const closed = new Promise((resolve) => void socket.once('close', resolve));
-  await until('it has arrived', () => door.connections === 1);
-  for (let second = 0; second <= limits.memoryStalledSeconds + 1; second++) clock.advance(1000);
-  await closed;
+  // The timeout starts when the server reads the first byte, which may be after it accepts the connection.
+  // The test cannot observe that moment, so it keeps advancing the clock.
+  const startMs = clock.now();
+  await until('the server has closed the connection', () => {
+    clock.advance(1000);
+    return socket.destroyed;
+  });
+  assert.ok(clock.now() - startMs > limits.memoryStalledSeconds * 1000);
 });
 
-test('who opens connections without end takes no more sockets than there are', async (context) => {
-  const { door } = await testServer(context, 30);
+test('the number of connections stays within the socket limit', async (context) => {
+  const { server } = await testServer(context, 30);
   let closed = 0;
   const begun = Array.from({ length: 60 }, () => {
-    const socket = connect(door.port, '127.0.0.1').on('error', () => {});
+    const socket = connect(server.port, '127.0.0.1').on('error', () => {});
     socket.resume().write(Buffer.from([0x16, 3, 1, 0xff]));
     return socket.once('close', () => closed++);
   });
   context.after(() => begun.forEach((socket) => void socket.destroy()));
-  await until('thirty are left', () => closed >= 30 && door.connections <= 30);
+  await until('thirty are left', () => closed >= 30 && server.connections <= 30);
 });
 
-test('who goes away while much is on its way to them by TLS is gone at once', async (context) => {
-  const { door } = await testServer(context, 1000, 'key:ci');
+test('a TLS client that disconnects during large responses is released', async (context) => {
+  const { server } = await testServer(context, 1000, 'key:ci');
   const size = 1 << 20;
   const allocation = { size, lease: 0, seconds: 0, label: '' };
   const ask = (command: number, payload: Uint8Array, handle = noHandle) =>
     encodeFrame({ command, handle, requestId: 1 }, payload);
   const come = async () => {
-    const socket = connect(door.port, '127.0.0.1').on('error', () => {});
+    const socket = connect(server.port, '127.0.0.1').on('error', () => {});
     const client = connectByTls({ socket, rejectUnauthorized: false }).on('error', () => {});
     client.write(ask(commands.AUTH, Buffer.from('a key')));
     client.write(ask(commands.ALLOC, encodeAllocation(allocation)));
-    let heard = Buffer.alloc(0);
+    let received = Buffer.alloc(0);
     for await (const bytes of client.iterator({ destroyOnReturn: false })) {
-      heard = Buffer.concat([heard, bytes as Buffer]);
-      if (heard.length >= 2 * headerBytes + 'key:ci'.length) break;
+      received = Buffer.concat([received, bytes as Buffer]);
+      if (received.length >= 2 * headerBytes + 'key:ci'.length) break;
     }
-    const handle = readHandle(viewOf(heard), heard.length - headerBytes + 8);
-    // After some of these the door reads sockets by itself.
+    const handle = readHandle(viewOf(received), received.length - headerBytes + 8);
     client.write(ask(commands.WRITE, encodeWrite(0, new Uint8Array(size)), handle));
     const wanted = ask(commands.READ, encodeRead(0, size), handle);
     for (let count = 0; count < 20; count++)
@@ -90,10 +94,10 @@ test('who goes away while much is on its way to them by TLS is gone at once', as
     socket.destroy();
   };
   for (let count = 0; count < 20; count++) await come();
-  await until('all are gone', () => door.connections === 0);
+  await until('all are gone', () => server.connections === 0);
 });
 
-test('what comes by TLS behind a request that has to wait is written whole, however it is cut', async (context) => {
+test('TLS writes queued behind a pending request are stored intact', async (context) => {
   const { access } = await testServer(context, 1000, 'key:ci');
   const client = await MemoryClient.open(access);
   context.after(() => client.close());
@@ -116,9 +120,9 @@ test('what comes by TLS behind a request that has to wait is written whole, howe
 });
 
 test('TLS 1.2 is accepted only with AEAD cipher suites', async (context) => {
-  const { door } = await testServer(context, 1000);
+  const { server } = await testServer(context, 1000);
   const handshake = async (ciphers: string) => {
-    const options = { host: '127.0.0.1', port: door.port, rejectUnauthorized: false };
+    const options = { host: '127.0.0.1', port: server.port, rejectUnauthorized: false };
     const socket = connectByTls({ ...options, maxVersion: 'TLSv1.2', ciphers });
     await once(socket, 'secureConnect').finally(() => socket.destroy());
   };

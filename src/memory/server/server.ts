@@ -1,3 +1,4 @@
+/** The TCP server for remote memory: connections, TLS, authentication, limits and timeouts. */
 import { createSecureContext, type SecureContext } from 'node:tls';
 import type { TlsCredentials } from '../../cluster/identity/ports.ts';
 import { readPeerCertificate } from '../../cluster/pki/model/certificates.ts';
@@ -5,80 +6,72 @@ import { addressGroup, FairShare } from '../../lib/fair-share.ts';
 import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { tlsServerOptions } from '../../lib/tls-options.ts';
-import { memoryErrors, viewOf } from '../model/frames.ts';
-import { copyBytes } from '../model/incoming.ts';
+import { memoryErrors } from '../model/frames.ts';
 import { Answers, gatheredBytesMax } from '../model/outgoing.ts';
 import type { Regions } from '../model/regions.ts';
 import { type MemoryGuide, MemorySession } from '../model/session.ts';
 import { type MemoryQuestion, ticketMark } from '../ports.ts';
-import { BusySockets } from './busy-sockets.ts';
-import { TlsLayer } from './tls-layer.ts';
+import { TlsConnection } from './tls-connection.ts';
 
-/** The first byte of TLS, which no frame has. */
-const tlsByte = 0x16;
+/** The first byte of a TLS handshake record. No memory frame starts with it. */
+const tlsHandshakeByte = 0x16;
 const tickMs = 1000;
-const smallBytesMax = 16 << 10;
-/** After so much of its answers a connection lets others have their turn: a mebibyte goes out whole. */
-const turnBytesMax = gatheredBytesMax + smallBytesMax;
+/** A connection yields to the event loop after writing this much. A 1 MiB response fits in one turn. */
+const turnBytesMax = gatheredBytesMax + (16 << 10);
 const never = Number.POSITIVE_INFINITY;
-/** How often it is asked whether those who are here may still be. */
-const askAgainSeconds = 5;
-/** So many of them at a time. */
-const askedMax = 256;
+/** Interval at which the credentials of open connections are validated again. */
+const revalidateSeconds = 5;
+/** Number of distinct credentials validated in one round. */
+const revalidatedMax = 256;
 
-/** What happens on one connection. */
-interface Visitor {
+/** Handles the events of one socket. */
+interface Connection {
   received(bytes: Uint8Array): void;
   drained(): void;
   closed(): void;
 }
-type Socket = Bun.Socket<Visitor | null>;
+type Socket = Bun.Socket<Connection | null>;
 
 export interface MemoryServerDeps {
   readonly regions: Regions;
   readonly clock: Clock;
   ask(question: MemoryQuestion, done: (answer: string | number) => void): void;
-  /** What others have to answer, for who showed this key. */
+  /** Forwards a request to the cluster on behalf of the client with this API key. */
   askOthers(key: string, ...asked: Parameters<MemoryGuide['askOthers']>): void;
-  /** Sockets that this process can have open. */
+  /** Maximum number of sockets that this process can open. */
   readonly socketsMax: number;
 }
 
 /**
- * Lets clients to the regions of this node, on the sockets of the runtime itself. By TLS from anywhere; on
- * the loopback also without, where both come to one port.
+ * Serves the regions of this node. Remote clients must use TLS. On the loopback interface, one port accepts
+ * both plain and TLS clients.
  */
 export class MemoryServer {
-  readonly #parts: MemoryServerDeps;
+  readonly #deps: MemoryServerDeps;
   readonly #answers = new Answers();
-  /** What each takes of the sockets that there can be. */
+  /** Open sockets, by client address. */
   readonly #connections: FairShare<Socket>;
-  /** What came in part, or is not taken, by connection. */
+  /** Bytes buffered for partial requests and unsent responses, by client address. */
   readonly #kept = new FairShare<Socket>(limits.memoryKeptBytesMax);
-  /** In the middle of something, and since when nothing has moved. */
+  /** Connections in the middle of a request or response, with the time of their last progress. */
   readonly #busy = new Map<Socket, number>();
-  /** Who comes by TLS and has not said who they are, and since when, the longest first. */
-  readonly #strangers = new Map<Socket, number>();
-  /** Of who said who they are: the question whether they may stay, as JSON, since many have the same. */
+  /** TLS connections that have not authenticated, with their start time, oldest first. */
+  readonly #unauthenticated = new Map<Socket, number>();
+  /** The revalidation request of each authenticated connection, as JSON so that duplicates compare equal. */
   readonly #callers = new Map<Socket, string>();
   #removedNodes: readonly string[] = [];
-  #askedAt = 0;
-  #looks = 0;
+  #revalidatedAt = 0;
+  #revalidations = 0;
   #listeners: readonly Bun.Listener[] = [];
-  /** Until there are credentials, it lets nobody in. */
+  /** Every handshake fails until credentials are set. */
   #context = createSecureContext();
   #count = 0;
   #cancelTick: () => void = () => {};
   #isWorking = false;
-  readonly #small = new Uint8Array(smallBytesMax);
-  readonly #smallView = viewOf(this.#small);
-  /** Null: this system has no such means. */
-  readonly #busySockets: BusySockets | null;
 
-  constructor(parts: MemoryServerDeps) {
-    this.#parts = parts;
-    this.#busySockets = openBusySockets(parts.clock);
-    this.#connections = new FairShare(Math.min(limits.memoryConnectionsMax, parts.socketsMax));
+  constructor(deps: MemoryServerDeps) {
+    this.#deps = deps;
+    this.#connections = new FairShare(Math.min(limits.memoryConnectionsMax, deps.socketsMax));
   }
 
   get connections(): number {
@@ -89,7 +82,7 @@ export class MemoryServer {
     return this.#listeners[0]?.port ?? 0;
   }
 
-  /** Throws when the port cannot be had. */
+  /** Throws if the port cannot be bound. */
   listen(host: string, port: number, credentials: TlsCredentials): void {
     this.useCredentials(credentials);
     const isLocal = isLoopback(host);
@@ -100,16 +93,16 @@ export class MemoryServer {
       socket: this.#handlers((socket) => this.#open(socket)),
     });
     this.#listeners = [local];
-    // More exact addresses win, so that the loopback stays with the other one.
+    // The kernel prefers the more specific address, so loopback clients still reach the first listener.
     if (!isLocal) {
       const reached = { hostname: host, port: this.port, reusePort: true };
-      const socket = this.#handlers((opened) => this.#welcomeByTls(opened));
+      const socket = this.#handlers((opened) => this.#startTlsSession(opened));
       this.#listeners = [local, Bun.listen({ ...reached, socket })];
     }
     this.#tick();
   }
 
-  /** For connections from now on; others go on. */
+  /** Applies to new connections only. */
   useCredentials(credentials: TlsCredentials): void {
     this.#removedNodes = credentials.removedNodes ?? [];
     this.#context = createSecureContext(tlsServerOptions(credentials));
@@ -118,10 +111,9 @@ export class MemoryServer {
   close(): void {
     this.#cancelTick();
     for (const each of this.#listeners) each.stop(true);
-    this.#busySockets?.close();
   }
 
-  #handlers(begin: (socket: Socket) => Visitor): Bun.SocketHandlers<Visitor | null> {
+  #handlers(begin: (socket: Socket) => Connection): Bun.SocketHandlers<Connection | null> {
     return {
       open: (socket) => {
         this.#count += 1;
@@ -138,7 +130,7 @@ export class MemoryServer {
         this.#count -= 1;
         this.#connections.giveBack(socket);
         this.#callers.delete(socket);
-        this.#strangers.delete(socket);
+        this.#unauthenticated.delete(socket);
         this.#settled(socket);
         socket.data?.closed();
         socket.data = null;
@@ -146,20 +138,20 @@ export class MemoryServer {
     };
   }
 
-  /** Another socket is open for this one: whoever has most may lose their oldest. */
+  /** Counts a new socket. At the limit, closes the oldest socket of the address that has the most. */
   #take(socket: Socket): void {
     const excess = this.#connections.take(addressGroup(socket.remoteAddress ?? ''), socket);
     for (const each of excess) each.terminate();
   }
 
-  /** Somebody on this machine, with or without TLS. */
-  #open(socket: Socket): Visitor {
-    const undecided: Visitor = {
+  /** Accepts a loopback client. Its first byte selects plain frames or TLS. */
+  #open(socket: Socket): Connection {
+    const undecided: Connection = {
       received: (bytes) => {
-        const isTls = bytes[0] === tlsByte;
-        const visitor = isTls ? this.#welcomeByTls(socket) : this.#welcome(socket);
-        socket.data = visitor;
-        visitor.received(bytes);
+        const isTls = bytes[0] === tlsHandshakeByte;
+        const connection = isTls ? this.#startTlsSession(socket) : this.#startSession(socket);
+        socket.data = connection;
+        connection.received(bytes);
       },
       drained: () => {},
       closed: () => {},
@@ -167,127 +159,115 @@ export class MemoryServer {
     return undecided;
   }
 
-  #welcomeByTls(socket: Socket): Visitor {
-    this.#strangers.set(socket, this.#now());
-    return this.#welcome(socket, this.#context);
+  #startTlsSession(socket: Socket): Connection {
+    this.#unauthenticated.set(socket, this.#now());
+    return this.#startSession(socket, this.#context);
   }
 
-  /** @param context by TLS; null: somebody on this machine, without */
-  #welcome(socket: Socket, context: SecureContext | null = null): Visitor {
-    const { regions } = this.#parts;
-    const received = (bytes: Uint8Array, length = bytes.length, view?: DataView) => {
+  /** @param context null for a plain connection */
+  #startSession(socket: Socket, context: SecureContext | null = null): Connection {
+    const { regions } = this.#deps;
+    let turnBytes = 0;
+    let isClosed = false;
+    const received = (bytes: Uint8Array) => {
       turnBytes = 0;
-      // To make a view of what the runtime gives takes longer than to copy what is small.
-      if (view === undefined && length <= smallBytesMax) {
-        copyBytes(bytes, 0, length, this.#small, 0);
-        conversation.received(this.#small, this.#now(), length, this.#smallView);
-      } else conversation.received(bytes, this.#now(), length, view);
-      look();
+      session.received(bytes, this.#now());
+      account();
     };
-    const came = (bytes: Uint8Array, length = bytes.length) => tls?.came(bytes, length);
-    const line = this.#busySockets?.lineOf(socket, context ? came : received);
-    const end = line ?? {
+    const drained = () => {
+      if (isClosed) return;
+      turnBytes = 0;
+      if (tls?.flush() !== false) session.drained(this.#now());
+      account();
+    };
+    const plain = {
       write: (bytes: Uint8Array, length: number) => socket.write(bytes, 0, length),
       end: () => socket.end(),
-      pause: () => socket.pause(),
-      resume: () => socket.resume(),
     };
-    const tls = context && new TlsLayer(context, end, received);
-    const top = tls ?? end;
-    let turnBytes = 0;
+    const tls = context && new TlsConnection(context, plain, { received, drained });
+    const output = tls ?? plain;
     const wire = {
       write: (bytes: Uint8Array, length: number) => {
         const count = Math.min(length, turnBytesMax - turnBytes);
-        const taken = count > 0 ? top.write(bytes, count) : 0;
-        // Whose connection is gone takes everything: it hears of its end soon.
-        if (taken < 0) return length;
-        turnBytes += taken;
-        if (taken === count && count < length) this.#afterOthers(drained);
-        return taken;
+        const written = count > 0 ? output.write(bytes, count) : 0;
+        // Discard the output for a closed socket. Its close event follows.
+        if (written < 0) return length;
+        turnBytes += written;
+        if (written === count && count < length) setImmediate(drained);
+        return written;
       },
-      // By TLS it is not as it came.
-      ...(line && !tls && { read: (into: Uint8Array) => line.read(into) }),
-      pause: () => end.pause(),
+      pause: () => socket.pause(),
       resume: () => {
-        end.resume();
-        look();
+        socket.resume();
+        account();
       },
-      end: () => top.end(),
+      end: () => output.end(),
     };
     const guide = this.#guideOf(socket, tls);
-    const parts = { regions, guide, answers: this.#answers, wire };
-    const conversation = new MemorySession(parts, null, tls === null);
-    const look = () => {
+    const deps = { regions, guide, answers: this.#answers, wire };
+    const session = new MemorySession(deps, null, tls === null);
+    /** Updates the buffer quota and the stall timeout of this connection. */
+    const account = () => {
+      if (isClosed) return;
       const unsentBytes = tls?.unsentBytes ?? 0;
-      const keptBytes = conversation.keptBytes + unsentBytes;
-      const isBusy = conversation.isBusy || unsentBytes > 0;
-      // Others may take as long as they need to answer.
+      const keptBytes = session.keptBytes + unsentBytes;
+      const isBusy = session.isBusy || unsentBytes > 0;
+      // The stall timeout does not apply while the session waits for the cluster.
       if (isBusy || keptBytes > 0) this.#moved(socket, keptBytes, isBusy ? this.#now() : never);
       else if (this.#busy.size > 0) this.#settled(socket);
       if (regions.memory.isBusy) this.#work();
     };
-    const drained = () => {
-      turnBytes = 0;
-      if (line?.drained() !== false && tls?.drained() !== false) conversation.drained(this.#now());
-      look();
-    };
     return {
-      received: line ? (bytes) => line.came(bytes) : tls ? came : received,
+      received: tls ? (bytes) => tls.receive(bytes) : received,
       drained,
       closed: () => {
-        line?.closed();
-        tls?.closed();
-        conversation.closed();
+        isClosed = true;
+        tls?.destroy();
+        session.closed();
         if (regions.memory.isBusy) this.#work();
       },
     };
   }
 
-  #afterOthers(callback: () => void): void {
-    if (this.#busySockets === null) setImmediate(callback);
-    else this.#busySockets.afterOthers(callback);
-  }
-
-  #guideOf(socket: Socket, tls: TlsLayer | null): MemoryGuide {
-    const { ask, askOthers } = this.#parts;
-    let shown: string | null = null;
+  #guideOf(socket: Socket, tls: TlsConnection | null): MemoryGuide {
+    const { ask, askOthers } = this.#deps;
+    let apiKey: string | null = null;
     return {
       get canAsk() {
-        return shown !== null;
+        return apiKey !== null;
       },
       identify: (key, done) => {
-        shown = null;
+        apiKey = null;
         this.#callers.delete(socket);
         const answered = (answer: string | number) => {
-          // It may have closed meanwhile.
+          // The socket may have closed in the meantime.
           if (typeof answer === 'string' && socket.data !== null) {
             const [name = ''] = answer.split('\n');
-            // The key itself also tells a controller that began anew who is here.
+            // Sending the key also lets a restarted controller learn which clients are connected.
             const question: MemoryQuestion =
-              shown === null ? { kind: 'still', name } : { kind: 'key', key: shown };
+              apiKey === null ? { kind: 'still', name } : { kind: 'key', key: apiKey };
             this.#callers.set(socket, JSON.stringify(question));
-            this.#strangers.delete(socket);
+            this.#unauthenticated.delete(socket);
           }
           done(answer);
         };
         if (key !== '') {
           ask({ kind: 'key', key }, (name) => {
-            // Who has a ticket knows the way to others.
-            if (typeof name === 'string' && !key.startsWith(ticketMark)) shown = key;
+            // A client with a ticket connects to other nodes directly and needs no forwarding.
+            if (typeof name === 'string' && !key.startsWith(ticketMark)) apiKey = key;
             answered(name);
           });
           return;
         }
-        const end = tls?.peer;
-        const peer = end?.authorized ? readPeerCertificate(end.getPeerCertificate()) : null;
-        const isMember = peer?.ok === true && !this.#removedNodes.includes(peer.value.nodeId);
+        const peer = readPeerCertificate(tls?.verifiedCertificate);
+        const isMember = peer.ok && !this.#removedNodes.includes(peer.value.nodeId);
         if (isMember) ask({ kind: 'node', nodeId: peer.value.nodeId }, answered);
         else done(memoryErrors.DENIED);
       },
       route: (wanted, done) => ask({ kind: 'route', ...wanted }, done),
       askOthers: (head, payload, done) => {
-        if (shown === null) done(memoryErrors.DENIED);
-        else askOthers(shown, head, payload, done);
+        if (apiKey === null) done(memoryErrors.DENIED);
+        else askOthers(apiKey, head, payload, done);
       },
     };
   }
@@ -303,58 +283,50 @@ export class MemoryServer {
     if (this.#busy.delete(socket)) this.#kept.giveBack(socket);
   }
 
-  /** Seconds. */
+  /** Returns the time in seconds. */
   #now(): number {
-    return Math.floor(this.#parts.clock.now() / 1000);
+    return Math.floor(this.#deps.clock.now() / 1000);
   }
 
   #tick(): void {
-    const { regions, clock } = this.#parts;
+    const { regions, clock } = this.#deps;
     const now = this.#now();
     regions.endDue(now);
     if (regions.memory.isBusy) this.#work();
     for (const [socket, since] of this.#busy) {
       if (now - since > limits.memoryStalledSeconds) socket.terminate();
     }
-    for (const [socket, since] of this.#strangers) {
+    for (const [socket, since] of this.#unauthenticated) {
       if (now - since <= limits.memoryStalledSeconds) break;
       socket.terminate();
     }
-    if (now - this.#askedAt >= askAgainSeconds) this.#askAgain(now);
+    if (now - this.#revalidatedAt >= revalidateSeconds) this.#revalidate(now);
     this.#cancelTick = clock.after(tickMs, () => this.#tick());
   }
 
-  /** Keys are removed, and so are users and nodes, while their connections are open. */
-  #askAgain(now: number): void {
-    this.#askedAt = now;
+  /** Closes the connections of API keys, users and nodes that have been removed. */
+  #revalidate(now: number): void {
+    this.#revalidatedAt = now;
     const callers = [...new Set(this.#callers.values())];
-    const first = (this.#looks * askedMax) % Math.max(1, callers.length);
-    this.#looks += 1;
-    for (const caller of callers.slice(first, first + askedMax)) {
-      // It was made above.
-      this.#parts.ask(JSON.parse(caller) as MemoryQuestion, (answer) => {
+    const first = (this.#revalidations * revalidatedMax) % Math.max(1, callers.length);
+    this.#revalidations += 1;
+    for (const caller of callers.slice(first, first + revalidatedMax)) {
+      // `#guideOf` serialised this value.
+      this.#deps.ask(JSON.parse(caller) as MemoryQuestion, (answer) => {
         if (answer !== memoryErrors.DENIED) return;
         for (const [socket, known] of this.#callers) if (known === caller) socket.terminate();
       });
     }
   }
 
-  /** A piece, then others have their turn. */
+  /** Runs background work on region memory, one step per turn of the event loop. */
   #work(): void {
     if (this.#isWorking) return;
     this.#isWorking = true;
     setImmediate(() => {
       this.#isWorking = false;
-      if (this.#parts.regions.memory.work()) this.#work();
+      if (this.#deps.regions.memory.work()) this.#work();
     });
-  }
-}
-
-function openBusySockets(clock: Clock): BusySockets | null {
-  try {
-    return new BusySockets(clock);
-  } catch {
-    return null;
   }
 }
 

@@ -1,14 +1,15 @@
+/** Tests `TlsConnection` with an echo server and real TLS clients. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { type TestContext, test } from 'node:test';
 import { type ConnectionOptions, connect, createSecureContext, type TLSSocket } from 'node:tls';
 import type { TlsCredentials } from '../../cluster/identity/ports.ts';
 import { testCertificates } from '../../gateway/testing/gateways.ts';
-import { TlsLayer } from './tls-layer.ts';
+import { TlsConnection } from './tls-connection.ts';
 
 const large = new Uint8Array(1 << 20);
 
-/** Says back what it hears, and writes no more than `roomBytes` at a time. */
+/** Starts an echo server whose socket accepts at most `roomBytes` per write. */
 function startEcho(
   context: TestContext,
   { keyPem, certificatePem, caPem }: TlsCredentials,
@@ -17,19 +18,18 @@ function startEcho(
   const credentials = createSecureContext({ key: keyPem, cert: certificatePem, ca: caPem });
   const peers: (string | null)[] = [];
   const ended = { count: 0 };
-  /** Of a wire that is closed: how often it was written to, and what was said of that. */
+  /** Records the writes to a closed transport and their result. */
   const cut = { writes: 0, taken: 0, unsentBytes: 0 };
-  const server = Bun.listen<{ tls: TlsLayer; drained(): void }>({
+  const server = Bun.listen<{ tls: TlsConnection; drained(): void }>({
     hostname: '127.0.0.1',
     port: 0,
     socket: {
       open(socket) {
         let unsent = Buffer.alloc(0);
         let isCut = false;
-        const say = () => {
+        const echo = () => {
           const taken = tls.write(unsent, unsent.length);
-          assert.ok(taken >= 0);
-          unsent = unsent.subarray(taken);
+          unsent = unsent.subarray(taken < 0 ? unsent.length : taken);
         };
         const wire = {
           write: (bytes: Uint8Array, length: number) => {
@@ -39,9 +39,8 @@ function startEcho(
           },
           end: () => socket.end(),
         };
-        const tls: TlsLayer = new TlsLayer(credentials, wire, (bytes) => {
-          const { authorized, getPeerCertificate } = tls.peer;
-          peers.push(authorized ? getPeerCertificate.call(tls.peer).subject.CN : null);
+        const received = (bytes: Uint8Array) => {
+          peers.push(tls.verifiedCertificate?.subject.CN?.toString() ?? null);
           if (bytes.toString() === 'cut') {
             isCut = true;
             for (let count = 0; count < 9; count++) cut.taken = tls.write(large, large.length);
@@ -50,26 +49,28 @@ function startEcho(
             return;
           }
           unsent = Buffer.concat([unsent, bytes]);
-          if (tls.unsentBytes === 0) say();
+          echo();
+          if (tls.unsentBytes > 0) setImmediate(drained);
           if (bytes.toString() === 'bye') tls.end();
           if (bytes.toString() === 'defect') throw new Error('a defect');
-        });
-        // Less was written than there was room for: nobody else tells of that.
+        };
+        // The artificial short writes cause no drain event, so poll.
         const drained = () => {
-          if (tls.drained()) say();
+          if (tls.flush()) echo();
           if (tls.unsentBytes + unsent.length > 0) setImmediate(drained);
         };
+        const tls: TlsConnection = new TlsConnection(credentials, wire, { received, drained });
         socket.data = { tls, drained };
       },
       data: ({ data }, bytes) => {
-        data.tls.came(bytes, bytes.length);
+        data.tls.receive(bytes);
         if (data.tls.unsentBytes > 0) setImmediate(data.drained);
       },
       drain: () => {},
       end: (socket) => socket.end(),
       close: ({ data }) => {
         ended.count += 1;
-        data.tls.closed();
+        data.tls.destroy();
       },
       error: () => {},
       connectError: () => {},
@@ -87,16 +88,16 @@ function startEcho(
 }
 
 async function ask(socket: TLSSocket, sent: Buffer): Promise<Buffer> {
-  const heard: Buffer[] = [];
+  const chunks: Buffer[] = [];
   socket.write(sent);
-  for (let left = sent.length; left > 0; left -= heard.at(-1)?.length ?? 0) {
+  for (let left = sent.length; left > 0; left -= chunks.at(-1)?.length ?? 0) {
     const [bytes] = (await once(socket, 'data')) as [Buffer];
-    heard.push(bytes);
+    chunks.push(bytes);
   }
-  return Buffer.concat(heard);
+  return Buffer.concat(chunks);
 }
 
-test('what is said by TLS is what was heard, however little the socket takes', async (context) => {
+test('data is echoed intact despite short socket writes', async (context) => {
   const { node } = await testCertificates();
   const { credentials } = await node();
   for (const roomBytes of [100_000, 1000]) {
@@ -109,7 +110,7 @@ test('what is said by TLS is what was heard, however little the socket takes', a
   }
 });
 
-test('only who shows a certificate of the same CA is known by it, also when they come again', async (context) => {
+test('only certificates from the cluster CA are verified, also in resumed sessions', async (context) => {
   const ours = await testCertificates();
   const others = await testCertificates();
   const { credentials } = await ours.node();
@@ -135,7 +136,7 @@ test('only who shows a certificate of the same CA is known by it, also when they
   assert.equal((await come(null, stranger.session)).name, null);
 });
 
-test('a defect in who receives it ends a connection, and no more', async (context) => {
+test('an exception in the receiver closes only its connection', async (context) => {
   const { node } = await testCertificates();
   const { dial } = startEcho(context, (await node()).credentials);
   const one = await dial();
@@ -146,7 +147,7 @@ test('a defect in who receives it ends a connection, and no more', async (contex
   assert.equal((await ask(other, Buffer.from('still here?'))).toString(), 'still here?');
 });
 
-test('nothing is encrypted, or kept, for who is gone', async (context) => {
+test('nothing is encrypted or buffered for a closed socket', async (context) => {
   const { node } = await testCertificates();
   const { dial, cut } = startEcho(context, (await node()).credentials);
   const socket = (await dial()).on('error', () => {}).resume();
@@ -156,7 +157,7 @@ test('nothing is encrypted, or kept, for who is gone', async (context) => {
   assert.deepEqual(cut, { writes: 1, taken: -1, unsentBytes: 0 });
 });
 
-test('an end is told to the other end, and so is what is no TLS', async (context) => {
+test('the client receives a close, and an alert for an invalid handshake', async (context) => {
   const { node } = await testCertificates();
   const { dial, ended, port } = startEcho(context, (await node()).credentials);
   const socket = await dial();
