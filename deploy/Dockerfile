@@ -20,13 +20,8 @@ COPY --from=build /build/muster /usr/local/bin/muster
 
 # Everything that is written goes to the volume, so the root can be read-only.
 ENV MUSTER_HOME=/var/lib/muster
-# As `lastingEnvironment` in src/lib/executable.ts.
-ENV BUN_JSC_thresholdForJITAfterWarmUp=5000 \
-  BUN_JSC_thresholdForJITSoon=1000 \
-  BUN_JSC_thresholdForOptimizeAfterWarmUp=10000 \
-  BUN_JSC_thresholdForOptimizeAfterLongWarmUp=10000 \
-  BUN_JSC_thresholdForFTLOptimizeAfterWarmUp=16000 \
-  BUN_JSC_heapGrowthMaxIncrease=1 \
+# Must match `longRunningEnvironment` in src/lib/executable.ts.
+ENV BUN_JSC_heapGrowthMaxIncrease=1 \
   MIMALLOC_PURGE_HOLES_MIN_INTERVAL=10000
 VOLUME /var/lib/muster
 USER muster

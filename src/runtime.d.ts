@@ -65,9 +65,6 @@ declare namespace Bun {
     readonly remoteAddress?: string;
     /** Below 0: it is closed. */
     readonly fd: number;
-    /** Has the other end shown a certificate of the CA that it was asked for? */
-    readonly authorized: boolean;
-    getPeerCertificate(): PeerCertificate;
     /** Returns how many of them the system has taken; below 0: it is closed. */
     write(bytes: Uint8Array, start?: number, length?: number): number;
     end(): void;
@@ -76,16 +73,6 @@ declare namespace Bun {
     pause(): void;
     resume(): void;
     setNoDelay(isOn: boolean): void;
-  }
-  interface TlsSocket<Data> extends Socket<Data> {
-    /** From now on it tells these. */
-    reload(options: { readonly socket: Partial<SocketHandlers<Data>> }): void;
-  }
-  /** What is read of it. */
-  interface PeerCertificate {
-    readonly subject: { readonly CN: string };
-    readonly subjectaltname: string;
-    readonly serialNumber: string;
   }
   interface SocketHandlers<Data> {
     open(socket: Socket<Data>): void;
@@ -126,10 +113,6 @@ declare namespace Bun {
   ): Listener;
   /** Collects garbage, now. */
   function gc(isSynchronous: boolean): void;
-  namespace unsafe {
-    /** Multiplies how often code of this thread has to run before it is compiled. */
-    function setJITPolicy(scale: number): void;
-  }
 }
 
 interface RequestInit {

@@ -3,7 +3,6 @@ import { nodeSocketPath } from '../lib/data-directory.ts';
 import { errorMeanings, MusterError, toErrorData, toMusterError } from '../lib/errors.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import {
-  compileSparingly,
   endSoon,
   returnIdleMemory,
   stopOnSignals,
@@ -40,7 +39,6 @@ export async function main(
     report,
     join: joinTarget(given.isJoining),
   });
-  if (!node.isController) compileSparingly();
   stopOnSignals(() => void node.stop());
   const keepMemory = returnIdleMemory(createSystemClock());
   await node.stopped.finally(keepMemory);

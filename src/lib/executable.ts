@@ -83,21 +83,13 @@ export function subprocessArguments(part: Subprocess, moduleUrl: string): readon
 }
 
 /**
- * What a process that runs for months has in its environment: the engine compiles only what runs often (ten
- * times its own thresholds), and looks for memory to give back every ten seconds instead of several times in
- * one. An idle worker takes 74 MB and 0.44 % of a core then, instead of 79 MB and 0.59 %, and is as fast.
- * On machines with much memory the heap would grow to four times of what is in use before it is swept: twice
- * is as fast, and takes a busy controller from 318 MB to 225.
+ * Environment variables that reduce the footprint of long-running processes.
  *
- * The engine's last compiler (FTL) comes sooner instead: an idle node hardly reaches it, and a busy
- * controller takes a tenth more submissions by it, for 4 to 9 MB.
+ * By default, the heap on a machine with plenty of memory grows to four times its live size before a
+ * collection. Twice the live size is as fast, and reduces a busy controller from 318 MB to 225 MB. The
+ * allocator looks for memory to release every ten seconds instead of several times a second.
  */
 export const longRunningEnvironment: Readonly<Record<string, string>> = {
-  BUN_JSC_thresholdForJITAfterWarmUp: '5000',
-  BUN_JSC_thresholdForJITSoon: '1000',
-  BUN_JSC_thresholdForOptimizeAfterWarmUp: '10000',
-  BUN_JSC_thresholdForOptimizeAfterLongWarmUp: '10000',
-  BUN_JSC_thresholdForFTLOptimizeAfterWarmUp: '16000',
   BUN_JSC_heapGrowthMaxIncrease: '1',
   MIMALLOC_PURGE_HOLES_MIN_INTERVAL: '10000',
 };

@@ -8,7 +8,8 @@ import { type TestBed, useTestBed } from '../e2e/support/test-bed.ts';
 /** The first has seen everything once by now; what grows later grows for ever. */
 const baselineMinutes = Number(process.env['SOAK_BASELINE_MINUTES'] ?? 5);
 const minutes = Number(process.env['SOAK_MINUTES'] ?? 30);
-const growthMax = 1.1;
+/** Memory has more headroom because JIT-compiled code keeps accumulating after the baseline. */
+const growthMax = { megabytes: 1.25, descriptors: 1.1, threads: 1.1 };
 
 /** What a daemon holds. */
 interface Held {
@@ -95,10 +96,10 @@ describe(`${minutes} minutes of everything that people do`, () => {
         t.diagnostic(line);
         const [before = 0, after = Infinity] = [course[baselineMinutes - 1], course.at(-1)];
         // What could not be read is NaN, and fails.
-        const isBounded = after <= before * growthMax;
+        const isBounded = after <= before * growthMax[what];
         if (!isBounded) grown.push(line);
       }
     }
-    assert.deepEqual(grown, [], `more than ${growthMax} times that of minute ${baselineMinutes}`);
+    assert.deepEqual(grown, [], `usage grew beyond the limit after minute ${baselineMinutes}`);
   });
 });

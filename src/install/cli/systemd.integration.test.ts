@@ -146,11 +146,6 @@ StartLimitIntervalSec=0
 Type=exec
 Environment="MUSTER_HOME=/var/lib/muster"
 Environment="PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/usr/lib/wsl/lib"
-Environment="BUN_JSC_thresholdForJITAfterWarmUp=5000"
-Environment="BUN_JSC_thresholdForJITSoon=1000"
-Environment="BUN_JSC_thresholdForOptimizeAfterWarmUp=10000"
-Environment="BUN_JSC_thresholdForOptimizeAfterLongWarmUp=10000"
-Environment="BUN_JSC_thresholdForFTLOptimizeAfterWarmUp=16000"
 Environment="BUN_JSC_heapGrowthMaxIncrease=1"
 Environment="MIMALLOC_PURGE_HOLES_MIN_INTERVAL=10000"
 ExecStart="/opt/muster/bun" "/opt/muster/src/main.ts" "__daemon"

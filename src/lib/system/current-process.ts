@@ -33,17 +33,6 @@ export function returnIdleMemory(clock: Clock): () => void {
   return () => cancel();
 }
 
-/** Millions of calls of a function. It puts compiling off and does not end it: see bench/RESULTS.md. */
-const compileThresholdScale = 10_000;
-
-/**
- * For a process that mostly waits for the system: from here on only its hottest code is compiled. Else
- * nearly all of it is, bit by bit over hours, and takes tens of megabytes that make little faster.
- */
-export function compileSparingly(): void {
-  Bun.unsafe.setJITPolicy(compileThresholdScale);
-}
-
 /** How many files this process can have open; without end where the system does not tell. */
 export function openFilesMax(): number {
   try {
