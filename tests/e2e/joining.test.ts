@@ -170,7 +170,7 @@ describe('joining a cluster', () => {
     const copy = await bed.node('copy');
     await copyHome(original, copy);
     await copy.up();
-    assert.match(copy.log(), /copied from another machine: this node gets a new identity/);
+    assert.match(copy.log(), /copied from another machine; creating a new node identity/);
     assert.deepEqual(
       (await copy.nodes()).map(({ name }) => name),
       ['copy'],

@@ -121,7 +121,7 @@ describe("serf's own tools run against a node of ours", () => {
     monitor.stdout.on('data', (chunk) => {
       shown += String(chunk);
     });
-    await until('the past is shown', () => shown.includes('[INFO] muster: a member changed'));
+    await until('the past is shown', () => shown.includes('[INFO] muster: gossip member event'));
     // The monitor asks for events after it asked for the log: so until one arrives, we send them.
     await until('an event is shown', async () => {
       await serf('event', 'seen', 'payload');
@@ -197,7 +197,7 @@ describe("serf's own tools run against the daemon", () => {
     let log = '';
     daemon.stdout?.on('data', (chunk) => {
       log += String(chunk);
-      port = Number(/"port":(\d+),"msg":"the agent RPC is open"/.exec(log)?.[1] ?? 0);
+      port = Number(/"port":(\d+),"msg":"agent RPC listening"/.exec(log)?.[1] ?? 0);
     });
     await until('the agent RPC is open', () => port !== 0);
   });

@@ -1,3 +1,4 @@
+/** Tests `LanSockets` with real UDP sockets on loopback addresses. */
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
@@ -15,7 +16,7 @@ interface Received {
   readonly text: string;
 }
 
-/** Multicast on the loopback, for one address of it. */
+/** A `LanSockets` instance bound to one loopback address. */
 class Node {
   readonly lan: LanSockets;
   readonly #waiting: ((received: Received) => void)[] = [];
@@ -28,8 +29,8 @@ class Node {
     await this.lan.start({
       changed() {},
       received: (from, isMulticast, bytes) => {
-        for (const tell of this.#waiting.splice(0)) {
-          tell({ from, isMulticast, text: Buffer.from(bytes).toString() });
+        for (const notify of this.#waiting.splice(0)) {
+          notify({ from, isMulticast, text: Buffer.from(bytes).toString() });
         }
       },
     });
@@ -40,7 +41,7 @@ class Node {
   }
 }
 
-describe('two nodes of one machine, on addresses of the loopback', () => {
+describe('two nodes on loopback addresses of one machine', () => {
   const a = new Node(hosts[0]);
   const b = new Node(hosts[1]);
 
@@ -54,34 +55,34 @@ describe('two nodes of one machine, on addresses of the loopback', () => {
     await b.lan.stop();
   });
 
-  test('what one announces both hear', async () => {
-    const heard = Promise.all([a.next(), b.next()]);
+  test('both nodes receive a multicast announcement', async () => {
+    const incoming = Promise.all([a.next(), b.next()]);
     a.lan.announce(Buffer.from('hello'));
     const expected = { from: { host: hosts[0], port: port + 1 }, isMulticast: true, text: 'hello' };
-    assert.deepEqual(await heard, [expected, expected]);
+    assert.deepEqual(await incoming, [expected, expected]);
   });
 
-  test('what one sends to the other, that one hears alone', async () => {
-    const heard = b.next();
+  test('a unicast datagram is delivered to its destination', async () => {
+    const incoming = b.next();
     a.lan.send({ host: hosts[1], port: port + 1 }, Buffer.from('psst'));
-    const { from, isMulticast, text } = await heard;
+    const { from, isMulticast, text } = await incoming;
     assert.deepEqual([from.host, isMulticast, text], [hosts[0], false, 'psst']);
   });
 
-  test('a third node on the same address gets another port, from which it is answered', async () => {
+  test('a second node on the same address uses another port and receives responses there', async () => {
     const c = new Node(hosts[0]);
     await c.start();
-    const heard = b.next();
+    const incoming = b.next();
     c.lan.send({ host: hosts[1], port: port + 1 }, Buffer.from('me too'));
-    const { from } = await heard;
+    const { from } = await incoming;
     assert.notEqual(from.port, port + 1);
-    const answered = c.next();
+    const response = c.next();
     b.lan.send(from, Buffer.from('yes'));
-    assert.equal((await answered).text, 'yes');
+    assert.equal((await response).text, 'yes');
     await c.lan.stop();
   });
 
-  test('the interfaces that are left out have a reason', () => {
+  test('every unused interface has a skip reason', () => {
     const used = a.lan.interfaces.filter(({ skipped }) => skipped === null);
     assert.deepEqual(
       used.map(({ addresses, problem }) => [addresses, problem]),
@@ -89,9 +90,9 @@ describe('two nodes of one machine, on addresses of the loopback', () => {
     );
   });
 
-  test('what cannot be sent is counted, whatever the address', () => {
+  test('datagrams to invalid destinations are counted as unsent', () => {
     const { unsent } = a.lan;
-    const impossible = [
+    const invalid = [
       { host: 'fd00::1', port: 1 },
       { host: hosts[1], port: 0 },
       { host: hosts[1], port: 65_536 },
@@ -99,11 +100,11 @@ describe('two nodes of one machine, on addresses of the loopback', () => {
       { host: '', port: 1 },
       { host: '%lo', port: 1 },
     ];
-    for (const to of impossible) a.lan.send(to, Buffer.from('x'));
-    assert.equal(a.lan.unsent, unsent + impossible.length);
+    for (const to of invalid) a.lan.send(to, Buffer.from('x'));
+    assert.equal(a.lan.unsent, unsent + invalid.length);
   });
 
-  test('an address that this machine has not is a problem, not a failure', async () => {
+  test('starting with a non-local bind address skips all interfaces and does not throw', async () => {
     const lan = new LanSockets({
       clock: createSystemClock(),
       bind: '198.51.100.1',
@@ -116,7 +117,7 @@ describe('two nodes of one machine, on addresses of the loopback', () => {
   });
 });
 
-test('interfaces that cannot be listed for a while are looked for again', async () => {
+test('listing the interfaces is retried after a failure', async () => {
   const clock = new ManualClock();
   let isOutOfFiles = true;
   const lan = new LanSockets({
@@ -130,10 +131,10 @@ test('interfaces that cannot be listed for a while are looked for again', async 
   });
   await lan.start({ changed() {}, received() {} });
   clock.advance(3000);
-  await until('the next look is planned', () => clock.timerCount === 1);
+  await until('the next poll is scheduled', () => clock.timerCount === 1);
   assert.deepEqual(lan.interfaces, []);
   isOutOfFiles = false;
   clock.advance(3000);
-  await until('they are found', () => lan.interfaces.length > 0);
+  await until('the interfaces are listed', () => lan.interfaces.length > 0);
   await lan.stop();
 });

@@ -1,3 +1,6 @@
+/**
+ * The UDP multicast and unicast sockets that carry beacons, and the choice of interfaces for them.
+ */
 import { createSocket, type Socket } from 'node:dgram';
 import { BlockList, isIP } from 'node:net';
 import { type NetworkInterfaceInfo, networkInterfaces } from 'node:os';
@@ -6,40 +9,46 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import type { Endpoint, Lan, LanHandlers, LanInterface } from '../../lib/ports/network.ts';
 import { whyNotReal } from './interface-files.ts';
 
-/** CoreLink's group, and one of our own for IPv6: link-local, transient, "Must" in ASCII. */
+/**
+ * Multicast groups. IPv4 is CoreLink's. IPv6 is Muster's own: link-local, transient, "Must" in
+ * ASCII.
+ */
 const groups = { 4: '239.77.77.77', 6: 'ff12::4d75:7374' } as const;
-/** Interfaces come, go and change their address; there is no event for it that every system has. */
-const lookAgainMs = 3000;
+/** Interfaces are polled because there is no portable event for interface or address changes. */
+const pollIntervalMs = 3000;
 
 interface LanOptions extends InterfaceOptions {
   readonly clock: Clock;
-  /** Of the multicast group; unicast has the next one, or any where that is taken. */
+  /** Multicast port. Unicast uses the next port, or an ephemeral one if that is in use. */
   readonly port: number;
 }
 
-/** The sockets for one address of this machine. */
-interface Voice {
+/** The sockets for one local address. */
+interface Binding {
   readonly address: LanAddress;
-  /** Whom it reaches without a router. */
+  /** The directly connected subnet. */
   readonly network: BlockList;
-  /** Sends, and hears what is for this node alone. */
+  /** Sends all datagrams and receives unicast. */
   readonly own: Socket;
-  /** Hears the group on this interface; for IPv4 it is the same one for all. */
+  /** Receives multicast on this interface. For IPv4, all interfaces share one socket. */
   readonly group: Socket;
 }
 
-/** Multicast and unicast on every interface that is real or named, as they come and go. */
+/**
+ * Sends and receives on every LAN interface, or on the configured ones, and tracks interface
+ * changes.
+ */
 export class LanSockets implements Lan {
   readonly #options: LanOptions;
-  readonly #voices = new Map<string, Voice>();
-  readonly #problems = new Map<string, string>();
+  readonly #bindings = new Map<string, Binding>();
+  readonly #errors = new Map<string, string>();
   #handlers: LanHandlers = { received: () => {}, changed: () => {} };
   #found: FoundInterfaces = { interfaces: [], addresses: [] };
-  /** What the system showed at the last look. */
-  #shown = '';
+  /** JSON of `networkInterfaces()` at the last poll. */
+  #lastSnapshot = '';
   #listener4: Socket | undefined;
-  #working: Promise<void> = Promise.resolve();
-  #cancelLook: () => void = () => {};
+  #polling: Promise<void> = Promise.resolve();
+  #cancelPoll: () => void = () => {};
   #isStopped = false;
   #unsent = 0;
 
@@ -50,7 +59,7 @@ export class LanSockets implements Lan {
   get interfaces(): readonly LanInterface[] {
     return this.#found.interfaces.map((found) => ({
       ...found,
-      problem: this.#problems.get(found.name) ?? null,
+      problem: this.#errors.get(found.name) ?? null,
     }));
   }
 
@@ -60,39 +69,41 @@ export class LanSockets implements Lan {
 
   async start(handlers: LanHandlers): Promise<void> {
     this.#handlers = handlers;
-    await this.#lookAgain();
+    await this.#pollAndReschedule();
   }
 
   announce(bytes: Uint8Array): void {
     const { port } = this.#options;
-    // IPv4 first: what comes first is what others take for the address of this node.
-    const voices = [...this.#voices.values()].toSorted(
+    // IPv4 first, because peers use the source of the first copy as this node's address.
+    const bindings = [...this.#bindings.values()].toSorted(
       (a, b) => a.address.family - b.address.family,
     );
-    for (const { own, address } of voices) {
+    for (const { own, address } of bindings) {
       this.#sendBy(own, { host: groups[address.family], port }, bytes);
     }
   }
 
   send(to: Endpoint, bytes: Uint8Array): void {
     const [host = '', zone] = to.host.split('%');
-    // Where to is what somebody else said: a port of 0, or no address at all.
+    // The destination is untrusted: the port may be 0 and the host may not be an IP address.
     const family = isIP(host);
-    const voices = [...this.#voices.values()].filter(({ address }) => address.family === family);
-    const near = ({ network, address }: Voice): boolean =>
+    const bindings = [...this.#bindings.values()].filter(
+      ({ address }) => address.family === family,
+    );
+    const isOnLink = ({ network, address }: Binding): boolean =>
       zone === undefined
         ? network.check(host, family === 6 ? 'ipv6' : 'ipv4')
         : address.interfaceName === zone;
-    const voice = voices.find(near) ?? voices[0];
-    if (voice === undefined || !isPort(to.port)) this.#unsent += 1;
-    else this.#sendBy(voice.own, to, bytes);
+    const binding = bindings.find(isOnLink) ?? bindings[0];
+    if (binding === undefined || !isPort(to.port)) this.#unsent += 1;
+    else this.#sendBy(binding.own, to, bytes);
   }
 
   async stop(): Promise<void> {
     this.#isStopped = true;
-    this.#cancelLook();
-    await this.#working;
-    for (const key of this.#voices.keys()) await this.#silence(key);
+    this.#cancelPoll();
+    await this.#polling;
+    for (const key of this.#bindings.keys()) await this.#closeBinding(key);
     const listener = this.#listener4;
     this.#listener4 = undefined;
     if (listener !== undefined) await closeSocket(listener);
@@ -104,37 +115,41 @@ export class LanSockets implements Lan {
     });
   }
 
-  /** Looks at the interfaces, now and from then on again and again. Never rejects. */
-  async #lookAgain(): Promise<void> {
-    // Without a file descriptor left nothing can be looked at: the next look may do better.
-    this.#working = this.#look().catch(() => {
-      this.#shown = '';
+  /** Polls the interfaces and schedules the next poll. Never rejects. */
+  async #pollAndReschedule(): Promise<void> {
+    // Polling fails if the process is out of file descriptors. The next poll retries.
+    this.#polling = this.#poll().catch(() => {
+      this.#lastSnapshot = '';
     });
-    await this.#working;
+    await this.#polling;
     if (this.#isStopped) return;
-    this.#cancelLook = this.#options.clock.after(lookAgainMs, () => void this.#lookAgain());
+    this.#cancelPoll = this.#options.clock.after(
+      pollIntervalMs,
+      () => void this.#pollAndReschedule(),
+    );
   }
 
-  async #look(): Promise<void> {
-    const shown = JSON.stringify(networkInterfaces());
-    // What an interface is costs a few files each; hosts of containers have hundreds.
-    if (shown === this.#shown && this.#problems.size === 0) return;
-    this.#shown = shown;
-    const before = [...this.#voices.keys()];
+  async #poll(): Promise<void> {
+    const snapshot = JSON.stringify(networkInterfaces());
+    // Classifying an interface reads several files, and container hosts have hundreds of
+    // interfaces.
+    if (snapshot === this.#lastSnapshot && this.#errors.size === 0) return;
+    this.#lastSnapshot = snapshot;
+    const before = [...this.#bindings.keys()];
     this.#found = await listInterfaces(this.#options);
-    const wanted = new Map(this.#found.addresses.map((address) => [keyOf(address), address]));
-    for (const key of before) if (!wanted.has(key)) await this.#silence(key);
-    for (const [key, address] of wanted)
-      if (!this.#voices.has(key)) await this.#speak(key, address);
-    const isSame = before.length === this.#voices.size && before.every((key) => wanted.has(key));
+    const desired = new Map(this.#found.addresses.map((address) => [keyOf(address), address]));
+    for (const key of before) if (!desired.has(key)) await this.#closeBinding(key);
+    for (const [key, address] of desired)
+      if (!this.#bindings.has(key)) await this.#openBinding(key, address);
+    const isSame = before.length === this.#bindings.size && before.every((key) => desired.has(key));
     if (!isSame) this.#handlers.changed();
   }
 
-  /** What does not work now is tried again with the next look. */
-  async #speak(key: string, address: LanAddress): Promise<void> {
+  /** Opens the sockets for an address. A failure is recorded, and the next poll retries. */
+  async #openBinding(key: string, address: LanAddress): Promise<void> {
     let own: Socket | undefined;
     try {
-      own = await this.#openOwn(address);
+      own = await this.#openUnicast(address);
       own.setMulticastTTL(1);
       const zone = `::%${address.interfaceName}`;
       own.setMulticastInterface(address.family === 6 ? zone : address.host);
@@ -142,22 +157,25 @@ export class LanSockets implements Lan {
       const network = new BlockList();
       const [host = ''] = address.host.split('%');
       network.addSubnet(host, address.prefix, address.family === 6 ? 'ipv6' : 'ipv4');
-      this.#voices.set(key, { address, network, own, group });
-      this.#problems.delete(address.interfaceName);
+      this.#bindings.set(key, { address, network, own, group });
+      this.#errors.delete(address.interfaceName);
     } catch (error) {
       if (own !== undefined) await closeSocket(own);
       const { message, details } = toMusterError(error);
-      this.#problems.set(address.interfaceName, `${message}: ${details ?? ''}`);
+      this.#errors.set(address.interfaceName, `${message}: ${details ?? ''}`);
     }
   }
 
-  /** Another node of this machine may have the port: then any will do, answers go where we speak from. */
-  async #openOwn({ family, host }: LanAddress): Promise<Socket> {
-    const hear = (from: Endpoint, bytes: Uint8Array): void =>
+  /**
+   * Falls back to an ephemeral port if another local node holds the port. Responses go to the
+   * source port.
+   */
+  async #openUnicast({ family, host }: LanAddress): Promise<Socket> {
+    const onDatagram = (from: Endpoint, bytes: Uint8Array): void =>
       this.#handlers.received(from, false, bytes);
     const options = { family, host, isShared: false };
-    return openSocket({ ...options, port: this.#options.port + 1 }, hear).catch(() =>
-      openSocket({ ...options, port: 0 }, hear),
+    return openSocket({ ...options, port: this.#options.port + 1 }, onDatagram).catch(() =>
+      openSocket({ ...options, port: 0 }, onDatagram),
     );
   }
 
@@ -171,34 +189,37 @@ export class LanSockets implements Lan {
     try {
       this.#listener4.addMembership(groups[4], host);
     } catch (error) {
-      // The interface is in the group already, from an address that it had before.
+      // EADDRINUSE: the interface already joined the group under a previous address.
       const isMember = error instanceof Error && 'code' in error && error.code === 'EADDRINUSE';
       if (!isMember) throw error;
     }
     return this.#listener4;
   }
 
-  /** Bound to the group it hears nothing else; where the system cannot do that, all on the port. */
+  /**
+   * Binds to the group address to filter out other traffic, or to the wildcard if the OS rejects
+   * that.
+   */
   async #openGroup(family: 4 | 6, host: string): Promise<Socket> {
-    const hear = (from: Endpoint, bytes: Uint8Array): void =>
+    const onDatagram = (from: Endpoint, bytes: Uint8Array): void =>
       this.#handlers.received(from, true, bytes);
     const { port } = this.#options;
     const all = family === 6 ? '::' : '0.0.0.0';
-    return openSocket({ family, host, port, isShared: true }, hear).catch(() =>
-      openSocket({ family, host: all, port, isShared: true }, hear),
+    return openSocket({ family, host, port, isShared: true }, onDatagram).catch(() =>
+      openSocket({ family, host: all, port, isShared: true }, onDatagram),
     );
   }
 
-  async #silence(key: string): Promise<void> {
-    const voice = this.#voices.get(key);
-    if (voice === undefined) return;
-    this.#voices.delete(key);
-    await closeSocket(voice.own);
-    if (voice.group !== this.#listener4) return closeSocket(voice.group);
+  async #closeBinding(key: string): Promise<void> {
+    const binding = this.#bindings.get(key);
+    if (binding === undefined) return;
+    this.#bindings.delete(key);
+    await closeSocket(binding.own);
+    if (binding.group !== this.#listener4) return closeSocket(binding.group);
     try {
-      voice.group.dropMembership(groups[4], voice.address.host);
+      binding.group.dropMembership(groups[4], binding.address.host);
     } catch {
-      // The address or the whole interface is gone, and the membership with it.
+      // The address or interface was removed, which also dropped the group membership.
     }
   }
 }
@@ -211,18 +232,18 @@ function keyOf({ interfaceName, host }: LanAddress): string {
   return `${interfaceName} ${host}`;
 }
 
-/** Room for the beacons that come while the event loop is busy. */
+/** Large enough for the beacons that arrive while the event loop is busy. */
 const receiveBufferBytes = 1 << 20;
 
 interface SocketOptions {
   readonly family: 4 | 6;
   readonly host: string;
   readonly port: number;
-  /** Several processes of this machine may listen. */
+  /** Sets SO_REUSEADDR so that several local processes can bind the port. */
   readonly isShared: boolean;
 }
 
-/** A UDP socket that is open. Rejects with MusterError. */
+/** Opens and binds a UDP socket. Rejects with a MusterError. */
 async function openSocket(
   { family, host, port, isShared }: SocketOptions,
   received: (from: Endpoint, bytes: Uint8Array) => void,
@@ -231,7 +252,7 @@ async function openSocket(
     type: family === 6 ? 'udp6' : 'udp4',
     reuseAddr: isShared,
     ipv6Only: family === 6,
-    // Only IP addresses are sent to: they need no look-up.
+    // Destinations are always IP addresses, so skip the DNS lookup.
     lookup: (name, _options, done) => done(null, name, family),
   });
   const { promise, resolve, reject } = Promise.withResolvers<void>();
@@ -244,13 +265,13 @@ async function openSocket(
     throw toMusterError(error);
   }
   socket.off('error', reject);
-  // What is sent reports its failures by itself.
+  // Send errors are reported to the callback of each send.
   socket.on('error', () => {});
   socket.on('message', (bytes, from) => received({ host: from.address, port: from.port }, bytes));
   try {
     socket.setRecvBufferSize(receiveBufferBytes);
   } catch {
-    // The default holds a few hundred beacons.
+    // The default buffer still holds a few hundred beacons.
   }
   return socket;
 }
@@ -259,36 +280,39 @@ async function closeSocket(socket: Socket): Promise<void> {
   await new Promise<void>((resolve) => socket.close(() => resolve()));
 }
 
-/** An address to talk from. `zone`: the interface, which a link-local IPv6 address needs. */
+/** A local source address. For link-local IPv6, `host` includes the zone (`%interface`). */
 interface LanAddress {
   readonly interfaceName: string;
   readonly host: string;
   readonly family: 4 | 6;
-  /** Bits of the network's part: which machines are reached without a router. */
+  /** Prefix length of the subnet, in bits. */
   readonly prefix: number;
 }
 
 interface InterfaceOptions {
-  /** Address that the node listens on; `0.0.0.0` and `::` stand for all. */
+  /** The node's listen address. `0.0.0.0` and `::` mean all addresses. */
   readonly bind: string;
-  /** Only these, whatever they are; empty: the real ones. */
+  /** Interfaces to use, regardless of their type. If empty, all LAN interfaces are used. */
   readonly names: readonly string[];
 }
 
 interface FoundInterfaces {
   readonly interfaces: readonly Omit<LanInterface, 'problem'>[];
-  /** One IPv4 and one link-local IPv6 address of each that is used; more would be repetition. */
+  /**
+   * One IPv4 and one link-local IPv6 address per selected interface. More would only send
+   * duplicates.
+   */
   readonly addresses: readonly LanAddress[];
 }
 
-/** The interfaces of this machine that are up and have an address, and where to talk from. */
+/** Lists the local interfaces that are up and have an address, and selects the source addresses. */
 export async function listInterfaces(options: InterfaceOptions): Promise<FoundInterfaces> {
   const interfaces: Omit<LanInterface, 'problem'>[] = [];
   const addresses: LanAddress[] = [];
   for (const [name, infos = []] of Object.entries(networkInterfaces())) {
     const skipped = await whySkipped(name, infos, options);
     interfaces.push({ name, addresses: infos.map(({ address }) => address), skipped });
-    if (skipped === null) addresses.push(...talkFrom(name, infos, options.bind));
+    if (skipped === null) addresses.push(...sourceAddresses(name, infos, options.bind));
   }
   if (addresses.length === 0 && isLoopback(options.bind)) return loopback(interfaces, options.bind);
   return { interfaces, addresses };
@@ -299,16 +323,19 @@ async function whySkipped(
   infos: readonly NetworkInterfaceInfo[],
   { bind, names }: InterfaceOptions,
 ): Promise<string | null> {
-  if (names.length > 0) return names.includes(name) ? null : 'the settings name others';
+  if (names.length > 0)
+    return names.includes(name) ? null : 'it is not among the configured interfaces';
   if (!isWildcard(bind)) {
-    return infos.some(({ address }) => address === bind) ? null : 'the node listens on another';
+    return infos.some(({ address }) => address === bind)
+      ? null
+      : 'the node listens on another interface';
   }
   const [first] = infos;
-  if (first === undefined || first.internal) return 'it is the loopback';
+  if (first === undefined || first.internal) return 'it is the loopback interface';
   return await whyNotReal(name, first.mac);
 }
 
-function talkFrom(
+function sourceAddresses(
   interfaceName: string,
   infos: readonly NetworkInterfaceInfo[],
   bind: string,
@@ -326,7 +353,7 @@ function talkFrom(
   });
 }
 
-/** Every address of 127.0.0.0/8 can be listened on, though the interface shows one only. */
+/** Any address in 127.0.0.0/8 can be bound, although the loopback interface lists only one. */
 function loopback(
   interfaces: readonly Omit<LanInterface, 'problem'>[],
   bind: string,

@@ -1,3 +1,4 @@
+/** Tests how the local network domain is derived from resolv.conf and the host name. */
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -5,7 +6,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { networkDomain } from '../inventory/probes/host-probe.ts';
 
-test('a network is called what its router says, unless that is a name on the internet', (context) => {
+test('the network domain comes from resolv.conf or the host name, ignoring public domains', (context) => {
   const directory = mkdtempSync(join(tmpdir(), 'domain-'));
   context.after(() => rmSync(directory, { recursive: true }));
   const file = join(directory, 'resolv.conf');

@@ -1,3 +1,6 @@
+/**
+ * Cryptography for gossip (AES-GCM) and beacons (HMAC, Ed25519), implemented with `node:crypto`.
+ */
 import {
   createCipheriv,
   createDecipheriv,
@@ -15,8 +18,9 @@ import type { BeaconCrypto } from '../discovery/model/codec.ts';
 import { type CipherKey, KeyRing, keyBytes, type MakeCipherKey } from './model/wire/key-ring.ts';
 
 /**
- * The ring of these keys (base64, 16, 24 or 32 bytes), the first one sealing; null when there are none.
- * Throws INVALID_ARGUMENT.
+ * Builds a keyring from base64 keys of 16, 24 or 32 bytes. The first is the primary key. Returns
+ * null if there are no keys.
+ * @throws INVALID_ARGUMENT if a key is invalid.
  */
 export function createKeyRing(keys: readonly string[]): KeyRing | null {
   if (keys.length === 0) return null;
@@ -24,9 +28,9 @@ export function createKeyRing(keys: readonly string[]): KeyRing | null {
   for (const key of keys) {
     const problem = ring.add(keyBytes(key));
     if (problem !== undefined) {
-      throw new MusterError('INVALID_ARGUMENT', 'an encryption key cannot be used', {
+      throw new MusterError('INVALID_ARGUMENT', 'invalid gossip encryption key', {
         details: problem,
-        suggestion: 'make one with: serf keygen',
+        suggestion: 'generate a key with: serf keygen',
       });
     }
   }
@@ -36,8 +40,8 @@ export function createKeyRing(keys: readonly string[]): KeyRing | null {
 const tagBytes = 16;
 
 /**
- * AES-GCM by OpenSSL. The key becomes a KeyObject once: made from bytes each time, it costs three times as
- * much.
+ * AES-GCM through OpenSSL. The KeyObject is created once, because passing raw bytes on every call
+ * is three times slower.
  */
 export const makeAesGcmKey: MakeCipherKey = (bytes): CipherKey => {
   const key = createSecretKey(bytes);
@@ -73,16 +77,19 @@ function algorithmFor(length: number): 'aes-128-gcm' | 'aes-192-gcm' | 'aes-256-
 }
 
 const nonceBytes = 12;
-/** Nonces made at once: one call to the system's generator costs as much as sealing a packet. */
+/**
+ * Nonces are generated in blocks, because one call to the system RNG costs as much as encrypting a
+ * packet.
+ */
 const noncesPerBlock = 512;
 
-/** Random nonces for AES-GCM, each given out once. */
+/** Returns a generator of random AES-GCM nonces. */
 export function createNonceSource(): () => Uint8Array {
   let block = new Uint8Array(0);
   let used = 0;
   return () => {
     if (used >= block.length) {
-      // A new block each time: nonces given out are views of the old one.
+      // Allocate a new block, because nonces already returned are views into the old one.
       block = randomFillSync(new Uint8Array(nonceBytes * noncesPerBlock));
       used = 0;
     }
@@ -91,7 +98,9 @@ export function createNonceSource(): () => Uint8Array {
   };
 }
 
-/** What beacons are proven and signed with. Known keys are kept: reading one costs half a check. */
+/**
+ * Primitives for beacons. Public keys are cached, because parsing one costs half a verification.
+ */
 export function createBeaconCrypto(): BeaconCrypto {
   const keys = new Map<string, KeyObject>();
   const keyOf = (raw: Uint8Array): KeyObject => {
@@ -110,7 +119,7 @@ export function createBeaconCrypto(): BeaconCrypto {
       try {
         return verify(null, data, keyOf(publicKey), signature);
       } catch {
-        // The bytes are no key.
+        // The bytes are not a valid public key.
         return false;
       }
     },

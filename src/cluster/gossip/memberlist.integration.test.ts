@@ -1,3 +1,4 @@
+/** Tests the membership library with real nodes on loopback. */
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -10,7 +11,9 @@ import { type ClusterNode, type NodeOptions, startNode } from './memberlist.ts';
 const running: ClusterNode[] = [];
 after(() => Promise.all(running.map((node) => node.stop())));
 
-/** Gossip takes a query along within 200 ms, on a machine that is not busy with others. */
+/**
+ * Query timeout. Gossip delivers a query within 200 ms on an idle machine, so this leaves a margin.
+ */
 const queryMs = 2000;
 let lastPort = 17_940;
 async function start(name: string, options: Partial<NodeOptions> = {}): Promise<ClusterNode> {
@@ -26,40 +29,40 @@ async function start(name: string, options: Partial<NodeOptions> = {}): Promise<
   return node;
 }
 
-/** Resolves when `matches` has been true of what a node tells. */
-function listener<Heard>(): {
-  heard: (heard: Heard) => void;
-  until: (matches: (heard: Heard) => boolean) => Promise<Heard>;
+/** Records events. `until` resolves with the first recorded event that matches. */
+function recorder<Item>(): {
+  record: (item: Item) => void;
+  until: (matches: (item: Item) => boolean) => Promise<Item>;
 } {
-  const all: Heard[] = [];
+  const all: Item[] = [];
   const waiting = new Set<() => void>();
   return {
-    heard: (one) => {
+    record: (one) => {
       all.push(one);
-      for (const look of waiting) look();
+      for (const check of waiting) check();
     },
     until: (matches) =>
       new Promise((resolve) => {
-        const look = () => {
+        const check = () => {
           const found = all.find(matches);
           if (found !== undefined) resolve(found);
         };
-        waiting.add(look);
-        look();
+        waiting.add(check);
+        check();
       }),
   };
 }
 
-test('two nodes with a key and a label meet, talk, and part', async () => {
+test('two nodes with a key and a label join, exchange events and queries, and leave', async () => {
   const keys = [randomBytes(16).toString('base64')];
-  const changes = listener<string>();
-  const events = listener<string>();
+  const changes = recorder<string>();
+  const events = recorder<string>();
   const a = await start('a', {
     keys,
     label: 'ours',
     on: {
-      member: (change, member) => changes.heard(`${change} ${member.name}`),
-      event: (name, payload) => events.heard(`${name} ${Buffer.from(payload)}`),
+      member: (change, member) => changes.record(`${change} ${member.name}`),
+      event: (name, payload) => events.record(`${name} ${Buffer.from(payload)}`),
       query: (query) => query.respond(`${query.from} asked`),
     },
   });
@@ -87,9 +90,9 @@ test('two nodes with a key and a label meet, talk, and part', async () => {
   await changes.until((change) => change === 'leave b');
 });
 
-test('a large event arrives whole where all nodes allow it', async () => {
-  const events = listener<number>();
-  const on = { event: (_: string, payload: Uint8Array) => events.heard(payload.length) };
+test('a large event is delivered intact if all nodes raise the size limit', async () => {
+  const events = recorder<number>();
+  const on = { event: (_: string, payload: Uint8Array) => events.record(payload.length) };
   const a = await start('a', { eventBytesMax: 9 * 1024, on });
   const b = await start('b', { eventBytesMax: 9 * 1024 });
   await b.join([`127.0.0.1:${a.port}`]);
@@ -97,7 +100,7 @@ test('a large event arrives whole where all nodes allow it', async () => {
   assert.equal(await events.until(() => true), 9000);
 });
 
-test('nodes meet over IPv6', { skip: !hasIpv6() }, async () => {
+test('nodes join over IPv6', { skip: !hasIpv6() }, async () => {
   const a = await start('a', { host: '::1' });
   const b = await start('b', { host: '::1' });
   assert.equal(await b.join([`[::1]:${a.port}`]), 1);
@@ -112,7 +115,7 @@ function hasIpv6(): boolean {
   );
 }
 
-test('another key, another label or no node at all is told when joining', async () => {
+test('joining fails with a wrong key, a wrong label or an unreachable address', async () => {
   const a = await start('a', { keys: [randomBytes(32).toString('base64')] });
   for (const options of [{}, { keys: [randomBytes(32).toString('base64')] }, { label: 'x' }]) {
     const other = await start('b', options);
@@ -127,7 +130,7 @@ test('another key, another label or no node at all is told when joining', async 
   await assert.rejects(a.join(['127.0.0.1:1']), { code: 'UNAVAILABLE' });
 });
 
-test('what is too large is refused and the limit said', async () => {
+test('oversized events, queries and tags are rejected, and the error states the limit', async () => {
   const a = await start('a');
   const isTooLarge = (error: unknown) =>
     error instanceof MusterError &&
@@ -138,19 +141,19 @@ test('what is too large is refused and the limit said', async () => {
   await assert.rejects(a.setTags({ big: 'x'.repeat(512) }), { code: 'INVALID_ARGUMENT' });
 });
 
-test('a port that is taken is told, and a stopped node stays stopped', async () => {
+test('starting on a used port fails, and a stopped node rejects operations', async () => {
   const a = await start('a');
   await assert.rejects(start('b', { port: a.port }), { code: 'UNAVAILABLE' });
-  const unanswered = a.query({ name: 'q', timeoutMs: 60_000 });
-  await Promise.all([a.stop(), assert.rejects(unanswered, { code: 'UNAVAILABLE' })]);
+  const pending = a.query({ name: 'q', timeoutMs: 60_000 });
+  await Promise.all([a.stop(), assert.rejects(pending, { code: 'UNAVAILABLE' })]);
   await a.stop();
   assert.throws(() => a.sendEvent('late'), { code: 'UNAVAILABLE' });
 });
 
-test('known nodes are found again from a snapshot', async () => {
+test('a restarted node rejoins the members in its snapshot', async () => {
   const directory = mkdtempSync(join(tmpdir(), 'muster-snapshot-'));
   const snapshot = join(directory, 'snapshot');
-  const changes = listener<string>();
+  const changes = recorder<string>();
   const a = await start('a');
   const b = await start('b', { snapshot });
   await b.join([`127.0.0.1:${a.port}`]);
@@ -160,7 +163,7 @@ test('known nodes are found again from a snapshot', async () => {
     port: b.port,
     snapshot,
     rejoinAfterLeave: true,
-    on: { member: (change, member) => changes.heard(`${change} ${member.name}`) },
+    on: { member: (change, member) => changes.record(`${change} ${member.name}`) },
   });
   await changes.until((change) => change === 'join a');
   await again.stop();

@@ -1,6 +1,7 @@
 /**
- * HashiCorp's memberlist and Serf for Node.js, on the wire: a node that joins clusters of `serf` agents,
- * and that `serf` agents join. See docs/memberlist.md.
+ * Public entry point of the membership library, a wire-compatible implementation of HashiCorp's
+ * memberlist and Serf. A node can join a cluster of `serf` agents and vice versa. See
+ * docs/memberlist.md.
  */
 
 import type { MusterError } from '../../lib/errors.ts';
@@ -29,9 +30,9 @@ export type { KeyResult, Member, MemberChange, MusterError, ProfileName, QueryRe
 const anyHost = '0.0.0.0';
 const defaultPort = 7946;
 const defaultRpcPort = 7373;
-const silent: Log = { debug() {}, info() {}, warn() {}, error() {} };
+const noopLog: Log = { debug() {}, info() {}, warn() {}, error() {} };
 
-/** A query of another node. `respond` throws when the time is up or the answer too large. */
+/** An incoming query. `respond` throws if the deadline has passed or the response is too large. */
 export interface Query {
   readonly name: string;
   readonly payload: Uint8Array;
@@ -39,46 +40,51 @@ export interface Query {
   respond(payload: Uint8Array | string): void;
 }
 
-/** What a node tells as it happens. */
+/** Event handlers of a node. */
 export interface NodeEvents {
   member(change: MemberChange, member: Member): void;
   event(name: string, payload: Uint8Array): void;
   query(query: Query): void;
-  /** The keys changed; keep `node.keys()` where you keep secrets. */
+  /** The keyring changed. Persist `node.keys()` in your secret store. */
   keys(): void;
-  /** Another node has our name and keeps it; this one has stopped taking part. */
+  /** This node lost a name conflict and has stopped participating. */
   nameLost(): void;
-  /** A client of the agent RPC made this node leave; it has stopped. */
+  /** An agent RPC client made this node leave, and the node has stopped. */
   left(): void;
 }
 
 export interface NodeOptions {
-  /** Unique in the cluster. */
+  /** Node name, unique in the cluster. */
   readonly name: string;
-  /** Default: 0.0.0.0. */
+  /** Bind address. Default: 0.0.0.0. */
   readonly host?: string;
-  /** For UDP and TCP. Default: 7946. */
+  /** UDP and TCP port. Default: 7946. */
   readonly port?: number;
-  /** Where others reach this node, when that is not where it is bound. */
+  /** The address to advertise to other nodes, if it differs from the bind address. */
   readonly advertise?: { readonly host: string; readonly port?: number };
   readonly tags?: Readonly<Record<string, string>>;
-  /** The pace; all nodes should keep the same. Default: `lan`. */
+  /** Timing profile, which should be the same on all nodes. Default: `lan`. */
   readonly profile?: ProfileName;
-  /** Keys of 16, 24 or 32 bytes in base64, the one to encrypt with first. None: no encryption. */
+  /**
+   * Base64 keys of 16, 24 or 32 bytes, primary key first. Without keys, traffic is not encrypted.
+   */
   readonly keys?: readonly string[];
-  /** Keeps clusters on one network apart (memberlist 0.3 and newer). */
+  /** Label that separates clusters on one network (memberlist 0.3 and newer). */
   readonly label?: string;
-  /** Compress what that makes shorter. Default: true. */
+  /** Compress messages if that makes them smaller. Default: true. */
   readonly compress?: boolean;
-  /** A user event as encoded, at most. Default: 512 bytes; up to 9 KiB. All nodes should keep the same. */
+  /**
+   * Maximum encoded size of a user event, up to 9 KiB. Use the same value on all nodes. Default:
+   * 512 bytes.
+   */
   readonly eventBytesMax?: number;
-  /** A file in which known nodes are remembered over a restart. */
+  /** Path of the snapshot file, which stores known nodes across restarts. */
   readonly snapshot?: string;
-  /** Look for those nodes even after a graceful leave. */
+  /** Rejoin the nodes in the snapshot even after a graceful leave. */
   readonly rejoinAfterLeave?: boolean;
   /**
-   * Serf's agent RPC, so that `serf members`, `serf event` … work on this node. Who knows the key may do
-   * everything. Default: 127.0.0.1, port 7373.
+   * Enables Serf's agent RPC, so that commands such as `serf members` work against this node. The
+   * auth key grants full access. Default address: 127.0.0.1:7373.
    */
   readonly agentRpc?: { readonly authKey: string; readonly host?: string; readonly port?: number };
   readonly on?: Partial<NodeEvents>;
@@ -88,15 +94,18 @@ export interface NodeOptions {
 /** A node of a Serf cluster. */
 export interface ClusterNode {
   readonly name: string;
-  /** The port it listens on. */
+  /** The gossip port. */
   readonly port: number;
-  /** The port of the agent RPC, when that is on. */
+  /** The agent RPC port, or undefined if the agent RPC is disabled. */
   readonly agentPort: number | undefined;
   members(): readonly Member[];
-  /** Estimated round-trip time between two nodes in ms, without asking them. */
+  /** Round-trip time between two nodes in ms, estimated from their network coordinates. */
   roundTripMs(a: string, b: string): number | undefined;
   stats(): Readonly<Record<string, number>>;
-  /** `HOST`, `HOST:PORT`, `[V6]:PORT`. Resolves with how many nodes answered. */
+  /**
+   * Joins through `HOST`, `HOST:PORT` or `[V6]:PORT` addresses. Resolves with the number that
+   * responded.
+   */
   join(addresses: readonly string[], options?: { readonly ignoreOld?: boolean }): Promise<number>;
   setTags(tags: Readonly<Record<string, string>>): Promise<void>;
   sendEvent(
@@ -106,31 +115,34 @@ export interface ClusterNode {
   ): void;
   query(
     request: Omit<QueryRequest, 'payload'> & { readonly payload?: Uint8Array | string },
-    heard?: { acked?(from: string): void; responded?(from: string, payload: Uint8Array): void },
+    callbacks?: { acked?(from: string): void; responded?(from: string, payload: Uint8Array): void },
   ): Promise<QueryResult>;
-  /** Sends a failed member away; `prune`: and forgets it. */
+  /** Force-leaves a failed member. With `prune`, also removes it from the member list. */
   removeMember(name: string, options?: { readonly prune?: boolean }): Promise<void>;
-  /** Keys of this node in base64, the primary one first. Secret. */
+  /** This node's secret keys in base64, primary key first. */
   keys(): readonly string[];
-  /** Change the keys of all nodes. Keys are base64. */
+  /** The key operations below apply to all nodes. Keys are in base64. */
   installKey(key: string): Promise<KeyResult>;
   useKey(key: string): Promise<KeyResult>;
   removeKey(key: string): Promise<KeyResult>;
   listKeys(): Promise<KeyResult>;
-  /** Says goodbye, waits until others know, and stops. */
+  /** Leaves gracefully: broadcasts the intent, waits for it to propagate, and stops. */
   leave(): Promise<void>;
-  /** Stops at once, as a crash would look to others. */
+  /** Stops immediately. Other nodes detect this as a failure. */
   stop(): Promise<void>;
 }
 
-/** Starts a node, alone at first. Rejects with INVALID_ARGUMENT, UNAVAILABLE (a port is taken). */
+/**
+ * Starts a node that has not joined a cluster yet.
+ * @throws INVALID_ARGUMENT for invalid options, or UNAVAILABLE if a port is in use.
+ */
 export async function startNode(options: NodeOptions): Promise<ClusterNode> {
   const { name, host = anyHost, port = defaultPort, keys = [] } = options;
   const { streamTimeoutMs } = profiles[options.profile ?? 'lan'];
   const keyRing = createKeyRing(keys);
   const on = options.on ?? {};
   const clock = createSystemClock();
-  const log = createTappedLog(options.log ?? silent, clock, rpcLimits.logLinesMax);
+  const log = createTappedLog(options.log ?? noopLog, clock, rpcLimits.logLinesMax);
   const serf: SerfNode = new SerfNode({
     serf: serfOptions(options, port, keyRing),
     datagrams: new UdpSocket({ host, port }),
@@ -165,7 +177,7 @@ export async function startNode(options: NodeOptions): Promise<ClusterNode> {
     stop: () => void node.stop().then(() => on.left?.()),
   });
   const { agentRpc } = options;
-  const door =
+  const rpcServer =
     agentRpc === undefined
       ? null
       : new AgentRpcServer({
@@ -176,10 +188,10 @@ export async function startNode(options: NodeOptions): Promise<ClusterNode> {
           port: defaultRpcPort,
           ...agentRpc,
         });
-  const node = toClusterNode(serf, { name, port, keyRing, door });
+  const node = toClusterNode(serf, { name, port, keyRing, door: rpcServer });
   await serf.start();
   try {
-    await door?.start();
+    await rpcServer?.start();
   } catch (error) {
     await node.stop();
     throw error;
@@ -216,17 +228,17 @@ function toClusterNode(
     name,
     port,
     keyRing,
-    door,
+    door: rpcServer,
   }: { name: string; port: number; keyRing: KeyRing | null; door: AgentRpcServer | null },
 ): ClusterNode {
   const stop = async (): Promise<void> => {
-    await Promise.all([door?.stop(), serf.stop()]);
+    await Promise.all([rpcServer?.stop(), serf.stop()]);
   };
   return {
     name,
     port,
     get agentPort() {
-      return door?.port;
+      return rpcServer?.port;
     },
     members: () => serf.members(),
     roundTripMs: (a, b) => serf.roundTripMs(a, b),
@@ -238,8 +250,8 @@ function toClusterNode(
     setTags: (changed) => serf.setTags(new Map(Object.entries(changed))),
     sendEvent: (event, payload = '', { coalesce = true } = {}) =>
       serf.sendEvent(event, toBytes(payload), coalesce),
-    query: ({ payload = '', ...request }, heard) =>
-      serf.query({ ...request, payload: toBytes(payload) }, heard),
+    query: ({ payload = '', ...request }, callbacks) =>
+      serf.query({ ...request, payload: toBytes(payload) }, callbacks),
     removeMember: (member, removal) => serf.removeMember(member, removal),
     keys: () => keyTexts(keyRing),
     installKey: (key) => serf.changeKeys('install-key', keyBytes(key)),
@@ -260,7 +272,7 @@ function toQuery(serf: SerfNode, query: IncomingQuery): Query {
     name,
     payload,
     from,
-    respond: (answer) => serf.respond(query, toBytes(answer)),
+    respond: (response) => serf.respond(query, toBytes(response)),
   };
 }
 

@@ -1,14 +1,15 @@
+/** Stores the Serf snapshot in a file. */
 import { appendFile, open, readFile, rename } from 'node:fs/promises';
 import { join } from 'node:path';
 import { toMusterError } from '../../lib/errors.ts';
 import type { SnapshotFile } from '../inventory/ports.ts';
 
-/** Remembered members of gossip. */
+/** Path of the snapshot of known gossip members in the data directory. */
 export function snapshotPath(home: string): string {
   return join(home, 'members.snapshot');
 }
 
-/** A snapshot in a file of its own, readable by its owner only. */
+/** A snapshot file with mode 0600. */
 export class TextSnapshot implements SnapshotFile {
   readonly #path: string;
 
@@ -34,16 +35,16 @@ export class TextSnapshot implements SnapshotFile {
   }
 
   async replace(text: string): Promise<void> {
-    const draft = `${this.#path}.compact`;
+    const tempPath = `${this.#path}.compact`;
     try {
-      const file = await open(draft, 'w', 0o600);
+      const file = await open(tempPath, 'w', 0o600);
       try {
         await file.writeFile(text);
         await file.sync();
       } finally {
         await file.close();
       }
-      await rename(draft, this.#path);
+      await rename(tempPath, this.#path);
     } catch (error) {
       throw toMusterError(error);
     }

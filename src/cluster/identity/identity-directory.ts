@@ -1,3 +1,6 @@
+/**
+ * Creates and loads the node's key pairs in `<home>/identity`, and detects a copied data directory.
+ */
 import {
   createHash,
   createPrivateKey,
@@ -16,7 +19,9 @@ import { isSameMachine, type MachineMarks } from './model/machine-ids.ts';
 import { nodeIdOfKey } from './model/node-id.ts';
 import type { NodeIdentity } from './ports.ts';
 
-/** `moved`: the folder was copied here from another machine, which may still be using its keys. */
+/**
+ * `moved` means that the directory came from another machine, which may still be using its keys.
+ */
 interface OpenedIdentity {
   readonly kind: 'ready' | 'created' | 'moved';
   readonly identity: NodeIdentity;
@@ -26,46 +31,54 @@ const directoryName = 'identity';
 const identityKeyName = 'identity.key';
 const tlsKeyName = 'tls.key';
 
-/** Where the keys and the membership of this node are. */
+/** The directory that holds this node's keys and membership file. */
 export function identityDirectory(home: string): string {
   return join(home, directoryName);
 }
 
 /**
- * The identity in `<home>/identity`, made when there is none. What to do about one that has moved is the
- * caller's choice: `replaceIdentity` or `keepMovedIdentity`. Rejects with INVALID_CONFIG when a key is
- * damaged or missing.
+ * Opens the identity, and creates it if none exists. If it has moved, the caller chooses between
+ * `replaceIdentity` and `keepMovedIdentity`.
+ * @throws INVALID_CONFIG if a key is corrupt or missing.
  */
-export async function openIdentity(home: string, here: MachineMarks): Promise<OpenedIdentity> {
+export async function openIdentity(
+  home: string,
+  machineIds: MachineMarks,
+): Promise<OpenedIdentity> {
   const directory = identityDirectory(home);
-  const created = !(await succeeds(access(directory))) && (await createIdentity(home, here));
+  const created = !(await succeeds(access(directory))) && (await createIdentity(home, machineIds));
   const identity = await readIdentity(directory);
   if (created) return { kind: 'created', identity };
-  const known = await isOnItsMachine(directory, here);
-  return { kind: known === false ? 'moved' : 'ready', identity };
+  const isSame = await belongsToThisMachine(directory, machineIds);
+  return { kind: isSame === false ? 'moved' : 'ready', identity };
 }
 
-/** A new identity for a copied data directory; the old one stays beside it as `identity.old-<time>`. */
+/**
+ * Creates a new identity for a copied data directory. The old one is renamed to
+ * `identity.old-<time>`.
+ */
 export async function replaceIdentity(
   home: string,
-  here: MachineMarks,
+  machineIds: MachineMarks,
   wallNow: number,
 ): Promise<NodeIdentity> {
   const time = new Date(wallNow).toISOString().replace(/[:.]/g, '-');
   await rename(identityDirectory(home), join(home, `${directoryName}.old-${time}`));
-  // Regions that others left with the old node: no handle leads to the new one.
+  // Delete the regions lent under the old node id, because no handle refers to the new one.
   await rm(join(home, 'memory'), { recursive: true, force: true });
-  const { identity } = await openIdentity(home, here);
+  const { identity } = await openIdentity(home, machineIds);
   return identity;
 }
 
-/** Takes the moved identity as the one of this machine: for when the old machine is gone for good. */
-export async function keepMovedIdentity(home: string, here: MachineMarks): Promise<void> {
-  await writeMachineFile(identityDirectory(home), here);
+/**
+ * Binds a moved identity to this machine. Use it only if the previous machine is permanently gone.
+ */
+export async function keepMovedIdentity(home: string, machineIds: MachineMarks): Promise<void> {
+  await writeMachineFile(identityDirectory(home), machineIds);
 }
 
-/** The folder appears complete or not at all. False when another process was faster. */
-async function createIdentity(home: string, here: MachineMarks): Promise<boolean> {
+/** Creates the directory atomically. Returns false if another process created it first. */
+async function createIdentity(home: string, machineIds: MachineMarks): Promise<boolean> {
   await mkdir(home, { recursive: true, mode: 0o700 });
   const temporary = await mkdtemp(join(home, `${directoryName}.new-`));
   try {
@@ -74,7 +87,7 @@ async function createIdentity(home: string, here: MachineMarks): Promise<boolean
     const tlsKey = generateKeyPairSync('ec', { namedCurve: 'P-256' }).privateKey;
     await writePrivateFile(join(temporary, identityKeyName), String(identityKey.export(pem)));
     await writePrivateFile(join(temporary, tlsKeyName), String(tlsKey.export(pem)));
-    await writeMachineFile(temporary, here);
+    await writeMachineFile(temporary, machineIds);
     await rename(temporary, identityDirectory(home));
   } catch (error) {
     await rm(temporary, { recursive: true, force: true });
@@ -99,12 +112,14 @@ async function readIdentity(directory: string): Promise<NodeIdentity> {
 function damaged(directory: string, details: string, cause?: unknown): MusterError {
   return new MusterError('INVALID_CONFIG', 'the identity of this node is damaged', {
     details: `${details} in ${directory}`,
-    suggestion: 'bring the folder back from a backup, or move it away and join the cluster again',
+    suggestion: 'restore the directory from a backup, or move it away and join the cluster again',
     cause,
   });
 }
 
-/** The identity of two PKCS#8 PEM. Throws when they are not an Ed25519 and a P-256 key. */
+/**
+ * Loads an identity from two PKCS#8 PEM keys. Throws unless they are an Ed25519 and a P-256 key.
+ */
 export function loadIdentity(identityKeyPem: string, tlsKeyPem: string): NodeIdentity {
   const key = createPrivateKey(identityKeyPem);
   const { crv, x } = createPublicKey(key).export({ format: 'jwk' });
@@ -130,21 +145,26 @@ const MachineFile = Type.Object({
 
 const fileName = 'machine';
 
-/** Remembers in the identity folder which machine it is on. */
-async function writeMachineFile(directory: string, here: MachineMarks): Promise<void> {
+/** Records this machine's hashed identifiers in the identity directory. */
+async function writeMachineFile(directory: string, machineIds: MachineMarks): Promise<void> {
   const salt = randomBytes(16).toString('hex');
-  const file = { salt, marks: hashed(here, salt) };
+  const file = { salt, marks: hashed(machineIds, salt) };
   await writePrivateFile(join(directory, fileName), `${JSON.stringify(file, null, 1)}\n`);
 }
 
-/** False when the identity folder was made on another machine; null when that cannot be told. */
-async function isOnItsMachine(directory: string, here: MachineMarks): Promise<boolean | null> {
+/** Whether the identity directory belongs to this machine. Null if that cannot be determined. */
+async function belongsToThisMachine(
+  directory: string,
+  machineIds: MachineMarks,
+): Promise<boolean | null> {
   const text = await readPrivateFile(join(directory, fileName));
   const file = parse(text ?? '');
-  return matches(MachineFile, file) ? isSameMachine(file.marks, hashed(here, file.salt)) : null;
+  return matches(MachineFile, file)
+    ? isSameMachine(file.marks, hashed(machineIds, file.salt))
+    : null;
 }
 
-/** The file is a guard against an accident, not against an attacker: a damaged one tells nothing. */
+/** A corrupt file is ignored, because it guards against accidents and not against attackers. */
 function parse(text: string): unknown {
   try {
     return JSON.parse(text);
@@ -162,8 +182,9 @@ function hashed(marks: MachineMarks, salt: string): MachineMarks {
 }
 
 /**
- * The wall time of this start, ms, later than that of every start before it, also when the clock was set
- * back: beacons of the latest start win. A disk that cannot be written costs only that certainty.
+ * Returns this start's time in Unix ms. It is later than all previous starts even if the clock went
+ * back, because peers prefer beacons from the latest start. Falls back to `wallNow` if the file
+ * cannot be updated.
  */
 export async function nextStartTime(home: string, wallNow: number): Promise<number> {
   const path = join(identityDirectory(home), 'last-start');

@@ -1,3 +1,7 @@
+/**
+ * Selects the daemon's identity at startup, reads machine identifiers, and detects cloned
+ * controllers.
+ */
 import { readFile, stat } from 'node:fs/promises';
 import type { IncomingMessage } from 'node:http';
 import { request } from 'node:https';
@@ -19,52 +23,59 @@ import type { MachineMarks } from './model/machine-ids.ts';
 import type { NodeIdentity, TlsCredentials } from './ports.ts';
 
 export interface IdentityWishes {
-  /** The data folder was moved here from another machine on purpose. */
+  /** The data directory was deliberately moved here from another machine. */
   readonly isMoved: boolean;
-  /** Sets the old identity aside: for a node that was removed from its cluster. */
+  /** Replace the identity, for a node that was removed from its cluster. */
   readonly isNewIdentity: boolean;
 }
 
-/** Who the node of this data folder is. One that was copied from another machine must not pass for it. */
+/**
+ * Returns the identity for this data directory. A copy from another machine gets a new identity.
+ * @throws INVALID_CONFIG if the copy is a controller's and `isMoved` is not set.
+ */
 export async function ownIdentity(
   { home, marks, wallNow, log }: { home: string; marks: MachineMarks; wallNow: number; log: Log },
-  wishes: IdentityWishes,
+  options: IdentityWishes,
 ): Promise<NodeIdentity> {
   const opened = await openIdentity(home, marks);
-  if (wishes.isNewIdentity && opened.kind !== 'created') {
+  if (options.isNewIdentity && opened.kind !== 'created') {
     await refuseAuthority(home);
     return replaceIdentity(home, marks, wallNow);
   }
   if (opened.kind !== 'moved') return opened.identity;
-  if (wishes.isMoved) {
+  if (options.isMoved) {
     await keepMovedIdentity(home, marks);
     return opened.identity;
   }
   if ((await readAuthorityFiles(home)).length > 0) {
-    throw new MusterError('INVALID_CONFIG', 'this data folder belongs to another machine', {
-      details: `${home} holds a controller of a cluster; two of them with one store lose work`,
+    throw new MusterError('INVALID_CONFIG', 'this data directory belongs to another machine', {
+      details: `${home} holds a cluster controller; running two controllers from the same data loses work`,
       suggestion:
-        'if the other machine is gone for good: muster up --moved; else use another MUSTER_HOME',
+        'if the other machine is retired, run `muster up --moved`; otherwise use another MUSTER_HOME',
     });
   }
-  log.warn('the data folder was copied from another machine: this node gets a new identity', {
+  log.warn('the data directory was copied from another machine; creating a new node identity', {
     home,
   });
   return replaceIdentity(home, marks, wallNow);
 }
 
-/** Rejects with CONFLICT when a controller was here: its folder is not for a member of another cluster. */
+/**
+ * Rejects with CONFLICT if the data directory holds a CA, so that it is not reused for another
+ * cluster.
+ */
 export async function refuseAuthority(home: string): Promise<void> {
   if ((await readAuthorityFiles(home)).length === 0) return;
-  throw new MusterError('CONFLICT', 'this folder holds the CA of another cluster', {
+  throw new MusterError('CONFLICT', 'this data directory holds the CA of another cluster', {
     details: `${home}/ca`,
     suggestion: 'join with another MUSTER_HOME',
   });
 }
 
 /**
- * A controller that was started on a copy of its data would decide beside the other one, and run the same
- * tasks. (The second daemon of another node is refused by its controller.) Rejects with CONFLICT.
+ * Rejects with CONFLICT if this controller is already running at its recorded address. A controller
+ * started from a copy of the data would run the same tasks again. Cloned workers are rejected by
+ * their controller instead.
  */
 export async function refuseSecond({
   controllers,
@@ -75,15 +86,15 @@ export async function refuseSecond({
   const where = splitHostPort(https);
   if (!where || !(await isNodeAt(node.id, where, caPem))) return;
   throw new MusterError('CONFLICT', 'another daemon with the identity of this node is running', {
-    details: `it answers at ${https}; this one would work on a copy of its data`,
+    details: `it responds at ${https}, so this daemon would run on a copy of its data`,
     suggestion:
-      'two controllers with one store lose work: stop the other one first, or leave this one',
+      'running two controllers from the same data loses work; stop the other daemon before starting this one',
   });
 }
 
 /**
- * Reads what this machine is known by. Nothing of it is secret, but none of it should leave here.
- * @param env the environment: Termux tells its folder by `PREFIX`
+ * Reads this machine's identifiers. They are not secret, but should not leave the machine.
+ * @param env Environment variables. `PREFIX` locates a Termux installation.
  */
 export async function readMachineMarks(
   env: Readonly<Record<string, string | undefined>>,
@@ -98,7 +109,7 @@ export async function readMachineMarks(
   return Object.fromEntries(marks.filter(([, values]) => values.length > 0));
 }
 
-/** systemd's, else D-Bus's; anything but 32 hex digits (`uninitialized`, empty) is none. */
+/** Reads the systemd machine id, or else the D-Bus one. Ignores values such as `uninitialized`. */
 async function machineId(): Promise<string[]> {
   for (const path of ['/etc/machine-id', '/var/lib/dbus/machine-id']) {
     const [id] = await firstLine(path);
@@ -107,35 +118,44 @@ async function machineId(): Promise<string[]> {
   return [];
 }
 
-/** Empty when it cannot be read: some of these files exist for root only, or on some boards only. */
+/**
+ * Returns nothing if the file is unreadable. Some of these files need root or exist only on some
+ * boards.
+ */
 async function firstLine(path: string): Promise<string[]> {
   const text = await readFile(path, 'utf8').catch(() => '');
   const line = text.split(/[\n\0]/, 1)[0]?.trim() ?? '';
   return line === '' ? [] : [line];
 }
 
-/** Android shows its apps no number of the device; but the folder of Termux was made on it. */
+/**
+ * Android hides device ids from apps, so use the inode and creation time of Termux's `bin`
+ * directory.
+ */
 async function termuxPrefix(prefix: string | undefined): Promise<string[]> {
   if (!prefix?.includes('com.termux')) return [];
   const directory = await stat(join(prefix, 'bin')).catch(() => undefined);
   return directory ? [`${directory.ino}-${Math.floor(directory.birthtimeMs)}`] : [];
 }
 
-/** MAC addresses given by a manufacturer: those made up here (bit 1) may change at every start. */
+/**
+ * Manufacturer-assigned MAC addresses. Locally administered ones (bit 1) may change on every boot.
+ */
 function hardwareAddresses(): string[] {
   const all = Object.values(networkInterfaces()).flatMap((addresses) => addresses ?? []);
   const macs = all.filter((address) => !address.internal).map((address) => address.mac);
-  const given = macs.filter((mac) => (Number.parseInt(mac.slice(0, 2), 16) & 0b11) === 0);
-  return [...new Set(given)].filter((mac) => mac !== '00:00:00:00:00:00').sort();
+  const universal = macs.filter((mac) => (Number.parseInt(mac.slice(0, 2), 16) & 0b11) === 0);
+  return [...new Set(universal)].filter((mac) => mac !== '00:00:00:00:00:00').sort();
 }
 
-const answerMs = 2000;
-const Answer = Type.Object({
+const probeTimeoutMs = 2000;
+const ControllerResponse = Type.Object({
   data: Type.Object({ boot: Type.String(), uptime_ms: Type.Number() }),
 });
 
 /**
- * Which start of a controller with this identity answers there, and since when; null: none. Never rejects.
+ * Returns the boot id and uptime of the controller with this identity at `to`, or null. Never
+ * rejects.
  */
 export async function controllerAt(
   nodeId: string,
@@ -146,7 +166,7 @@ export async function controllerAt(
     ...to,
     path: '/internal/controller',
     agent: false,
-    signal: AbortSignal.timeout(answerMs),
+    signal: AbortSignal.timeout(probeTimeoutMs),
     key: keyPem,
     cert: certificatePem,
     ca: caPem,
@@ -156,9 +176,9 @@ export async function controllerAt(
   try {
     const { promise, resolve, reject } = Promise.withResolvers<IncomingMessage>();
     call.on('response', resolve).on('error', reject).end();
-    const answer: unknown = await json(await promise);
-    if (!matches(Answer, answer)) return null;
-    return { boot: answer.data.boot, uptimeMs: answer.data.uptime_ms };
+    const response: unknown = await json(await promise);
+    if (!matches(ControllerResponse, response)) return null;
+    return { boot: response.data.boot, uptimeMs: response.data.uptime_ms };
   } catch {
     return null;
   }

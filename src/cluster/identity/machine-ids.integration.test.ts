@@ -1,3 +1,4 @@
+/** Tests reading machine identifiers, using a mount namespace to simulate another machine. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
@@ -8,7 +9,7 @@ import { promisify } from 'node:util';
 import { readMachineMarks } from './local-identity.ts';
 
 const run = promisify(execFile);
-/** A mount namespace of our own; who is not root becomes root in a user namespace. */
+/** Arguments for a private mount namespace. Non-root users also need a user namespace. */
 const unshare = process.getuid?.() === 0 ? ['--mount'] : ['--map-root-user', '--mount'];
 const program = `
   import { openIdentity } from ${JSON.stringify(join(import.meta.dirname, 'identity-directory.ts'))};
@@ -22,7 +23,7 @@ before(async () => {
 });
 after(() => rm(directory, { recursive: true, force: true }));
 
-/** Opens the identity in a process that sees this text as /etc/machine-id. */
+/** Opens the identity in a process whose /etc/machine-id has the given content. */
 async function openOn(machineId: string): Promise<string> {
   const path = join(directory, 'machine-id');
   await writeFile(path, machineId);
@@ -34,10 +35,10 @@ async function openOn(machineId: string): Promise<string> {
 
 const noNamespaces = await run('unshare', [...unshare, 'test', '-e', '/etc/machine-id']).then(
   () => false,
-  () => 'needs the right to make a mount namespace, and /etc/machine-id',
+  () => 'requires /etc/machine-id and permission to create a mount namespace',
 );
 
-test('a data directory copied to a real other machine is noticed', {
+test('a data directory is detected as moved when /etc/machine-id changes', {
   skip: noNamespaces,
 }, async () => {
   assert.equal(await openOn('1'.repeat(32)), 'created');
@@ -45,11 +46,11 @@ test('a data directory copied to a real other machine is noticed', {
   assert.equal(await openOn('2'.repeat(32)), 'moved');
 });
 
-test('the marks of this machine are stable', async () => {
+test('machine identifiers are stable between reads', async () => {
   assert.deepEqual(await readMachineMarks(process.env), await readMachineMarks(process.env));
 });
 
-test('the folder of Termux is a mark of a phone', async () => {
+test('the Termux prefix directory identifies an Android device', async () => {
   assert.equal((await readMachineMarks({ PREFIX: '/usr' }))['termux'], undefined);
   const prefix = join(directory, 'com.termux', 'usr');
   await run('mkdir', ['-p', join(prefix, 'bin')]);

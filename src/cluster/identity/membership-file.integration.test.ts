@@ -1,3 +1,4 @@
+/** Tests saving and validating the membership file. */
 import assert from 'node:assert/strict';
 import { mkdtemp, readFile, rm, stat, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -32,7 +33,7 @@ beforeEach(async () => {
 });
 afterEach(() => rm(home, { recursive: true, force: true }));
 
-test('a node is no member before it joins, and one afterwards', async () => {
+test('the membership is absent until saved, and is then stored with mode 0600', async () => {
   assert.equal(await readMembership(home, identity), undefined);
   await saveMembership(home, identity, membership);
   assert.deepEqual(await readMembership(home, identity), membership);
@@ -40,15 +41,15 @@ test('a node is no member before it joins, and one afterwards', async () => {
   assert.equal(mode & 0o777, 0o600);
 });
 
-test('a membership that is not for this node is refused, and the old one stays', async () => {
+test('a membership that is invalid for this node is rejected, and the existing one is kept', async () => {
   await saveMembership(home, identity, membership);
   const other = await testAuthority();
-  const stranger = await testNode(other.authority);
+  const otherNode = await testNode(other.authority);
   const { pem } = await createCertificateRequest(identity.tlsKeyPem);
-  const strangerId = { nodeId: 'cd'.repeat(16), name: 'x', addresses: [] };
+  const otherSubject = { nodeId: 'cd'.repeat(16), name: 'x', addresses: [] };
   const bad: JoinAnswer[] = [
-    { ...membership, certificate_pem: stranger.certificate.pem },
-    { ...membership, certificate_pem: (await other.authority.issue(pem, strangerId)).pem },
+    { ...membership, certificate_pem: otherNode.certificate.pem },
+    { ...membership, certificate_pem: (await other.authority.issue(pem, otherSubject)).pem },
     { ...membership, ca_pem: other.authority.certificatePem },
     { ...membership, ca_pem: 'nonsense' },
     { ...membership, node: { ...membership.node, id: 'cd'.repeat(16) } },
@@ -59,7 +60,7 @@ test('a membership that is not for this node is refused, and the old one stays',
   assert.deepEqual(await readMembership(home, identity), membership);
 });
 
-test('a damaged membership file is named', async () => {
+test('a corrupt membership file is rejected with INVALID_CONFIG', async () => {
   await saveMembership(home, identity, membership);
   const path = join(identityDirectory(home), 'membership.json');
   const text = await readFile(path, 'utf8');

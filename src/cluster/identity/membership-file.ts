@@ -1,3 +1,4 @@
+/** Reads, validates and writes the membership file, which holds the node's cluster credentials. */
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -14,25 +15,33 @@ import type { MachineMarks } from './model/machine-ids.ts';
 import type { NodeIdentity } from './ports.ts';
 
 /**
- * Keeps what makes this node a member, in one file, so that certificate, CA and gossip key always fit
- * together. Rejects with UNAUTHENTICATED, and keeps what was there, when it is not for this node.
+ * Saves the membership as one file, so that the certificate, CA and gossip key always stay
+ * consistent.
+ * @throws UNAUTHENTICATED if it was not issued to this node. The existing file is then unchanged.
  */
 export async function saveMembership(
   home: string,
   identity: NodeIdentity,
   membership: JoinAnswer,
 ): Promise<void> {
-  const problem = problemOf(membership, identity);
+  const problem = validate(membership, identity);
   if (problem !== null) {
-    throw new MusterError('UNAUTHENTICATED', 'the controller sent a membership that is not ours', {
-      details: problem,
-      suggestion: 'join the cluster again: muster join',
-    });
+    throw new MusterError(
+      'UNAUTHENTICATED',
+      'the controller sent a membership that is not valid for this node',
+      {
+        details: problem,
+        suggestion: 'join the cluster again: muster join',
+      },
+    );
   }
   await writePrivateFile(membershipPath(home), `${JSON.stringify(membership, null, 1)}\n`);
 }
 
-/** Undefined while this node is no member of a cluster. Rejects with INVALID_CONFIG when damaged. */
+/**
+ * Returns undefined if this node has not joined a cluster. Rejects with INVALID_CONFIG if the file
+ * is invalid.
+ */
 export async function readMembership(
   home: string,
   identity: NodeIdentity,
@@ -42,20 +51,20 @@ export async function readMembership(
   if (text === undefined) return undefined;
   const membership = parse(text);
   if (!matches(JoinAnswer, membership)) throw unusable(path, 'it is damaged');
-  const problem = problemOf(membership, identity);
+  const problem = validate(membership, identity);
   if (problem !== null) throw unusable(path, problem);
   return membership;
 }
 
 /**
- * Who this machine is in its cluster; null when it is in none, or it may not be known: with the problem then.
- * Changes nothing.
+ * Reads the identity and membership without changing anything. `standing` is null if the machine is
+ * not in a cluster or the files cannot be read. In the latter case, `problem` holds the error.
  */
 export async function readStanding(home: string, marks: MachineMarks) {
   const none = { standing: null, problem: null };
   try {
-    // Opening an identity that is not there would make one.
-    if (!(await isThere(identityDirectory(home)))) return none;
+    // `openIdentity` would create a missing identity.
+    if (!(await exists(identityDirectory(home)))) return none;
     const { identity } = await openIdentity(home, marks);
     const membership = await readMembership(home, identity);
     return membership === undefined ? none : { standing: { identity, membership }, problem: null };
@@ -64,8 +73,8 @@ export async function readStanding(home: string, marks: MachineMarks) {
   }
 }
 
-/** Rejects when that may not be known. */
-async function isThere(path: string): Promise<boolean> {
+/** Rejects on errors other than ENOENT, such as a permission error. */
+async function exists(path: string): Promise<boolean> {
   try {
     await stat(path);
     return true;
@@ -75,18 +84,21 @@ async function isThere(path: string): Promise<boolean> {
   }
 }
 
-/** Deletes what made this machine a node: keys, certificate, gossip key, and what others left here. */
+/**
+ * Deletes the node's keys, certificate, gossip key and snapshot, along with its cache and lent
+ * regions.
+ */
 export async function forgetMembership(home: string): Promise<void> {
-  const left = ['cache', 'memory'].map((name) => join(home, name));
-  for (const path of [identityDirectory(home), snapshotPath(home), ...left]) {
+  const dataPaths = ['cache', 'memory'].map((name) => join(home, name));
+  for (const path of [identityDirectory(home), snapshotPath(home), ...dataPaths]) {
     await rm(path, { recursive: true, force: true });
   }
 }
 
-/** Rejects with CONFLICT when a node of a cluster is in this data folder. */
+/** Rejects with CONFLICT if the data directory already belongs to a cluster member. */
 export async function refuseMember(home: string): Promise<void> {
-  if (!(await isThere(membershipPath(home)))) return;
-  throw new MusterError('CONFLICT', 'this node is a member of a cluster already', {
+  if (!(await exists(membershipPath(home)))) return;
+  throw new MusterError('CONFLICT', 'this node is already a member of a cluster', {
     suggestion: 'start it with `muster up`, or give the new node another MUSTER_HOME',
   });
 }
@@ -94,7 +106,7 @@ export async function refuseMember(home: string): Promise<void> {
 function unusable(path: string, problem: string): MusterError {
   return new MusterError('INVALID_CONFIG', 'the membership of this node cannot be used', {
     details: `${path}: ${problem}`,
-    suggestion: 'bring the file back from a backup, or join the cluster again: muster join',
+    suggestion: 'restore the file from a backup, or join the cluster again: muster join',
   });
 }
 
@@ -106,8 +118,11 @@ function parse(text: string): unknown {
   }
 }
 
-/** Whether it is valid now is not asked: a wrong clock must not make a node forget its cluster. */
-function problemOf(membership: JoinAnswer, identity: NodeIdentity): string | null {
+/**
+ * Returns why a membership is invalid, or null. Ignores expiry, so that a wrong clock cannot
+ * invalidate it.
+ */
+function validate(membership: JoinAnswer, identity: NodeIdentity): string | null {
   try {
     const certificate = new X509Certificate(membership.certificate_pem);
     const named = readPeerCertificate(certificate.toLegacyObject());

@@ -1,6 +1,9 @@
+/** Interfaces for node keys, TLS credentials, the cluster CA and secret encryption. */
 import type { Validity } from '../pki/model/certificates.ts';
 
-/** The keys of this node: an identity key (Ed25519) that is its name, a TLS key (ECDSA P-256). */
+/**
+ * A node's keys: an Ed25519 identity key, from which its id is derived, and an ECDSA P-256 TLS key.
+ */
 export interface NodeIdentity {
   readonly nodeId: string;
   /** Raw Ed25519 public key, 32 bytes. */
@@ -18,39 +21,44 @@ export interface CertificateRequest {
   readonly digest: Uint8Array;
 }
 
-/** Makes the certificate request for a TLS key (PKCS#8 PEM). */
+/** Creates a certificate signing request for a TLS key (PKCS#8 PEM). */
 export type MakeCertificateRequest = (tlsKeyPem: string) => Promise<CertificateRequest>;
 
-/** What a TLS door needs. Replaced while running when the certificate is renewed. */
+/**
+ * The credentials of a TLS endpoint. They are replaced at run time when the certificate is renewed.
+ */
 export interface TlsCredentials {
   /** PKCS#8 PEM. Secret. */
   readonly keyPem: string;
-  /** Perhaps followed by what leads to a CA that others know. */
+  /** The leaf certificate, optionally followed by a chain to a CA that peers trust. */
   readonly certificatePem: string;
-  /** What is shown instead to those who ask for one of these names, which not all clients would accept. */
+  /**
+   * An alternative certificate, served for these SNI names only because some clients would reject
+   * it.
+   */
   readonly named?: { readonly names: readonly string[]; readonly certificatePem: string };
-  /** The cluster CA, and while it replaces another, that too: none else is trusted. */
+  /** The only trusted CAs: the cluster CA and, during a rotation, the previous one. */
   readonly caPem: string;
-  /** Ids of nodes that are no members any more: what they show may hold, and means nothing. */
+  /** Ids of removed nodes. Their certificates may still verify, but must not be accepted. */
   readonly removedNodes?: readonly string[];
 }
 
-/** What a certificate says of a node, or of a service. */
+/** The subject of a node or service certificate. */
 export interface CertificateSubject {
-  /** Null: it is of a service, by which nobody is known as a node. */
+  /** Null for a service certificate, which cannot authenticate as a node. */
   readonly nodeId: string | null;
-  /** Its DNS name in the certificate is `<name>.<domain>`. */
+  /** The certificate's DNS name is `<name>.<domain>`. */
   readonly name: string;
-  /** Further DNS names; those that the CA may not vouch for are left out. */
+  /** Additional DNS names. Names that the CA may not certify are omitted. */
   readonly names?: readonly string[];
-  /** IP addresses; those that the CA may not vouch for (public ones) are left out. */
+  /** IP addresses. Public addresses, which the CA may not certify, are omitted. */
   readonly addresses: readonly string[];
 }
 
 export interface IssuedCertificate extends Validity {
-  /** Perhaps followed by what leads from its CA to one that others know. */
+  /** The leaf certificate, optionally followed by a chain to a CA that peers trust. */
   readonly pem: string;
-  /** As `normalSerial` writes it. */
+  /** The serial number, in the format of `normalSerial`. */
   readonly serial: string;
 }
 
@@ -59,45 +67,48 @@ export interface Authority {
   readonly certificatePem: string;
   /** SHA-256 of its certificate (DER), lower-case hex. */
   readonly fingerprint: string;
-  /** The domain it may issue names in. */
+  /** The domain under which the CA may issue names. */
   readonly domain: string;
   /**
-   * Checks the form, the key and the self-signature of a PKCS#10 request (PEM).
-   * Resolves with the SHA-256 of its DER; rejects with INVALID_ARGUMENT.
+   * Validates the format, key and self-signature of a PKCS#10 request (PEM). Resolves with the
+   * SHA-256 of its DER encoding, or rejects with INVALID_ARGUMENT.
    */
   checkRequest(requestPem: string): Promise<Uint8Array>;
   /**
-   * A certificate for the key in the request; nothing else is taken from it. Rejects with
-   * INVALID_ARGUMENT as `checkRequest` does.
+   * Issues a certificate. Only the public key is taken from the request. Rejects with
+   * INVALID_ARGUMENT if `checkRequest` would.
    */
   issue(requestPem: string, subject: CertificateSubject): Promise<IssuedCertificate>;
 }
 
-/** A CA that can hand over to another. */
+/** A CA that can cross-sign its successor. */
 export interface SigningAuthority extends Authority {
-  /** A certificate for the key of another CA (PEM): leads to it who knows only this one. */
+  /**
+   * Cross-signs another CA's certificate (PEM), so that peers that trust only this CA accept the
+   * other.
+   */
   vouchFor(certificatePem: string): Promise<string>;
 }
 
-/** The CAs whose keys this controller has. Which of them signs, the store knows. */
+/** The CA keys on this controller. The store records which CA is active. */
 export interface AuthorityKeys {
-  /** Makes a CA for the cluster; its key is on stable storage when this resolves. */
+  /** Creates a cluster CA. Its key is on stable storage when this resolves. */
   create(): Promise<SigningAuthority>;
-  /** Destroys the keys of all others. Repeating it does no harm. */
+  /** Destroys the keys of all other CAs. Idempotent. */
   keepOnly(fingerprint: string): Promise<void>;
 }
 
-/** What a controller keeps of a CA. */
+/** The stored key and certificate of a CA. */
 export interface AuthorityFiles {
   /** PKCS#8 PEM. Secret; never leaves the controllers. */
   readonly keyPem: string;
   readonly certificatePem: string;
 }
 
-/** Encrypts texts with a key that stands in no store. */
+/** Encrypts strings with a key that is held outside the store. */
 export interface SecretBox {
-  /** @param name of what it is: it cannot be opened under another one */
+  /** @param name Bound to the ciphertext. Decrypting under another name fails. */
   seal(name: string, text: string): string;
-  /** Null: it was not sealed under this name with this key. */
+  /** Returns null unless the text was encrypted under this name with this key. */
   open(name: string, sealed: string): string | null;
 }

@@ -1,3 +1,4 @@
+/** Tests the persisted start time from which beacon boot ids are built. */
 import assert from 'node:assert/strict';
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -5,7 +6,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { identityDirectory, nextStartTime } from './identity-directory.ts';
 
-test('every start is later than the one before, whatever the clock says', async (t) => {
+test('start times increase even if the clock goes back', async (t) => {
   const home = await mkdtemp(join(tmpdir(), 'muster-start-'));
   t.after(() => rm(home, { recursive: true }));
   assert.equal(await nextStartTime(join(home, 'missing'), 5.5), 5);

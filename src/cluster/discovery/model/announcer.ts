@@ -1,3 +1,4 @@
+/** Builds and signs outgoing beacon messages. */
 import { toHex } from '../../../lib/bytes.ts';
 import { limits } from '../../../lib/limits.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
@@ -14,51 +15,51 @@ import {
 } from './messages.ts';
 import type { BeaconTiming } from './timing.ts';
 
-/** Who this node is, as it changes: its cluster gets new keys, the machine another address. */
+/** The local node. Methods return current values, because keys and addresses change at run time. */
 export interface BeaconSelf {
   readonly nodeId: string;
-  /** Raw Ed25519 key. */
+  /** Raw Ed25519 public key. */
   readonly publicKey: Uint8Array;
-  /** Empty: in none. */
+  /** Cluster id, or empty if the node has not joined a cluster. */
   cluster(): string;
   seal(): BeaconSeal;
   facts(): Omit<BeaconFacts, 'card'>;
-  /** All about this node that does not change from second to second; null: nothing. */
+  /** The node descriptor (slowly changing details of this node), or null if there is none. */
   card(): JsonObject | null;
 }
 
-/** A datagram to be sent; null: to everybody on the LAN. */
+/** A datagram to send. If `to` is null, it is multicast to the LAN. */
 export interface Outgoing {
   readonly to: Address | null;
   readonly bytes: Uint8Array;
 }
 
-type Question = Extract<BeaconMessage, { type: 'digest_req' }>;
+type DigestRequest = Extract<BeaconMessage, { type: 'digest_req' }>;
 
-/** What a node says: puts it into words, signs it, and sees that it fits. */
+/** Encodes and signs a node's messages, and truncates them to fit in one datagram. */
 export class Announcer {
   readonly #self: BeaconSelf;
   readonly #boot: string;
   readonly #everyMs: number;
   readonly #outbox: Outgoing[] = [];
   #seq: number;
-  #card: { readonly source: JsonObject | null; readonly packed: PackedCard } = {
+  #descriptor: { readonly source: JsonObject | null; readonly packed: PackedCard } = {
     source: null,
     packed: noCard,
   };
-  #unfit = 0;
+  #oversized = 0;
 
   constructor(self: BeaconSelf, boot: string, timing: BeaconTiming) {
     this.#self = self;
     this.#boot = boot;
     this.#everyMs = timing.heartbeatMs;
-    // A restarted node goes on above its old numbers, also for listeners that know of no boots.
+    // Keeps `seq` increasing across restarts, for receivers that ignore the boot id.
     this.#seq = Math.floor(bootTimeMs(boot) / 1000);
   }
 
-  /** What could not be said, because it would not fit even when shortened. */
+  /** Number of messages dropped because they were too large even after truncation. */
   get unfit(): number {
-    return this.#unfit;
+    return this.#oversized;
   }
 
   drain(): readonly Outgoing[] {
@@ -66,20 +67,27 @@ export class Announcer {
   }
 
   heartbeat(wallNow: number): void {
-    this.#say(null, { type: 'heartbeat', from: this.#sender(), record: this.#record(wallNow) });
+    this.#enqueue(null, { type: 'heartbeat', from: this.#sender(), record: this.#record(wallNow) });
   }
 
-  ask(to: Address, question: Omit<Question, 'type' | 'from'>): void {
-    this.#say(to, { type: 'digest_req', from: this.#sender(), ...question });
+  ask(to: Address, request: Omit<DigestRequest, 'type' | 'from'>): void {
+    this.#enqueue(to, { type: 'digest_req', from: this.#sender(), ...request });
   }
 
-  /** @param card the digest of the card that is wanted, too; empty: none */
-  answer(to: Address, wallNow: number, { nonce, card }: Pick<Question, 'nonce' | 'card'>): void {
-    const head = { type: 'digest_resp', from: this.#sender(), nonce } as const;
-    this.#say(to, { ...head, record: this.#record(wallNow), part: null });
-    const { packed } = this.#card;
+  /**
+   * Sends this node's record, followed by its descriptor if `card` is the descriptor's current
+   * digest.
+   */
+  answer(
+    to: Address,
+    wallNow: number,
+    { nonce, card }: Pick<DigestRequest, 'nonce' | 'card'>,
+  ): void {
+    const header = { type: 'digest_resp', from: this.#sender(), nonce } as const;
+    this.#enqueue(to, { ...header, record: this.#record(wallNow), part: null });
+    const { packed } = this.#descriptor;
     if (card === '' || card !== packed.digest) return;
-    for (const part of packed.parts) this.#say(to, { ...head, record: null, part });
+    for (const part of packed.parts) this.#enqueue(to, { ...header, record: null, part });
   }
 
   #sender(): BeaconSender {
@@ -90,9 +98,9 @@ export class Announcer {
 
   #record(wallNow: number): BeaconRecord {
     const source = this.#self.card();
-    if (source !== this.#card.source) {
+    if (source !== this.#descriptor.source) {
       const packed = source === null ? noCard : packCard(this.#self.seal().crypto.sha256, source);
-      this.#card = { source, packed };
+      this.#descriptor = { source, packed };
     }
     this.#seq += 1;
     return {
@@ -101,27 +109,30 @@ export class Announcer {
       timestamp: beaconTimestamp(wallNow),
       epoch: Math.floor(wallNow) / 1000,
       every_ms: this.#everyMs,
-      card: this.#card.packed.digest,
+      card: this.#descriptor.packed.digest,
     };
   }
 
-  /** What does not fit is left out: GPUs, of which the card has all, then addresses. */
-  #say(to: Address | null, message: BeaconMessage): void {
+  /**
+   * Queues a message. If it is too large, drops GPUs (the descriptor lists them all), then
+   * addresses.
+   */
+  #enqueue(to: Address | null, message: BeaconMessage): void {
     const seal = this.#self.seal();
-    let rest: BeaconMessage | undefined = message;
-    while (rest !== undefined) {
-      const bytes = encodeBeacon(rest, seal);
+    let candidate: BeaconMessage | undefined = message;
+    while (candidate !== undefined) {
+      const bytes = encodeBeacon(candidate, seal);
       if (bytes.length <= limits.beaconBytesMax) {
         this.#outbox.push({ to, bytes });
         return;
       }
-      rest = shortened(rest);
+      candidate = truncate(candidate);
     }
-    this.#unfit += 1;
+    this.#oversized += 1;
   }
 }
 
-function shortened(message: BeaconMessage): BeaconMessage | undefined {
+function truncate(message: BeaconMessage): BeaconMessage | undefined {
   if (message.type === 'digest_req' || message.record === null) return undefined;
   const { record } = message;
   const { gpus, addr } = record;
@@ -132,7 +143,7 @@ function shortened(message: BeaconMessage): BeaconMessage | undefined {
 
 const months = ['JAN', 'FEB', 'MAR', 'APR', 'MAY', 'JUN', 'JUL', 'AUG', 'SEP', 'OCT', 'NOV', 'DEC'];
 
-/** CoreLink's way of writing a time: `20FEB26 01:02:03utc`. Here it really is UTC. */
+/** Formats a time as CoreLink does: `20FEB26 01:02:03utc`. Muster's value is always in UTC. */
 export function beaconTimestamp(wallMs: number): string {
   const date = new Date(wallMs);
   const two = (value: number): string => String(value).padStart(2, '0');

@@ -1,3 +1,4 @@
+/** Tests the beacon protocol on a simulated LAN: presence, replay protection and rate limits. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { limits } from '../../../lib/limits.ts';
@@ -20,10 +21,11 @@ import type { BeaconMessage } from './messages.ts';
 import { channelOf, presenceOf } from './neighbours.ts';
 import { beaconTimings } from './timing.ts';
 
-const idsHeardBy = (node: TestNode, now: number) => node.beacon.neighbours(now).map(({ id }) => id);
+const neighbourIds = (node: TestNode, now: number) =>
+  node.beacon.neighbours(now).map(({ id }) => id);
 const at = (now: number, clockMs = startMs) => ({ now, wallNow: clockMs + now });
 
-/** The first heartbeat that a new node sends. */
+/** Returns the first heartbeat that a new node sends. */
 function heartbeatOf(node: TestNode, now = 0): Uint8Array {
   node.beacon.tick(at(now));
   const [first] = node.beacon.drain();
@@ -31,8 +33,8 @@ function heartbeatOf(node: TestNode, now = 0): Uint8Array {
   return first.bytes;
 }
 
-/** A heartbeat of any node, as its owner could make it. */
-function madeBy(
+/** Builds a validly signed heartbeat for the named node. */
+function signedHeartbeat(
   name: string,
   changes: Partial<BeaconMessage['from']> & { seq?: number },
   epochMs = startMs,
@@ -60,19 +62,22 @@ function madeBy(
   return encodeBeacon(message, testSeal({ name, cluster: message.from.cluster }));
 }
 
-describe('a beacon', () => {
-  test('members on one LAN hear each other, with their cards', () => {
-    const card = { hostname: 'nas', text: 'ü"\\'.repeat(300) };
-    const a = new TestNode({ name: 'a', address: '10.0.0.1', card }, 0, 1);
+describe('Beacon', () => {
+  test('members on one LAN discover each other and exchange descriptors', () => {
+    const descriptor = { hostname: 'nas', text: 'ü"\\'.repeat(300) };
+    const a = new TestNode({ name: 'a', address: '10.0.0.1', card: descriptor }, 0, 1);
     const b = new TestNode({ name: 'b', address: '10.0.0.2' }, 0, 2);
     runLan([a, b], 0, 6000);
-    assert.deepEqual(idsHeardBy(a, 6000), [b.nodeId]);
-    const [heard] = b.beacon.neighbours(6000);
-    assert.ok(heard);
-    assert.deepEqual([heard.record.name, heard.address, heard.card], ['a', a.address, card]);
+    assert.deepEqual(neighbourIds(a, 6000), [b.nodeId]);
+    const [neighbour] = b.beacon.neighbours(6000);
+    assert.ok(neighbour);
+    assert.deepEqual(
+      [neighbour.record.name, neighbour.address, neighbour.card],
+      ['a', a.address, descriptor],
+    );
   });
 
-  test('a node that falls silent is stale after 20 s and gone after 60 s, when somebody looks', () => {
+  test('a silent node is stale after 20 s and removed after 60 s', () => {
     const a = new TestNode({ name: 'a', address: '10.0.0.1' }, 0);
     const b = new TestNode({ name: 'b', address: '10.0.0.2' }, 0);
     a.beacon.receive(at(0), b.address, 'multicast', heartbeatOf(b));
@@ -83,7 +88,7 @@ describe('a beacon', () => {
     assert.deepEqual(presence(60_000), []);
   });
 
-  test('a node that speaks rarely to spare its battery is waited for longer', () => {
+  test('timeouts scale with the heartbeat interval that a node announces', () => {
     const listener = new TestNode({ name: 'l' }, 0);
     const phone = new Beacon(
       { ...testBeaconOptions({ name: 'phone' }), timing: beaconTimings.metered },
@@ -102,7 +107,7 @@ describe('a beacon', () => {
     );
   });
 
-  test('what a node has said to all costs it nothing when it hears that itself', () => {
+  test('a node drops the echo of its own multicast without verifying it', () => {
     const node = new TestNode({ name: 'a', address: '10.0.0.1' }, 0);
     node.beacon.hurry(0);
     node.beacon.tick(at(0));
@@ -114,7 +119,7 @@ describe('a beacon', () => {
     assert.deepEqual([heartbeats.length, received, repeated, own], [1, 1, 1, 0]);
   });
 
-  test('a restart is accepted at once, and what was said before it never again', () => {
+  test('a restart is accepted immediately, and beacons from the earlier boot are rejected', () => {
     const listener = new TestNode({ name: 'l' }, 0);
     const from = { host: '10.0.0.2', port: 47_101 };
     const [before, after] = ['1', '2'].map((digit) => `0${digit.repeat(23)}`);
@@ -124,68 +129,73 @@ describe('a beacon', () => {
       [after, 1],
       [before, 9],
     ] as const) {
-      listener.beacon.receive(at(0), from, 'multicast', madeBy('x', { boot, seq }));
+      listener.beacon.receive(at(0), from, 'multicast', signedHeartbeat('x', { boot, seq }));
     }
     const { first, restarted, stale } = listener.beacon.counters;
     assert.deepEqual({ first, restarted, stale }, { first: 1, restarted: 1, stale: 1 });
   });
 
-  test('a newer start wins over any number', () => {
+  test('a newer boot id takes precedence over any sequence number', () => {
     const listener = new TestNode({ name: 'l' }, 0);
     const from = { host: '10.0.0.1', port: 1 };
     listener.beacon.receive(
       at(0),
       from,
       'multicast',
-      madeBy('x', { boot: `0${'1'.repeat(23)}`, seq: Number.MAX_SAFE_INTEGER }),
+      signedHeartbeat('x', { boot: `0${'1'.repeat(23)}`, seq: Number.MAX_SAFE_INTEGER }),
     );
     listener.beacon.receive(
       at(0),
       from,
       'multicast',
-      madeBy('x', { boot: `0${'2'.repeat(23)}`, seq: 0 }),
+      signedHeartbeat('x', { boot: `0${'2'.repeat(23)}`, seq: 0 }),
     );
     assert.equal(listener.beacon.counters.restarted, 1);
   });
 
-  test('the same heartbeat by two ways counts once', () => {
+  test('a heartbeat that arrives by two paths counts once', () => {
     const listener = new TestNode({ name: 'l' }, 0);
-    const bytes = madeBy('x', {});
+    const bytes = signedHeartbeat('x', {});
     listener.beacon.receive(at(0), { host: '10.0.0.1', port: 1 }, 'multicast', bytes);
     listener.beacon.receive(at(9000), { host: '10.0.0.9', port: 1 }, 'multicast', bytes);
     assert.equal(listener.beacon.counters.repeated, 1);
     assert.equal(listener.beacon.neighbours(9000)[0]?.heardAtMs, 0);
   });
 
-  test('questions go where a node signed to be, not where a repeater is', () => {
+  test('requests go to the signed address, not to the source of a replay', () => {
     const listener = new TestNode({ name: 'l' }, 0);
-    listener.beacon.receive(at(0), { host: '10.0.0.66', port: 5 }, 'multicast', madeBy('x', {}));
+    listener.beacon.receive(
+      at(0),
+      { host: '10.0.0.66', port: 5 },
+      'multicast',
+      signedHeartbeat('x', {}),
+    );
     assert.deepEqual(listener.beacon.neighbours(0)[0]?.address, { host: '10.0.0.1', port: 5 });
   });
 
-  test('a heartbeat that was captured long ago does not bring a node back', () => {
+  test('replaying an old heartbeat does not make a node a neighbour', () => {
     const listener = new TestNode({ name: 'l' }, 0);
-    const old = madeBy('x', {}, startMs);
+    const old = signedHeartbeat('x', {}, startMs);
     listener.beacon.receive(at(61_000), { host: '10.0.0.2', port: 1 }, 'multicast', old);
-    assert.deepEqual(idsHeardBy(listener, 61_000), []);
+    assert.deepEqual(neighbourIds(listener, 61_000), []);
     assert.deepEqual(
       listener.beacon.strangers(61_000).map(({ kind }) => kind),
       ['unconfirmed'],
     );
   });
 
-  test('a node whose clock is wrong is believed once it has answered', () => {
+  test('a node with a skewed clock is accepted after it responds to a request', () => {
     const right = new TestNode({ name: 'right', address: '10.0.0.1' }, 0, 1);
     const wrong = new TestNode({ name: 'wrong', address: '10.0.0.2' }, 0, 2);
     wrong.clockAheadMs = -50 * 365 * 86_400_000;
     runLan([right, wrong], 0, 20_000);
-    assert.deepEqual(idsHeardBy(right, 20_000), [wrong.nodeId]);
-    assert.deepEqual(idsHeardBy(wrong, 20_000), [right.nodeId]);
+    assert.deepEqual(neighbourIds(right, 20_000), [wrong.nodeId]);
+    assert.deepEqual(neighbourIds(wrong, 20_000), [right.nodeId]);
     assert.deepEqual(right.beacon.strangers(20_000), []);
     assert.equal(right.beacon.counters.unconfirmed, 1);
   });
 
-  test('where multicast does not work, one address that is known is enough for both sides', () => {
+  test('without multicast, one known address is enough for mutual discovery', () => {
     const a = new TestNode({ name: 'a', address: '10.0.0.1' }, 0, 1);
     const b = new TestNode({ name: 'b', address: '10.0.0.2' }, 0, 2);
     a.beacon.setPeers([{ host: '10.0.0.2', port: 47_101 }]);
@@ -194,16 +204,16 @@ describe('a beacon', () => {
       [a, b],
       [b, a],
     ] as const) {
-      const [heard] = node.beacon.neighbours(300_000);
-      assert.ok(heard, `${node.nodeId} hears nobody`);
+      const [neighbour] = node.beacon.neighbours(300_000);
+      assert.ok(neighbour, `${node.nodeId} has no neighbours`);
       assert.deepEqual(
-        [heard.id, channelOf(heard, 300_000), presenceOf(heard, 300_000)],
+        [neighbour.id, channelOf(neighbour, 300_000), presenceOf(neighbour, 300_000)],
         [other.nodeId, 'unicast', 'online'],
       );
     }
   });
 
-  test('two clusters on one LAN stay apart', () => {
+  test('two clusters on one LAN stay separate', () => {
     const home = ['a', 'b'].map((name, i) => new TestNode({ name, address: `10.0.0.${i}` }, 0, i));
     const other = ['c', 'd'].map(
       (name, i) => new TestNode({ name, address: `10.0.1.${i}`, cluster: otherCluster }, 0, 9 + i),
@@ -211,7 +221,7 @@ describe('a beacon', () => {
     runLan([...home, ...other], 0, 6000);
     const [a, b] = home;
     assert.ok(a && b);
-    assert.deepEqual(idsHeardBy(a, 6000), [b.nodeId]);
+    assert.deepEqual(neighbourIds(a, 6000), [b.nodeId]);
     const seen = a.beacon.strangers(6000).map(({ kind, id }) => [kind, id]);
     assert.deepEqual(
       seen,
@@ -219,20 +229,20 @@ describe('a beacon', () => {
     );
   });
 
-  test('who says to be of this cluster but has not its key is shown apart', () => {
+  test('a node that claims this cluster without its key is listed as unproven', () => {
     const listener = new TestNode({ name: 'l' }, 0);
-    const thief = new TestNode({ name: 'thief', proofKeys: [clusterKey(otherCluster)] }, 0);
-    const naked = new TestNode({ name: 'naked', proofKeys: [] }, 0);
-    for (const node of [thief, naked])
+    const impostor = new TestNode({ name: 'thief', proofKeys: [clusterKey(otherCluster)] }, 0);
+    const keyless = new TestNode({ name: 'naked', proofKeys: [] }, 0);
+    for (const node of [impostor, keyless])
       listener.beacon.receive(at(0), node.address, 'multicast', heartbeatOf(node));
-    assert.deepEqual(idsHeardBy(listener, 0), []);
+    assert.deepEqual(neighbourIds(listener, 0), []);
     assert.deepEqual(
       listener.beacon.strangers(0).map(({ kind }) => kind),
       ['unproven', 'unproven'],
     );
   });
 
-  test('during a change of the gossip key, members with the old one and with the new one are members', () => {
+  test('during a key rotation, proofs made with the old and the new key are accepted', () => {
     const newer = clusterKey('newer');
     const older = clusterKey('older');
     const both = new TestNode({ name: 'both', proofKeys: [newer, older] }, 0);
@@ -246,7 +256,7 @@ describe('a beacon', () => {
     assert.equal(both.beacon.counters.first, 2);
   });
 
-  test('CoreLink nodes are shown apart, by what they call themselves', () => {
+  test('CoreLink nodes are listed as unsigned under their self-reported names', () => {
     const listener = new TestNode({ name: 'l' }, 0);
     const heartbeat = {
       type: 'heartbeat',
@@ -266,15 +276,15 @@ describe('a beacon', () => {
       'multicast',
       Buffer.from(JSON.stringify(heartbeat)),
     );
-    const [stranger] = listener.beacon.strangers(0);
-    assert.ok(stranger);
+    const [peer] = listener.beacon.strangers(0);
+    assert.ok(peer);
     assert.deepEqual(
-      [stranger.kind, stranger.name, stranger.gpus, stranger.host],
+      [peer.kind, peer.name, peer.gpus, peer.host],
       ['unsigned', 'rig<script>', 1, '10.0.0.7'],
     );
   });
 
-  test('a machine that wants to join is answered by a controller at once', () => {
+  test('a controller responds promptly to a machine that has no cluster', () => {
     const controller = new TestNode(
       { name: 'c', roles: ['controller'], address: '10.0.0.1' },
       0,
@@ -295,20 +305,20 @@ describe('a beacon', () => {
     );
   });
 
-  test('a second machine with the same key is noticed, an old capture of our own is not taken for one', () => {
+  test('detects a second machine with the same key, but ignores a replay of an earlier boot', () => {
     const node = new TestNode({ name: 'x', startedAtMs: startMs + 5000 }, 0);
     const older = new TestNode({ name: 'x', startedAtMs: startMs }, 0);
-    const twin = new TestNode({ name: 'x', startedAtMs: startMs + 9000 }, 0);
+    const clone = new TestNode({ name: 'x', startedAtMs: startMs + 9000 }, 0);
     node.beacon.receive(at(1), { host: '10.0.0.5', port: 1 }, 'multicast', heartbeatOf(older));
     assert.equal(node.beacon.duplicate, null);
-    node.beacon.receive(at(2), { host: '10.0.0.6', port: 1 }, 'multicast', heartbeatOf(twin));
+    node.beacon.receive(at(2), { host: '10.0.0.6', port: 1 }, 'multicast', heartbeatOf(clone));
     assert.deepEqual(node.beacon.duplicate, { host: '10.0.0.6', atMs: 2 });
-    assert.deepEqual(idsHeardBy(node, 2), []);
+    assert.deepEqual(neighbourIds(node, 2), []);
   });
 
-  test('a change of one byte anywhere is noticed', () => {
+  test('a heartbeat with a modified byte is rejected', () => {
     const listener = new TestNode({ name: 'l' }, 0);
-    const bytes = madeBy('x', {});
+    const bytes = signedHeartbeat('x', {});
     for (let i = 0; i < bytes.length; i += 7) {
       const changed = Uint8Array.from(bytes);
       changed[i] = (changed[i] ?? 0) ^ 1;
@@ -319,11 +329,11 @@ describe('a beacon', () => {
         changed,
       );
     }
-    assert.deepEqual(idsHeardBy(listener, 0), []);
+    assert.deepEqual(neighbourIds(listener, 0), []);
     assert.equal(listener.beacon.counters.first, 0);
   });
 
-  test('an answer that nobody asked for changes nothing', () => {
+  test('an unsolicited response is ignored', () => {
     const a = new TestNode({ name: 'a' }, 0);
     const { nodeId, publicKey } = testKey('x');
     const from = {
@@ -340,15 +350,15 @@ describe('a beacon', () => {
       epoch: 0,
       every_ms: 5000,
     };
-    const answer = encodeBeacon(
+    const response = encodeBeacon(
       { type: 'digest_resp', from, nonce: '00'.repeat(8), record, part: null },
       testSeal({ name: 'x' }),
     );
-    a.beacon.receive(at(0), { host: '10.0.0.2', port: 1 }, 'unicast', answer);
-    assert.deepEqual([a.beacon.counters.unanswered, idsHeardBy(a, 0)], [1, []]);
+    a.beacon.receive(at(0), { host: '10.0.0.2', port: 1 }, 'unicast', response);
+    assert.deepEqual([a.beacon.counters.unanswered, neighbourIds(a, 0)], [1, []]);
   });
 
-  test('with more GPUs than fit, a heartbeat stays within one MTU', () => {
+  test('the GPU list is truncated so that a heartbeat fits in one MTU', () => {
     const gpus = Array.from({ length: limits.beaconGpusMax }, (_, id) => ({
       id,
       model: 'NVIDIA GeForce RTX 4090',
@@ -358,10 +368,10 @@ describe('a beacon', () => {
     assert.ok(bytes.length <= limits.beaconBytesMax);
     const message = parseJson(Buffer.from(bytes).toString(), 9);
     const shown = (message as { gpus: readonly unknown[] }).gpus.length;
-    assert.ok(shown >= 6 && shown < gpus.length, `${shown} of them are shown`);
+    assert.ok(shown >= 6 && shown < gpus.length, `${shown} GPUs are listed`);
   });
 
-  test('with the longest names and addresses there are, it still speaks', () => {
+  test('a heartbeat is still sent with maximum-length names and addresses', () => {
     const self = testBeaconOptions({ name: 'n' }).self;
     const facts = {
       ...self.facts(),
@@ -383,20 +393,25 @@ describe('a beacon', () => {
     assert.equal(beacon.unfit, 0);
   });
 
-  test('ten thousand packets of garbage per second from one address cost members nothing', () => {
+  test('a flood of 10,000 invalid packets per second from one address does not affect members', () => {
     const listener = new TestNode({ name: 'l' }, 0);
     const attacker = { host: '10.6.6.6', port: 6 };
     for (let i = 0; i < 10_000; i++) {
       listener.beacon.receive(at(i / 10), attacker, 'multicast', new Uint8Array(1000).fill(i));
     }
-    listener.beacon.receive(at(1000), { host: '10.0.0.1', port: 1 }, 'multicast', madeBy('x', {}));
+    listener.beacon.receive(
+      at(1000),
+      { host: '10.0.0.1', port: 1 },
+      'multicast',
+      signedHeartbeat('x', {}),
+    );
     const { received, throttled, malformed, first } = listener.beacon.counters;
     assert.deepEqual([received, first], [10_001, 1]);
     assert.equal(throttled + malformed, 10_000);
     assert.ok(malformed <= 4 * limits.beaconsPerSourceMax);
   });
 
-  test('strangers are bounded in all, and from one address', () => {
+  test('unknown peers are bounded in total and per address', () => {
     const listener = new TestNode({ name: 'l' }, 0);
     for (let i = 0; i < 3000; i++) {
       const name = JSON.stringify({ type: 'heartbeat', node_id: `s${i}`, gpus: [] });
@@ -421,29 +436,30 @@ describe('a beacon', () => {
     assert.ok(listener.beacon.counters.crowded > 0);
   });
 
-  test('who has many addresses hides nobody, and silences no member', () => {
+  test('a flood from many addresses neither hides other peers nor throttles members', () => {
     const listener = new TestNode({ name: 'l' }, 0);
     const member = new TestNode({ name: 'm', address: '10.3.3.3' }, 0);
-    const say = (now: number, host: string, name: string) => {
+    const sendUnsigned = (now: number, host: string, name: string) => {
       const text = JSON.stringify({ type: 'heartbeat', node_id: name, gpus: [] });
       listener.beacon.receive(at(now), { host, port: 1 }, 'multicast', Buffer.from(text));
     };
-    const hearMember = (now: number) => {
+    const receiveFromMember = (now: number) => {
       const { throttled } = listener.beacon.counters;
       member.beacon.hurry(now);
       member.beacon.tick(at(now));
-      const said = member.beacon.drain();
-      assert.ok(said.length > 0);
-      for (const { bytes } of said)
+      const outgoing = member.beacon.drain();
+      assert.ok(outgoing.length > 0);
+      for (const { bytes } of outgoing)
         listener.beacon.receive(at(now), member.address, 'multicast', bytes);
       assert.equal(listener.beacon.counters.throttled, throttled);
     };
-    hearMember(0);
-    for (let i = 0; i < limits.beaconStrangersMax; i++) say(i, `2001:db8:1:${i}::1`, `s${i}`);
-    say(1000, '192.0.2.1', 'honest');
+    receiveFromMember(0);
+    for (let i = 0; i < limits.beaconStrangersMax; i++)
+      sendUnsigned(i, `2001:db8:1:${i}::1`, `s${i}`);
+    sendUnsigned(1000, '192.0.2.1', 'honest');
     assert.ok(listener.beacon.strangers(1000).some(({ name }) => name === 'honest'));
-    for (let i = 0; i < 10_000; i++) say(9000, `2001:db8:2:${i}::1`, `t${i}`);
+    for (let i = 0; i < 10_000; i++) sendUnsigned(9000, `2001:db8:2:${i}::1`, `t${i}`);
     assert.ok(listener.beacon.counters.throttled > 0);
-    hearMember(9000);
+    receiveFromMember(9000);
   });
 });

@@ -1,3 +1,14 @@
+/**
+ * The beacon protocol for one node: multicast heartbeats, unicast digest requests and rate limits.
+ *
+ * A sender is either a neighbour (a verified cluster member) or an unknown peer. A neighbour is
+ * `online`, `stale` or `removed`, depending on the age of its last record.
+ *
+ * Invariants:
+ * - Only signed messages with a valid membership proof update the neighbour table.
+ * - A digest response is accepted only if its nonce matches a pending request.
+ * - A silent node sends nothing.
+ */
 import { toHex } from '../../../lib/bytes.ts';
 import { limits } from '../../../lib/limits.ts';
 import { SourceRates, TokenBucket } from '../../../lib/rate-limit.ts';
@@ -21,9 +32,9 @@ import {
 import { type BeaconTiming, heartbeatFloorMs, jittered } from './timing.ts';
 import { type Stranger, type StrangerKind, Strangers } from './unknown-peers.ts';
 
-/** Silent peers that are asked at each turn. */
-const silentPeersPerTurn = 16;
-/** A controller answers a newcomer within this time. */
+/** Maximum number of peers that are probed by unicast in each digest round. */
+const silentPeersPerRound = 16;
+/** A controller sends a heartbeat within this time of seeing a node that has no cluster. */
 const newcomerMs = 500;
 
 export interface BeaconOptions {
@@ -32,11 +43,11 @@ export interface BeaconOptions {
   readonly boot: string;
   readonly timing: BeaconTiming;
   readonly random: { bytes(count: number): Uint8Array; uint32(): number };
-  /** It hears, but says nothing. */
+  /** If true, the node only listens. */
   readonly isSilent: boolean;
 }
 
-/** What became of the datagrams that came. */
+/** Counts of received datagrams, by outcome. */
 const zeroCounters = {
   received: 0,
   throttled: 0,
@@ -58,48 +69,54 @@ const zeroCounters = {
 };
 
 /**
- * The beacon of one node: announces it, hears the others, asks who is silent. No I/O: datagrams and the
- * time are handed in, `drain` gives what is to be sent.
+ * Announces this node, tracks other nodes, and probes peers whose multicast does not arrive.
+ * Performs no I/O: the caller passes in datagrams and the time, and sends the output of `drain`.
  */
 export class Beacon {
   readonly counters = { ...zeroCounters };
   readonly #options: BeaconOptions;
   readonly #neighbours = new Neighbours();
-  readonly #strangers = new Strangers();
-  readonly #questions: Questions;
-  readonly #voice: Announcer;
-  readonly #gate: Gate;
+  readonly #unknownPeers = new Strangers();
+  readonly #requests: PendingRequests;
+  readonly #announcer: Announcer;
+  readonly #limiter: IngressLimiter;
   readonly #schedule: Schedule;
   #peers: readonly Address[] = [];
-  #peerTurn = 0;
+  #peerCursor = 0;
   #duplicate: { readonly host: string; readonly atMs: number } | null = null;
   #ownServer: (Address & { readonly atMs: number }) | null = null;
 
   constructor(options: BeaconOptions, now: number) {
     const { self, boot, timing, random, isSilent } = options;
     this.#options = options;
-    this.#questions = new Questions((count) => random.bytes(count));
-    this.#voice = new Announcer(self, boot, timing);
-    this.#gate = new Gate(now);
+    this.#requests = new PendingRequests((count) => random.bytes(count));
+    this.#announcer = new Announcer(self, boot, timing);
+    this.#limiter = new IngressLimiter(now);
     this.#schedule = new Schedule(timing, () => random.uint32(), now, isSilent);
   }
 
-  /** Monotonic ms at which `tick` has something to do. */
+  /** Monotonic time in ms at which `tick` must next be called. */
   wakeAt(): number {
     return this.#schedule.wakeAt();
   }
 
   tick({ now, wallNow }: Moment): void {
-    if (this.#schedule.takeHeartbeat(now)) this.#voice.heartbeat(wallNow);
-    if (this.#schedule.takeDigest(now)) this.#askAround(now);
+    if (this.#schedule.takeHeartbeat(now)) this.#announcer.heartbeat(wallNow);
+    if (this.#schedule.takeDigest(now)) this.#runDigestRound(now);
   }
 
-  /** Addresses that may be members: configured, remembered, known by membership. Duplicates do no harm. */
+  /**
+   * Sets the addresses of possible members: configured, cached or from gossip. Duplicates are
+   * harmless.
+   */
   setPeers(peers: readonly Address[]): void {
     this.#peers = peers.slice(0, limits.beaconPeersMax);
   }
 
-  /** Says something soon: the network, or what there is to say, has changed. */
+  /**
+   * Brings the next heartbeat and digest round forward after the network or the node's record
+   * changed.
+   */
   hurry(now: number): void {
     if (this.#options.isSilent) return;
     this.#schedule.hurryHeartbeat(now, 0);
@@ -107,22 +124,24 @@ export class Beacon {
   }
 
   drain(): readonly Outgoing[] {
-    const said = this.#voice.drain();
-    // What is said to all comes back, and is known then without a look at its signature.
-    for (const { to, bytes } of said) if (to === null) this.#gate.remember(this.#digestOf(bytes));
-    return said;
+    const outgoing = this.#announcer.drain();
+    // Multicast loops back. Remember the digest so that the echo is dropped without a signature
+    // check.
+    for (const { to, bytes } of outgoing)
+      if (to === null) this.#limiter.remember(this.#digestOf(bytes));
+    return outgoing;
   }
 
   #digestOf(bytes: Uint8Array): string {
     return toHex(this.#options.self.seal().crypto.sha256(bytes).subarray(0, 8));
   }
 
-  /** What could not be said, because it would not fit into a datagram. */
+  /** Number of messages dropped because they did not fit in a datagram. */
   get unfit(): number {
-    return this.#voice.unfit;
+    return this.#announcer.unfit;
   }
 
-  /** The members that are heard. */
+  /** Cluster members that are online or stale. */
   neighbours(now: number): readonly Neighbour[] {
     return this.#neighbours.all(now);
   }
@@ -131,36 +150,37 @@ export class Beacon {
     return this.#neighbours.get(nodeId, now);
   }
 
-  /** Who else is on the network. */
+  /** Nodes on the network that are not verified members. */
   strangers(now: number): readonly Stranger[] {
-    return this.#strangers.all(now);
+    return this.#unknownPeers.all(now);
   }
 
-  /** Somebody else runs with this node's key: where, and when it was heard last. */
+  /** Host and last-seen time of another machine that runs with this node's key, or null. */
   get duplicate(): { readonly host: string; readonly atMs: number } | null {
     return this.#duplicate;
   }
 
   /**
-   * Where somebody who has this node's key said that their HTTPS door is, and when. It may be long gone: what
-   * an earlier start of ours said can be repeated by anybody.
+   * The HTTPS address last announced by another daemon run with this node's key, and when it was
+   * received. The server may no longer exist, because anyone can replay a beacon from an earlier
+   * run.
    */
   get ownServer(): (Address & { readonly atMs: number }) | null {
     return this.#ownServer;
   }
 
-  /** One datagram, whatever is in it. Never throws. */
+  /** Handles one untrusted datagram. Never throws. */
   receive(at: Moment, source: Address, channel: Channel, bytes: Uint8Array): void {
     this.counters.received += 1;
     const isMember = () => this.#neighbours.hasAddress(source.host, at.now);
-    if (!this.#gate.admits(at.now, source.host, isMember)) {
+    if (!this.#limiter.admits(at.now, source.host, isMember)) {
       this.counters.throttled += 1;
       return;
     }
     const { self } = this.#options;
     const { crypto, proofKeys } = self.seal();
     const digest = this.#digestOf(bytes);
-    if (this.#gate.isRepeated(digest)) {
+    if (this.#limiter.isRepeated(digest)) {
       this.counters.repeated += 1;
       return;
     }
@@ -168,175 +188,178 @@ export class Beacon {
       crypto,
       proofKeys,
       cluster: self.cluster(),
-      mayVerifyStranger: () => this.#gate.mayVerify(at.now),
+      mayVerifyStranger: () => this.#limiter.mayVerify(at.now),
     });
     if (opened.kind === 'dropped') this.counters[opened.problem] += 1;
     else if (opened.kind === 'unsigned') {
       const { name, gpus } = opened;
-      this.#countStranger(this.#strangers.noteUnsigned(at.now, name, gpus, source.host));
+      this.#countUnknownPeer(this.#unknownPeers.noteUnsigned(at.now, name, gpus, source.host));
     } else {
-      this.#gate.remember(digest);
-      this.#take(at, source, channel, opened.standing, opened.beacon);
+      this.#limiter.remember(digest);
+      this.#dispatch(at, source, channel, opened.standing, opened.beacon);
     }
   }
 
-  #take(
+  #dispatch(
     at: Moment,
     source: Address,
     channel: Channel,
-    standing: Standing,
+    status: Standing,
     beacon: BeaconMessage,
   ): void {
     const { from } = beacon;
-    if (from.node_id === this.#options.self.nodeId) this.#hearOwn(at, beacon, source);
-    else if (standing !== 'member') {
+    if (from.node_id === this.#options.self.nodeId) this.#handleOwnBeacon(at, beacon, source);
+    else if (status !== 'member') {
       if (beacon.type === 'heartbeat') {
-        this.#noteStranger(at.now, standing, from, beacon.record, source);
+        this.#recordUnknownPeer(at.now, status, from, beacon.record, source);
       }
     } else if (beacon.type === 'heartbeat') {
       const { record } = beacon;
-      this.#hear(at, { from, record, source, channel, isAnswer: false });
-    } else if (beacon.type === 'digest_req') this.#answer(at, beacon, source);
-    else this.#takeAnswer(at, beacon, source, channel);
+      this.#handleRecord(at, { from, record, source, channel, isAnswer: false });
+    } else if (beacon.type === 'digest_req') this.#handleRequest(at, beacon, source);
+    else this.#handleResponse(at, beacon, source, channel);
   }
 
-  #hear(at: Moment, heard: Heard): void {
-    const { from, record, source } = heard;
-    const acceptance = this.#neighbours.hear(at, heard);
+  #handleRecord(at: Moment, received: Heard): void {
+    const { from, record, source } = received;
+    const acceptance = this.#neighbours.hear(at, received);
     this.counters[acceptance] += 1;
     if (acceptance === 'unconfirmed') {
-      this.#strangers.note(at.now, 'unconfirmed', from, record, source.host);
-      this.#ask(at.now, from.node_id, source, '');
+      this.#unknownPeers.note(at.now, 'unconfirmed', from, record, source.host);
+      this.#sendRequest(at.now, from.node_id, source, '');
       return;
     }
-    if (acceptance === 'first') this.#strangers.forget(from.node_id);
+    if (acceptance === 'first') this.#unknownPeers.forget(from.node_id);
     const node = this.#neighbours.get(from.node_id, at.now);
     if (node === undefined || node.card !== null || node.record.card === '') return;
-    this.#ask(at.now, node.id, node.address, node.record.card);
+    this.#sendRequest(at.now, node.id, node.address, node.record.card);
   }
 
-  #takeAnswer(
+  #handleResponse(
     at: Moment,
     { from, nonce, record, part }: Extract<BeaconMessage, { type: 'digest_resp' }>,
     source: Address,
     channel: Channel,
   ): void {
-    if (!this.#questions.isAnswered(at.now, nonce, from.node_id)) {
+    if (!this.#requests.isAnswered(at.now, nonce, from.node_id)) {
       this.counters.unanswered += 1;
       return;
     }
-    if (record !== null) this.#hear(at, { from, record, source, channel, isAnswer: true });
+    if (record !== null) this.#handleRecord(at, { from, record, source, channel, isAnswer: true });
     const { sha256 } = this.#options.self.seal().crypto;
     if (part !== null) this.#neighbours.takePart(sha256, from.node_id, part);
   }
 
-  #noteStranger(
+  #recordUnknownPeer(
     now: number,
     kind: StrangerKind,
     from: BeaconSender,
     record: BeaconRecord,
     source: Address,
   ): void {
-    this.#countStranger(this.#strangers.note(now, kind, from, record, source.host));
+    this.#countUnknownPeer(this.#unknownPeers.note(now, kind, from, record, source.host));
     const isController = this.#options.self.facts().roles.includes('controller');
     const isAnswered = kind === 'joining' && isController && !this.#options.isSilent;
     if (isAnswered) this.#schedule.hurryHeartbeat(now, newcomerMs);
   }
 
-  #countStranger(isNoted: boolean): void {
-    this.counters[isNoted ? 'strangers' : 'crowded'] += 1;
+  #countUnknownPeer(isRecorded: boolean): void {
+    this.counters[isRecorded ? 'strangers' : 'crowded'] += 1;
   }
 
-  #hearOwn({ now, wallNow }: Moment, beacon: BeaconMessage, source: Address): void {
+  #handleOwnBeacon({ now, wallNow }: Moment, beacon: BeaconMessage, source: Address): void {
     this.counters.own += 1;
     const { from } = beacon;
     const { host } = source;
     if (from.boot === this.#options.boot) return;
-    // What an earlier start of ours said may be repeated by anybody; a later start is another machine.
+    // An earlier boot id may be a replay. A later one can only come from another machine.
     if (from.boot > this.#options.boot) this.#duplicate = { host, atMs: now };
     if (beacon.type === 'digest_req' || beacon.record === null) return;
     this.#ownServer = { host, port: beacon.record.ports.https, atMs: now };
-    // Who began just now is to know of us before it does anything.
+    // Respond immediately, so that a clone that has just started detects this node before it acts.
     if (beacon.type === 'heartbeat' && !this.#options.isSilent) {
       const nonce = toHex(this.#options.random.bytes(nonceBytes));
-      this.#voice.answer(source, wallNow, { nonce, card: '' });
+      this.#announcer.answer(source, wallNow, { nonce, card: '' });
     }
   }
 
-  #answer(
+  #handleRequest(
     at: Moment,
     { from, target, nonce, card }: Extract<BeaconMessage, { type: 'digest_req' }>,
     to: Address,
   ): void {
     const { self, isSilent, timing } = this.#options;
     if (isSilent || (target !== '' && target !== self.nodeId)) return;
-    // Who has to ask us cannot be heard by multicast either.
-    const asker = this.#neighbours.get(from.node_id, at.now);
-    if (asker === undefined || at.now - asker.heardAtMs > timing.heartbeatMs) {
-      this.#ask(at.now, from.node_id, to, '');
+    // If the requester's multicast does not arrive here, request its record by unicast too.
+    const requester = this.#neighbours.get(from.node_id, at.now);
+    if (requester === undefined || at.now - requester.heardAtMs > timing.heartbeatMs) {
+      this.#sendRequest(at.now, from.node_id, to, '');
     }
-    this.#voice.answer(to, at.wallNow, { nonce, card });
+    this.#announcer.answer(to, at.wallNow, { nonce, card });
   }
 
-  /** Asks one that is heard, at random, and those that should be there but are not heard. */
-  #askAround(now: number): void {
+  /**
+   * Sends digest requests to one random neighbour and to known peers whose multicast does not
+   * arrive.
+   */
+  #runDigestRound(now: number): void {
     if (this.#options.self.cluster() === '') return;
-    const heard = this.#neighbours.all(now);
-    const one = heard[this.#options.random.uint32() % Math.max(1, heard.length)];
-    if (one !== undefined) this.#ask(now, one.id, one.address, '');
+    const neighbours = this.#neighbours.all(now);
+    const one = neighbours[this.#options.random.uint32() % Math.max(1, neighbours.length)];
+    if (one !== undefined) this.#sendRequest(now, one.id, one.address, '');
     const reached = new Set(
-      heard
+      neighbours
         .filter((node) => channelOf(node, now) === 'multicast')
         .map(({ address }) => address.host),
     );
     const silent = this.#peers.filter(({ host }) => !reached.has(host));
-    for (let count = Math.min(silentPeersPerTurn, silent.length); count > 0; count--) {
-      const peer = silent[this.#peerTurn++ % silent.length];
-      if (peer !== undefined) this.#ask(now, '', peer, '');
+    for (let count = Math.min(silentPeersPerRound, silent.length); count > 0; count--) {
+      const peer = silent[this.#peerCursor++ % silent.length];
+      if (peer !== undefined) this.#sendRequest(now, '', peer, '');
     }
   }
 
-  #ask(now: number, target: string, to: Address, card: string): void {
+  #sendRequest(now: number, target: string, to: Address, card: string): void {
     if (this.#options.isSilent) return;
-    const nonce = this.#questions.open(now, target, to);
+    const nonce = this.#requests.open(now, target, to);
     if (nonce === undefined) return;
     const seq = this.#neighbours.get(target, now)?.record.seq ?? 0;
-    this.#voice.ask(to, { target, seq, nonce, card });
+    this.#announcer.ask(to, { target, seq, nonce, card });
   }
 }
 
-/** Sources may be this many seconds ahead of their rate. */
+/** Burst allowance, in seconds at the permitted rate. */
 const sourceBurstS = 3;
-const strangerBurstS = 2;
+const unknownPeerBurstS = 2;
 
-/** How much of what comes is looked at: so that nobody can make a node do more than it wants to. */
-class Gate {
+/** Rate-limits and deduplicates incoming datagrams, to bound the work that a sender can cause. */
+class IngressLimiter {
   readonly #sources = ratesOf(limits.beaconSourcesMax);
-  /** Strangers with many addresses leave members their share. */
+  /** Members have separate limits, so that a flood from many addresses cannot starve them. */
   readonly #members = ratesOf(limits.nodesMax);
-  readonly #strangers: TokenBucket;
+  readonly #unknownPeers: TokenBucket;
   readonly #checks: TokenBucket;
-  /** Digests of the signed beacons that came last. */
+  /** Digests of the most recent signed beacons. */
   readonly #recent = new Set<string>();
 
   constructor(now: number) {
-    this.#strangers = bucket(limits.beaconsFromStrangersMax, now);
+    this.#unknownPeers = bucket(limits.beaconsFromStrangersMax, now);
     this.#checks = bucket(limits.beaconStrangerChecksMax, now);
   }
 
-  /** @param isMember is a member there that has this address? */
+  /** @param isMember Returns whether a live member has this address. */
   admits(now: number, host: string, isMember: () => boolean): boolean {
-    // Each address by itself, also of IPv6: all machines of a LAN have the same prefix.
+    // Limit per address, not per IPv6 prefix, because all machines on a LAN share the prefix.
     if (isMember()) return this.#members.take(now, host);
-    return this.#sources.take(now, host) && this.#strangers.take(now);
+    return this.#sources.take(now, host) && this.#unknownPeers.take(now);
   }
 
-  /** May the signature of a stranger be verified? */
+  /** Takes a token for verifying a non-member's signature. Returns false if none is left. */
   mayVerify(now: number): boolean {
     return this.#checks.take(now);
   }
 
-  /** The same beacon comes by every network that two machines share. */
+  /** Detects duplicates. A beacon arrives once on each network that two machines share. */
   isRepeated(digest: string): boolean {
     return this.#recent.has(digest);
   }
@@ -349,21 +372,21 @@ class Gate {
 }
 
 function bucket(perSecond: number, now: number): TokenBucket {
-  return new TokenBucket(perSecond, strangerBurstS * perSecond, now);
+  return new TokenBucket(perSecond, unknownPeerBurstS * perSecond, now);
 }
 
-/** An answer counts for so long, and until then the same is not asked again. */
-const answerMs = 5000;
+/** How long a request stays pending. An identical request is not sent during this time. */
+const responseTimeoutMs = 5000;
 
-interface Question {
+interface PendingRequest {
   readonly target: string;
   readonly address: Address;
   readonly askedAtMs: number;
 }
 
-/** The questions by unicast that are open, by their nonce: nobody can answer one that he has not seen. */
-class Questions {
-  readonly #open = new Map<string, Question>();
+/** Pending unicast requests by nonce. Only a node that has seen a request can respond to it. */
+class PendingRequests {
+  readonly #pending = new Map<string, PendingRequest>();
   readonly #randomBytes: (count: number) => Uint8Array;
 
   constructor(randomBytes: (count: number) => Uint8Array) {
@@ -371,44 +394,50 @@ class Questions {
   }
 
   /**
-   * The nonce of a new question; undefined while the same is open.
-   * @param target node id; empty: whoever is there
+   * Registers a request and returns its nonce, or undefined if an identical request is pending.
+   * @param target Node id, or empty for any node at the address.
    */
   open(now: number, target: string, address: Address): string | undefined {
-    this.#age(now);
-    const isSame = (other: Question): boolean =>
+    this.#expire(now);
+    const isSame = (other: PendingRequest): boolean =>
       other.target === target &&
       other.address.host === address.host &&
       other.address.port === address.port;
-    if ([...this.#open.values()].some(isSame)) return undefined;
-    const [oldest] = this.#open.keys();
-    if (this.#open.size >= limits.beaconQuestionsMax && oldest !== undefined) {
-      this.#open.delete(oldest);
+    if ([...this.#pending.values()].some(isSame)) return undefined;
+    const [oldest] = this.#pending.keys();
+    if (this.#pending.size >= limits.beaconQuestionsMax && oldest !== undefined) {
+      this.#pending.delete(oldest);
     }
     const nonce = toHex(this.#randomBytes(nonceBytes));
-    this.#open.set(nonce, { target, address, askedAtMs: now });
+    this.#pending.set(nonce, { target, address, askedAtMs: now });
     return nonce;
   }
 
-  /** Is this an answer of that node to a question that is open? It stays so: answers have several parts. */
+  /**
+   * Whether a response matches a pending request. The request stays pending: responses have several
+   * parts.
+   */
   isAnswered(now: number, nonce: string, nodeId: string): boolean {
-    this.#age(now);
-    const question = this.#open.get(nonce);
-    return question !== undefined && (question.target === '' || question.target === nodeId);
+    this.#expire(now);
+    const request = this.#pending.get(nonce);
+    return request !== undefined && (request.target === '' || request.target === nodeId);
   }
 
-  #age(now: number): void {
-    for (const [nonce, { askedAtMs }] of this.#open) {
-      if (now - askedAtMs < answerMs) return;
-      this.#open.delete(nonce);
+  #expire(now: number): void {
+    for (const [nonce, { askedAtMs }] of this.#pending) {
+      if (now - askedAtMs < responseTimeoutMs) return;
+      this.#pending.delete(nonce);
     }
   }
 }
 
-/** The first questions come early: what multicast does not show should not take long. */
+/**
+ * The first digest round runs after this fraction of the interval, to find unicast-only peers
+ * quickly.
+ */
 const firstDigestShare = 0.1;
 
-/** When a node speaks next. */
+/** Schedules heartbeats and digest rounds. */
 class Schedule {
   readonly #timing: BeaconTiming;
   readonly #uint32: () => number;
@@ -416,19 +445,19 @@ class Schedule {
   #lastHeartbeatMs = -Infinity;
   #digestAtMs: number;
 
-  /** @param isSilent never */
+  /** @param isSilent If true, nothing is scheduled. */
   constructor(timing: BeaconTiming, uint32: () => number, now: number, isSilent: boolean) {
     this.#timing = timing;
     this.#uint32 = uint32;
     this.#heartbeatAtMs = isSilent ? Infinity : now;
-    this.#digestAtMs = isSilent ? Infinity : now + firstDigestShare * this.#digestPause();
+    this.#digestAtMs = isSilent ? Infinity : now + firstDigestShare * this.#digestInterval();
   }
 
   wakeAt(): number {
     return Math.min(this.#heartbeatAtMs, this.#digestAtMs);
   }
 
-  /** True when it is time for a heartbeat; then the next one is planned. */
+  /** Returns true if a heartbeat is due, and schedules the next one. */
   takeHeartbeat(now: number): boolean {
     if (now < this.#heartbeatAtMs) return false;
     const { heartbeatMs, heartbeatJitterMs } = this.#timing;
@@ -437,26 +466,26 @@ class Schedule {
     return true;
   }
 
-  /** True when it is time to ask others; then the next time is planned. */
+  /** Returns true if a digest round is due, and schedules the next one. */
   takeDigest(now: number): boolean {
     if (now < this.#digestAtMs) return false;
-    this.#digestAtMs = now + this.#digestPause();
+    this.#digestAtMs = now + this.#digestInterval();
     return true;
   }
 
-  /** A heartbeat at some time within `withinMs`, as far as the one before allows. */
+  /** Schedules a heartbeat at a random time within `withinMs`, respecting the minimum interval. */
   hurryHeartbeat(now: number, withinMs: number): void {
-    const wanted = now + (withinMs * this.#uint32()) / 0xffff_ffff;
-    const earliest = Math.max(wanted, this.#lastHeartbeatMs + heartbeatFloorMs);
+    const preferred = now + (withinMs * this.#uint32()) / 0xffff_ffff;
+    const earliest = Math.max(preferred, this.#lastHeartbeatMs + heartbeatFloorMs);
     this.#heartbeatAtMs = Math.min(this.#heartbeatAtMs, earliest);
   }
 
-  /** Questions now. */
+  /** Makes a digest round due immediately. */
   hurryDigest(now: number): void {
     this.#digestAtMs = Math.min(this.#digestAtMs, now);
   }
 
-  #digestPause(): number {
+  #digestInterval(): number {
     const { digestMs, digestJitterMs } = this.#timing;
     return jittered(digestMs, digestJitterMs, this.#uint32());
   }

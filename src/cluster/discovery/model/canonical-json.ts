@@ -1,4 +1,6 @@
-/** What JSON can say. */
+/** Canonical JSON for signing, and validators for fields of untrusted JSON. */
+
+/** Any JSON value. */
 export type Json =
   | null
   | boolean
@@ -9,8 +11,9 @@ export type Json =
 export type JsonObject = { readonly [key: string]: Json };
 
 /**
- * The one way of writing a value that is signed: RFC 8785. Keys in the order of their UTF-16 code units, no
- * white space, numbers and strings as `JSON.stringify` writes them. The caller vouches for the depth.
+ * Serialises a value for signing, according to RFC 8785: keys sorted by UTF-16 code unit, no
+ * whitespace, and numbers and strings as in `JSON.stringify`. The caller must bound the nesting
+ * depth.
  */
 export function canonicalJson(value: Json): string {
   if (isList(value)) return `[${value.map(canonicalJson).join(',')}]`;
@@ -21,10 +24,12 @@ export function canonicalJson(value: Json): string {
   return `{${parts.join(',')}}`;
 }
 
-/** The value of JSON text; undefined when it is none, or nested deeper than `depthMax`. Never throws. */
+/**
+ * Parses JSON. Returns undefined if it is invalid or nested deeper than `depthMax`. Never throws.
+ */
 export function parseJson(text: string, depthMax: number): Json | undefined {
   try {
-    // `JSON.parse` makes nothing else.
+    // `JSON.parse` returns only JSON values.
     const value = JSON.parse(text) as Json;
     return isShallow(value, depthMax) ? value : undefined;
   } catch {
@@ -46,15 +51,15 @@ function isShallow(value: Json, depthLeft: number): boolean {
   return Object.values(value).every((part) => isShallow(part, depthLeft - 1));
 }
 
-/** Readers of single fields from the network: the value when it is as it should be, else undefined. */
+// Each field validator below returns the value if it is valid, and undefined otherwise.
 
-/** Text of at most `lengthMax` characters, none of them NUL. */
+/** A string of at most `lengthMax` characters without NUL. */
 export function textField(value: Json | undefined, lengthMax: number): string | undefined {
   if (typeof value !== 'string' || value.length > lengthMax) return undefined;
   return value.includes('\0') ? undefined : value;
 }
 
-/** Lower-case hex of exactly so many bytes. */
+/** A lower-case hex string that encodes exactly `bytes` bytes. */
 export function hexField(value: Json | undefined, bytes: number): string | undefined {
   if (typeof value !== 'string' || value.length !== 2 * bytes) return undefined;
   return /^[0-9a-f]*$/.test(value) ? value : undefined;
@@ -73,7 +78,7 @@ export function numberField(value: Json | undefined, min: number, max: number): 
   return typeof value === 'number' && value >= min && value <= max ? value : undefined;
 }
 
-/** A list of at most `lengthMax` items, each as `read` wants it. */
+/** An array of at most `lengthMax` items, all of which `read` accepts. */
 export function listField<Item>(
   value: Json | undefined,
   lengthMax: number,

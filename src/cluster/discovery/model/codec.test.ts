@@ -1,3 +1,4 @@
+/** Tests beacon encoding, canonical JSON, descriptor reassembly and timing. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
@@ -70,20 +71,20 @@ const message: fc.Arbitrary<BeaconMessage> = fc.oneof(
   }),
 );
 
-describe('the codec of beacons', () => {
-  test('what is encoded is what is opened', () => {
-    const seal = testSeal({ name: 'x' });
+describe('beacon codec', () => {
+  test('messages round-trip through encoding and decoding', () => {
+    const signer = testSeal({ name: 'x' });
     const options = {
       crypto: testCrypto,
       cluster: homeCluster,
-      proofKeys: seal.proofKeys,
+      proofKeys: signer.proofKeys,
       mayVerifyStranger: () => true,
     };
     fc.assert(
       fc.property(message, (beacon) => {
-        // Numbers that are the same in JSON are the same.
+        // Compare after a JSON round trip, which normalises numbers such as -0.
         const expected = JSON.parse(JSON.stringify(beacon));
-        const opened = openBeacon(encodeBeacon(beacon, seal), options);
+        const opened = openBeacon(encodeBeacon(beacon, signer), options);
         assert.deepEqual(JSON.parse(JSON.stringify(opened)), {
           kind: 'signed',
           standing: 'member',
@@ -94,8 +95,8 @@ describe('the codec of beacons', () => {
     );
   });
 
-  test('a heartbeat has these bytes', () => {
-    const seal = testSeal({ name: 'golden' });
+  test('a heartbeat matches the golden encoding', () => {
+    const signer = testSeal({ name: 'golden' });
     const golden = testKey('golden');
     const heartbeat: BeaconMessage = {
       type: 'heartbeat',
@@ -124,10 +125,10 @@ describe('the codec of beacons', () => {
         card: '0011223344556677',
       },
     };
-    assert.equal(Buffer.from(encodeBeacon(heartbeat, seal)).toString(), goldenHeartbeat);
+    assert.equal(Buffer.from(encodeBeacon(heartbeat, signer)).toString(), goldenHeartbeat);
   });
 
-  test('any bytes are answered with a verdict', () => {
+  test('arbitrary input never throws and is never accepted as signed', () => {
     const options = {
       crypto: testCrypto,
       cluster: homeCluster,
@@ -148,10 +149,10 @@ describe('the codec of beacons', () => {
     );
   });
 
-  test('fields that are not as they should be are refused', () => {
+  test('invalid or missing fields are rejected', () => {
     const whole = JSON.parse(goldenHeartbeat);
     assert.ok(decodeBeacon(whole));
-    const wrong: Record<string, Json> = {
+    const invalid: Record<string, Json> = {
       node_id: 'x',
       cluster: 7,
       boot: '',
@@ -168,14 +169,14 @@ describe('the codec of beacons', () => {
       name: 'n'.repeat(limits.nodeNameLengthMax + 1),
       type: 'heartbeats',
     };
-    for (const [key, value] of Object.entries(wrong)) {
+    for (const [key, value] of Object.entries(invalid)) {
       assert.equal(decodeBeacon({ ...whole, [key]: value }), undefined, key);
       const { [key]: _, ...without } = whole;
       assert.equal(decodeBeacon(without), undefined, `without ${key}`);
     }
   });
 
-  test('canonical JSON orders keys and writes each value in one way', () => {
+  test('canonical JSON sorts keys and has one encoding per value', () => {
     const value = { b: [1, { z: null, a: true }], a: '€\u2028', '': -0, é: 1e21 };
     assert.equal(
       canonicalJson(value),
@@ -183,21 +184,21 @@ describe('the codec of beacons', () => {
     );
     fc.assert(
       fc.property(fc.jsonValue(), (json) => {
-        // What fast-check calls JSON is ours.
+        // fast-check's JSON values are a subset of `Json`.
         const written = canonicalJson(json as Json);
         assert.equal(canonicalJson(JSON.parse(written)), written);
       }),
     );
   });
 
-  test('text nested deeper than allowed is no JSON for us', () => {
+  test('JSON nested beyond the depth limit is rejected', () => {
     assert.deepEqual(parseJson('[[1]]', 2), [[1]]);
     assert.equal(parseJson('[[1]]', 1), undefined);
     assert.equal(parseJson('[', 9), undefined);
     assert.ok(isObject(parseJson('{"__proto__":1}', 1)));
   });
 
-  test('a card comes together from its parts in any order, and only whole', () => {
+  test('a descriptor is reassembled from parts in any order, and only when complete', () => {
     fc.assert(
       fc.property(
         fc.string({ maxLength: 3000, unit: 'grapheme' }),
@@ -208,16 +209,16 @@ describe('the codec of beacons', () => {
             .map((item) => ({ item, by: order.next().value ?? 0 }))
             .toSorted((a, b) => a.by - b.by);
           const assembly = new CardAssembly(packed.digest);
-          const cards = parts.map(({ item }) => assembly.add(testCrypto.sha256, item));
-          assert.deepEqual(cards.pop(), { name });
-          assert.ok(cards.every((card) => card === undefined));
+          const descriptors = parts.map(({ item }) => assembly.add(testCrypto.sha256, item));
+          assert.deepEqual(descriptors.pop(), { name });
+          assert.ok(descriptors.every((descriptor) => descriptor === undefined));
         },
       ),
       { numRuns: 50 },
     );
   });
 
-  test('parts that do not make the card of the digest make none', () => {
+  test('parts that do not match the digest are discarded', () => {
     const { digest, parts } = packCard(testCrypto.sha256, { name: 'nas' });
     const assembly = new CardAssembly(digest);
     const [first] = parts;
@@ -226,12 +227,12 @@ describe('the codec of beacons', () => {
     assert.deepEqual(assembly.add(testCrypto.sha256, first), { name: 'nas' });
   });
 
-  test('a card that is too long is none', () => {
+  test('an oversized descriptor is not sent', () => {
     const packed = packCard(testCrypto.sha256, { text: 'x'.repeat(limits.beaconCardBytesMax) });
     assert.deepEqual(packed, { digest: '', parts: [] });
   });
 
-  test('times are those of CoreLink', () => {
+  test('timestamps, jitter and timeouts match CoreLink', () => {
     assert.equal(beaconTimestamp(Date.UTC(2026, 1, 20, 1, 2, 3)), '20FEB26 01:02:03utc');
     assert.deepEqual(
       [0, 0x8000_0000, 0xffff_ffff].map((random) => Math.round(jittered(5000, 1500, random))),
@@ -245,6 +246,6 @@ describe('the codec of beacons', () => {
   });
 });
 
-/** Made once and kept: other versions must be able to read it. */
+/** Golden value. Do not regenerate it: other versions must be able to read this encoding. */
 const goldenHeartbeat =
   '{"addr":["192.168.1.5"],"boot":"019c7858a000010203040506","card":"0011223344556677","cluster":"4ea140588150773ce3aace786aeef7f4","cluster_name":"home","epoch":1771549323,"every_ms":5000,"gpus":[{"id":0,"limit":"4.0 x 16","model":"GeForce RTX 4090"}],"link_speed":1000,"link_speed_max":2500,"name":"nas","net_kbps":1.5,"node_id":"2d70204d1a412912a9dfbaf6d11eb1de","ntp_drift":-0.25,"ports":{"gossip":7946,"https":7443,"link":7947},"proof":"88d4e0f8c150fb8c9cf95e72922cd64a","pub":"66d1440bf47c23f83a97762da35aa5891d80734947dfbac2f7bc1694a4611690","roles":["controller","worker"],"seq":1771545601,"sig":"1401363cacdd4b50ad9e72bdc819e874ab7aaf98591814a979c189a7af66cbdf1d6e25d488194eb8e8cbaa07679fe87f611bcb11cbb37790c61817cffdb70f06","timestamp":"20FEB26 01:02:03utc","type":"heartbeat","v":2,"ver":"0.1.0"}';

@@ -1,3 +1,4 @@
+/** Encodes, signs, decodes and verifies beacon datagrams. */
 import { concatBytes, equalBytes, fromHex, toHex } from '../../../lib/bytes.ts';
 import { limits } from '../../../lib/limits.ts';
 import { ipToBytes } from '../../gossip/model/swim/address.ts';
@@ -32,20 +33,23 @@ import {
 } from './messages.ts';
 import { announcedMsMax, announcedMsMin } from './timing.ts';
 
-/** Cryptography, handed in by the caller. */
+/** Cryptographic primitives, injected by the caller. */
 export interface BeaconCrypto {
   readonly sha256: (data: Uint8Array) => Uint8Array;
   readonly hmacSha256: (key: Uint8Array, data: Uint8Array) => Uint8Array;
-  /** @param publicKey raw Ed25519 key */
+  /** @param publicKey Raw Ed25519 public key. */
   readonly verify: (publicKey: Uint8Array, data: Uint8Array, signature: Uint8Array) => boolean;
 }
 
-/** What a node signs with, and the keys that prove its membership. */
+/** A node's signing function and the keys that prove its membership. */
 export interface BeaconSeal {
   readonly crypto: BeaconCrypto;
-  /** Ed25519, by the identity key. */
+  /** Signs with the node's Ed25519 identity key. */
   readonly sign: (data: Uint8Array) => Uint8Array;
-  /** See `proofKey`; the first is used, all are accepted. Empty: in no cluster. */
+  /**
+   * Keys from `proofKey`. The first is used for sending and all are accepted. Empty outside a
+   * cluster.
+   */
   readonly proofKeys: readonly Uint8Array[];
 }
 
@@ -53,12 +57,12 @@ const encoder = new TextEncoder();
 const signatureDomain = encoder.encode('muster beacon 2\0');
 const proofDomain = encoder.encode('muster beacon proof 2');
 
-/** The key of the proofs of membership, made of the cluster's gossip key: whoever has that is a member. */
+/** Derives the HMAC key for membership proofs. Any holder of the gossip key counts as a member. */
 export function proofKey({ hmacSha256 }: BeaconCrypto, gossipKey: Uint8Array): Uint8Array {
   return hmacSha256(gossipKey, proofDomain);
 }
 
-/** What proof and signature are made of: the message without them, in its canonical form. */
+/** The bytes that the proof and signature cover: the canonical message without those two fields. */
 function signedBytes(message: JsonObject): Uint8Array {
   const { proof: _proof, sig: _sig, ...body } = message;
   return encoder.encode(canonicalJson(body));
@@ -68,11 +72,11 @@ function proofOf({ hmacSha256 }: BeaconCrypto, key: Uint8Array, body: Uint8Array
   return toHex(hmacSha256(key, body).subarray(0, proofBytes));
 }
 
-function statementOf(body: Uint8Array): Uint8Array {
+function signatureInput(body: Uint8Array): Uint8Array {
   return concatBytes(signatureDomain, body);
 }
 
-/** The datagram, with proof and signature. */
+/** Encodes a message as a datagram with a membership proof and a signature. */
 export function encodeBeacon(
   beacon: BeaconMessage,
   { crypto, sign, proofKeys }: BeaconSeal,
@@ -81,28 +85,31 @@ export function encodeBeacon(
   const body = signedBytes(message);
   const [key] = proofKeys;
   const proof = key === undefined ? {} : { proof: proofOf(crypto, key, body) };
-  const sig = toHex(sign(statementOf(body)));
+  const sig = toHex(sign(signatureInput(body)));
   return encoder.encode(canonicalJson({ ...message, ...proof, sig }));
 }
 
 function wireForm(beacon: BeaconMessage): JsonObject {
-  const head = { type: beacon.type, v: beaconVersion, ...beacon.from };
+  const header = { type: beacon.type, v: beaconVersion, ...beacon.from };
   switch (beacon.type) {
     case 'heartbeat':
-      return { ...head, ...recordForm(beacon.record) };
+      return { ...header, ...recordForm(beacon.record) };
     case 'digest_req': {
       const { target, seq, nonce, card } = beacon;
-      return { ...head, target, digest: { [target]: seq }, nonce, card };
+      return { ...header, target, digest: { [target]: seq }, nonce, card };
     }
     case 'digest_resp': {
       const { nonce, record, part } = beacon;
       const updates = record === null ? [] : [recordForm(record)];
-      return { ...head, nonce, updates, ...(part === null ? {} : { card_part: { ...part } }) };
+      return { ...header, nonce, updates, ...(part === null ? {} : { card_part: { ...part } }) };
     }
   }
 }
 
-/** Interfaces are not index signatures; spread, they are plain JSON. */
+/**
+ * TypeScript interfaces have no index signature, so they are spread to make them assignable to
+ * `Json`.
+ */
 function recordForm(record: BeaconRecord): JsonObject {
   const { gpus, ports, ...rest } = record;
   return { ...rest, gpus: gpus.map((gpu) => ({ ...gpu })), ports: { ...ports } };
@@ -115,16 +122,16 @@ const roleLengthMax = 32;
 const versionLengthMax = 64;
 const modelLengthMax = 128;
 const pcieLengthMax = 32;
-/** Characters of a card in one part: they fit a beacon even when each needs a backslash. */
+/** Characters per descriptor part. A part fits in a beacon even if every character is escaped. */
 export const cardPartLengthMax = 384;
-const cardPartsMax = Math.ceil(limits.beaconCardBytesMax / cardPartLengthMax);
+const descriptorPartsMax = Math.ceil(limits.beaconCardBytesMax / cardPartLengthMax);
 
-/** Hex of so many bytes, or nothing. */
+/** A hex string that encodes `bytes` bytes, or the empty string. */
 function optionalHex(value: Json | undefined, bytes: number): string | undefined {
   return value === '' ? '' : hexField(value, bytes);
 }
 
-/** The message in checked form; undefined when a field is not as it should be. Looks at no signature. */
+/** Validates a message. Returns undefined if a field is invalid. Does not check the signature. */
 export function decodeBeacon(message: JsonObject): BeaconMessage | undefined {
   const from = senderOf(message);
   if (from === undefined) return undefined;
@@ -200,7 +207,7 @@ function responseOf(message: JsonObject, from: BeaconSender): BeaconMessage | un
 
 function partOf(value: Json | undefined): CardPart | undefined {
   if (!isObject(value)) return undefined;
-  const parts = integerField(value['parts'], 1, cardPartsMax);
+  const parts = integerField(value['parts'], 1, descriptorPartsMax);
   return allOf({
     digest: hexField(value['digest'], cardDigestBytes),
     part: integerField(value['part'], 0, (parts ?? 1) - 1),
@@ -231,19 +238,22 @@ function portsOf(value: Json | undefined): BeaconPorts | undefined {
 
 type Complete<Fields> = { [Key in keyof Fields]: Exclude<Fields[Key], undefined> };
 
-/** The fields when each is there. */
+/** Returns the object if all of its fields are defined. */
 function allOf<Fields extends object>(fields: Fields): Complete<Fields> | undefined {
   if (Object.values(fields).includes(undefined)) return undefined;
-  // No value is undefined, as just seen.
+  // The check above ruled out undefined values.
   return fields as Complete<Fields>;
 }
 
-/** How deep the lists and objects of a message may be nested. */
+/** Maximum nesting depth of a message. */
 const depthMax = 6;
 
 /**
- * What a signed beacon's sender is to us. `member`: of our cluster, proven. `unproven`: says so, but the
- * proof is missing or made with another key. `foreign`: of another cluster. `joining`: of none.
+ * How the sender of a signed beacon relates to the local cluster.
+ * - `member`: belongs to this cluster and has a valid proof.
+ * - `unproven`: claims this cluster, but the proof is missing or uses another key.
+ * - `foreign`: belongs to another cluster.
+ * - `joining`: belongs to no cluster.
  */
 export type Standing = 'member' | 'unproven' | 'foreign' | 'joining';
 
@@ -251,33 +261,37 @@ export type Standing = 'member' | 'unproven' | 'foreign' | 'joining';
 export type BeaconProblem =
   /** Longer than `limits.beaconReceivedBytesMax`. */
   | 'oversized'
-  /** No JSON, or a field that is not as it should be. */
+  /** Not JSON, or a field is invalid. */
   | 'malformed'
-  /** The signature does not fit, or the node id is not that of the key. */
+  /** The signature is invalid, or the node id does not match the public key. */
   | 'forged'
-  /** Strangers send more than is looked at. */
+  /** The rate limit for verifying signatures of non-members was exceeded. */
   | 'unchecked';
 
 type OpenedBeacon =
   | { readonly kind: 'signed'; readonly standing: Standing; readonly beacon: BeaconMessage }
-  /** CoreLink's, or made to look like it: anybody can send these. */
+  /** A heartbeat in CoreLink's format. It is unauthenticated, so anyone can send one. */
   | { readonly kind: 'unsigned'; readonly name: string; readonly gpus: number }
   | { readonly kind: 'dropped'; readonly problem: BeaconProblem };
 
 interface OpenOptions {
   readonly crypto: BeaconCrypto;
-  /** Our cluster; empty: none. */
+  /** The local cluster id, or empty if there is none. */
   readonly cluster: string;
   readonly proofKeys: readonly Uint8Array[];
-  /** May a stranger's signature be verified now? It costs a hundred times what a proof does. */
+  /**
+   * Rate limiter for verifying non-members' signatures, which costs about 100 times as much as a
+   * proof.
+   */
   readonly mayVerifyStranger: () => boolean;
 }
 
 const decoder = new TextDecoder('utf-8', { fatal: true });
 
 /**
- * Reads and judges one datagram. Never throws. The proof comes before the signature, so that only members
- * make a member calculate.
+ * Decodes and authenticates one datagram. Never throws. The cheap proof is checked before the
+ * signature, so that only members can trigger signature checks outside the rate limit for
+ * non-members.
  */
 export function openBeacon(bytes: Uint8Array, options: OpenOptions): OpenedBeacon {
   if (bytes.length > limits.beaconReceivedBytesMax) return dropped('oversized');
@@ -291,13 +305,13 @@ export function openBeacon(bytes: Uint8Array, options: OpenOptions): OpenedBeaco
   const publicKey = fromHex(beacon.from.pub) ?? new Uint8Array();
   if (nodeIdOfKey(crypto.sha256, publicKey) !== beacon.from.node_id) return dropped('forged');
   const body = signedBytes(message);
-  const standing = standingOf(beacon, message, body, options);
+  const standing = senderStatusOf(beacon, message, body, options);
   if (standing !== 'member' && !options.mayVerifyStranger()) return dropped('unchecked');
-  if (!crypto.verify(publicKey, statementOf(body), signature)) return dropped('forged');
+  if (!crypto.verify(publicKey, signatureInput(body), signature)) return dropped('forged');
   return { kind: 'signed', standing, beacon };
 }
 
-function standingOf(
+function senderStatusOf(
   { from }: BeaconMessage,
   message: JsonObject,
   body: Uint8Array,
@@ -307,9 +321,9 @@ function standingOf(
   if (from.cluster !== cluster) return 'foreign';
   const given = bytesOf(message['proof'], proofBytes);
   if (given === undefined) return 'unproven';
-  const fits = (key: Uint8Array): boolean =>
+  const matches = (key: Uint8Array): boolean =>
     equalBytes(given, fromHex(proofOf(crypto, key, body)) ?? new Uint8Array());
-  return proofKeys.some(fits) ? 'member' : 'unproven';
+  return proofKeys.some(matches) ? 'member' : 'unproven';
 }
 
 function openUnsigned(message: JsonObject): OpenedBeacon {
@@ -324,7 +338,7 @@ function bytesOf(value: unknown, length: number): Uint8Array | undefined {
   return fromHex(value);
 }
 
-/** Empty, and so no JSON, when the bytes are no text. */
+/** Decodes UTF-8. Invalid input gives an empty string, which then fails to parse as JSON. */
 function decodeText(bytes: Uint8Array): string {
   try {
     return decoder.decode(bytes);

@@ -1,3 +1,7 @@
+/**
+ * The node descriptor (`card` on the wire): a node's hardware profile, which peers fetch in parts
+ * by unicast. This file builds, splits, reassembles and validates descriptors.
+ */
 import { toHex } from '../../../lib/bytes.ts';
 import { limits } from '../../../lib/limits.ts';
 import type { Gpu, MachineProfile, SystemMetrics } from '../../inventory/model/schemas.ts';
@@ -14,13 +18,15 @@ import {
 import { cardPartLengthMax } from './codec.ts';
 import { type BeaconFacts, type CardPart, cardDigestBytes } from './messages.ts';
 
-/** How deep the lists and objects of a card may be nested. */
+/** Maximum nesting depth of a descriptor. */
 const depthMax = 8;
 const encoder = new TextEncoder();
 
 type Sha256 = (data: Uint8Array) => Uint8Array;
 
-/** A card, ready to be sent. Empty digest: there is none, or it is too long. */
+/**
+ * A descriptor split for sending. The digest is empty if there is no descriptor or it is too large.
+ */
 export interface PackedCard {
   readonly digest: string;
   readonly parts: readonly CardPart[];
@@ -28,12 +34,12 @@ export interface PackedCard {
 
 export const noCard: PackedCard = { digest: '', parts: [] };
 
-/** Past `limits.beaconCardBytesMax` it is `noCard`. */
+/** Splits a descriptor into parts. Returns `noCard` if it exceeds `limits.beaconCardBytesMax`. */
 export function packCard(sha256: Sha256, card: JsonObject): PackedCard {
-  // ASCII alone, so that a part's size does not depend on the language.
+  // Escape non-ASCII characters, so that a part's length in characters equals its size in bytes.
   const text = canonicalJson(card).replace(
     /[^ -~]/g,
-    (letter) => `\\u${letter.charCodeAt(0).toString(16).padStart(4, '0')}`,
+    (char) => `\\u${char.charCodeAt(0).toString(16).padStart(4, '0')}`,
   );
   if (text.length > limits.beaconCardBytesMax) return noCard;
   const digest = digestOf(sha256, text);
@@ -47,7 +53,7 @@ export function packCard(sha256: Sha256, card: JsonObject): PackedCard {
   return { digest, parts };
 }
 
-/** Puts the parts of one card together, in whatever order they come. */
+/** Reassembles a descriptor from parts that may arrive in any order. */
 export class CardAssembly {
   readonly digest: string;
   readonly #texts = new Map<number, string>();
@@ -56,7 +62,7 @@ export class CardAssembly {
     this.digest = digest;
   }
 
-  /** The card, once its last part is there and the whole is what its digest says. */
+  /** Adds a part. Returns the descriptor once it is complete and matches its digest. */
   add(sha256: Sha256, { digest, part, parts, text }: CardPart): JsonObject | undefined {
     if (digest !== this.digest) return undefined;
     this.#texts.set(part, text);
@@ -76,7 +82,7 @@ function digestOf(sha256: Sha256, text: string): string {
   return toHex(sha256(encoder.encode(text)).subarray(0, cardDigestBytes));
 }
 
-/** What of a machine its card tells that lists of machines show. */
+/** The descriptor fields that node listings show. */
 export interface CardFacts {
   readonly machine: {
     readonly cpu: Pick<MachineProfile['cpu'], 'threads'>;
@@ -92,9 +98,9 @@ export interface CardFacts {
 const textLengthMax = 128;
 const countMax = Number.MAX_SAFE_INTEGER;
 
-/** Reads the card of another node: what is not as it should be is not there. */
+/** Validates another node's descriptor. Invalid fields are treated as absent. */
 export function readCard(card: Readonly<Record<string, unknown>> | null): CardFacts {
-  // A card was JSON before it was an object.
+  // Descriptors are always parsed from JSON.
   const { machine, gpus } = (card ?? {}) as JsonObject;
   return {
     machine: isObject(machine) ? machineOf(machine) : null,
@@ -113,11 +119,11 @@ function machineOf({ cpu, memory_bytes, interfaces }: JsonObject): CardFacts['ma
 function interfaceOf(value: Json) {
   if (!isObject(value)) return undefined;
   const speed = integerField(value['speed_mbps'], 0, countMax);
-  const most = integerField(value['speed_max_mbps'], 0, countMax);
+  const maxSpeed = integerField(value['speed_max_mbps'], 0, countMax);
   return {
     is_default: value['is_default'] === true,
     ...(speed !== undefined && { speed_mbps: speed }),
-    ...(most !== undefined && { speed_max_mbps: most }),
+    ...(maxSpeed !== undefined && { speed_max_mbps: maxSpeed }),
   };
 }
 
@@ -139,7 +145,7 @@ function gpuOf(value: Json): Gpu | undefined {
   };
 }
 
-/** A machine as it was measured last. */
+/** The latest measurements of a machine. */
 export interface MeasuredMachine {
   readonly machine: MachineProfile;
   readonly gpus: readonly Gpu[];
@@ -151,8 +157,8 @@ export type MachineFacts = Pick<
   'gpus' | 'net_kbps' | 'link_speed' | 'link_speed_max' | 'ntp_drift'
 >;
 
-const cardDepthMax = 6;
-const nothing: MachineFacts = {
+const machineDepthMax = 6;
+const unmeasured: MachineFacts = {
   gpus: [],
   net_kbps: 0,
   link_speed: 0,
@@ -160,9 +166,9 @@ const nothing: MachineFacts = {
   ntp_drift: null,
 };
 
-/** What a heartbeat says of the machine; null: nothing is known of it yet. */
+/** The hardware fields of a heartbeat. `measured` is null before the first measurement. */
 export function machineFacts(measured: MeasuredMachine | null): MachineFacts {
-  if (measured === null) return nothing;
+  if (measured === null) return unmeasured;
   const { machine, gpus, metrics } = measured;
   const card = machine.interfaces.find((one) => one.is_default) ?? machine.interfaces[0];
   const bytesPerSecond = metrics.muster?.network_bytes_per_s ?? 0;
@@ -175,9 +181,9 @@ export function machineFacts(measured: MeasuredMachine | null): MachineFacts {
   };
 }
 
-/** What of a machine does not change from second to second. */
+/** Builds the descriptor from the machine's slowly changing properties. */
 export function machineCard({ machine, gpus }: MeasuredMachine): JsonObject | null {
-  const lasting = gpus.map(
+  const staticGpus = gpus.map(
     ({ id, model, uuid, vendor, bus, driver, memory_total_bytes, pcie }) => ({
       id,
       model,
@@ -189,7 +195,7 @@ export function machineCard({ machine, gpus }: MeasuredMachine): JsonObject | nu
       pcie: pcie && { max: pcie.max, bottleneck: pcie.bottleneck },
     }),
   );
-  // Through JSON: what is undefined is not there.
-  const card = parseJson(JSON.stringify({ machine, gpus: lasting }), cardDepthMax);
+  // The JSON round trip removes undefined fields.
+  const card = parseJson(JSON.stringify({ machine, gpus: staticGpus }), machineDepthMax);
   return isObject(card) ? card : null;
 }

@@ -1,8 +1,9 @@
+/** Tests how unknown peers are grouped into discovered clusters. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { heardClusters, type Stranger } from './unknown-peers.ts';
 
-const stranger = (changes: Partial<Stranger>): Stranger => ({
+const peer = (changes: Partial<Stranger>): Stranger => ({
   kind: 'foreign',
   id: 'a',
   name: 'nas',
@@ -17,9 +18,9 @@ const stranger = (changes: Partial<Stranger>): Stranger => ({
   ...changes,
 });
 
-test('a cluster is asked at its controller, or at any node while no controller is heard', () => {
-  const worker = stranger({});
-  const controller = stranger({
+test('a discovered cluster points to a controller, or to any node if no controller was seen', () => {
+  const worker = peer({});
+  const controller = peer({
     id: 'b',
     name: 'big',
     host: 'fe80::1%eth0',
@@ -34,12 +35,12 @@ test('a cluster is asked at its controller, or at any node while no controller i
   assert.deepEqual([both?.node, both?.nodes, both?.address], ['big', 2, '[fe80::1%eth0]:7443']);
 });
 
-test('clusters of one name are two, and only what can be asked is one', () => {
+test('clusters with the same name stay separate; unsigned or unreachable peers are omitted', () => {
   const others = [
-    stranger({ cluster: 'c2' }),
-    stranger({}),
-    stranger({ cluster: 'c3', kind: 'unsigned' }),
-    stranger({ cluster: 'c4', ports: { https: 0, link: 0, gossip: 0 } }),
+    peer({ cluster: 'c2' }),
+    peer({}),
+    peer({ cluster: 'c3', kind: 'unsigned' }),
+    peer({ cluster: 'c4', ports: { https: 0, link: 0, gossip: 0 } }),
   ];
   assert.deepEqual(
     heardClusters(others, 200).map(({ id }) => id),

@@ -1,3 +1,4 @@
+/** Tests the hardware information in heartbeats and node descriptors. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type MeasuredMachine, machineCard, machineFacts } from './descriptor.ts';
@@ -39,7 +40,7 @@ const measured: MeasuredMachine = {
   },
 };
 
-test('a heartbeat says of a machine what CoreLink says', () => {
+test('a heartbeat carries the same hardware fields as CoreLink', () => {
   assert.deepEqual(machineFacts(measured), {
     gpus: [
       { id: 0, model: 'RTX 4090', limit: '3.0 x 4' },
@@ -53,11 +54,11 @@ test('a heartbeat says of a machine what CoreLink says', () => {
   assert.deepEqual(machineFacts(null).gpus, []);
 });
 
-test('a card holds what lasts, and not what is measured every second', () => {
-  const card = machineCard(measured);
+test('a descriptor excludes rapidly changing metrics', () => {
+  const descriptor = machineCard(measured);
   const hotter = { ...measured, gpus: measured.gpus.map((gpu) => ({ ...gpu, temperature: 80 })) };
-  assert.deepEqual(machineCard(hotter), card);
-  assert.deepEqual(card?.['gpus'], [
+  assert.deepEqual(machineCard(hotter), descriptor);
+  assert.deepEqual(descriptor?.['gpus'], [
     { id: 0, model: 'RTX 4090', pcie: { max: '4.0 x 16', bottleneck: '3.0 x 4' } },
     { id: 1, model: 'Arc' },
   ]);

@@ -1,3 +1,4 @@
+/** The table of cluster members seen through beacons, with replay protection. */
 import { limits } from '../../../lib/limits.ts';
 import type { Address } from '../../gossip/model/swim/address.ts';
 import type { JsonObject } from './canonical-json.ts';
@@ -5,35 +6,40 @@ import { CardAssembly } from './descriptor.ts';
 import type { BeaconRecord, BeaconSender, CardPart } from './messages.ts';
 import { type Presence, presenceAfter } from './timing.ts';
 
-/** How a member was heard. */
+/** How a member's beacons arrive. */
 export type Channel = 'multicast' | 'unicast';
 
-/** When: monotonic ms for durations, wall-clock ms for comparing clocks. */
+/** The current time: monotonic ms for durations, and wall-clock ms for comparing clocks. */
 export interface Moment {
   readonly now: number;
   readonly wallNow: number;
 }
 
-/** A member of the cluster, as its beacons show it. */
+/** A cluster member as described by its beacons. */
 export interface Neighbour {
   readonly id: string;
   readonly boot: string;
   readonly record: BeaconRecord;
-  /** What it was heard from: where it can be asked. */
+  /** Destination for unicast requests to the node. */
   readonly address: Address;
-  /** When it was heard by multicast, monotonic ms; -Infinity: never. */
+  /** Monotonic ms of the last multicast from the node, or -Infinity if there was none. */
   readonly multicastAtMs: number;
-  /** Its clock minus ours, ms; network and whole seconds make it inexact. */
+  /**
+   * The node's clock minus the local clock, in ms. Approximate, due to latency and timestamp
+   * rounding.
+   */
   readonly clockAheadMs: number;
-  /** Monotonic ms. */
+  /** Monotonic ms of the last accepted record. */
   readonly heardAtMs: number;
   readonly card: JsonObject | null;
 }
 
 /**
- * What became of a heartbeat. `repeated`: the same by another way, or twice. `stale`: older than what is
- * known, so a replay. `unconfirmed`: it may be a replay, so its sender has to answer first. `full`: there
- * is no room for another node.
+ * The outcome of receiving a record. These outcomes reject it:
+ * - `repeated`: a duplicate, for example from a second network.
+ * - `stale`: older than the known record, and therefore a replay.
+ * - `unconfirmed`: possibly a replay, so the sender must first respond to a request.
+ * - `full`: the table has no space for another node.
  */
 export type Acceptance =
   | 'first'
@@ -47,44 +53,50 @@ export type Acceptance =
 export interface Heard {
   readonly from: BeaconSender;
   readonly record: BeaconRecord;
-  /** Where the datagram came from. */
+  /** Source address of the datagram. */
   readonly source: Address;
   readonly channel: Channel;
-  /** It answers a question of ours, so it is no replay whatever its clock says. */
+  /**
+   * True for a response to a pending request, which cannot be a replay regardless of its timestamp.
+   */
   readonly isAnswer: boolean;
 }
 
-/** A captured heartbeat is of no use for longer, unless the node is there and has said nothing since. */
+/**
+ * Replay window: the maximum deviation of a heartbeat's timestamp from the sender's expected clock.
+ */
 export const freshMs = 60_000;
 
-type Mark = Pick<Neighbour, 'boot'> & { readonly seq: number };
+type Watermark = Pick<Neighbour, 'boot'> & { readonly seq: number };
 
-/** The members that are heard, by node id. Only what was verified comes here. */
+/** Members by node id. The caller must pass in only verified messages. */
 export class Neighbours {
   readonly #nodes = new Map<string, Neighbour>();
-  /** Who was heard last at an address. */
+  /** Id of the node last seen at each host. */
   readonly #ids = new Map<string, string>();
-  /** The newest that every node ever said, also of those that are gone: nothing older counts again. */
-  readonly #marks = new Map<string, Mark>();
+  /**
+   * The newest boot id and `seq` of each node, including removed nodes. Older records are rejected.
+   */
+  readonly #watermarks = new Map<string, Watermark>();
   readonly #assemblies = new Map<string, CardAssembly>();
 
-  hear(at: Moment, heard: Heard): Acceptance {
-    const { from, record } = heard;
-    const mark = this.#marks.get(from.node_id);
-    if (mark !== undefined) {
-      const order = compare(mark, { boot: from.boot, seq: record.seq });
-      if (order === 0 && !heard.isAnswer) return 'repeated';
+  hear(at: Moment, received: Heard): Acceptance {
+    const { from, record } = received;
+    const watermark = this.#watermarks.get(from.node_id);
+    if (watermark !== undefined) {
+      const order = compare(watermark, { boot: from.boot, seq: record.seq });
+      if (order === 0 && !received.isAnswer) return 'repeated';
       if (order > 0) return 'stale';
     }
     const known = this.#live(from.node_id, at.now);
-    if (!heard.isAnswer && !isFresh(at, record, known)) return 'unconfirmed';
-    if (!this.#nodes.has(from.node_id) && !this.#makeRoom(at.now)) return 'full';
-    this.#note(at, heard, known);
+    if (!received.isAnswer && !isFresh(at, record, known)) return 'unconfirmed';
+    if (!this.#nodes.has(from.node_id) && !this.#ensureCapacity(at.now)) return 'full';
+    this.#store(at, received, known);
     if (known === undefined) return 'first';
     return known.boot === from.boot ? 'newer' : 'restarted';
   }
 
-  /** The card of a node is complete when its last part comes. */
+  /** Adds a descriptor part, and stores the node's descriptor once it is complete. */
   takePart(sha256: (data: Uint8Array) => Uint8Array, nodeId: string, part: CardPart): void {
     const node = this.#nodes.get(nodeId);
     if (node === undefined || node.record.card !== part.digest || node.card !== null) return;
@@ -97,23 +109,23 @@ export class Neighbours {
     this.#nodes.set(nodeId, { ...node, card });
   }
 
-  /** Undefined when it is unknown or removed. */
+  /** Returns undefined if the node is unknown or removed. */
   get(nodeId: string, now: number): Neighbour | undefined {
     return this.#live(nodeId, now);
   }
 
-  /** Those that are there or stale, in the order they were first heard. */
+  /** Online and stale members, in the order in which they were first seen. */
   all(now: number): readonly Neighbour[] {
     return [...this.#nodes.values()].filter((node) => presenceOf(node, now) !== 'removed');
   }
 
-  /** Is this the address of one that is there? */
+  /** Whether an online or stale member has this address. */
   hasAddress(host: string, now: number): boolean {
     return this.#live(this.#ids.get(host) ?? '', now)?.address.host === host;
   }
 
   forget(nodeId: string): void {
-    this.#leaveAddress(nodeId);
+    this.#unindexAddress(nodeId);
     this.#nodes.delete(nodeId);
     this.#assemblies.delete(nodeId);
   }
@@ -123,11 +135,11 @@ export class Neighbours {
     return node !== undefined && presenceOf(node, now) !== 'removed' ? node : undefined;
   }
 
-  #note({ now, wallNow }: Moment, heard: Heard, known: Neighbour | undefined): void {
-    const { from, record, channel } = heard;
+  #store({ now, wallNow }: Moment, received: Heard, known: Neighbour | undefined): void {
+    const { from, record, channel } = received;
     const id = from.node_id;
-    const address = addressOf(heard);
-    this.#leaveAddress(id);
+    const address = addressOf(received);
+    this.#unindexAddress(id);
     this.#ids.set(address.host, id);
     this.#nodes.set(id, {
       id,
@@ -139,19 +151,20 @@ export class Neighbours {
       heardAtMs: now,
       card: known !== undefined && known.record.card === record.card ? known.card : null,
     });
-    // Marks are kept in the order of use: those of nodes long gone are the first to be forgotten.
-    this.#marks.delete(id);
-    this.#marks.set(id, { boot: from.boot, seq: record.seq });
-    const [oldest] = this.#marks.keys();
-    if (this.#marks.size > 2 * limits.nodesMax && oldest !== undefined) this.#marks.delete(oldest);
+    // Reinsert to keep LRU order, so that the nodes absent the longest are evicted first.
+    this.#watermarks.delete(id);
+    this.#watermarks.set(id, { boot: from.boot, seq: record.seq });
+    const [oldest] = this.#watermarks.keys();
+    if (this.#watermarks.size > 2 * limits.nodesMax && oldest !== undefined)
+      this.#watermarks.delete(oldest);
   }
 
-  #leaveAddress(nodeId: string): void {
+  #unindexAddress(nodeId: string): void {
     const host = this.#nodes.get(nodeId)?.address.host ?? '';
     if (this.#ids.get(host) === nodeId) this.#ids.delete(host);
   }
 
-  #makeRoom(now: number): boolean {
+  #ensureCapacity(now: number): boolean {
     if (this.#nodes.size < limits.nodesMax) return true;
     for (const node of this.#nodes.values()) {
       if (presenceOf(node, now) === 'removed') this.forget(node.id);
@@ -164,21 +177,24 @@ export function presenceOf(node: Neighbour, now: number): Presence {
   return presenceAfter(now - node.heardAtMs, node.record.every_ms);
 }
 
-/** How it reaches us: questions are answered by unicast, whether or not multicast gets through. */
+/**
+ * `multicast` if multicast arrived recently. Unicast responses arrive either way, so they do not
+ * count.
+ */
 export function channelOf(node: Neighbour, now: number): Channel {
   const byMulticast = presenceAfter(now - node.multicastAtMs, node.record.every_ms);
   return byMulticast === 'online' ? 'multicast' : 'unicast';
 }
 
-/** Less than 0 when the second is newer. A newer start wins over any number. */
-function compare(a: Mark, b: Mark): number {
+/** Negative if `b` is newer. The boot id takes precedence over `seq`. */
+function compare(a: Watermark, b: Watermark): number {
   if (a.boot !== b.boot) return a.boot < b.boot ? -1 : 1;
   return a.seq - b.seq;
 }
 
 /**
- * Where a node is asked: what it was heard from, if that is an address it signed for. Who repeats somebody
- * else's heartbeat must not draw our questions.
+ * Chooses the address for requests to a node: the datagram's source, but only if the signed record
+ * lists it. This stops an attacker from redirecting requests by replaying another node's heartbeat.
  */
 function addressOf({ record, source }: Heard): Address {
   const [first] = record.addr;
@@ -187,7 +203,7 @@ function addressOf({ record, source }: Heard): Address {
   return { host: first, port: source.port };
 }
 
-/** A clock may be wrong; but then it stays wrong by the same amount. */
+/** Checks the timestamp against the node's known clock offset, which tolerates a constant skew. */
 function isFresh({ wallNow }: Moment, record: BeaconRecord, known: Neighbour | undefined): boolean {
   const aheadMs = record.epoch * 1000 - wallNow;
   return Math.abs(aheadMs - (known?.clockAheadMs ?? 0)) <= freshMs;

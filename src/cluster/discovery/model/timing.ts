@@ -1,17 +1,21 @@
-/** How often a node speaks. */
+/** Beacon intervals, and the thresholds after which a node is stale or removed. */
+
+/** How often a node sends beacon messages. */
 export interface BeaconTiming {
-  /** Average time between two heartbeats; the announcement says it, and listeners count in it. */
+  /** Average heartbeat interval. It is announced, and receivers derive their timeouts from it. */
   readonly heartbeatMs: number;
-  /** Each pause differs from the average by up to this, or the LAN would speak in chorus. */
+  /** Maximum deviation from the average interval. Jitter keeps the nodes from synchronising. */
   readonly heartbeatJitterMs: number;
-  /** Average time between two questions to a peer. */
+  /** Average interval between digest rounds. */
   readonly digestMs: number;
   readonly digestJitterMs: number;
 }
 
 export type BeaconProfile = 'lan' | 'metered';
 
-/** CoreLink's times, and slow ones for what costs money or battery. */
+/**
+ * `lan` uses CoreLink's intervals. `metered` is slower, for metered connections and battery power.
+ */
 export const beaconTimings: Readonly<Record<BeaconProfile, BeaconTiming>> = {
   lan: { heartbeatMs: 5000, heartbeatJitterMs: 1500, digestMs: 10_000, digestJitterMs: 2000 },
   metered: {
@@ -22,29 +26,31 @@ export const beaconTimings: Readonly<Record<BeaconProfile, BeaconTiming>> = {
   },
 };
 
-/** No pause is shorter, whatever the jitter. */
+/** Minimum interval, regardless of jitter. */
 export const heartbeatFloorMs = 1000;
-/** Intervals that a node may announce. */
+/** Valid range for an announced heartbeat interval. */
 export const announcedMsMin = 1000;
 export const announcedMsMax = 120_000;
 
 export type Presence = 'online' | 'stale' | 'removed';
 
-/** Heartbeats that may be missing before a node is stale (20 s of the usual ones), and removed (60 s). */
+/**
+ * Missed heartbeats after which a node is stale (20 s with the `lan` profile) and removed (60 s).
+ */
 const staleAfter = 4;
 const removedAfter = 12;
 
 /**
- * Is it there? Computed when somebody asks, so that no timer decides.
- * @param silentMs since its last heartbeat
- * @param heartbeatMs the interval it announced
+ * Computes a node's presence on demand, so that it does not depend on a timer.
+ * @param silentMs Time since the node's last heartbeat.
+ * @param heartbeatMs The interval that the node announced.
  */
 export function presenceAfter(silentMs: number, heartbeatMs: number): Presence {
   if (silentMs >= removedAfter * heartbeatMs) return 'removed';
   return silentMs >= staleAfter * heartbeatMs ? 'stale' : 'online';
 }
 
-/** The average, more or less. */
+/** Adds uniform jitter of up to ±`jitterMs` to an interval, given a random 32-bit integer. */
 export function jittered(averageMs: number, jitterMs: number, uint32: number): number {
   return Math.max(heartbeatFloorMs, averageMs + jitterMs * ((2 * uint32) / 0xffff_ffff - 1));
 }

@@ -1,3 +1,6 @@
+/**
+ * Tracks nodes on the LAN that are not cluster members, and lists the clusters that they belong to.
+ */
 import { addressGroup, FairShare } from '../../../lib/fair-share.ts';
 import { limits } from '../../../lib/limits.ts';
 import { addressText } from '../../gossip/model/swim/address.ts';
@@ -5,39 +8,42 @@ import type { Standing } from './codec.ts';
 import type { BeaconPorts, BeaconRecord, BeaconSender } from './messages.ts';
 import { presenceAfter } from './timing.ts';
 
-/** CoreLink's heartbeats come this often; they do not say so. */
+/** CoreLink's heartbeat interval, which its messages do not include. */
 const unsignedEveryMs = 5000;
 
-/** `unconfirmed`: a member with a wrong clock that does not answer; `unsigned`: CoreLink, or anybody. */
+/**
+ * `unconfirmed`: a member with a skewed clock that has not responded to a request. `unsigned`: a
+ * sender that uses CoreLink's unauthenticated format.
+ */
 export type StrangerKind = Exclude<Standing, 'member'> | 'unconfirmed' | 'unsigned';
 
-/** A machine on this network that is no member. All it says of itself may be wrong. */
+/** A machine on this network that is not a member. All self-reported fields are untrusted. */
 export interface Stranger {
   readonly kind: StrangerKind;
-  /** Node id; of an unsigned one whatever it calls itself. */
+  /** Node id, or the self-reported name of an unsigned peer. */
   readonly id: string;
   readonly name: string;
-  /** Empty: none. */
+  /** Cluster id, or empty if the peer has none. */
   readonly cluster: string;
   readonly clusterName: string;
-  /** Where its last beacon came from. */
+  /** Source address of the last beacon. */
   readonly host: string;
   readonly roles: readonly string[];
   readonly ports: BeaconPorts;
   readonly gpus: number;
-  /** Monotonic ms. */
+  /** Monotonic ms of the last beacon. */
   readonly heardAtMs: number;
   readonly everyMs: number;
 }
 
-/** Who is on the network besides the cluster: bounded in number, in all and from one address. */
+/** The table of unknown peers, bounded both in total and per address. */
 export class Strangers {
-  readonly #strangers = new Map<string, Stranger>();
-  readonly #places = new FairShare<string>(limits.beaconStrangersMax);
+  readonly #peers = new Map<string, Stranger>();
+  readonly #slots = new FairShare<string>(limits.beaconStrangersMax);
 
-  /** False when there is no room. */
+  /** Records a signed peer. Returns false if a limit is reached. */
   note(now: number, kind: StrangerKind, from: BeaconSender, record: BeaconRecord, host: string) {
-    return this.#note(now, {
+    return this.#store(now, {
       kind,
       id: from.node_id,
       name: record.name,
@@ -52,9 +58,9 @@ export class Strangers {
     });
   }
 
-  /** False when there is no room. */
+  /** Records an unsigned peer. Returns false if a limit is reached. */
   noteUnsigned(now: number, name: string, gpus: number, host: string): boolean {
-    return this.#note(now, {
+    return this.#store(now, {
       kind: 'unsigned',
       id: name,
       name,
@@ -69,85 +75,87 @@ export class Strangers {
     });
   }
 
-  /** Those that are there or stale, in the order they were first heard. */
+  /** Online and stale peers, in the order in which they were first seen. */
   all(now: number): readonly Stranger[] {
-    return [...this.#strangers.values()].filter((stranger) => !isGone(stranger, now));
+    return [...this.#peers.values()].filter((peer) => !isExpired(peer, now));
   }
 
-  /** It has become a member, or was confirmed. */
+  /** Removes a peer that has become a member or has been confirmed. */
   forget(id: string): void {
-    for (const [key, stranger] of this.#strangers) {
-      if (stranger.id === id && stranger.kind !== 'unsigned') this.#delete(key);
+    for (const [key, peer] of this.#peers) {
+      if (peer.id === id && peer.kind !== 'unsigned') this.#delete(key);
     }
   }
 
-  #note(now: number, stranger: Stranger): boolean {
-    // Unsigned ones may call themselves what they like: each address has its own.
-    const isUnsigned = stranger.kind === 'unsigned';
-    const key = isUnsigned ? `unsigned ${stranger.host} ${stranger.id}` : stranger.id;
-    if (!this.#strangers.has(key) && !this.#makeRoom(now, key, stranger.host)) return false;
-    this.#strangers.set(key, stranger);
+  #store(now: number, peer: Stranger): boolean {
+    // Unsigned peers can claim any name, so their keys include the address.
+    const isUnsigned = peer.kind === 'unsigned';
+    const key = isUnsigned ? `unsigned ${peer.host} ${peer.id}` : peer.id;
+    if (!this.#peers.has(key) && !this.#reserveSlot(now, key, peer.host)) return false;
+    this.#peers.set(key, peer);
     return true;
   }
 
   #delete(key: string): void {
-    this.#strangers.delete(key);
-    this.#places.giveBack(key);
+    this.#peers.delete(key);
+    this.#slots.giveBack(key);
   }
 
-  #makeRoom(now: number, key: string, host: string): boolean {
+  #reserveSlot(now: number, key: string, host: string): boolean {
     let atHost = 0;
-    for (const [known, other] of this.#strangers) {
-      if (isGone(other, now)) this.#delete(known);
+    for (const [known, other] of this.#peers) {
+      if (isExpired(other, now)) this.#delete(known);
       else if (other.host === host) atHost += 1;
     }
     if (atHost >= limits.beaconStrangersPerAddressMax) return false;
-    const excess = this.#places.take(addressGroup(host), key);
-    for (const other of excess) this.#strangers.delete(other);
+    const excess = this.#slots.take(addressGroup(host), key);
+    for (const other of excess) this.#peers.delete(other);
     return !excess.includes(key);
   }
 }
 
-function isGone(stranger: Stranger, now: number): boolean {
-  return presenceAfter(now - stranger.heardAtMs, stranger.everyMs) === 'removed';
+function isExpired(peer: Stranger, now: number): boolean {
+  return presenceAfter(now - peer.heardAtMs, peer.everyMs) === 'removed';
 }
 
 /**
- * The address by which a node can be reached over TCP, too: of an IPv6 address that is valid on one link
- * only, most programs can make nothing.
- * @param source where its beacon came from
- * @param named the addresses that it names
+ * Chooses an address that also works for TCP. Avoids link-local IPv6, which most programs cannot
+ * use.
+ * @param source Source address of the node's beacon.
+ * @param advertised Addresses that the node advertises.
  */
-export function reachableHost(source: string, named: readonly string[]): string {
+export function reachableHost(source: string, advertised: readonly string[]): string {
   if (!isLinkLocal(source)) return source;
-  const ipv4 = named.find((address) => !address.includes(':'));
-  return ipv4 ?? named.find((address) => !isLinkLocal(address)) ?? source;
+  const ipv4 = advertised.find((address) => !address.includes(':'));
+  return ipv4 ?? advertised.find((address) => !isLinkLocal(address)) ?? source;
 }
 
 function isLinkLocal(address: string): boolean {
   return /^fe[89ab]/i.test(address);
 }
 
-/** A cluster that is heard before this machine is in one: whether it is the right one, the digits show. */
+/**
+ * A cluster discovered before joining. It is unauthenticated until the pairing code is confirmed.
+ */
 export interface HeardClusterView {
   readonly id: string;
   readonly name: string;
-  /** `host:port` where it can be asked. */
+  /** `host:port` of an API server in the cluster. */
   readonly address: string;
-  /** Name of the node there. */
+  /** Name of the node at `address`. */
   readonly node: string;
   readonly is_controller: boolean;
-  /** Nodes of it that are heard. */
+  /** Number of the cluster's nodes seen on the network. */
   readonly nodes: number;
   readonly age_ms: number;
 }
 
-/** The clusters that are heard, by name. Each is asked at a controller, where one is heard. */
+/** Lists discovered clusters, sorted by name. Each entry points to a controller if one was seen. */
 export function heardClusters(
-  strangers: readonly Stranger[],
+  peers: readonly Stranger[],
   now: number,
 ): readonly HeardClusterView[] {
-  const foreign = strangers.filter(({ kind, ports }) => kind === 'foreign' && ports.https !== 0);
+  const foreign = peers.filter(({ kind, ports }) => kind === 'foreign' && ports.https !== 0);
   const byCluster = Map.groupBy(foreign, ({ cluster }) => cluster);
   const clusters = [...byCluster].flatMap(([id, nodes]) => {
     const best = nodes.find(isController) ?? nodes[0];

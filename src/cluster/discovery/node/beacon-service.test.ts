@@ -1,3 +1,4 @@
+/** Tests `BeaconService` with an in-memory LAN and a manual clock. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { Log } from '../../../lib/ports/log.ts';
@@ -6,7 +7,7 @@ import { ManualClock } from '../../enrolment/testing/cluster.ts';
 import { testBeaconOptions } from '../testing/beacons.ts';
 import { BeaconService, namedAddresses, networkView } from './beacon-service.ts';
 
-/** A wire between services: what one announces the others hear. */
+/** An in-memory network that delivers each announcement to all services. */
 class Wire {
   readonly lans: WireLan[] = [];
 }
@@ -17,11 +18,11 @@ class WireLan implements Lan {
   announced = 0;
   handlers: LanHandlers | undefined;
   readonly #wire: Wire;
-  readonly #own: Endpoint;
+  readonly #endpoint: Endpoint;
 
   constructor(wire: Wire, host: string) {
     this.#wire = wire;
-    this.#own = { host, port: 47_101 };
+    this.#endpoint = { host, port: 47_101 };
     wire.lans.push(this);
   }
 
@@ -31,12 +32,12 @@ class WireLan implements Lan {
 
   announce(bytes: Uint8Array): void {
     this.announced += 1;
-    for (const lan of this.#wire.lans) lan.handlers?.received(this.#own, true, bytes);
+    for (const lan of this.#wire.lans) lan.handlers?.received(this.#endpoint, true, bytes);
   }
 
   send({ host }: Endpoint, bytes: Uint8Array): void {
-    const to = this.#wire.lans.find((lan) => lan.#own.host === host);
-    to?.handlers?.received(this.#own, false, bytes);
+    const to = this.#wire.lans.find((lan) => lan.#endpoint.host === host);
+    to?.handlers?.received(this.#endpoint, false, bytes);
   }
 
   async stop(): Promise<void> {
@@ -61,15 +62,19 @@ function node(wire: Wire, clock: ManualClock, name: string, host: string) {
   return { service, lan, heard, warnings, id: beacon.self.nodeId };
 }
 
-/** Second by second, as timers want it. */
-function pass(clock: ManualClock, ms: number): void {
+/** Advances the clock in steps of one second, so that timers fire and are rescheduled. */
+function advance(clock: ManualClock, ms: number): void {
   for (let left = ms; left > 0; left -= 1000) clock.advance(1000);
 }
 
-test('a beacon names the addresses first that most can use', () => {
+test('advertised addresses are ordered IPv4, routable IPv6, link-local', () => {
   const one = { name: 'eth0', skipped: null, problem: null };
   const addresses = ['fe80::1', 'fd00::1', '192.168.1.5'];
-  const out = { ...one, addresses: ['172.17.0.1'], skipped: 'it is a bridge without a card' };
+  const out = {
+    ...one,
+    addresses: ['172.17.0.1'],
+    skipped: 'it is a bridge without a physical NIC',
+  };
   assert.deepEqual(namedAddresses([out, { ...one, addresses }]), [
     '192.168.1.5',
     'fd00::1',
@@ -77,8 +82,8 @@ test('a beacon names the addresses first that most can use', () => {
   ]);
 });
 
-describe('the service of beacons', () => {
-  test('tells who is heard when that changes: who comes, and who falls silent', async () => {
+describe('BeaconService', () => {
+  test('reports when members come online or fall silent', async () => {
     const wire = new Wire();
     const clock = new ManualClock();
     const a = node(wire, clock, 'a', '10.0.0.1');
@@ -86,19 +91,19 @@ describe('the service of beacons', () => {
     await a.service.start();
     await b.service.start();
     assert.deepEqual(a.heard, [[b.id]]);
-    pass(clock, 60_000);
+    advance(clock, 60_000);
     assert.deepEqual(a.heard, [[b.id]]);
     assert.equal(networkView(a.service, clock.now()).nodes[0]?.state, 'online');
     await b.service.stop();
-    pass(clock, 30_000);
+    advance(clock, 30_000);
     assert.deepEqual(a.heard, [[b.id], []]);
     assert.equal(networkView(a.service, clock.now()).nodes[0]?.state, 'stale');
-    pass(clock, 60_000);
+    advance(clock, 60_000);
     assert.deepEqual(networkView(a.service, clock.now()).nodes, []);
     await a.service.stop();
   });
 
-  test('speaks soon after the interfaces have changed, and not at all once it is stopped', async () => {
+  test('announces promptly after an interface change, and never after stopping', async () => {
     const wire = new Wire();
     const clock = new ManualClock();
     const a = node(wire, clock, 'a', '10.0.0.1');
@@ -110,21 +115,23 @@ describe('the service of beacons', () => {
     assert.equal(a.lan.announced, before + 1);
     await a.service.stop();
     handlers?.changed();
-    pass(clock, 60_000);
+    advance(clock, 60_000);
     assert.equal(a.lan.announced, before + 1);
   });
 
-  test('warns once of a machine with the same identity', async () => {
+  test('warns once about a machine with the same identity', async () => {
     const wire = new Wire();
     const clock = new ManualClock();
     const a = node(wire, clock, 'a', '10.0.0.1');
     await a.service.start();
     clock.advance(1000);
-    const twin = node(wire, clock, 'a', '10.0.0.9');
-    await twin.service.start();
-    pass(clock, 60_000);
-    assert.deepEqual(a.warnings, ['another machine runs with the identity of this node']);
+    const clone = node(wire, clock, 'a', '10.0.0.9');
+    await clone.service.start();
+    advance(clock, 60_000);
+    assert.deepEqual(a.warnings, [
+      'duplicate node identity: another machine is using the key of this node',
+    ]);
     assert.equal(networkView(a.service, clock.now()).duplicate_at, '10.0.0.9');
-    for (const { service } of [a, twin]) await service.stop();
+    for (const { service } of [a, clone]) await service.stop();
   });
 });

@@ -1,3 +1,4 @@
+/** Connects a `Beacon` to the LAN sockets and the clock, and builds its API view. */
 import { limits } from '../../../lib/limits.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
@@ -13,69 +14,69 @@ interface BeaconServiceOptions {
   readonly lan: Lan;
   readonly clock: Clock;
   readonly log: Log;
-  /** Something came, whatever it was. */
+  /** Called after every datagram, valid or not. */
   received?(): void;
-  /** The members whose beacons arrive are others than before. */
+  /** Called when the set of online members changes. */
   heard?(nodeIds: ReadonlySet<string>): void;
-  /** Somebody who has this node's key may have their HTTPS door there. */
-  heardOwn?(door: Address): void;
-  /** Where members may be, for when multicast does not reach them. */
+  /** Called with the HTTPS address announced by another daemon run that has this node's key. */
+  heardOwn?(server: Address): void;
+  /** Addresses of possible members, probed by unicast if their multicast does not arrive. */
   peers(): readonly Address[];
 }
 
-/** Drives a beacon: its timers, its datagrams. */
+/** Runs a beacon's timers, and sends and receives its datagrams. */
 export class BeaconService {
   readonly beacon: Beacon;
   readonly #options: BeaconServiceOptions;
   #cancel: () => void = () => {};
   #isRunning = false;
-  #toldDuplicateAt = '';
-  #toldOwnMs = -Infinity;
-  #toldHeard: ReadonlySet<string> = new Set();
+  #reportedDuplicateHost = '';
+  #reportedOwnServerMs = -Infinity;
+  #reportedOnline: ReadonlySet<string> = new Set();
 
   constructor(options: BeaconServiceOptions) {
     this.#options = options;
     this.beacon = new Beacon(options.beacon, options.clock.now());
   }
 
-  /** Resolves when it listens. Never rejects: what does not work is in `interfaces`. */
+  /** Resolves once listening. Never rejects: socket errors are reported in `interfaces`. */
   async start(): Promise<void> {
     const { lan, log } = this.#options;
     this.#isRunning = true;
     await lan.start({
       received: (from, isMulticast, bytes) => {
         this.beacon.receive(this.#moment(), from, isMulticast ? 'multicast' : 'unicast', bytes);
-        this.#tellDuplicate();
-        this.#tellOwn();
-        this.#turn();
+        this.#reportDuplicate();
+        this.#reportOwnServer();
+        this.#tick();
         this.#options.received?.();
       },
       changed: () => {
-        log.info('the network interfaces changed', { names: this.#namesInUse() });
+        log.info('network interfaces changed', { names: this.#namesInUse() });
         this.hurry();
       },
     });
-    this.#turn();
+    this.#tick();
   }
 
-  /** Resolves when nothing is heard or said any more. Idempotent; legal before start. */
+  /** Resolves once the sockets are closed. Idempotent, and safe to call before `start`. */
   async stop(): Promise<void> {
     this.#isRunning = false;
     this.#cancel();
     await this.#options.lan.stop();
   }
 
-  /** Says something soon: what there is to say has changed. */
+  /** Brings the next announcement forward because the node's record has changed. */
   hurry(): void {
     this.beacon.hurry(this.#options.clock.now());
-    this.#turn();
+    this.#tick();
   }
 
   get interfaces(): readonly LanInterface[] {
     return this.#options.lan.interfaces;
   }
 
-  /** Datagrams that the system refused to send. */
+  /** Number of datagrams that could not be sent. */
   get unsent(): number {
     return this.#options.lan.unsent;
   }
@@ -84,8 +85,8 @@ export class BeaconService {
     return this.interfaces.filter(({ skipped }) => skipped === null).map(({ name }) => name);
   }
 
-  /** Does what is due, sends what there is to send, and sets the alarm for what comes next. */
-  #turn(): void {
+  /** Runs due work, sends queued datagrams and schedules the next tick. */
+  #tick(): void {
     if (!this.#isRunning) return;
     const { clock, lan, peers } = this.#options;
     if (clock.now() >= this.beacon.wakeAt()) {
@@ -96,38 +97,41 @@ export class BeaconService {
       if (to === null) lan.announce(bytes);
       else lan.send(to, bytes);
     }
-    this.#tellHeard();
+    this.#reportOnline();
     this.#cancel();
     const wakeAt = this.beacon.wakeAt();
     if (wakeAt === Infinity) return;
-    this.#cancel = clock.after(Math.max(0, wakeAt - clock.now()), () => this.#turn());
+    this.#cancel = clock.after(Math.max(0, wakeAt - clock.now()), () => this.#tick());
   }
 
-  /** Looked at with every turn, so at least with every heartbeat of our own. */
-  #tellHeard(): void {
+  /** Runs on every tick, and therefore at least once per local heartbeat. */
+  #reportOnline(): void {
     const now = this.#options.clock.now();
     const online = this.beacon
       .neighbours(now)
       .filter((node) => presenceOf(node, now) === 'online')
       .map(({ id }) => id);
-    const before = this.#toldHeard;
+    const before = this.#reportedOnline;
     if (online.length === before.size && online.every((id) => before.has(id))) return;
-    this.#toldHeard = new Set(online);
-    this.#options.heard?.(this.#toldHeard);
+    this.#reportedOnline = new Set(online);
+    this.#options.heard?.(this.#reportedOnline);
   }
 
-  #tellDuplicate(): void {
+  #reportDuplicate(): void {
     const host = this.beacon.duplicate?.host ?? '';
-    if (host === this.#toldDuplicateAt) return;
-    this.#toldDuplicateAt = host;
-    this.#options.log.warn('another machine runs with the identity of this node', { host });
+    if (host === this.#reportedDuplicateHost) return;
+    this.#reportedDuplicateHost = host;
+    this.#options.log.warn(
+      'duplicate node identity: another machine is using the key of this node',
+      { host },
+    );
   }
 
-  #tellOwn(): void {
-    const door = this.beacon.ownServer;
-    if (door === null || door.atMs === this.#toldOwnMs) return;
-    this.#toldOwnMs = door.atMs;
-    this.#options.heardOwn?.(door);
+  #reportOwnServer(): void {
+    const server = this.beacon.ownServer;
+    if (server === null || server.atMs === this.#reportedOwnServerMs) return;
+    this.#reportedOwnServerMs = server.atMs;
+    this.#options.heardOwn?.(server);
   }
 
   #moment(): Moment {
@@ -136,7 +140,7 @@ export class BeaconService {
   }
 }
 
-/** Of a node whose beacon is switched off. */
+/** The view of a node whose beacon is disabled. */
 export const silentNetwork: NetworkView = {
   enabled: false,
   interfaces: [],
@@ -146,7 +150,10 @@ export const silentNetwork: NetworkView = {
   counters: {},
 };
 
-/** The addresses that a beacon names: those that most can use first, as the last may not fit. */
+/**
+ * The addresses to advertise: IPv4, then routable IPv6, then link-local, as the list may be
+ * truncated.
+ */
 export function namedAddresses(interfaces: readonly LanInterface[]): readonly string[] {
   const rank = (address: string): number =>
     address.includes(':') ? (/^fe[89ab]/i.test(address) ? 2 : 1) : 0;
@@ -157,10 +164,10 @@ export function namedAddresses(interfaces: readonly LanInterface[]): readonly st
     .slice(0, limits.beaconAddressesMax);
 }
 
-/** Who was not heard for so long has stopped. */
-const duplicateMs = 60_000;
+/** A duplicate identity is no longer reported after this long without a beacon from it. */
+const duplicateTtlMs = 60_000;
 
-/** What a beacon hears, for people and programs. */
+/** Builds the API view of the interfaces, members and unknown peers that a beacon knows. */
 export function networkView(
   { beacon, interfaces, unsent }: BeaconService,
   now: number,
@@ -170,8 +177,8 @@ export function networkView(
     enabled: true,
     interfaces: interfaces.map(interfaceView),
     nodes: beacon.neighbours(now).map((node) => nodeView(node, now)),
-    strangers: beacon.strangers(now).map((stranger) => strangerView(stranger, now)),
-    duplicate_at: duplicate && now - duplicate.atMs < duplicateMs ? duplicate.host : null,
+    strangers: beacon.strangers(now).map((peer) => unknownPeerView(peer, now)),
+    duplicate_at: duplicate && now - duplicate.atMs < duplicateTtlMs ? duplicate.host : null,
     counters: { ...beacon.counters, unsent, unfit: beacon.unfit },
   };
 }
@@ -198,8 +205,8 @@ function nodeView(node: Neighbour, now: number): HeardNodeView {
   };
 }
 
-function strangerView(stranger: Stranger, now: number): StrangerView {
-  const { kind, id, name, cluster, clusterName, host, ports, roles, gpus } = stranger;
+function unknownPeerView(peer: Stranger, now: number): StrangerView {
+  const { kind, id, name, cluster, clusterName, host, ports, roles, gpus } = peer;
   return {
     kind,
     id,
@@ -210,6 +217,6 @@ function strangerView(stranger: Stranger, now: number): StrangerView {
     https_port: ports.https || null,
     roles,
     gpus,
-    age_ms: Math.round(now - stranger.heardAtMs),
+    age_ms: Math.round(now - peer.heardAtMs),
   };
 }

@@ -1,3 +1,4 @@
+/** Short-lived beacon sessions that find clusters and members without a running daemon. */
 import { generateKeyPairSync, sign } from 'node:crypto';
 import type { NodeDeps } from '../../../daemon/node/context.ts';
 import { version } from '../../../lib/executable.ts';
@@ -14,15 +15,18 @@ import { type HeardClusterView, heardClusters } from '../model/unknown-peers.ts'
 import { BeaconService, namedAddresses, networkView, silentNetwork } from './beacon-service.ts';
 import { beaconSeal } from './local-beacon.ts';
 
-/** A controller answers a newcomer at once; one that did not hear it speaks within this time anyway. */
+/**
+ * Discovery timeout. Covers a full heartbeat interval, in case a controller misses the
+ * announcement.
+ */
 const discoveryMs = 6500;
-/** Once one cluster is heard, others get so long. */
-const othersMs = 1500;
-/** Longer than the longest pause between two heartbeats of a node. */
-const heartbeatsMs = 7000;
+/** How long to wait for further clusters after finding the first. */
+const furtherClustersMs = 1500;
+/** Longer than the maximum interval between two heartbeats. */
+const passiveScanMs = 7000;
 
-/** Of a machine that is nobody yet. */
-const noFacts = {
+/** Placeholder record for a machine that is not yet a node. */
+const emptyInfo = {
   gpus: [],
   net_kbps: 0,
   link_speed: 0,
@@ -36,45 +40,44 @@ const noFacts = {
   ports: { https: 0, link: 0, gossip: 0 },
 };
 
-interface Heard {
+interface ScanResult {
   readonly network: NetworkView;
-  /** Clusters other than that of the one who listens. */
+  /** Clusters other than the listener's own. */
   readonly clusters: readonly HeardClusterView[];
 }
 
 /**
- * Listens for clusters on the local networks, and tells them that this machine, which is in none, wants to
- * join.
- * @param onHeard called with what is known whenever a cluster or an address of one is new
+ * Announces that this machine has no cluster, and listens for clusters on the local networks.
+ * @param onUpdate Called with the results so far whenever a cluster or its address is new.
  */
 export async function discover(
   machine: NodeDeps,
-  onHeard: (found: DiscoveryView) => void,
+  onUpdate: (found: DiscoveryView) => void,
 ): Promise<DiscoveryView> {
   const { config, clock, random, place, lan, beaconCrypto } = machine;
   if (!beaconsAreOn(config)) return { enabled: false, clusters: [], interfaces: [] };
-  // An identity for this talk alone.
+  // A temporary identity for this session only.
   const key = generateKeyPairSync('ed25519');
   const { x = '' } = key.publicKey.export({ format: 'jwk' });
   const publicKey = Buffer.from(x, 'base64url');
   const signed = (data: Uint8Array) => sign(null, data, key.privateKey);
-  const seal = { crypto: beaconCrypto, sign: signed, proofKeys: [] };
+  const signer = { crypto: beaconCrypto, sign: signed, proofKeys: [] };
   const name = (config.name.text ?? place.hostName).slice(0, limits.nodeNameLengthMax);
-  const viewOf = ({ network: { interfaces }, clusters }: Heard): DiscoveryView => ({
+  const viewOf = ({ network: { interfaces }, clusters }: ScanResult): DiscoveryView => ({
     enabled: true,
     clusters,
     interfaces,
   });
   let known = '';
-  const heard = await listen(machine, {
+  const scan = await listen(machine, {
     beacon: {
       self: {
         nodeId: nodeIdOfKey(beaconCrypto.sha256, publicKey),
         publicKey,
         cluster: () => '',
-        seal: () => seal,
+        seal: () => signer,
         card: () => null,
-        facts: () => ({ ...noFacts, name, addr: namedAddresses(lan.interfaces) }),
+        facts: () => ({ ...emptyInfo, name, addr: namedAddresses(lan.interfaces) }),
       },
       boot: makeBoot(clock.wallNow(), random.bytes(bootRandomBytes)),
       isSilent: false,
@@ -83,43 +86,44 @@ export async function discover(
     received(found, endAfter) {
       const now = found.clusters.map(({ id, address }) => `${id} ${address}`).join();
       if (now === known) return;
-      if (known === '') endAfter(othersMs);
+      if (known === '') endAfter(furtherClustersMs);
       known = now;
-      onHeard(viewOf(found));
+      onUpdate(viewOf(found));
     },
   });
-  return viewOf(heard);
+  return viewOf(scan);
 }
 
 /**
- * Who is heard, without a word of our own: until all are heard, or everybody would have spoken.
- * @param member who this machine is; null: it is in no cluster, and looks for one
+ * Listens without sending, until `peerCount` members (or, outside a cluster, any cluster) have been
+ * seen or a full heartbeat interval has passed.
+ * @param member This machine's identity and membership, or null if it has no cluster.
  */
 export async function overhear(
   machine: NodeDeps,
   member: { readonly identity: NodeIdentity; readonly membership: JoinAnswer } | null,
   peerCount: number,
-): Promise<Heard> {
+): Promise<ScanResult> {
   const { config, beaconCrypto } = machine;
   if (!beaconsAreOn(config)) return { network: silentNetwork, clusters: [] };
   const keys = member === null ? [] : gossipKeys(config, member.membership);
   const signed = (data: Uint8Array) => member?.identity.sign(data) ?? new Uint8Array(0);
-  const seal = beaconSeal(beaconCrypto, signed, keys);
+  const signer = beaconSeal(beaconCrypto, signed, keys);
   return await listen(machine, {
     beacon: {
       self: {
         nodeId: member?.identity.nodeId ?? '',
         publicKey: member?.identity.publicKey ?? new Uint8Array(0),
         cluster: () => member?.membership.cluster.id ?? '',
-        seal: () => seal,
-        facts: () => noFacts,
+        seal: () => signer,
+        facts: () => emptyInfo,
         card: () => null,
       },
-      // Older than any start of a node: whoever speaks with our identity is another machine.
+      // The lowest possible boot id, so that any beacon with this identity counts as a duplicate.
       boot: makeBoot(0, new Uint8Array(0)),
       isSilent: true,
     },
-    forMs: member !== null && peerCount === 0 ? 0 : heartbeatsMs,
+    forMs: member !== null && peerCount === 0 ? 0 : passiveScanMs,
     received({ network, clusters }, endAfter) {
       const isEnough = member === null ? clusters.length > 0 : network.nodes.length >= peerCount;
       if (isEnough) endAfter(0);
@@ -129,30 +133,30 @@ export async function overhear(
 
 async function listen(
   { clock, random, lan }: NodeDeps,
-  talk: {
+  session: {
     readonly beacon: Pick<BeaconOptions, 'self' | 'boot' | 'isSilent'>;
     readonly forMs: number;
-    readonly received: (heard: Heard, endAfter: (delayMs: number) => void) => void;
+    readonly received: (scan: ScanResult, endAfter: (delayMs: number) => void) => void;
   },
-): Promise<Heard> {
+): Promise<ScanResult> {
   const { promise: isOver, resolve: end } = Promise.withResolvers<void>();
-  const heard = (): Heard => ({
+  const scan = (): ScanResult => ({
     network: networkView(service, clock.now()),
     clusters: heardClusters(service.beacon.strangers(clock.now()), clock.now()),
   });
   const service: BeaconService = new BeaconService({
-    beacon: { ...talk.beacon, timing: beaconTimings.lan, random },
+    beacon: { ...session.beacon, timing: beaconTimings.lan, random },
     lan,
     clock,
     log: { debug() {}, info() {}, warn() {}, error() {} },
-    received: () => talk.received(heard(), (delayMs) => void clock.after(delayMs, end)),
+    received: () => session.received(scan(), (delayMs) => void clock.after(delayMs, end)),
     peers: () => [],
   });
   await service.start();
-  const cancel = clock.after(talk.forMs, end);
+  const cancel = clock.after(session.forMs, end);
   await isOver;
   cancel();
-  const found = heard();
+  const found = scan();
   await service.stop();
   return found;
 }

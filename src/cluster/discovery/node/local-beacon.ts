@@ -1,3 +1,4 @@
+/** The daemon's beacon, built from the node's identity, membership and configuration. */
 import type { NodeContext } from '../../../daemon/node/context.ts';
 import { version } from '../../../lib/executable.ts';
 import {
@@ -19,31 +20,34 @@ import { type BeaconFacts, bootRandomBytes, makeBoot } from '../model/messages.t
 import { reachableHost } from '../model/unknown-peers.ts';
 import { BeaconService, namedAddresses, networkView, silentNetwork } from './beacon-service.ts';
 
-/** What of this node its beacon needs. */
-interface Surroundings {
-  /** Where membership knows other members to be, whatever the port. */
+/** Callbacks into the rest of the node. */
+interface LocalBeaconDeps {
+  /** Addresses of other members according to gossip. The ports are ignored. */
   members(): readonly Address[];
-  /** Null: there is nobody who measures. */
+  /** The latest measurements, or null if there are none. */
   measured(): MeasuredMachine | null;
-  /** Other members are heard than before. */
+  /** Called when the set of online members changes. */
   heard(nodeIds: ReadonlySet<string>): void;
-  /** Somebody who has this node's key may have their HTTPS door there. */
-  heardOwn(door: Address): void;
+  /** Called with the HTTPS address announced by another daemon run that has this node's key. */
+  heardOwn(server: Address): void;
 }
 
-/** This node's beacon: it announces itself on the LAN and hears who else is there. */
+/** Announces this node on the LAN and tracks the other nodes there. */
 export class OwnBeacon {
   readonly #context: NodeContext;
-  readonly #around: Surroundings;
+  readonly #deps: LocalBeaconDeps;
   #service: BeaconService | null = null;
-  /** Those that the settings name, once their names are resolved. */
+  /** Resolved addresses of the `beacon.peers` setting. */
   #configured: readonly Address[] = [];
-  #card: { readonly text: string; readonly card: JsonObject | null } = { text: '', card: null };
-  #seal: { readonly of: string; readonly seal: BeaconSeal } | null = null;
+  #descriptor: { readonly text: string; readonly card: JsonObject | null } = {
+    text: '',
+    card: null,
+  };
+  #signer: { readonly of: string; readonly seal: BeaconSeal } | null = null;
 
-  constructor(context: NodeContext, around: Surroundings) {
+  constructor(context: NodeContext, deps: LocalBeaconDeps) {
     this.#context = context;
-    this.#around = around;
+    this.#deps = deps;
   }
 
   async start(): Promise<void> {
@@ -62,25 +66,28 @@ export class OwnBeacon {
       clock,
       log,
       peers: () => this.#peers(),
-      heard: (nodeIds) => this.#around.heard(nodeIds),
-      heardOwn: (door) => this.#around.heardOwn(door),
+      heard: (nodeIds) => this.#deps.heard(nodeIds),
+      heardOwn: (server) => this.#deps.heardOwn(server),
     });
     await this.#service.start();
     void this.#resolvePeers();
   }
 
-  /** Idempotent; legal before start. */
+  /** Idempotent, and safe to call before `start`. */
   async stop(): Promise<void> {
     await this.#service?.stop();
   }
 
-  /** Who is heard now. */
+  /** The nodes currently seen on the network. */
   view(): NetworkView {
     const service = this.#service;
     return service === null ? silentNetwork : networkView(service, this.#context.clock.now());
   }
 
-  /** Where a member is now, as its own beacon tells; undefined when it is not heard. */
+  /**
+   * A controller's current addresses from its beacons. Undefined if it is not seen or has no link
+   * port.
+   */
   whereIs(nodeId: string): ControllerAddress | undefined {
     const now = this.#context.clock.now();
     const node = this.#service?.beacon.neighbour(nodeId, now);
@@ -95,10 +102,10 @@ export class OwnBeacon {
     };
   }
 
-  /** Where the members that are heard take part in gossip. */
+  /** Gossip addresses of the members seen through beacons. */
   gossipAddresses(): readonly Address[] {
-    const heard = this.#service?.beacon.neighbours(this.#context.clock.now()) ?? [];
-    return heard
+    const neighbours = this.#service?.beacon.neighbours(this.#context.clock.now()) ?? [];
+    return neighbours
       .filter(({ record }) => record.ports.gossip !== 0)
       .map(({ address, record }) => ({
         host: reachableHost(address.host, record.addr),
@@ -106,7 +113,7 @@ export class OwnBeacon {
       }));
   }
 
-  /** How the beacons of a member are heard; undefined while we do not listen. */
+  /** The channel by which a member's beacons arrive, or undefined if the beacon is not running. */
   hears(nodeId: string): Hearing | undefined {
     if (this.#service === null) return undefined;
     const node = this.view().nodes.find(({ id }) => id === nodeId);
@@ -123,37 +130,42 @@ export class OwnBeacon {
       nodeId: identity.nodeId,
       publicKey: identity.publicKey,
       cluster: () => membership().cluster.id,
-      seal: () => this.#currentSeal(),
+      seal: () => this.#currentSigner(),
       facts: () => this.#facts(),
-      card: () => this.#currentCard(),
+      card: () => this.#currentDescriptor(),
     };
   }
 
-  /** Membership is proven with the keys of gossip; where gossip is open, so is this. */
-  #currentSeal(): BeaconSeal {
+  /**
+   * Proof keys are derived from the gossip keys. If gossip is unencrypted, anyone can make a proof.
+   */
+  #currentSigner(): BeaconSeal {
     const { config, identity, membership, beaconCrypto } = this.#context;
     const keys = gossipKeys(config, membership());
     const of = keys.join(' ');
-    if (this.#seal?.of === of) return this.#seal.seal;
+    if (this.#signer?.of === of) return this.#signer.seal;
     const seal = beaconSeal(beaconCrypto, (data) => identity.sign(data), keys);
-    this.#seal = { of, seal };
+    this.#signer = { of, seal };
     return seal;
   }
 
-  /** The same object while it says the same. */
-  #currentCard(): JsonObject | null {
-    const measured = this.#around.measured();
+  /**
+   * Returns the same object while the content is unchanged, so that the announcer does not repack
+   * it.
+   */
+  #currentDescriptor(): JsonObject | null {
+    const measured = this.#deps.measured();
     const card = measured && machineCard(measured);
     const text = JSON.stringify(card);
-    if (text !== this.#card.text) this.#card = { text, card };
-    return this.#card.card;
+    if (text !== this.#descriptor.text) this.#descriptor = { text, card };
+    return this.#descriptor.card;
   }
 
   #facts(): Omit<BeaconFacts, 'card'> {
     const { membership, ports } = this.#context;
     const { node, cluster } = membership();
     return {
-      ...machineFacts(this.#around.measured()),
+      ...machineFacts(this.#deps.measured()),
       name: node.name,
       cluster_name: cluster.name,
       roles: node.roles,
@@ -167,18 +179,23 @@ export class OwnBeacon {
     };
   }
 
-  /** Configured, in the membership file, or known by gossip, which also remembers over restarts. */
+  /**
+   * Unicast peers from the settings, the membership file and gossip (which persists them across
+   * restarts).
+   */
   #peers(): readonly Address[] {
     const { identity, membership } = this.#context;
     const controllers = membership()
       .controllers.filter(({ node_id: id }) => id !== identity.nodeId)
       .flatMap(({ https }) => splitHostPort(https) ?? []);
-    const hosts = new Set([...controllers, ...this.#around.members()].map(({ host }) => host));
+    const hosts = new Set([...controllers, ...this.#deps.members()].map(({ host }) => host));
     const port = this.#port + 1;
     return [...this.#configured, ...[...hosts].map((host) => ({ host, port }))];
   }
 
-  /** In the background, as a name server may be slow. Never rejects: an unknown name is a warning. */
+  /**
+   * Runs in the background because DNS may be slow. Never rejects: a failed lookup logs a warning.
+   */
   async #resolvePeers(): Promise<void> {
     const { config, log } = this.#context;
     for (const peer of listOf(config, 'beacon.peers')) {
@@ -186,14 +203,17 @@ export class OwnBeacon {
         const found = await this.#context.resolve(peer, this.#port + 1);
         this.#configured = [...this.#configured, ...found];
       } catch {
-        log.warn('a peer of the settings is not known', { peer });
+        log.warn('cannot resolve a host in beacon.peers', { peer });
       }
     }
     this.#service?.hurry();
   }
 }
 
-/** @param keys those of gossip; none: it is open, and so is this */
+/**
+ * Builds a signer.
+ * @param keys The gossip keys. If there are none, proofs use an empty key and authenticate nothing.
+ */
 export function beaconSeal(
   crypto: BeaconCrypto,
   sign: BeaconSeal['sign'],

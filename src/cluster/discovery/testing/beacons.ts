@@ -1,3 +1,4 @@
+/** Test helpers for beacons: deterministic keys, test nodes and a simulated LAN. */
 import {
   createHash,
   createHmac,
@@ -30,7 +31,7 @@ export const testCrypto: BeaconCrypto = {
   verify: (key, data, signature) => verify(null, data, publicKeyOf(key), signature),
 };
 
-/** The Ed25519 key whose seed is the SHA-256 of a name: the same in every run. */
+/** A deterministic Ed25519 key, seeded with the SHA-256 of a name. */
 export function testKey(name: string) {
   const prefix = fromHex('302e020100300506032b657004220420') ?? new Uint8Array();
   const der = Buffer.concat([prefix, sha256(Buffer.from(name))]);
@@ -47,7 +48,7 @@ export function testKey(name: string) {
 export const homeCluster = toHex(sha256(Buffer.from('home'))).slice(0, 32);
 export const otherCluster = toHex(sha256(Buffer.from('other'))).slice(0, 32);
 
-/** Proof key of a cluster, made of the gossip key that tests give it. */
+/** The proof key of a test cluster, derived from a deterministic gossip key. */
 export function clusterKey(cluster: string): Uint8Array {
   return proofKey(testCrypto, sha256(Buffer.from(`gossip key of ${cluster}`)));
 }
@@ -60,7 +61,7 @@ export interface TestBeaconOptions {
   readonly roles?: readonly string[];
   readonly card?: JsonObject | null;
   readonly address?: string;
-  /** Wall time of its start, ms. */
+  /** Start time in Unix ms. */
   readonly startedAtMs?: number;
   readonly isSilent?: boolean;
 }
@@ -92,13 +93,13 @@ export function testSeal(options: TestBeaconOptions): BeaconSeal {
 export function testSelf(options: TestBeaconOptions): BeaconSelf {
   const { publicKey, nodeId } = testKey(options.name);
   const { cluster = homeCluster, card = null } = options;
-  const seal = testSeal(options);
+  const signer = testSeal(options);
   const facts = testFacts(options);
   return {
     nodeId,
     publicKey,
     cluster: () => cluster,
-    seal: () => seal,
+    seal: () => signer,
     facts: () => facts,
     card: () => card,
   };
@@ -116,12 +117,12 @@ export function testBeaconOptions(options: TestBeaconOptions, seed = 1): BeaconO
   };
 }
 
-/** A beacon on a LAN of its own: what it says is heard by those it is joined with, at once. */
+/** A beacon with an address and a clock offset, for use with `runLan`. */
 export class TestNode {
   readonly address: Address;
   readonly beacon: Beacon;
   readonly nodeId: string;
-  /** Its clock minus that of the test, ms. */
+  /** The node's clock minus the test's clock, in ms. */
   clockAheadMs = 0;
 
   constructor(options: TestBeaconOptions, now: number, seed = 1) {
@@ -132,7 +133,7 @@ export class TestNode {
   }
 }
 
-/** Lets the nodes talk until a time; `passes` says which datagrams arrive. */
+/** Runs the nodes until `untilMs`. Datagrams arrive instantly, unless `passes` returns false. */
 export function runLan(
   nodes: readonly TestNode[],
   fromMs: number,

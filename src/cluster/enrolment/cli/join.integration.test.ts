@@ -11,11 +11,11 @@ test('why nothing is heard names each interface, and what is wrong with it', () 
     name: 'docker0',
     addresses: [],
     used: false,
-    reason: 'it is a bridge without a card',
+    reason: 'it is a bridge without a physical NIC',
   };
   assert.equal(
     whyNothing({ ...none, interfaces: [eth0, docker0] }),
-    'listened on eth0 (192.168.1.7); left out docker0: it is a bridge without a card',
+    'listened on eth0 (192.168.1.7); left out docker0: it is a bridge without a physical NIC',
   );
   assert.equal(
     whyNothing({ ...none, interfaces: [{ ...eth0, reason: 'the system refused' }] }),

@@ -1,3 +1,4 @@
+/** Tests how the agent RPC server handles misbehaving clients. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
@@ -21,14 +22,14 @@ const request = (command: string, seq: number, body: Uint8Array = new Uint8Array
 const handshake = request('handshake', 1, encode(requestBodies.handshake, { version: 1 }));
 const auth = (key: string) => request('auth', 2, encode(requestBodies.auth, { authKey: key }));
 
-describe('the agent RPC and clients that do not behave', () => {
+describe('agent RPC with misbehaving clients', () => {
   let node: ClusterNode;
   const connected = async (): Promise<Socket> => {
     const socket = connect({ host, port: node.agentPort ?? 0 });
     await once(socket, 'connect');
     return socket;
   };
-  /** What comes before the node closes the connection. */
+  /** Collects everything received until the node closes the connection. */
   const untilClosed = async (socket: Socket): Promise<Uint8Array> => {
     const chunks: Buffer[] = [];
     socket.on('data', (chunk: Buffer) => chunks.push(chunk));
@@ -36,7 +37,7 @@ describe('the agent RPC and clients that do not behave', () => {
     await once(socket, 'close');
     return new Uint8Array(Buffer.concat(chunks));
   };
-  /** The errors of the answers without bodies. */
+  /** Extracts the error strings from a sequence of responses without bodies. */
   const errorsIn = (bytes: Uint8Array): string[] => {
     const errors: string[] = [];
     for (let at = 0; at < bytes.length; ) {
@@ -60,7 +61,7 @@ describe('the agent RPC and clients that do not behave', () => {
   });
   after(() => node.stop());
 
-  it('a command before the handshake, or before the key, ends the connection', async () => {
+  it('a command before the handshake or authentication closes the connection', async () => {
     const early = await connected();
     early.write(request('members', 1));
     assert.deepEqual(errorsIn(await untilClosed(early)), ['Handshake required']);
@@ -69,19 +70,19 @@ describe('the agent RPC and clients that do not behave', () => {
     assert.deepEqual(errorsIn(await untilClosed(keyless)), ['', 'Authentication required']);
   });
 
-  it('a wrong key ends the connection', async () => {
+  it('a wrong key closes the connection', async () => {
     const socket = await connected();
     socket.write(concatBytes(handshake, auth('guess')));
     assert.deepEqual(errorsIn(await untilClosed(socket)), ['', 'Invalid authentication token']);
   });
 
-  it('who has not shown the key may send only small requests', async () => {
+  it('unauthenticated clients are limited to small requests', async () => {
     const socket = await connected();
     socket.write(concatBytes(handshake, auth('x'.repeat(rpcLimits.strangersRequestBytesMax))));
     assert.deepEqual(errorsIn(await untilClosed(socket)), ['']);
   });
 
-  it('unknown commands, wrong levels and wrong filters are refused, and the node goes on', async () => {
+  it('unknown commands, log levels and filters are rejected without affecting the node', async () => {
     const socket = await connected();
     const monitor = encode(requestBodies.monitor, { logLevel: 'LOUD' });
     const stream = encode(requestBodies.stream, { type: 'nonsense' });
@@ -107,15 +108,15 @@ describe('the agent RPC and clients that do not behave', () => {
     assert.equal(node.members().length, 1);
   });
 
-  it('a client that does not read is cut off when its backlog is full', async () => {
+  it('a client that does not read is disconnected when its backlog is full', async () => {
     const socket = await connected();
     const stream = encode(requestBodies.stream, { type: '*' });
     socket.pause();
     socket.write(concatBytes(handshake, auth(authKey), request('stream', 3, stream)));
-    let isCut = false;
+    let isClosed = false;
     socket.on('error', () => {});
     socket.on('close', () => {
-      isCut = true;
+      isClosed = true;
     });
     const payload = new Uint8Array(8000);
     for (let sent = 0; sent < 4000; sent++) {
@@ -123,6 +124,6 @@ describe('the agent RPC and clients that do not behave', () => {
       if (sent % 100 === 0) await new Promise((resolve) => setImmediate(resolve));
     }
     socket.resume();
-    if (!isCut) await once(socket, 'close');
+    if (!isClosed) await once(socket, 'close');
   });
 });

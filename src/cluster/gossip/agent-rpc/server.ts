@@ -1,3 +1,4 @@
+/** The TCP server for Serf's agent RPC protocol. */
 import { once } from 'node:events';
 import { createServer, type Server, type Socket } from 'node:net';
 import { toMusterError } from '../../../lib/errors.ts';
@@ -12,24 +13,27 @@ export interface AgentServerOptions {
   readonly clock: Clock;
   readonly log: Log & LogTap;
   readonly host: string;
-  /** 0: any free one. */
+  /** 0 selects a free port. */
   readonly port: number;
-  /** Secret. */
+  /** The secret that clients must present. */
   readonly authKey: string;
 }
 
-/** For whoever is on this machine and may read the key: it steers the membership of this node. */
+/**
+ * Starts the server on loopback. Any local user who can read the auth key can control this node's
+ * gossip.
+ */
 export async function openAgentServer(
   options: Omit<AgentServerOptions, 'host'>,
 ): Promise<AgentRpcServer> {
   const host = '127.0.0.1';
-  const door = new AgentRpcServer({ ...options, host });
-  await door.start();
-  options.log.info('the agent RPC is open', { host, port: door.port });
-  return door;
+  const rpcServer = new AgentRpcServer({ ...options, host });
+  await rpcServer.start();
+  options.log.info('agent RPC listening', { host, port: rpcServer.port });
+  return rpcServer;
 }
 
-/** Serf's agent RPC: `serf members`, `serf event` … work against this node. See docs/wire.md. */
+/** Serves commands such as `serf members` and `serf event`. See docs/wire.md. */
 export class AgentRpcServer {
   readonly #options: AgentServerOptions;
   readonly #sockets = new Set<Socket>();
@@ -39,19 +43,19 @@ export class AgentRpcServer {
     this.#options = options;
   }
 
-  /** The port it listens on; 0 before it does. */
+  /** The listening port, or 0 if the server is not listening. */
   get port(): number {
     const address = this.#server?.address();
     return typeof address === 'object' && address !== null ? address.port : 0;
   }
 
-  /** Rejects with INVALID_CONFIG when the address cannot be had. */
+  /** Rejects with INVALID_CONFIG if the address cannot be bound. */
   async start(): Promise<void> {
     const { host, port, log } = this.#options;
     const server = createServer((socket) => {
       this.#serve(socket).catch((error: unknown) => {
         const problem = toMusterError(error).message;
-        log.debug('a connection to the agent RPC ended', { problem });
+        log.debug('agent RPC connection failed', { problem });
       });
     });
     server.maxConnections = rpcLimits.connectionsMax;
@@ -64,7 +68,7 @@ export class AgentRpcServer {
     this.#server = server;
   }
 
-  /** Closes every connection. Idempotent; legal before start. */
+  /** Closes all connections. Idempotent, and safe to call before `start`. */
   async stop(): Promise<void> {
     const server = this.#server;
     this.#server = null;
@@ -87,15 +91,15 @@ export class AgentRpcServer {
         socket.write(bytes);
         if (socket.writableLength <= rpcLimits.backlogBytesMax) return;
         socket.destroy();
-        log.warn('a client of the agent RPC reads too slowly and was cut off');
+        log.warn('agent RPC client disconnected: it reads too slowly');
       },
     });
     const cancelDeadline = clock.after(rpcLimits.authenticateMs, () => {
       if (!session.isAuthenticated) socket.destroy();
     });
     try {
-      await this.#converse(socket, session);
-      await this.#letClientClose(socket);
+      await this.#handleRequests(socket, session);
+      await this.#waitForClientClose(socket);
       socket.end();
     } finally {
       cancelDeadline();
@@ -105,8 +109,10 @@ export class AgentRpcServer {
     }
   }
 
-  /** Serf's own client forgets the last answer when the connection ends right behind it. */
-  async #letClientClose(socket: Socket): Promise<void> {
+  /**
+   * Serf's client drops the last response if the server closes the connection immediately after it.
+   */
+  async #waitForClientClose(socket: Socket): Promise<void> {
     if (socket.readableEnded || socket.destroyed) return;
     const { promise, resolve } = Promise.withResolvers<void>();
     const cancel = this.#options.clock.after(rpcLimits.goodbyeMs, resolve);
@@ -115,11 +121,11 @@ export class AgentRpcServer {
     cancel();
   }
 
-  /** Answers one request after the other until the client goes or sends something unreadable. */
-  async #converse(socket: Socket, session: Session): Promise<void> {
+  /** Handles requests in order until the client disconnects or sends an invalid request. */
+  async #handleRequests(socket: Socket, session: Session): Promise<void> {
     const { log } = this.#options;
     const decoder = new RequestDecoder();
-    // A socket without an encoding gives bytes.
+    // A socket without an encoding yields byte chunks.
     const chunks: AsyncIterable<Uint8Array> = socket.iterator({ destroyOnReturn: false });
     for await (const chunk of chunks) {
       decoder.push(chunk);
@@ -133,7 +139,7 @@ export class AgentRpcServer {
         } else if (next.type === 'unknown') {
           session.refuse(next.seq, 'Unsupported command');
         } else {
-          log.warn('a client of the agent RPC is not understood', { problem: next.problem });
+          log.warn('malformed agent RPC request', { problem: next.problem });
         }
         return;
       }

@@ -1,3 +1,9 @@
+/**
+ * The server side of one agent RPC connection.
+ *
+ * States: awaiting `handshake`, awaiting `auth`, authenticated. Other commands run only in the last
+ * state. Before authentication, any failed command except `handshake` closes the connection.
+ */
 import { createHash, timingSafeEqual } from 'node:crypto';
 import { concatBytes, copyOf } from '../../../lib/bytes.ts';
 import { toMusterError } from '../../../lib/errors.ts';
@@ -33,10 +39,10 @@ import { encode } from '../model/wire/struct.ts';
 import type { AgentNews, AgentOperations } from '../node/agent.ts';
 
 const nanosecondsPerMs = 1e6;
-const nothing = new Uint8Array(0);
+const emptyBody = new Uint8Array(0);
 
-/** Of the commands whose answer has a body. */
-const emptyAnswers: Readonly<Partial<Record<RpcCommand, Uint8Array>>> = {
+/** Zero-value response bodies for the commands that have one. */
+const emptyResponses: Readonly<Partial<Record<RpcCommand, Uint8Array>>> = {
   join: encode(joinAnswer, joinAnswer.empty()),
   members: encode(membersAnswer, membersAnswer.empty()),
   'members-filtered': encode(membersAnswer, membersAnswer.empty()),
@@ -51,14 +57,14 @@ const emptyAnswers: Readonly<Partial<Record<RpcCommand, Uint8Array>>> = {
 interface SessionDeps {
   readonly agent: AgentOperations;
   readonly log: LogTap;
-  /** Who shows it may do everything. Secret. */
+  /** The secret that grants full access. */
   readonly authKey: string;
-  /** To the client, in order. */
+  /** Writes to the client, in order. */
   send(bytes: Uint8Array): void;
 }
 
-/** A refusal in Serf's own words, which its clients know; with the body that they wait for nevertheless. */
-class Refusal extends Error {
+/** An error with Serf's exact text, which clients recognise, and optionally a response body. */
+class RpcError extends Error {
   readonly body: Uint8Array | undefined;
 
   constructor(message: string, body?: Uint8Array) {
@@ -67,15 +73,15 @@ class Refusal extends Error {
   }
 }
 
-/** One client: what it has shown of itself, and what it wants to be told. */
+/** One client's authentication state and subscriptions. */
 export class Session {
   readonly #deps: SessionDeps;
-  #hasShakenHands = false;
+  #hasHandshake = false;
   #isAuthenticated = false;
-  /** What ends each stream and monitor, by the number of the request that began it. */
+  /** Unsubscribe functions of streams and monitors, by the sequence number of their request. */
   readonly #subscriptions = new Map<number, () => void>();
-  /** Queries that the client was told of and may answer. */
-  readonly #answerable = new Map<number, IncomingQuery>();
+  /** Queries that were streamed to the client and that it may respond to. */
+  readonly #pendingQueries = new Map<number, IncomingQuery>();
   #lastQueryId = 0;
 
   constructor(deps: SessionDeps) {
@@ -86,64 +92,64 @@ export class Session {
     return this.#isAuthenticated;
   }
 
-  /** Ends what would be told later. Idempotent. */
+  /** Cancels all subscriptions. Idempotent. */
   close(): void {
     for (const end of this.#subscriptions.values()) end();
     this.#subscriptions.clear();
   }
 
-  /** Does what the client asks and answers. False: the connection is of no more use. */
+  /** Executes a request and sends the response. Returns false if the connection must be closed. */
   async handle(request: RpcRequest): Promise<boolean> {
     const { seq } = request;
     try {
-      this.#admit(request);
-      await this.#carryOut(request);
+      this.#authorise(request);
+      await this.#dispatch(request);
       return true;
     } catch (error) {
-      const body = error instanceof Refusal ? error.body : undefined;
-      this.#send(seq, problemText(error), body ?? this.#bodyBesideError(request.command));
+      const body = error instanceof RpcError ? error.body : undefined;
+      this.#send(seq, errorText(error), body ?? this.#errorBody(request.command));
       return this.#isAuthenticated || request.command === 'handshake';
     }
   }
 
-  /** Answers that a request was not carried out. */
+  /** Sends an error response without a body. */
   refuse(seq: number, error: string): void {
-    this.#send(seq, error, nothing);
+    this.#send(seq, error, emptyBody);
   }
 
-  /** Clients wait for the body of an answer even beside an error, once they have shown the key. */
-  #bodyBesideError(command: RpcCommand): Uint8Array {
-    return this.#isAuthenticated ? (emptyAnswers[command] ?? nothing) : nothing;
+  /** Authenticated clients expect a response body even after an error. */
+  #errorBody(command: RpcCommand): Uint8Array {
+    return this.#isAuthenticated ? (emptyResponses[command] ?? emptyBody) : emptyBody;
   }
 
   #send(seq: number, error: string, body: Uint8Array): void {
     this.#deps.send(concatBytes(encode(responseHeader, { seq, error }), body));
   }
 
-  #admit({ command }: RpcRequest): void {
+  #authorise({ command }: RpcRequest): void {
     if (command === 'handshake') return;
-    if (!this.#hasShakenHands) throw new Refusal('Handshake required');
-    if (!this.#isAuthenticated && command !== 'auth') throw new Refusal('Authentication required');
+    if (!this.#hasHandshake) throw new RpcError('Handshake required');
+    if (!this.#isAuthenticated && command !== 'auth') throw new RpcError('Authentication required');
   }
 
-  async #carryOut(request: RpcRequest): Promise<void> {
+  async #dispatch(request: RpcRequest): Promise<void> {
     const { command, seq, body } = request;
-    const answer = (bytes: Uint8Array = nothing) => this.#send(seq, '', bytes);
+    const response = (bytes: Uint8Array = emptyBody) => this.#send(seq, '', bytes);
     if (command === 'query') await this.#query(seq, body);
     else if (command === 'stream') this.#stream(seq, body);
     else if (command === 'monitor') this.#monitor(seq, body);
-    else answer(await this.#answerTo(request));
+    else response(await this.#execute(request));
     if (command === 'leave') this.#deps.agent.stop();
   }
 
-  /** The body of the answer to a command that has one answer. */
-  async #answerTo(
+  /** Executes a command that has a single response, and returns the response body. */
+  async #execute(
     request: Exclude<RpcRequest, { command: 'query' | 'stream' | 'monitor' }>,
   ): Promise<Uint8Array> {
     const { agent } = this.#deps;
     switch (request.command) {
       case 'handshake':
-        return this.#shakeHands(request.body);
+        return this.#handshake(request.body);
       case 'auth':
         return this.#authenticate(request.body);
       case 'members':
@@ -152,24 +158,24 @@ export class Session {
         return this.#members(request.body);
       case 'event':
         agent.sendEvent(request.body.name, request.body.payload, request.body.coalesce);
-        return nothing;
+        return emptyBody;
       case 'force-leave':
         await agent.forceLeave(request.body.node, request.body.prune);
-        return nothing;
+        return emptyBody;
       case 'join': {
         const { existing, replay } = request.body;
         return encode(joinAnswer, { num: await agent.join(existing, { replay }) });
       }
       case 'tags':
         await agent.changeTags(request.body.tags, request.body.deleteTags);
-        return nothing;
+        return emptyBody;
       case 'respond':
         this.#respond(request.body);
-        return nothing;
+        return emptyBody;
       case 'stop':
         this.#subscriptions.get(request.body.stop)?.();
         this.#subscriptions.delete(request.body.stop);
-        return nothing;
+        return emptyBody;
       case 'install-key':
       case 'use-key':
       case 'remove-key':
@@ -186,24 +192,24 @@ export class Session {
       }
       case 'leave':
         await agent.leave();
-        return nothing;
+        return emptyBody;
     }
   }
 
-  #shakeHands({ version }: BodyOf<'handshake'>): Uint8Array {
-    if (version !== rpcVersion) throw new Refusal('Unsupported IPC version');
-    if (this.#hasShakenHands) throw new Refusal('Handshake already performed');
-    this.#hasShakenHands = true;
-    return nothing;
+  #handshake({ version }: BodyOf<'handshake'>): Uint8Array {
+    if (version !== rpcVersion) throw new RpcError('Unsupported IPC version');
+    if (this.#hasHandshake) throw new RpcError('Handshake already performed');
+    this.#hasHandshake = true;
+    return emptyBody;
   }
 
   #authenticate({ authKey }: BodyOf<'auth'>): Uint8Array {
     const digest = (text: string) => createHash('sha256').update(text).digest();
     if (!timingSafeEqual(digest(authKey), digest(this.#deps.authKey))) {
-      throw new Refusal('Invalid authentication token');
+      throw new RpcError('Invalid authentication token');
     }
     this.#isAuthenticated = true;
-    return nothing;
+    return emptyBody;
   }
 
   #members(filter: BodyOf<'members-filtered'>): Uint8Array {
@@ -214,21 +220,21 @@ export class Session {
   async #changeKeys(operation: KeyOperation, key: string): Promise<Uint8Array> {
     const result = await this.#deps.agent.changeKeys(operation, key);
     const { nodes, errors, responses } = result;
-    const answer = encode(keyAnswer, toKeyAnswer(result));
-    if (errors > 0) throw new Refusal(`${errors}/${nodes} nodes reported failure`, answer);
+    const response = encode(keyAnswer, toKeyResponse(result));
+    if (errors > 0) throw new RpcError(`${errors}/${nodes} nodes reported failure`, response);
     if (responses < nodes)
-      throw new Refusal(`${responses}/${nodes} nodes reported success`, answer);
-    return answer;
+      throw new RpcError(`${responses}/${nodes} nodes reported success`, response);
+    return response;
   }
 
-  /** Answers that the query is under way, then tells what comes back until its time is up. */
+  /** Confirms that the query has started, then streams acks and responses until it times out. */
   async #query(seq: number, body: BodyOf<'query'>): Promise<void> {
     const { filterNodes, filterTags, timeout, requestAck, relayFactor, name, payload } = body;
     const early: Uint8Array[] = [];
-    let isUnderWay = false;
-    const tell = (type: string, from: string, answered: Uint8Array): void => {
-      const record = encode(queryAnswerRecord, { type, from, payload: answered });
-      if (isUnderWay) this.#send(seq, '', record);
+    let isConfirmed = false;
+    const emit = (type: string, from: string, responsePayload: Uint8Array): void => {
+      const record = encode(queryAnswerRecord, { type, from, payload: responsePayload });
+      if (isConfirmed) this.#send(seq, '', record);
       else early.push(record);
     };
     const ended = this.#deps.agent.query(
@@ -241,83 +247,83 @@ export class Session {
         ...(timeout > 0 ? { timeoutMs: timeout / nanosecondsPerMs } : {}),
       },
       {
-        acked: (from) => tell('ack', from, nothing),
-        responded: (from, answered) => tell('response', from, answered),
+        acked: (from) => emit('ack', from, emptyBody),
+        responded: (from, responsePayload) => emit('response', from, responsePayload),
       },
     );
-    // What cannot be asked is refused at once.
-    await Promise.race([ended, nextTurn()]);
-    this.#send(seq, '', nothing);
-    isUnderWay = true;
+    // An invalid query rejects immediately, before the confirmation is sent.
+    await Promise.race([ended, nextTick()]);
+    this.#send(seq, '', emptyBody);
+    isConfirmed = true;
     for (const record of early) this.#send(seq, '', record);
-    void ended.catch(() => {}).then(() => tell('done', '', nothing));
+    void ended.catch(() => {}).then(() => emit('done', '', emptyBody));
   }
 
   #stream(seq: number, { type }: BodyOf<'stream'>): void {
     const filter = EventFilter.parse(type);
-    if (filter === undefined) throw new Refusal('Invalid event filter');
+    if (filter === undefined) throw new RpcError('Invalid event filter');
     this.#subscribe(seq, 'stream');
-    this.#send(seq, '', nothing);
-    const end = this.#deps.agent.subscribe((news) => {
-      if (!filter.accepts(news.event, 'name' in news ? news.name : '')) return;
-      const id = news.event === 'query' ? this.#makeAnswerable(news.query) : 0;
-      this.#send(seq, '', newsRecord(news, id));
+    this.#send(seq, '', emptyBody);
+    const end = this.#deps.agent.subscribe((agentEvent) => {
+      if (!filter.accepts(agentEvent.event, 'name' in agentEvent ? agentEvent.name : '')) return;
+      const id = agentEvent.event === 'query' ? this.#registerQuery(agentEvent.query) : 0;
+      this.#send(seq, '', eventRecord(agentEvent, id));
     });
     this.#subscriptions.set(seq, end);
   }
 
-  #makeAnswerable(query: IncomingQuery): number {
+  #registerQuery(query: IncomingQuery): number {
     this.#lastQueryId += 1;
-    this.#answerable.set(this.#lastQueryId, query);
-    const [oldest] = this.#answerable.keys();
-    if (this.#answerable.size > rpcLimits.answerableQueriesMax && oldest !== undefined) {
-      this.#answerable.delete(oldest);
+    this.#pendingQueries.set(this.#lastQueryId, query);
+    const [oldest] = this.#pendingQueries.keys();
+    if (this.#pendingQueries.size > rpcLimits.answerableQueriesMax && oldest !== undefined) {
+      this.#pendingQueries.delete(oldest);
     }
     return this.#lastQueryId;
   }
 
   #respond({ id, payload }: BodyOf<'respond'>): void {
-    const query = this.#answerable.get(id);
-    if (query === undefined) throw new Refusal('No pending queries matching ID');
-    this.#answerable.delete(id);
+    const query = this.#pendingQueries.get(id);
+    if (query === undefined) throw new RpcError('No pending queries matching ID');
+    this.#pendingQueries.delete(id);
     this.#deps.agent.respond(query, copyOf(payload));
   }
 
-  /** Tells what was logged lately, and goes on. */
+  /** Sends the recent log lines, then follows the log. */
   #monitor(seq: number, { logLevel }: BodyOf<'monitor'>): void {
     const level = parseLevel(logLevel);
-    if (level === undefined) throw new Refusal(`Unknown log level: ${logLevel}`);
+    if (level === undefined) throw new RpcError(`Unknown log level: ${logLevel}`);
     this.#subscribe(seq, 'monitor');
-    this.#send(seq, '', nothing);
+    this.#send(seq, '', emptyBody);
     const { log } = this.#deps;
-    const tell = (line: Parameters<typeof logText>[0]): void => {
+    const emit = (line: Parameters<typeof logText>[0]): void => {
       if (isAtLeast(line, level)) this.#send(seq, '', encode(logRecord, { log: logText(line) }));
     };
-    for (const line of log.recent()) tell(line);
-    this.#subscriptions.set(seq, log.follow(tell));
+    for (const line of log.recent()) emit(line);
+    this.#subscriptions.set(seq, log.follow(emit));
   }
 
-  #subscribe(seq: number, what: string): void {
-    if (this.#subscriptions.has(seq)) throw new Refusal(`A ${what} with that sequence exists`);
+  #subscribe(seq: number, kind: string): void {
+    if (this.#subscriptions.has(seq)) throw new RpcError(`A ${kind} with that sequence exists`);
     if (this.#subscriptions.size >= rpcLimits.subscriptionsMax) {
-      throw new Refusal(`Too many streams: the limit is ${rpcLimits.subscriptionsMax}`);
+      throw new RpcError(`Too many streams: the limit is ${rpcLimits.subscriptionsMax}`);
     }
   }
 }
 
-function nextTurn(): Promise<void> {
+function nextTick(): Promise<void> {
   return new Promise((resolve) => {
     setImmediate(resolve);
   });
 }
 
-function problemText(error: unknown): string {
-  if (error instanceof Refusal) return error.message;
+function errorText(error: unknown): string {
+  if (error instanceof RpcError) return error.message;
   const { message, details, suggestion } = toMusterError(error);
   return [message, details, suggestion].filter((part) => part !== undefined).join('; ');
 }
 
-/** Names that Serf's clients use, least important first. */
+/** Serf's log level names, in ascending severity. */
 const levels: readonly (readonly [name: string, level: LogLevel])[] = [
   ['TRACE', 'debug'],
   ['DEBUG', 'debug'],
@@ -328,7 +334,7 @@ const levels: readonly (readonly [name: string, level: LogLevel])[] = [
 
 const order: readonly LogLevel[] = ['debug', 'info', 'warn', 'error'];
 
-/** The level that a client named; undefined when there is none of that name. */
+/** Parses a Serf log level. Returns undefined if the name is unknown. */
 function parseLevel(name: string): LogLevel | undefined {
   return levels.find(([known]) => known === name.toUpperCase())?.[1];
 }
@@ -337,17 +343,19 @@ function isAtLeast(line: LogLine, level: LogLevel): boolean {
   return order.indexOf(line.level) >= order.indexOf(level);
 }
 
-/** `2026/11/21 03:30:49 [INFO] muster: the node is up: node=web`, in UTC. */
+/** Formats a line as Serf does, in UTC: `2026/11/21 03:30:49 [INFO] muster: message: node=web`. */
 function logText({ level, at, message, fields }: LogLine): string {
   const time = isoTime(at).slice(0, 19).replaceAll('-', '/').replace('T', ' ');
   const name = levels.findLast(([, known]) => known === level)?.[0] ?? 'INFO';
-  const facts = Object.entries(fields)
+  const fieldText = Object.entries(fields)
     .map(([key, value]) => `${key}=${typeof value === 'string' ? value : JSON.stringify(value)}`)
     .join(' ');
-  return printable(`${time} [${name}] muster: ${message}${facts === '' ? '' : `: ${facts}`}`);
+  return printable(
+    `${time} [${name}] muster: ${message}${fieldText === '' ? '' : `: ${fieldText}`}`,
+  );
 }
 
-/** A member as Serf's clients know it. */
+/** Converts a member to its RPC representation. */
 function toRpcMember({ name, address, tags, status, versions }: Member): RpcMember {
   return {
     name,
@@ -359,20 +367,23 @@ function toRpcMember({ name, address, tags, status, versions }: Member): RpcMemb
   };
 }
 
-/** How a change of keys went, under Serf's names. */
-function toKeyAnswer({ messages, keys, primaryKeys, errors, nodes, responses }: KeyResult) {
+/** Converts the result of a key operation to Serf's field names. */
+function toKeyResponse({ messages, keys, primaryKeys, errors, nodes, responses }: KeyResult) {
   return { messages, keys, primaryKeys, numErr: errors, numNodes: nodes, numResp: responses };
 }
 
-/** What a stream tells of an event. `queryId`: what the client answers a query with. */
-function newsRecord(news: AgentNews, queryId: number): Uint8Array {
-  if (news.event === 'user') {
-    const { event, lTime, name, payload, canCoalesce } = news;
+/** Encodes an event for a stream. The client uses `queryId` to respond to a query. */
+function eventRecord(agentEvent: AgentNews, queryId: number): Uint8Array {
+  if (agentEvent.event === 'user') {
+    const { event, lTime, name, payload, canCoalesce } = agentEvent;
     return encode(userEventRecord, { event, lTime, name, payload, coalesce: canCoalesce });
   }
-  if (news.event === 'query') {
-    const { lTime, name, payload } = news.query;
-    return encode(queryRecord, { event: news.event, id: queryId, lTime, name, payload });
+  if (agentEvent.event === 'query') {
+    const { lTime, name, payload } = agentEvent.query;
+    return encode(queryRecord, { event: agentEvent.event, id: queryId, lTime, name, payload });
   }
-  return encode(memberEventRecord, { event: news.event, members: [toRpcMember(news.member)] });
+  return encode(memberEventRecord, {
+    event: agentEvent.event,
+    members: [toRpcMember(agentEvent.member)],
+  });
 }

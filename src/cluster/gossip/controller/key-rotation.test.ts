@@ -1,11 +1,12 @@
+/** Tests gossip key rotation against an in-memory store. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { createMemoryStore } from '../../../platform/store/testing/memory-store.ts';
 import { GossipKeyChange, keyChangeDue } from './key-rotation.ts';
 
-/** Every wait is over at once. */
-const hastyClock: Clock = {
+/** A clock whose timers fire immediately. */
+const instantClock: Clock = {
   now: () => 0,
   wallNow: () => 0,
   after: (_ms, callback) => {
@@ -14,31 +15,31 @@ const hastyClock: Clock = {
   },
 };
 
-async function prepared(keys: readonly string[] | null = ['old']) {
+async function setUp(keys: readonly string[] | null = ['old']) {
   const store = createMemoryStore();
   await store.open();
   await store.commit([keyChangeDue]);
   const rings: string[] = [];
   const warnings: string[] = [];
   let current = keys;
-  let told = 0;
+  let notifications = 0;
   let failures = 0;
   const log = { debug() {}, info() {}, warn: (text: string) => warnings.push(text), error() {} };
-  let made = 0;
+  let generated = 0;
   const change = new GossipKeyChange({
     store,
-    clock: hastyClock,
+    clock: instantClock,
     log,
     keys: () => current,
-    newKey: () => `new${++made}`,
+    newKey: () => `new${++generated}`,
     use: async (ring) => {
       if (failures-- > 0) throw new Error('the disk is full');
       current = ring;
       rings.push(ring.join(' '));
     },
     tell: () => {
-      told += 1;
-      assert.equal(rings.length, told, 'what is told is kept first');
+      notifications += 1;
+      assert.equal(rings.length, notifications, 'keys are persisted before nodes are notified');
     },
   });
   const isDue = async () => (await store.documents('settings')).length > 0;
@@ -49,24 +50,24 @@ async function prepared(keys: readonly string[] | null = ['old']) {
   return { change, rings, warnings, settled, isDue, fail: (times: number) => (failures = times) };
 }
 
-test('first all understand the new key, then all use it, then none understands the old one', async () => {
-  const { change, rings, settled } = await prepared();
+test('rotation installs the new key, makes it primary, then removes the old key', async () => {
+  const { change, rings, settled } = await setUp();
   await change.start();
   await settled();
   assert.deepEqual(rings, ['old new1', 'new1 old', 'new1']);
 });
 
-test('a change that was cut short is made again, and ends with one key', async () => {
-  const { change, rings, warnings, settled, fail } = await prepared(['old', 'half']);
+test('an interrupted rotation is retried and ends with one key', async () => {
+  const { change, rings, warnings, settled, fail } = await setUp(['old', 'half']);
   fail(1);
   await change.start();
   await settled();
   assert.equal(rings.at(-1), 'new2');
-  assert.deepEqual(warnings, ['the key of gossip could not be changed']);
+  assert.deepEqual(warnings, ['gossip key rotation failed']);
 });
 
-test('two members removed at once cost two changes at most, and no key survives', async () => {
-  const { change, rings, settled } = await prepared();
+test('two simultaneous removals cause at most two rotations, and no old key remains', async () => {
+  const { change, rings, settled } = await setUp();
   change.begin();
   change.begin();
   await settled();
@@ -74,16 +75,16 @@ test('two members removed at once cost two changes at most, and no key survives'
   assert.equal(rings.length, 6);
 });
 
-test('a key from the settings is left alone, and that is told', async () => {
-  const { change, rings, warnings, settled } = await prepared(null);
+test('a configured key is not rotated, and a warning is logged', async () => {
+  const { change, rings, warnings, settled } = await setUp(null);
   await change.start();
   await settled();
   assert.deepEqual(rings, []);
-  assert.match(warnings[0] ?? '', /a removed node stays in it/);
+  assert.match(warnings[0] ?? '', /the removed node can still gossip/);
 });
 
-test('nothing is done where nothing is due', async () => {
-  const { change, rings, settled } = await prepared();
+test('start does nothing if no rotation is due', async () => {
+  const { change, rings, settled } = await setUp();
   await change.start();
   await settled();
   rings.length = 0;

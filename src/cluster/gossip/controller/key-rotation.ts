@@ -1,17 +1,26 @@
+/**
+ * Rotates the gossip encryption key after a node is removed.
+ *
+ * Steps: install the new key, make it the primary key, remove the old keys. A marker in the store
+ * exists until a rotation completes, so an interrupted rotation starts again after a restart.
+ */
 import { toMusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import type { Store, Write } from '../../../platform/store/ports.ts';
 
-/** Until all that are connected have taken a step. */
+/** Time allowed for connected nodes to apply each step. */
 const stepMs = 1000;
-/** After a step that failed, the whole is begun again. */
+/** Delay before a failed rotation starts again from the first step. */
 const retryMs = 30_000;
 
 const collection = 'settings';
 const id = 'gossip_key_change';
 
-/** Goes into the commit that removes a member: from then on the key has to be changed, come what may. */
+/**
+ * The marker that a rotation is due. Commit it with the node's removal, so that it survives a
+ * crash.
+ */
 export const keyChangeDue: Write = {
   kind: 'document.put',
   collection,
@@ -23,23 +32,22 @@ export interface GossipKeyChangeDeps {
   readonly store: Store;
   readonly clock: Clock;
   readonly log: Log;
-  /** Null: they are not the cluster's to change, but given by a setting, or there are none. */
+  /** The current keys, or null if they come from a setting or gossip is unencrypted. */
   keys(): readonly string[] | null;
   newKey(): string;
-  /** Uses these keys here, the first one for sending, and keeps them. */
+  /** Persists the keys and applies them on this node. The first is the primary key. */
   use(keys: readonly string[]): Promise<void>;
-  /** Tells all nodes that are connected now, over their links. */
+  /** Sends the keys to all connected nodes over their control links. */
   tell(): void;
 }
 
 /**
- * Changes the key of gossip after a member was removed. The new key goes over the links only: a query
- * by gossip, as `serf keys` sends it, would be read by the member that was removed. Who is not connected
- * gets it with its next link.
+ * Distributes new keys only over control links, because the removed member could read a gossip
+ * query such as `serf keys` sends. A disconnected node receives the keys when it reconnects.
  */
 export class GossipKeyChange {
   readonly #deps: GossipKeyChangeDeps;
-  #isWanted = false;
+  #isRequested = false;
   #running: Promise<void> | null = null;
   #wake: () => void = () => {};
   #isStopped = false;
@@ -48,60 +56,60 @@ export class GossipKeyChange {
     this.#deps = deps;
   }
 
-  /** Takes up what an earlier start left. */
+  /** Resumes a rotation that a previous run left unfinished. */
   async start(): Promise<void> {
     if ((await this.#deps.store.document(collection, id)) !== undefined) this.begin();
   }
 
-  /** Waits for the step under way. Idempotent. */
+  /** Waits for the current step to finish. Idempotent. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#wake();
     await this.#running;
   }
 
-  /** Changes the key now; once more afterwards when it is being changed already. */
+  /** Starts a rotation. If one is in progress, another follows it. */
   begin(): void {
-    this.#isWanted = true;
+    this.#isRequested = true;
     this.#running ??= this.#run().finally(() => {
       this.#running = null;
     });
   }
 
   async #run(): Promise<void> {
-    while (this.#isWanted && !this.#isStopped) {
-      this.#isWanted = false;
+    while (this.#isRequested && !this.#isStopped) {
+      this.#isRequested = false;
       try {
-        await this.#change();
+        await this.#rotate();
       } catch (error) {
         const problem = toMusterError(error).message;
-        this.#deps.log.warn('the key of gossip could not be changed', { problem });
-        this.#isWanted = true;
+        this.#deps.log.warn('gossip key rotation failed', { problem });
+        this.#isRequested = true;
         await this.#pause(retryMs);
       }
     }
   }
 
-  async #change(): Promise<void> {
+  async #rotate(): Promise<void> {
     const { keys, newKey, use, tell, store, log } = this.#deps;
     const old = keys();
     if (old === null) {
       log.warn(
-        'gossip is not encrypted, or by a key from the settings: a removed node stays in it',
+        'gossip key not rotated (fixed key or no encryption); the removed node can still gossip',
         {},
       );
     } else {
       const next = newKey();
-      // First all understand the new key, then all send with it, then none understands the old one.
+      // Install the new key, make it primary, then remove the old keys.
       for (const ring of [[...old, next], [next, ...old], [next]]) {
         await use(ring.slice(0, ringMax));
         tell();
         await this.#pause(stepMs);
         if (this.#isStopped) return;
       }
-      log.info('the key of gossip was changed', {});
+      log.info('gossip key rotated', {});
     }
-    if (!this.#isWanted) await store.commit([{ kind: 'document.delete', collection, id }]);
+    if (!this.#isRequested) await store.commit([{ kind: 'document.delete', collection, id }]);
   }
 
   async #pause(ms: number): Promise<void> {
@@ -116,5 +124,7 @@ export class GossipKeyChange {
   }
 }
 
-/** Keys that one ring holds. Of changes that were cut short, the oldest keys go first. */
+/**
+ * Maximum keyring size. After repeated interrupted rotations, the oldest keys are dropped first.
+ */
 const ringMax = 16;

@@ -1,3 +1,4 @@
+/** The operations behind Serf's agent RPC commands. */
 import { MusterError } from '../../../lib/errors.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import type { Coordinate } from '../model/serf/coordinates.ts';
@@ -12,7 +13,7 @@ import type { IncomingQuery, Member, MemberChange } from '../model/serf/serf-typ
 import type { Address } from '../model/swim/address.ts';
 import type { SerfHandlers, SerfNode } from './serf-node.ts';
 
-/** Something that happened in the cluster, as Serf names it: `member-join` …, `user`, `query`. */
+/** A cluster event, under Serf's event names: `member-*`, `user` and `query`. */
 export type AgentNews =
   | { readonly event: `member-${MemberChange}`; readonly member: Member }
   | {
@@ -24,7 +25,7 @@ export type AgentNews =
     }
   | { readonly event: 'query'; readonly name: string; readonly query: IncomingQuery };
 
-/** Regular expressions (RE2) that must match as a whole; an empty one matches all. */
+/** Regular expressions (RE2) that must match the entire value. An empty one matches everything. */
 export interface MemberFilter {
   readonly name: string;
   readonly status: string;
@@ -32,42 +33,42 @@ export interface MemberFilter {
 }
 
 export interface AgentDeps {
-  /** Throws UNAVAILABLE while there is none. */
+  /** Returns the running Serf node. Throws UNAVAILABLE if there is none. */
   serf(): SerfNode;
   readonly log: Log;
-  /** Of the program, for people. */
+  /** The version that `serf info` displays. */
   readonly version: string;
-  /** Tags that the node sets by itself; they cannot be changed from outside. */
+  /** Reserved tags, which the node sets itself and clients cannot change. */
   readonly ownTags: readonly string[];
-  /** `HOST`, `HOST:PORT`; rejects when the name is not known. */
+  /** Resolves `HOST` or `HOST:PORT`. Rejects if the lookup fails. */
   resolve(address: string): Promise<readonly Address[]>;
-  /** Ends the node; it has left the cluster. */
+  /** Stops the node after it has left the cluster. */
   stop(): void;
 }
 
-/** What an agent of Serf does for its clients. They have shown the key, and may do all of it. */
+/** Executes agent commands for authenticated clients. It performs no further authorisation. */
 export class AgentOperations {
   readonly #deps: AgentDeps;
-  readonly #listeners = new Set<(news: AgentNews) => void>();
+  readonly #listeners = new Set<(agentEvent: AgentNews) => void>();
 
   constructor(deps: AgentDeps) {
     this.#deps = deps;
   }
 
-  /** To be told by Serf. */
+  /** Register these with the Serf node to forward its events to subscribers. */
   readonly handlers: Required<Pick<SerfHandlers, 'memberChanged' | 'userEvent' | 'query'>> = {
-    memberChanged: (change, member) => this.#tell({ event: `member-${change}`, member }),
+    memberChanged: (change, member) => this.#emit({ event: `member-${change}`, member }),
     userEvent: ({ name, payload, lTime, canCoalesce }) =>
-      this.#tell({ event: 'user', name, payload, lTime, canCoalesce }),
-    query: (query) => this.#tell({ event: 'query', name: query.name, query }),
+      this.#emit({ event: 'user', name, payload, lTime, canCoalesce }),
+    query: (query) => this.#emit({ event: 'query', name: query.name, query }),
   };
 
-  #tell(news: AgentNews): void {
-    for (const listener of this.#listeners) listener(news);
+  #emit(agentEvent: AgentNews): void {
+    for (const listener of this.#listeners) listener(agentEvent);
   }
 
-  /** Returns how to stop listening. */
-  subscribe(listener: (news: AgentNews) => void): () => void {
+  /** Subscribes to cluster events. Returns a function that unsubscribes. */
+  subscribe(listener: (agentEvent: AgentNews) => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   }
@@ -80,30 +81,30 @@ export class AgentOperations {
         (member) =>
           isMatch(name, member.name) &&
           isMatch(status, member.status) &&
-          [...tags].every(([tag, wanted]) => isMatch(wanted, member.tags.get(tag) ?? '')),
+          [...tags].every(([tag, pattern]) => isMatch(pattern, member.tags.get(tag) ?? '')),
       );
   }
 
-  /** Resolves with how many nodes answered. */
+  /** Resolves with the number of nodes that responded. */
   async join(addresses: readonly string[], { replay }: { readonly replay: boolean }) {
     const { serf, resolve, log } = this.#deps;
-    log.info('joining other nodes, asked over the agent RPC', { addresses });
+    log.info('agent RPC: joining nodes', { addresses });
     const found = await Promise.all(addresses.map(async (address) => resolve(address)));
     return await serf().join(found.flat(), { ignoreOld: !replay });
   }
 
-  /** Rejects with PERMISSION_DENIED for tags that the node sets by itself. */
+  /** Sets and removes tags. Rejects with PERMISSION_DENIED for reserved tags. */
   async changeTags(set: ReadonlyMap<string, string>, remove: readonly string[]): Promise<void> {
     const { serf, ownTags, log } = this.#deps;
-    const own = [...set.keys(), ...remove].find((tag) => ownTags.includes(tag));
-    if (own !== undefined) {
-      throw new MusterError('PERMISSION_DENIED', `the tag ${own} is set by the node itself`, {
-        suggestion: 'choose another name for yours',
+    const reserved = [...set.keys(), ...remove].find((tag) => ownTags.includes(tag));
+    if (reserved !== undefined) {
+      throw new MusterError('PERMISSION_DENIED', `the tag ${reserved} is reserved`, {
+        suggestion: 'choose another tag name',
       });
     }
-    log.info('tags changed over the agent RPC', { set: [...set.keys()], remove });
-    const kept = [...serf().tags].filter(([tag]) => !remove.includes(tag));
-    await serf().setTags(new Map([...kept, ...set]));
+    log.info('agent RPC: changing tags', { set: [...set.keys()], remove });
+    const retained = [...serf().tags].filter(([tag]) => !remove.includes(tag));
+    await serf().setTags(new Map([...retained, ...set]));
   }
 
   /** Throws PAYLOAD_TOO_LARGE. */
@@ -111,10 +112,10 @@ export class AgentOperations {
     this.#deps.serf().sendEvent(name, payload, canCoalesce);
   }
 
-  /** Resolves when its time is up. Serf's own queries are refused but `_serf_ping`, which all answer. */
+  /** Resolves when the query times out. Rejects internal queries, except for `_serf_ping`. */
   async query(
     request: QueryRequest,
-    heard: { acked(from: string): void; responded(from: string, payload: Uint8Array): void },
+    callbacks: { acked(from: string): void; responded(from: string, payload: Uint8Array): void },
   ): Promise<void> {
     const { name, payload = new Uint8Array(0) } = request;
     const isPing = name === `${internalPrefix}ping` && payload.length === 0;
@@ -123,7 +124,7 @@ export class AgentOperations {
         suggestion: 'choose another name',
       });
     }
-    await this.#deps.serf().query(request, heard);
+    await this.#deps.serf().query(request, callbacks);
   }
 
   /** Throws PAYLOAD_TOO_LARGE, TIMEOUT. */
@@ -133,14 +134,14 @@ export class AgentOperations {
 
   async forceLeave(name: string, prune: boolean): Promise<void> {
     const { serf, log } = this.#deps;
-    log.info('a member is sent away, asked over the agent RPC', { node: name, prune });
+    log.info('agent RPC: force-leaving a member', { node: name, prune });
     await serf().removeMember(name, { prune });
   }
 
-  /** @param key base64; empty for lists */
+  /** @param key The key in base64. Empty for `list-keys`. */
   async changeKeys(operation: KeyOperation, key: string): Promise<KeyResult> {
     const { serf, log } = this.#deps;
-    if (operation !== 'list-keys') log.info('keys change over the agent RPC', { operation });
+    if (operation !== 'list-keys') log.info('agent RPC: changing the keyring', { operation });
     return await serf().changeKeys(operation, new Uint8Array(Buffer.from(key, 'base64')));
   }
 
@@ -148,25 +149,25 @@ export class AgentOperations {
     return this.#deps.serf().coordinateOf(node);
   }
 
-  /** Figures by section, as `serf info` shows them. */
+  /** Statistics by section, as `serf info` shows them. */
   stats(): ReadonlyMap<string, ReadonlyMap<string, string>> {
     const serf = this.#deps.serf();
     const { version } = this.#deps;
-    const figures = Object.entries(serf.stats()).map(([name, value]): [string, string] => [
+    const stats = Object.entries(serf.stats()).map(([name, value]): [string, string] => [
       name,
       String(value),
     ]);
     return new Map([
       ['agent', new Map([['name', serf.name]])],
       ['runtime', new Map([['version', version]])],
-      ['serf', new Map(figures)],
+      ['serf', new Map(stats)],
       ['tags', serf.tags],
     ]);
   }
 
-  /** Says goodbye to the cluster; `stop` comes next. */
+  /** Leaves the cluster gracefully. The caller then calls `stop`. */
   async leave(): Promise<void> {
-    this.#deps.log.info('leaving the cluster, asked over the agent RPC');
+    this.#deps.log.info('agent RPC: leaving the cluster');
     await this.#deps.serf().leave();
   }
 

@@ -1,3 +1,4 @@
+/** Tests `GossipProbe` against real Serf nodes on loopback. */
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { after, before, describe, it } from 'node:test';
@@ -12,15 +13,15 @@ import { type ClusterNode, startNode } from '../memberlist.ts';
 import { GossipProbe, type ProbeResult, type ProbeTarget } from './gossip-probe.ts';
 
 const nodeId = 'a'.repeat(32);
-const [ownHost, otherHost] = ['127.0.3.10', '127.0.3.11'] as const;
-const gossipPort = await freePort(ownHost);
-const probePort = await freePort(ownHost);
+const [localHost, otherHost] = ['127.0.3.10', '127.0.3.11'] as const;
+const gossipPort = await freePort(localHost);
+const probePort = await freePort(localHost);
 const key = randomBytes(32).toString('base64');
 const target = { name: 'other', address: { host: otherHost, port: gossipPort } };
 
-function newProbe(keys: readonly string[], ownPort: number | null): GossipProbe {
+function newProbe(keys: readonly string[], localPort: number | null): GossipProbe {
   return new GossipProbe({
-    datagrams: new UdpSocket({ host: ownHost, port: probePort }),
+    datagrams: new UdpSocket({ host: localHost, port: probePort }),
     wire: {
       label: new Uint8Array(0),
       keyRing: createKeyRing(keys),
@@ -33,37 +34,37 @@ function newProbe(keys: readonly string[], ownPort: number | null): GossipProbe 
     self: {
       name: 'own',
       nodeId,
-      address: { host: ownHost, port: probePort },
-      gossipPort: ownPort,
+      address: { host: localHost, port: probePort },
+      gossipPort: localPort,
     },
     queryTime: 1,
     answerMs: 1000,
   });
 }
 
-/** Asks until the other member says what is awaited: on a busy machine, answers may come too late. */
+/** Repeats the probe until the result matches, because responses can be late on a busy machine. */
 function probeUntil(
-  isAwaited: (other: ProbeResult) => boolean,
-  ownPort: number | null,
+  isExpected: (other: ProbeResult) => boolean,
+  localPort: number | null,
   targets: readonly ProbeTarget[] = [target],
 ): Promise<ReadonlyMap<string, ProbeResult>> {
-  return until('the other member answers', async () => {
-    const found = await newProbe([key], ownPort).probe(targets);
+  return until('the other member responds', async () => {
+    const found = await newProbe([key], localPort).probe(targets);
     const other = found.get('other');
-    return other !== undefined && isAwaited(other) && found;
+    return other !== undefined && isExpected(other) && found;
   });
 }
 
-describe('a probe over the datagrams of gossip', () => {
+describe('GossipProbe', () => {
   const nodes: ClusterNode[] = [];
   let largestBytes = 0;
 
   before(async () => {
     for (const [name, host] of [
-      ['own', ownHost],
+      ['own', localHost],
       ['other', otherHost],
     ] as const) {
-      const answer = (payload: Uint8Array) => {
+      const responseTo = (payload: Uint8Array) => {
         largestBytes = Math.max(largestBytes, payload.length);
         return parseDoctorQuestion(payload) === nodeId ? 'multicast' : 'none';
       };
@@ -75,7 +76,7 @@ describe('a probe over the datagrams of gossip', () => {
         on: {
           query: (query) => {
             assert.equal(query.name, doctorQuery);
-            query.respond(answer(query.payload));
+            query.respond(responseTo(query.payload));
           },
         },
       });
@@ -84,7 +85,7 @@ describe('a probe over the datagrams of gossip', () => {
   });
   after(() => Promise.all(nodes.map((node) => node.stop())));
 
-  it('a member that is well answers everything, and reaches our node', async () => {
+  it('a healthy member passes all checks and reaches the local node', async () => {
     const isComplete = ({ answersLarge, reachesUs, hearsUs }: ProbeResult) =>
       answersLarge && reachesUs !== null && hearsUs !== null;
     const found = await probeUntil(isComplete, gossipPort);
@@ -97,22 +98,22 @@ describe('a probe over the datagrams of gossip', () => {
     assert.ok(largestBytes > 1000);
   });
 
-  it('a member says so when it does not reach our node', async () => {
+  it('reports that a member cannot reach the local node', async () => {
     const found = await probeUntil(({ reachesUs }) => reachesUs !== null, gossipPort + 1);
     assert.equal(found.get('other')?.reachesUs, false);
   });
 
-  it('without the key, or with nobody there, nothing answers', async () => {
+  it('reports no response for a wrong key or an absent member', async () => {
     const other = randomBytes(32).toString('base64');
     const wrongKey = await newProbe([other], null).probe([target]);
     assert.equal(wrongKey.get('other')?.answers, 'no');
-    const nobody = { name: 'nobody', address: { host: '127.0.3.12', port: gossipPort } };
-    const isThere = ({ answers }: ProbeResult) => answers === 'directly';
-    const found = await probeUntil(isThere, null, [nobody, target]);
+    const absent = { name: 'nobody', address: { host: '127.0.3.12', port: gossipPort } };
+    const respondsDirectly = ({ answers }: ProbeResult) => answers === 'directly';
+    const found = await probeUntil(respondsDirectly, null, [absent, target]);
     assert.equal(found.get('nobody')?.answers, 'no');
   });
 
-  it('nobody to ask is no question', async () => {
+  it('returns no results for no targets', async () => {
     assert.equal((await newProbe([key], null).probe([])).size, 0);
   });
 });

@@ -1,3 +1,4 @@
+/** The gossip connectivity check that `muster doctor` runs against other members. */
 import { concatBytes } from '../../../lib/bytes.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Datagrams, Endpoint } from '../../../lib/ports/network.ts';
@@ -20,25 +21,25 @@ import { ack, indirectPing, messageTypes, nack } from '../model/wire/messages.ts
 import { makePacket, openPacket, type WireSettings } from '../model/wire/packet.ts';
 import { decode, encodeMessage } from '../model/wire/struct.ts';
 
-/** When each question is asked again, as datagrams get lost. */
-const askAgainMs = [0, 400, 1000];
-const answerMsDefault = 2500;
+/** Times at which pending checks are sent, to tolerate packet loss. */
+const sendDelaysMs = [0, 400, 1000];
+const timeoutMsDefault = 2500;
 const nanosecondsPerMs = 1e6;
-/** Of the large datagram: memberlist sends no larger ones. */
+/** Size of the large test datagram, which is the most that memberlist sends. */
 const largeBytes = 1400;
-/** What encryption and the query around the padding take, about. */
+/** Approximate overhead of encryption and the query fields around the padding. */
 const overheadBytes = 300;
-/** An answer that gets lost on its direct way may come through so many others. */
+/** Relay factor, so that a response can still arrive if the direct path fails. */
 const relays = 2;
 
 export interface ProbeTarget {
   readonly name: string;
   readonly address: Address;
-  /** It is our own node: there is no need to ask whether it reaches itself. */
+  /** True for the local node, which skips the reverse reachability check. */
   readonly isOwn?: boolean;
 }
 
-/** What came back from a member. */
+/** The probe results for one member. */
 export type ProbeResult = Pick<PeerFacts, 'answers' | 'answersLarge' | 'reachesUs' | 'hearsUs'>;
 
 export interface GossipProbeDeps {
@@ -49,43 +50,49 @@ export interface GossipProbeDeps {
   readonly self: {
     readonly name: string;
     readonly nodeId: string;
-    /** Where answers are to be sent: the address of `datagrams`. */
+    /** The reply address, which is the address of `datagrams`. */
     readonly address: Address;
-    /** Where our own node listens for gossip; null: it does not run. */
+    /** The local node's gossip port, or null if the node is not running. */
     readonly gossipPort: number | null;
   };
-  /** Lamport time of the queries: about that of the cluster, else they are taken for old ones. */
+  /**
+   * Lamport time for the queries. It must be close to the cluster's, or they are dropped as too
+   * old.
+   */
   readonly queryTime: number;
-  /** When those that have not answered are given up. */
+  /** How long to wait for responses. */
   readonly answerMs?: number;
 }
 
 type Mutable = { -readonly [Key in keyof ProbeResult]: ProbeResult[Key] };
 
-type Question = 'small' | 'large' | 'back';
+type CheckKind = 'small' | 'large' | 'back';
 
 /**
- * Asks members over gossip's own datagrams, from a socket of its own: who answers, how large datagrams may
- * be, and who reaches our node unasked. It takes part in nothing, and needs no node that runs here.
+ * Checks which members respond, whether large datagrams get through, and whether members can reach
+ * the local node. Uses a separate socket, does not join the cluster, and works without a running
+ * daemon.
  */
 export class GossipProbe {
   readonly #deps: GossipProbeDeps;
   readonly #results = new Map<string, Mutable>();
-  /** What was asked of whom, by the number that comes back. */
-  readonly #asked = new Map<
+  /** Sent checks by query id or sequence number. */
+  readonly #sent = new Map<
     number,
-    { readonly target: ProbeTarget; readonly question: Question }
+    { readonly target: ProbeTarget; readonly question: CheckKind }
   >();
   readonly #hosts = new Set<string>();
-  readonly #answerMs: number;
+  readonly #timeoutMs: number;
   #finish: () => void = () => {};
 
   constructor(deps: GossipProbeDeps) {
     this.#deps = deps;
-    this.#answerMs = deps.answerMs ?? answerMsDefault;
+    this.#timeoutMs = deps.answerMs ?? timeoutMsDefault;
   }
 
-  /** Resolves when all have answered everything, or the time is up; by name. */
+  /**
+   * Resolves with the results by member name, once all checks have passed or the timeout expires.
+   */
   async probe(targets: readonly ProbeTarget[]): Promise<ReadonlyMap<string, ProbeResult>> {
     if (targets.length === 0) return new Map();
     const { datagrams, clock, self } = this.#deps;
@@ -102,26 +109,28 @@ export class GossipProbe {
     await datagrams.start((from, bytes) => this.#receive(from, bytes));
     const { promise, resolve } = Promise.withResolvers<void>();
     this.#finish = resolve;
-    const cancels = askAgainMs.map((delayMs) => clock.after(delayMs, () => this.#askAll(targets)));
-    cancels.push(clock.after(this.#answerMs, resolve));
+    const cancels = sendDelaysMs.map((delayMs) =>
+      clock.after(delayMs, () => this.#sendChecks(targets)),
+    );
+    cancels.push(clock.after(this.#timeoutMs, resolve));
     await promise;
     for (const cancel of cancels) cancel();
     await datagrams.stop();
     return this.#results;
   }
 
-  #askAll(targets: readonly ProbeTarget[]): void {
+  #sendChecks(targets: readonly ProbeTarget[]): void {
     for (const target of targets) {
-      const known = this.#results.get(target.name);
-      if (known?.answers !== 'directly' || known.hearsUs === null) this.#query(target, 'small');
-      if (known?.answersLarge !== true) this.#query(target, 'large');
-      if (known?.reachesUs !== true) this.#askToPingUs(target);
+      const result = this.#results.get(target.name);
+      if (result?.answers !== 'directly' || result.hearsUs === null) this.#query(target, 'small');
+      if (result?.answersLarge !== true) this.#query(target, 'large');
+      if (result?.reachesUs !== true) this.#requestIndirectPing(target);
     }
   }
 
-  #number(target: ProbeTarget, question: Question): number {
+  #register(target: ProbeTarget, question: CheckKind): number {
     const number = this.#deps.random.uint32() >>> 1;
-    this.#asked.set(number, { target, question });
+    this.#sent.set(number, { target, question });
     return number;
   }
 
@@ -130,27 +139,30 @@ export class GossipProbe {
     const paddingBytes = question === 'large' ? largeBytes - overheadBytes : 0;
     const message = encodeMessage(serfTypes.query, query, {
       lTime: queryTime,
-      id: this.#number(target, question),
+      id: this.#register(target, question),
       addr: ipToBytes(self.address.host) ?? new Uint8Array(0),
       port: self.address.port,
       sourceNode: self.name,
       filters: [],
       flags: queryFlags.ack | queryFlags.noBroadcast,
       relayFactor: question === 'small' ? relays : 0,
-      timeout: this.#answerMs * nanosecondsPerMs,
+      timeout: this.#timeoutMs * nanosecondsPerMs,
       name: doctorQuery,
       payload: encodeDoctorQuestion(self.nodeId, paddingBytes),
     });
     this.#send(target.address, concatBytes(Uint8Array.of(messageTypes.user), message));
   }
 
-  /** The member pings our node, and tells us how that went. */
-  #askToPingUs(target: ProbeTarget): void {
+  /**
+   * Requests an indirect ping of the local node, to which the member responds with an ack or a
+   * nack.
+   */
+  #requestIndirectPing(target: ProbeTarget): void {
     const { self } = this.#deps;
     const ip = ipToBytes(self.address.host);
     if (self.gossipPort === null || ip === undefined) return;
     const message = encodeMessage(messageTypes.indirectPing, indirectPing, {
-      seqNo: this.#number(target, 'back'),
+      seqNo: this.#register(target, 'back'),
       target: ip,
       port: self.gossipPort,
       node: self.name,
@@ -170,7 +182,7 @@ export class GossipProbe {
   #receive(from: Endpoint, bytes: Uint8Array): void {
     const messages = openPacket(bytes, this.#deps.wire);
     if (typeof messages === 'string') return;
-    for (const message of messages) this.#take(from, message);
+    for (const message of messages) this.#handleMessage(from, message);
     const isComplete = [...this.#results.values()].every(
       ({ answers, answersLarge, reachesUs, hearsUs }) =>
         answers === 'directly' &&
@@ -181,34 +193,34 @@ export class GossipProbe {
     if (isComplete) this.#finish();
   }
 
-  #take(from: Endpoint, message: Uint8Array): void {
+  #handleMessage(from: Endpoint, message: Uint8Array): void {
     const [type, inner] = message;
     if (type === messageTypes.ack) {
       const decoded = decode(ack, message, 1);
-      if (decoded.problem === undefined) this.#pinged(decoded.value.seqNo, true);
+      if (decoded.problem === undefined) this.#handlePingResult(decoded.value.seqNo, true);
     } else if (type === messageTypes.nack) {
       const decoded = decode(nack, message, 1);
-      if (decoded.problem === undefined) this.#pinged(decoded.value.seqNo, false);
+      if (decoded.problem === undefined) this.#handlePingResult(decoded.value.seqNo, false);
     } else if (type === messageTypes.user && inner === serfTypes.queryResponse) {
       const decoded = decode(queryResponse, message, 2);
-      if (decoded.problem === undefined) this.#answered(from, decoded.value);
+      if (decoded.problem === undefined) this.#handleResponse(from, decoded.value);
     }
   }
 
-  #pinged(number: number, reachesUs: boolean): void {
-    const asked = this.#asked.get(number);
-    const known = asked === undefined ? undefined : this.#results.get(asked.target.name);
-    if (asked?.question === 'back' && known !== undefined) known.reachesUs ||= reachesUs;
+  #handlePingResult(number: number, reachesUs: boolean): void {
+    const sent = this.#sent.get(number);
+    const result = sent === undefined ? undefined : this.#results.get(sent.target.name);
+    if (sent?.question === 'back' && result !== undefined) result.reachesUs ||= reachesUs;
   }
 
-  #answered(from: Endpoint, { id, flags, payload }: QueryResponseMessage): void {
-    const asked = this.#asked.get(id);
-    const known = asked === undefined ? undefined : this.#results.get(asked.target.name);
-    if (asked === undefined || known === undefined) return;
-    const isRelayed = from.host !== asked.target.address.host && this.#hosts.has(from.host);
-    if (!isRelayed) known.answers = 'directly';
-    else if (known.answers === 'no') known.answers = 'relayed';
-    if (asked.question === 'large') known.answersLarge = true;
-    if ((flags & queryFlags.ack) === 0) known.hearsUs ??= parseDoctorAnswer(payload) ?? null;
+  #handleResponse(from: Endpoint, { id, flags, payload }: QueryResponseMessage): void {
+    const sent = this.#sent.get(id);
+    const result = sent === undefined ? undefined : this.#results.get(sent.target.name);
+    if (sent === undefined || result === undefined) return;
+    const isRelayed = from.host !== sent.target.address.host && this.#hosts.has(from.host);
+    if (!isRelayed) result.answers = 'directly';
+    else if (result.answers === 'no') result.answers = 'relayed';
+    if (sent.question === 'large') result.answersLarge = true;
+    if ((flags & queryFlags.ack) === 0) result.hearsUs ??= parseDoctorAnswer(payload) ?? null;
   }
 }

@@ -1,3 +1,4 @@
+/** Tests joining, address changes, restarts and leaving with real Serf nodes on loopback. */
 import assert from 'node:assert/strict';
 import { afterEach, test } from 'node:test';
 import { freePort } from '../../../drivers/network/free-port.ts';
@@ -20,7 +21,7 @@ afterEach(async () => {
   await Promise.all(running.splice(0).map((keeper) => keeper.stop()));
 });
 
-/** A node on 127.0.1.x whose address, seeds and news the test decides. */
+/** Starts a node on 127.0.1.x whose address, seeds and callbacks the test controls. */
 async function started(name: string, host: string, seeds: readonly Address[] = []) {
   const port = await freePort(host);
   const node = { host, seeds, port, created: 0, opened: () => {}, changed: () => {} };
@@ -64,7 +65,7 @@ async function started(name: string, host: string, seeds: readonly Address[] = [
       .filter(({ status }) => status === 'alive')
       .map((member) => `${member.name} ${member.address.host}`)
       .toSorted();
-  /** Resolves when it sees these, as `name host`, and nobody else. */
+  /** Resolves when the alive members are exactly these, given as `name host`. */
   const untilSees = (...expected: readonly string[]) =>
     new Promise<void>((resolve) => {
       node.changed = () => {
@@ -75,7 +76,7 @@ async function started(name: string, host: string, seeds: readonly Address[] = [
   return { node, keeper, address, alive, untilSees };
 }
 
-test('a node that is alone looks for the others, and goes on when it is told that they are there', async () => {
+test('a node that is alone joins as soon as it has seeds and is prompted', async () => {
   const first = await started('a', '127.0.1.11');
   const second = await started('b', '127.0.1.12', []);
   second.node.seeds = [first.address()];
@@ -84,7 +85,7 @@ test('a node that is alone looks for the others, and goes on when it is told tha
   await first.untilSees('a 127.0.1.11', 'b 127.0.1.12');
 });
 
-test('a node whose address changed is seen at its new one', async () => {
+test('a node whose address changes rejoins at the new address', async () => {
   const first = await started('a', '127.0.1.13');
   const second = await started('b', '127.0.1.14', [first.address()]);
   await first.untilSees('a 127.0.1.13', 'b 127.0.1.14');
@@ -94,23 +95,23 @@ test('a node whose address changed is seen at its new one', async () => {
   assert.equal(second.node.created, 2);
 });
 
-test('a restart forgets who was known, and finds who is there', async () => {
+test('repeated restart calls reopen the node once, and it rejoins', async () => {
   const first = await started('a', '127.0.1.16');
   const second = await started('b', '127.0.1.17', [first.address()]);
   await second.untilSees('a 127.0.1.16', 'b 127.0.1.17');
-  const begunAnew = new Promise<void>((resolve) => {
+  const reopened = new Promise<void>((resolve) => {
     second.node.opened = resolve;
   });
   for (let times = 0; times < 3; times++) {
     second.keeper.restart();
     second.keeper.seek();
   }
-  await begunAnew;
+  await reopened;
   await second.untilSees('a 127.0.1.16', 'b 127.0.1.17');
   assert.equal(second.node.created, 2);
 });
 
-test('a stop waits for no node that does not answer, and says goodbye to those that do', async () => {
+test('stopping leaves gracefully and is idempotent', async () => {
   const first = await started('a', '127.0.1.18');
   const second = await started('b', '127.0.1.19', [first.address()]);
   await first.untilSees('a 127.0.1.18', 'b 127.0.1.19');

@@ -1,3 +1,9 @@
+/**
+ * Runs the daemon's Serf node and restarts it when necessary.
+ *
+ * `GossipKeeper` is stopped, running, or waiting to reopen after a restart or a lost name conflict.
+ * It has at most one Serf node at a time, and runs its background tasks sequentially.
+ */
 import type { NodeContext } from '../../../daemon/node/context.ts';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import { version } from '../../../lib/executable.ts';
@@ -18,72 +24,72 @@ import { type Address, addressText, splitHostPort } from '../model/swim/address.
 import { type KeyRing, keyTexts, replaceKeys } from '../model/wire/key-ring.ts';
 import { type SerfHandlers, SerfNode } from './serf-node.ts';
 
-/** Others must know of a goodbye soon: who stops a node waits for it. */
-const goodbyeTiming = { broadcastTimeoutMs: 2000, leavePropagateMs: 200 };
+/** Shorter leave timeouts than Serf's defaults, because stopping the daemon waits for the leave. */
+const leaveTiming = { broadcastTimeoutMs: 2000, leavePropagateMs: 200 };
 export const defaultGossipPort = 7946;
 
-interface Surroundings {
-  /** Something about the members is different. */
+interface GossipDeps {
+  /** Called for each member event. */
   changed(change: MemberChange, member: Member): void;
-  /** User events and queries of members. */
+  /** Handlers for user events and queries. */
   readonly heard: Required<Pick<SerfHandlers, 'userEvent' | 'query'>>;
-  /** How the beacons of a member are heard here; undefined: nobody listens. */
+  /** The channel by which a member's beacons arrive, or undefined if the beacon is not running. */
   hears(nodeId: string): Hearing | undefined;
-  /** Where else members may be: their beacons tell. */
+  /** Additional seed addresses, learned from beacons. */
   alsoAt(): readonly Address[];
-  /** The keys were changed by gossip: base64, the one for sending first. */
+  /** Called when a key query changed the keyring. Keys are in base64, primary key first. */
   keysChanged(keys: readonly string[]): void;
 }
 
-/** This node in the gossip of its cluster. */
+/** This node's membership in the cluster's gossip pool. */
 export class Gossip {
   readonly #context: NodeContext;
   readonly #keyRing: KeyRing | null;
-  readonly #keeper: GossipKeeper;
+  readonly #supervisor: GossipKeeper;
 
-  constructor(context: NodeContext, around: Surroundings) {
+  constructor(context: NodeContext, callbacks: GossipDeps) {
     const { clock, log, config, membership } = context;
     this.#context = context;
     this.#keyRing = context.keyRing(gossipKeys(config, membership()));
-    this.#keeper = new GossipKeeper({
+    this.#supervisor = new GossipKeeper({
       clock,
       log,
       addresses: context.place.reachable,
       create: (host, own) =>
         this.#create(host, {
           ...own,
-          userEvent: around.heard.userEvent,
+          userEvent: callbacks.heard.userEvent,
           query: (query) => {
-            around.heard.query(query);
-            this.#answerDoctor(query, around.hears);
+            callbacks.heard.query(query);
+            this.#respondToDoctor(query, callbacks.hears);
           },
         }),
-      seeds: () => [...this.#seeds(), ...around.alsoAt()],
-      memberChanged: (change, member) => around.changed(change, member),
-      keysChanged: () => around.keysChanged(keyTexts(this.#keyRing)),
+      seeds: () => [...this.#seeds(), ...callbacks.alsoAt()],
+      memberChanged: (change, member) => callbacks.changed(change, member),
+      keysChanged: () => callbacks.keysChanged(keyTexts(this.#keyRing)),
     });
   }
 
   async start(): Promise<void> {
     const { ports, config } = this.#context;
     if (ports.gossip === 0) ports.gossip = await this.#context.freePort(textOf(config, 'bind'));
-    await this.#keeper.start();
+    await this.#supervisor.start();
   }
 
   stop(): Promise<void> {
-    return this.#keeper.stop();
+    return this.#supervisor.stop();
   }
 
-  /** Null while it does not take part. */
+  /** Null while gossip is not running. */
   get serf(): SerfNode | null {
-    return this.#keeper.serf;
+    return this.#supervisor.serf;
   }
 
-  /** Throws UNAVAILABLE while there is none. */
+  /** Returns the Serf node. Throws UNAVAILABLE while gossip is not running. */
   running(): SerfNode {
     if (this.serf !== null) return this.serf;
-    throw new MusterError('UNAVAILABLE', 'this node takes no part in gossip at the moment', {
-      suggestion: 'try again in a few seconds; see its log',
+    throw new MusterError('UNAVAILABLE', 'gossip is not running on this node', {
+      suggestion: 'retry in a few seconds, or check the daemon log',
     });
   }
 
@@ -104,13 +110,15 @@ export class Gossip {
     }));
   }
 
-  /** To the microsecond: what is behind it is noise. */
+  /** Rounded to microseconds, because finer digits are noise. */
   #roundTripMs(from: string, to: string): number | null {
     const ms = this.serf?.roundTripMs(from, to);
     return ms === undefined ? null : Math.round(ms * 1000) / 1000;
   }
 
-  /** Where a controller of the cluster is now, as gossip tells; undefined when it does not. */
+  /**
+   * A controller's current addresses from gossip, or undefined if no alive controller has this id.
+   */
   whereIs(nodeId: string): ControllerAddress | undefined {
     for (const member of this.members()) {
       const tags = decodeNodeTags(member.tags);
@@ -128,42 +136,44 @@ export class Gossip {
     return undefined;
   }
 
-  /** Has all members forget one that failed or left. */
+  /** Removes a failed or left member from the member lists of all nodes. */
   prune(name: string): void {
-    // After this turn: it is the members' own news that leads here.
+    // Defer to avoid re-entering Serf, because this is called from member event handlers.
     setImmediate(() => {
       void this.serf?.removeMember(name, { prune: true }).catch(() => {});
     });
   }
 
-  /** The cluster is there: a link to a controller is open. */
+  /** Tries to join immediately if this node is alone. Called when a control link opens. */
   seek(): void {
-    this.#keeper.seek();
+    this.#supervisor.seek();
   }
 
-  /** Takes leave under the former name, and comes back under the one of now. */
+  /** Leaves gracefully under the previous name, and rejoins under the current one. */
   renamed(): void {
-    this.#keeper.restart(true);
+    this.#supervisor.restart(true);
   }
 
-  /** Encrypts with the first of these keys from now on, and understands all of them. */
+  /** Replaces the keyring. The first key becomes primary. */
   useKeys(keys: readonly string[]): void {
     if (this.#keyRing === null || keys.length === 0) return;
-    const [former = ''] = keyTexts(this.#keyRing);
+    const [previous = ''] = keyTexts(this.#keyRing);
     replaceKeys(this.#keyRing, keys);
-    // The key was changed while this node was away: whom it knows by the old one may be removed.
-    if (!keys.includes(former)) this.#keeper.restart();
+    // This node missed a key rotation, so its member list may still contain removed nodes.
+    if (!keys.includes(previous)) this.#supervisor.restart();
   }
 
-  /** Tells the doctor of another node how its beacons are heard here. */
-  #answerDoctor(query: IncomingQuery, hears: Surroundings['hears']): void {
-    const asker = query.name === doctorQuery ? parseDoctorQuestion(query.payload) : undefined;
-    const hearing = asker === undefined ? undefined : hears(asker);
+  /**
+   * Responds to another node's doctor query with the channel by which that node's beacons arrive.
+   */
+  #respondToDoctor(query: IncomingQuery, hears: GossipDeps['hears']): void {
+    const requester = query.name === doctorQuery ? parseDoctorQuestion(query.payload) : undefined;
+    const hearing = requester === undefined ? undefined : hears(requester);
     if (hearing === undefined) return;
     try {
       this.serf?.respond(query, encodeDoctorAnswer(hearing));
     } catch {
-      // Its time is up: nobody waits for the answer any more.
+      // The query's deadline has passed.
     }
   }
 
@@ -186,7 +196,7 @@ export class Gossip {
           memoryPort: null,
         }),
         profile,
-        timing: goodbyeTiming,
+        timing: leaveTiming,
         random,
         wire: {
           label: new Uint8Array(0),
@@ -218,27 +228,27 @@ export class Gossip {
   }
 }
 
-/** How often it is looked whether the address of this machine is still its own, and whether it is alone. */
+/** Interval for checking whether the local address has changed and whether the node is alone. */
 const watchMs = 5000;
-/** Until another node that has our name may be gone: longer than a failure takes to be found. */
+/** Delay before rejoining after a lost name conflict. It exceeds the failure detection time. */
 const nameLostMs = 15_000;
 
 interface GossipKeeperDeps {
   readonly clock: Clock;
   readonly log: Log;
-  /** IP addresses at which others reach this machine, the best first; empty: there is no network now. */
+  /** This machine's reachable IP addresses, best first. Empty if it has no network. */
   addresses(): readonly string[];
-  /** SerfNode as a node at that address, not started yet. */
+  /** Creates a Serf node that advertises `host`, without starting it. */
   create(host: string, handlers: SerfHandlers): SerfNode;
-  /** Where other members may be. */
+  /** Addresses to join through. */
   seeds(): readonly Address[];
   memberChanged(change: MemberChange, member: Member): void;
   keysChanged(): void;
 }
 
 /**
- * Keeps this node in the gossip of its cluster: looks for others while it is alone, and begins anew when
- * the address of the machine changes or another node has its name.
+ * Keeps this node in the gossip pool. Retries joining while the node is alone, and restarts Serf
+ * when the machine's address changes or the node loses a name conflict.
  */
 export class GossipKeeper {
   readonly #deps: GossipKeeperDeps;
@@ -247,54 +257,54 @@ export class GossipKeeper {
   #cancelTimer: () => void = () => {};
   #isStopped = true;
   #taskCount = 0;
-  /** Until the next look, once all tasks are done. */
+  /** Delay before the next check, counted from when all tasks have finished. */
   #nextWatchMs = watchMs;
-  /** What is being done, so that a stop waits for it. */
-  #busy: Promise<void> = Promise.resolve();
+  /** The tail of the task queue, which `stop` awaits. */
+  #tasks: Promise<void> = Promise.resolve();
 
   constructor(deps: GossipKeeperDeps) {
     this.#deps = deps;
   }
 
-  /** Null while it does not take part. */
+  /** Null while gossip is not running. */
   get serf(): SerfNode | null {
     return this.#serf;
   }
 
-  /** Rejects with INVALID_CONFIG when the port is taken. */
+  /** Rejects with INVALID_CONFIG if the port is in use. */
   async start(): Promise<void> {
     this.#isStopped = false;
     await this.#open();
-    this.#watchLater(0);
+    this.#scheduleWatch(0);
   }
 
-  /** Says goodbye to the others first. Idempotent; legal before start. */
+  /** Leaves gracefully, then stops. Idempotent, and safe to call before `start`. */
   async stop(): Promise<void> {
     if (this.#isStopped) return;
     this.#isStopped = true;
     this.#cancelTimer();
-    // A join under way ends with it; what it may have opened meanwhile is closed after it.
+    // The first close aborts a pending join. The second closes a node that a task opened meanwhile.
     await this.#close(true);
-    await this.#busy;
+    await this.#tasks;
     await this.#close(true);
   }
 
-  /** Looks for the others now: somebody who knows them was just heard. */
+  /** Runs the periodic check immediately, because seeds have probably become reachable. */
   seek(): void {
     if (this.#isStopped) return;
     if (this.#taskCount > 0) this.#nextWatchMs = 0;
-    else this.#watchLater(0);
+    else this.#scheduleWatch(0);
   }
 
-  /** Forgets the members that are known, and looks for the cluster anew. */
-  restart(withGoodbye = false): void {
-    if (!this.#isStopped) this.#reopenAfter(0, withGoodbye);
+  /** Discards the member list and rejoins the cluster. */
+  restart(shouldLeave = false): void {
+    if (!this.#isStopped) this.#reopenAfter(0, shouldLeave);
   }
 
-  #reopenAfter(delayMs: number, withGoodbye = false): void {
+  #reopenAfter(delayMs: number, shouldLeave = false): void {
     this.#cancelTimer();
     this.#nextWatchMs = delayMs;
-    this.#work(() => this.#close(withGoodbye));
+    this.#enqueue(() => this.#close(shouldLeave));
   }
 
   async #open(): Promise<void> {
@@ -309,24 +319,24 @@ export class GossipKeeper {
     this.#serf = serf;
   }
 
-  async #close(withGoodbye: boolean): Promise<void> {
+  async #close(shouldLeave: boolean): Promise<void> {
     const serf = this.#serf;
     this.#serf = null;
     if (serf === null) return;
-    // Who cannot be told will find out.
-    if (withGoodbye) await serf.leave().catch(() => {});
+    // If the leave fails, peers detect the node as failed instead.
+    if (shouldLeave) await serf.leave().catch(() => {});
     await serf.stop();
   }
 
-  #watchLater(delayMs: number): void {
+  #scheduleWatch(delayMs: number): void {
     this.#cancelTimer();
-    this.#cancelTimer = this.#deps.clock.after(delayMs, () => this.#work(() => this.#watch()));
+    this.#cancelTimer = this.#deps.clock.after(delayMs, () => this.#enqueue(() => this.#watch()));
   }
 
-  /** One task after the other; after the last of them the watch goes on. */
-  #work(task: () => Promise<void>): void {
+  /** Runs tasks sequentially, and schedules the next check after the last one. */
+  #enqueue(task: () => Promise<void>): void {
     this.#taskCount += 1;
-    this.#busy = this.#busy
+    this.#tasks = this.#tasks
       .then(task)
       .catch((error: unknown) => {
         const { message, details } = toMusterError(error);
@@ -335,7 +345,7 @@ export class GossipKeeper {
       .finally(() => {
         this.#taskCount -= 1;
         if (this.#isStopped || this.#taskCount > 0) return;
-        this.#watchLater(this.#nextWatchMs);
+        this.#scheduleWatch(this.#nextWatchMs);
         this.#nextWatchMs = watchMs;
       });
   }
@@ -344,7 +354,10 @@ export class GossipKeeper {
     const addresses = this.#deps.addresses();
     const [next] = addresses;
     if (next !== undefined && !addresses.includes(this.#host)) {
-      this.#deps.log.info('the address of this machine changed', { from: this.#host, to: next });
+      this.#deps.log.info('local address changed; restarting gossip', {
+        from: this.#host,
+        to: next,
+      });
       await this.#close(true);
     }
     if (this.#serf === null && !this.#isStopped) await this.#open();
@@ -360,10 +373,13 @@ export class GossipKeeper {
     if (seeds.length > 0) await serf.join(seeds);
   }
 
-  /** Most nodes mean another one by our name. A machine that moved waits until its former self is gone. */
+  /**
+   * Waits before rejoining. If this machine changed address, its old entry must be declared dead
+   * first.
+   */
   #nameLost(serf: SerfNode): void {
     if (this.#serf !== serf || this.#isStopped) return;
-    this.#deps.log.warn('another node has the name of this one; gossip begins anew', {
+    this.#deps.log.warn('lost a node name conflict; gossip will restart', {
       inMs: nameLostMs,
     });
     this.#reopenAfter(nameLostMs);

@@ -1,3 +1,4 @@
+/** Connects the Serf state machine to sockets, the clock and the snapshot file. */
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
@@ -26,58 +27,58 @@ import type { JoinResult } from '../model/swim/swim.ts';
 import type { SwimInput } from '../model/swim/swim-types.ts';
 import { StreamDecoder } from '../model/wire/stream.ts';
 
-/** What a node tells as it happens. Handlers run one after the other and must be quick. */
+/** Event handlers. They run synchronously, one at a time, and must return quickly. */
 export interface SerfHandlers {
   memberChanged?(change: MemberChange, member: Member): void;
   userEvent?(event: Extract<SerfOutput, { type: 'userEvent' }>): void;
-  /** A query to answer, with `respond`, or not. */
+  /** An incoming query. The handler may call `respond`. */
   query?(query: IncomingQuery): void;
-  /** The key ring changed: keep it. */
+  /** The keyring changed and should be persisted. */
   keysChanged?(): void;
-  /** Another node has our name, and keeps it. This node has stopped taking part. */
+  /** This node lost a name conflict and has stopped participating. */
   nameLost?(): void;
 }
 
 export interface SerfNodeDeps {
-  /** All but the snapshot, which comes from `snapshotFile`. */
+  /** Serf options, except for the snapshot, which is read from `snapshotFile`. */
   readonly serf: Omit<SerfOptions, 'snapshot'>;
   readonly datagrams: Datagrams;
   readonly streams: Streams;
   readonly clock: Clock;
   readonly log: Log;
   readonly handlers: SerfHandlers;
-  /** Null: nothing is remembered over a restart. */
+  /** Null disables the snapshot. */
   readonly snapshotFile: SnapshotFile | null;
-  /** Look for the nodes of the snapshot even after a graceful leave. */
+  /** Rejoin the nodes in the snapshot even after a graceful leave. */
   readonly rejoinAfterLeave?: boolean;
 }
 
-/** What came of a query. */
+/** The acks and responses that a query received. */
 export interface QueryResult {
   readonly acks: readonly string[];
   readonly responses: readonly { readonly from: string; readonly payload: Uint8Array }[];
 }
 
-/** Drives Serf's machine: time, sockets and the snapshot file go in, packets and news come out. */
+/** Runs a Serf state machine, performs its I/O, and exposes its commands as promises. */
 export class SerfNode {
   readonly #deps: SerfNodeDeps;
   #serf: Serf | undefined;
   #cancelTimer: () => void = () => {};
   #timerAt = Infinity;
   #lastRequest = 0;
-  /** Streams of others that wait for our answer, by exchange. */
+  /** Incoming streams that await a response, by exchange id. */
   readonly #requests = new Map<number, ByteStream>();
   #isRunning = false;
   #left: (() => void) | undefined;
-  /** Ends the commands that still wait for the machine. */
-  readonly #waiting = new Set<(error: MusterError) => void>();
+  /** Reject functions of the pending commands. */
+  readonly #pending = new Set<(error: MusterError) => void>();
   #snapshotWritten: Promise<void> = Promise.resolve();
 
   constructor(deps: SerfNodeDeps) {
     this.#deps = deps;
   }
 
-  /** Takes part from here on. Rejects with INVALID_CONFIG when the port is taken. */
+  /** Opens the sockets and starts gossiping. Rejects with INVALID_CONFIG if the port is in use. */
   async start(): Promise<void> {
     if (this.#isRunning) return;
     const { snapshotFile, rejoinAfterLeave = false, streams, datagrams, serf, clock } = this.#deps;
@@ -94,22 +95,25 @@ export class SerfNode {
       throw error;
     }
     this.#serf.start(clock.now());
-    this.#settle();
+    this.#flush();
     this.#rejoin(previous);
   }
 
-  /** Stops at once, as a crash would look to others. Idempotent; legal before start. */
+  /**
+   * Stops immediately, which peers detect as a failure. Idempotent, and safe to call before
+   * `start`.
+   */
   async stop(): Promise<void> {
     this.#isRunning = false;
     this.#cancelTimer();
     this.#timerAt = Infinity;
     this.#left?.();
-    this.#giveUp(stopped());
+    this.#rejectPending(stopped());
     await Promise.all([this.#deps.datagrams.stop(), this.#deps.streams.stop()]);
     await this.#snapshotWritten;
   }
 
-  /** Says goodbye, and resolves when all others know. Stop it then. */
+  /** Leaves gracefully, and resolves when the leave has propagated. Call `stop` afterwards. */
   async leave(): Promise<void> {
     const serf = this.#running();
     if (serf.state !== 'alive') return;
@@ -131,19 +135,22 @@ export class SerfNode {
     return { ...this.#serf?.stats(), unsent_packets: this.#deps.datagrams.unsent };
   }
 
-  /** Estimated round-trip time between two nodes in ms; undefined while one of them is not known. */
+  /**
+   * Estimated round-trip time between two nodes in ms, or undefined if either coordinate is
+   * unknown.
+   */
   roundTripMs(a: string, b: string): number | undefined {
     return this.#serf?.roundTripMs(a, b);
   }
 
-  /** Where a node is in the delay space of the network; undefined while it is not known. */
+  /** A node's network coordinate, or undefined if it is unknown. */
   coordinateOf(name: string): Coordinate | undefined {
     return this.#serf?.coordinateOf(name);
   }
 
   /**
-   * Joins the cluster of any of these nodes. Resolves with how many answered; rejects with UNAVAILABLE
-   * when none did.
+   * Joins a cluster through the given nodes. Resolves with the number that responded, or rejects
+   * with UNAVAILABLE if none did.
    */
   async join(addresses: readonly Address[], { ignoreOld = false } = {}): Promise<number> {
     const serf = this.#running();
@@ -163,7 +170,10 @@ export class SerfNode {
     return this.#serf?.tags ?? this.#deps.serf.tags;
   }
 
-  /** Resolves when the change was gossiped. Rejects with INVALID_ARGUMENT when they are too large. */
+  /**
+   * Resolves when the tags have been broadcast. Rejects with INVALID_ARGUMENT if they are too
+   * large.
+   */
   async setTags(tags: Tags): Promise<void> {
     const serf = this.#running();
     await this.#await<void>((done) => serf.setTags(tags, done));
@@ -175,10 +185,16 @@ export class SerfNode {
     this.#command(() => serf.sendEvent(name, payload, canCoalesce));
   }
 
-  /** Asks, and resolves with all that came when the time is up. `heard` is told at once. */
+  /**
+   * Sends a query, and resolves with all results at its timeout. `callbacks` receives them as they
+   * arrive.
+   */
   async query(
     request: QueryRequest,
-    heard: { acked?(from: string): void; responded?(from: string, payload: Uint8Array): void } = {},
+    callbacks: {
+      acked?(from: string): void;
+      responded?(from: string, payload: Uint8Array): void;
+    } = {},
   ): Promise<QueryResult> {
     const serf = this.#running();
     const acks: string[] = [];
@@ -187,11 +203,11 @@ export class SerfNode {
       serf.query(request, {
         acked: (from) => {
           acks.push(from);
-          heard.acked?.(from);
+          callbacks.acked?.(from);
         },
         responded: (from, payload) => {
           responses.push({ from, payload });
-          heard.responded?.(from, payload);
+          callbacks.responded?.(from, payload);
         },
         ended: done,
       });
@@ -205,7 +221,7 @@ export class SerfNode {
     this.#command(() => serf.respond(query, payload));
   }
 
-  /** Sends a failed member away; `prune`: and forgets it. */
+  /** Force-leaves a failed member. With `prune`, also removes it from the member list. */
   async removeMember(name: string, { prune = false } = {}): Promise<void> {
     const serf = this.#running();
     await this.#await<void>((done) => serf.removeMember(name, prune, done));
@@ -226,47 +242,49 @@ export class SerfNode {
     throw stopped();
   }
 
-  /** Does a command and waits until the machine calls back; rejects when it never will. */
+  /**
+   * Runs a command and waits for its callback. Rejects if the node stops or loses its name first.
+   */
   #await<Result>(command: (done: (result: Result) => void) => void): Promise<Result> {
     return new Promise<Result>((resolve, reject) => {
-      this.#waiting.add(reject);
+      this.#pending.add(reject);
       const done = (result: Result): void => {
-        this.#waiting.delete(reject);
+        this.#pending.delete(reject);
         resolve(result);
       };
       try {
         this.#command(() => command(done));
       } catch (error) {
-        this.#waiting.delete(reject);
+        this.#pending.delete(reject);
         reject(toMusterError(error));
       }
     });
   }
 
-  #giveUp(error: MusterError): void {
-    const waiting = [...this.#waiting];
-    this.#waiting.clear();
-    for (const reject of waiting) reject(error);
+  #rejectPending(error: MusterError): void {
+    const pending = [...this.#pending];
+    this.#pending.clear();
+    for (const reject of pending) reject(error);
   }
 
-  /** Brings the machine to the present, does the command and carries out what follows. */
+  /** Advances the state machine's clock, runs the command and executes the outputs. */
   #command(command: () => void): void {
     this.#serf?.handle(this.#deps.clock.now(), { type: 'wake' });
     command();
-    this.#settle();
+    this.#flush();
   }
 
   #feed(input: SwimInput): void {
     if (!this.#isRunning) return;
     this.#serf?.handle(this.#deps.clock.now(), input);
-    this.#settle();
+    this.#flush();
   }
 
-  /** Carries out what the machine decided, and sees to it that it is woken in time. */
-  #settle(): void {
+  /** Executes the state machine's outputs and schedules its next wake-up. */
+  #flush(): void {
     const serf = this.#serf;
     if (serf === undefined) return;
-    for (const output of serf.drain()) this.#carryOut(output);
+    for (const output of serf.drain()) this.#execute(output);
     const wakeAt = this.#isRunning ? serf.wakeAt() : Infinity;
     if (wakeAt === this.#timerAt) return;
     this.#cancelTimer();
@@ -279,14 +297,14 @@ export class SerfNode {
     });
   }
 
-  #carryOut(output: SerfOutput): void {
+  #execute(output: SerfOutput): void {
     const { datagrams, handlers, log } = this.#deps;
     if (output.type === 'packet') datagrams.send(output.to, output.bytes);
-    else if (output.type === 'ask') this.#ask(output);
-    else if (output.type === 'answer') this.#answer(output.exchange, output.bytes);
+    else if (output.type === 'ask') this.#sendRequest(output);
+    else if (output.type === 'answer') this.#sendResponse(output.exchange, output.bytes);
     else if (output.type === 'member') {
       const { change, member } = output;
-      log.info('a member changed', { change, node: member.name, host: member.address.host });
+      log.info('gossip member event', { change, node: member.name, host: member.address.host });
       handlers.memberChanged?.(change, member);
     } else if (output.type === 'userEvent') handlers.userEvent?.(output);
     else if (output.type === 'query') handlers.query?.(output.query);
@@ -294,27 +312,27 @@ export class SerfNode {
     else if (output.type === 'snapshot') this.#writeSnapshot(output);
     else if (output.type === 'left') this.#left?.();
     else {
-      log.error('another node has the name of this one, and keeps it');
-      this.#giveUp(stopped());
+      log.error('lost a node name conflict: another node uses this name');
+      this.#rejectPending(stopped());
       handlers.nameLost?.();
     }
   }
 
-  #ask({ exchange, to, bytes, timeoutMs }: Extract<SerfOutput, { type: 'ask' }>): void {
+  #sendRequest({ exchange, to, bytes, timeoutMs }: Extract<SerfOutput, { type: 'ask' }>): void {
     const decoder = new StreamDecoder(this.#deps.serf.wire);
-    let isOver = false;
+    let isDone = false;
     const stream = this.#deps.streams.dial(to, timeoutMs, {
       data: (chunk) => {
-        const message = isOver ? undefined : decoder.push(chunk);
+        const message = isDone ? undefined : decoder.push(chunk);
         if (message === undefined) return;
-        isOver = true;
+        isDone = true;
         stream.destroy();
         this.#feed({ type: 'answered', exchange, message });
       },
       closed: (problem) => {
-        if (isOver) return;
-        isOver = true;
-        const reason = problem?.message ?? 'it closed the stream without an answer';
+        if (isDone) return;
+        isDone = true;
+        const reason = problem?.message ?? 'the peer closed the connection without a response';
         this.#feed({ type: 'failed', exchange, reason });
       },
     });
@@ -338,27 +356,27 @@ export class SerfNode {
     };
   }
 
-  #answer(exchange: number, bytes: Uint8Array | undefined): void {
+  #sendResponse(exchange: number, bytes: Uint8Array | undefined): void {
     const stream = this.#requests.get(exchange);
     this.#requests.delete(exchange);
     if (bytes === undefined) stream?.destroy();
     else stream?.write(bytes, true);
   }
 
-  /** Writes come one after the other, and a failed one is only told: a snapshot is a convenience. */
+  /** Serialises writes. A failure is only logged, because the snapshot is an optimisation. */
   #writeSnapshot({ text, replaces }: { text: string; replaces: boolean }): void {
     const { snapshotFile, log } = this.#deps;
     if (snapshotFile === null) return;
     this.#snapshotWritten = this.#snapshotWritten
       .then(() => (replaces ? snapshotFile.replace(text) : snapshotFile.append(text)))
       .catch((error: unknown) => {
-        log.warn('the snapshot of known nodes cannot be written', {
+        log.warn('cannot write the gossip snapshot', {
           problem: toMusterError(error).message,
         });
       });
   }
 
-  /** Looks for the nodes that were alive before a restart, one after the other, until one answers. */
+  /** Tries to join the nodes from the snapshot in turn, until one responds. */
   #rejoin(previous: readonly (readonly [name: string, address: string])[]): void {
     const [next, ...others] = previous;
     const serf = this.#serf;
@@ -378,8 +396,8 @@ export class SerfNode {
 }
 
 function stopped(): MusterError {
-  return new MusterError('UNAVAILABLE', 'this node takes no part in gossip', {
-    suggestion: 'start the node; if another one has its name, choose a different name',
+  return new MusterError('UNAVAILABLE', 'gossip is not running on this node', {
+    suggestion: 'start the node; if another node has the same name, choose a different one',
   });
 }
 

@@ -1,25 +1,29 @@
+/** Compares machine identifiers, to detect a data directory that was copied to another machine. */
+
 /**
- * Marks by which a machine is known again, so that a copied data directory is noticed on the machine
- * it was copied to: values (or their salted hashes, which is what is kept) by name. A mark that cannot
- * be read is absent.
+ * Identifier values by name, such as `machine-id` or `mac`. Stored copies hold salted hashes
+ * instead of the values. An identifier that cannot be read is absent.
  */
 export type MachineMarks = Readonly<Record<string, readonly string[]>>;
 
-/** Network cards come and go, so they count only where nothing better is known of both. */
-const weak = 'mac';
+/**
+ * NICs can be swapped, so MAC addresses are compared only if the two sets share no other
+ * identifier.
+ */
+const weakId = 'mac';
 
 /**
- * Is this the machine that the marks were taken on? Any strong mark that both have and that differs
- * says no: a cloned disk brings its machine id along, but not the board.
- * @returns null when there is nothing to compare
+ * Whether two sets of identifiers describe the same machine. All shared strong identifiers must
+ * match, because a cloned disk keeps its machine id but not its board serial number.
+ * @returns Null if either set is empty.
  */
-export function isSameMachine(known: MachineMarks, here: MachineMarks): boolean | null {
-  const shared = Object.keys(known).filter((mark) => Object.hasOwn(here, mark));
-  const strong = shared.filter((mark) => mark !== weak);
+export function isSameMachine(known: MachineMarks, current: MachineMarks): boolean | null {
+  const shared = Object.keys(known).filter((name) => Object.hasOwn(current, name));
+  const strong = shared.filter((name) => name !== weakId);
   const compared = strong.length > 0 ? strong : shared;
   if (compared.length > 0) {
-    return compared.every((mark) => here[mark]?.some((value) => known[mark]?.includes(value)));
+    return compared.every((name) => current[name]?.some((value) => known[name]?.includes(value)));
   }
-  const nothing = Object.keys(known).length === 0 || Object.keys(here).length === 0;
-  return nothing ? null : false;
+  const isEmpty = Object.keys(known).length === 0 || Object.keys(current).length === 0;
+  return isEmpty ? null : false;
 }

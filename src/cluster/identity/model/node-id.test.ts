@@ -1,9 +1,10 @@
+/** Tests node id derivation and node URIs. */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import test from 'node:test';
 import { isNodeId, nodeIdOfKey, nodeIdOfUri, nodeUri } from './node-id.ts';
 
-test('a node id is the beginning of the SHA-256 of its key', () => {
+test('a node id is a prefix of the SHA-256 of the public key', () => {
   const sha256 = (data: Uint8Array) => createHash('sha256').update(data).digest();
   const id = nodeIdOfKey(sha256, new Uint8Array(32));
   assert.equal(id, '66687aadf862bd776c8fc18b8e9f8e20');
@@ -11,7 +12,7 @@ test('a node id is the beginning of the SHA-256 of its key', () => {
   assert.equal(nodeIdOfUri(nodeUri(id)), id);
 });
 
-test('nothing else passes for the name of a node', () => {
+test('malformed node URIs and ids are rejected', () => {
   for (const uri of ['', 'muster:node:', 'muster:node:66', `https://${'a'.repeat(32)}`]) {
     assert.equal(nodeIdOfUri(uri), undefined);
   }

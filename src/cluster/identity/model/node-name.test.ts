@@ -1,9 +1,10 @@
+/** Tests how node names are derived from host names. */
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
 import { cleanNodeName, uniqueNodeName } from './node-id.ts';
 
-test('a node is named by the first label of its host name', () => {
+test('a node name is the first label of the host name', () => {
   const names: Record<string, string> = {
     nas: 'nas',
     'NAS.home.lan': 'nas',
@@ -22,13 +23,13 @@ test('a node is named by the first label of its host name', () => {
   for (const [text, name] of Object.entries(names)) assert.equal(cleanNodeName(text), name, text);
 });
 
-test('whatever a machine calls itself becomes a DNS label with room for a number', () => {
+test('any host name becomes a DNS label that leaves space for a numeric suffix', () => {
   fc.assert(
     fc.property(fc.string({ unit: 'binary', maxLength: 400 }), (text) => {
       const name = cleanNodeName(text);
       assert.match(name, /^[a-z0-9]([a-z0-9-]*[a-z0-9])?$/);
       assert.ok(name.length <= 58);
-      assert.equal(cleanNodeName(name), name, 'a clean name stays as it is');
+      assert.equal(cleanNodeName(name), name, 'cleaning is idempotent');
     }),
   );
 });

@@ -1,58 +1,64 @@
+/** The stored records of nodes and of the cluster. */
 import type { ApiRole } from '../../../accounts/model/roles.ts';
 import type { CaState } from '../../pki/model/ca-rotation.ts';
 
-/** What a node can be; the first node is all of it. */
+/** The roles that a node can have. A cluster's first node has all of them. */
 export const nodeRoles = ['controller', 'worker', 'gateway', 'memory'] as const;
 export type NodeRole = (typeof nodeRoles)[number];
 
-/** What a person at a node's own command line may do in the cluster. */
+/** The API role of a user who runs the CLI locally on a node. */
 export type LocalRole = ApiRole | 'none';
 
-/** What a node that joins becomes, unless told otherwise. */
+/** Default roles of a joining node. */
 export const defaultRoles: readonly NodeRole[] = ['worker', 'memory'];
-/** What a person at a node that joins may do, unless told otherwise. */
+/** Default local role of a joining node. */
 export const defaultLocalRole: LocalRole = 'submitter';
 
-/** One node as the store keeps it (collection `nodes`, by id). Times are wall-clock ms since 1970. */
+/** A node in the store (collection `nodes`, keyed by id). Times are in Unix ms. */
 export interface NodeRecord {
   readonly id: string;
-  /** Unique among the active nodes; a DNS label. */
+  /** A DNS label that is unique among active nodes. */
   readonly name: string;
-  /** The newest first: tasks that ask for one of them mean this node until an admin gives it to another. */
+  /**
+   * Previous names, newest first. Tasks can still use one until an admin gives it to another node.
+   */
   readonly formerNames?: readonly string[];
-  /** When it got a name that it had not had before; absent: when it joined. What is older is not its own. */
+  /**
+   * When the node last took a name it had never had, or absent if that was at `joinedAt`. Earlier
+   * references to the name do not mean this node.
+   */
   readonly namedAt?: number;
   readonly roles: readonly NodeRole[];
-  /** A removed identity never comes back: its certificates are refused at every door. */
+  /** Removal is permanent: every endpoint rejects a removed node's certificates. */
   readonly state: 'active' | 'removed';
-  /** Raw Ed25519 key, base64. */
+  /** Raw Ed25519 public key, in base64. */
   readonly identityPublicKey: string;
-  /** Of its newest certificate, as `normalSerial` writes it. */
+  /** Serial number of the node's newest certificate, in the format of `normalSerial`. */
   readonly certificateSerial: string;
   readonly certificateNotAfter: number;
-  /** Fingerprint of the CA that signed it; absent: of the first one. */
+  /** Fingerprint of the CA that signed the certificate. Absent means the cluster's first CA. */
   readonly certificateCa?: string;
-  /** It has come with it since it was issued; absent: no. */
+  /** Whether the node has presented that certificate since it was issued. Absent means false. */
   readonly isCertificateUsed?: boolean;
-  /** IP addresses its certificate was asked for, without port. */
+  /** The IP addresses requested for the certificate, without ports. */
   readonly addresses: readonly string[];
   readonly joinedAt: number;
   readonly removedAt: number | null;
-  /** It takes no new work; what runs there goes on. */
+  /** A draining node accepts no new work, but its running work continues. */
   readonly draining: boolean;
   readonly localRole: LocalRole;
-  /** What people have written on it; absent: nothing. */
+  /** User-assigned labels. Absent if there are none. */
   readonly labels?: Readonly<Record<string, string>>;
 }
 
-/** The cluster as the store keeps it (collection `settings`, id `cluster`). */
+/** The cluster in the store (collection `settings`, id `cluster`). */
 export interface ClusterRecord extends Partial<CaState> {
   /** 32 hex characters, random. */
   readonly id: string;
   readonly name: string;
-  /** Node names end in it: `nas.muster.internal`. Fixed by the CA's name constraints. */
+  /** DNS suffix of node names, as in `nas.muster.internal`. Fixed by the CA's name constraints. */
   readonly domain: string;
   readonly createdAt: number;
-  /** SHA-256 of the certificate (DER) of the CA that signs, lower-case hex. */
+  /** SHA-256 of the active CA's certificate (DER), in lower-case hex. */
   readonly caFingerprint: string;
 }

@@ -1,86 +1,95 @@
+/**
+ * Detects a second controller that runs with this node's identity, and stops the newer of the two.
+ */
 import type { NodeContext } from '../../../daemon/node/context.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { ControllerAddress } from '../../enrolment/model/join-messages.ts';
 import { type Address, addressText } from '../../gossip/model/swim/address.ts';
 import { keepOwnAddress } from './membership.ts';
 
-/** A copy that runs answers a beacon at once. */
-const answerMs = 1000;
-/** Anybody can have us ask, by repeating what an earlier start of ours has said. */
-const pauseMs = 1000;
+/**
+ * How long startup waits for a clone to show itself. A running clone responds to a beacon
+ * immediately.
+ */
+const cloneWaitMs = 1000;
+/**
+ * Minimum time between probes, because anyone can trigger one by replaying an old beacon of this
+ * node.
+ */
+const probeIntervalMs = 1000;
 
 export interface OwnController {
-  /** Which start it is, and since when. */
+  /** The controller's boot id and uptime. */
   running(): { readonly boot: string; readonly uptime_ms: number };
-  /** Is there no task that it could begin a second time? */
+  /** True if the controller has no task that it could start a second time. */
   readonly isIdle: boolean;
-  /** A copy of it began and has to stop. */
+  /** Reports that a newer clone is running at this address and must stop. */
   copyFound(at: string): void;
 }
 
-interface Surroundings {
+interface CloneGuardDeps {
   controller(): OwnController | null;
-  /** Where this node is reached. */
+  /** This controller's addresses. */
   own(): ControllerAddress | undefined;
-  /** Ends the daemon. */
+  /** Stops the daemon. */
   stop(): void;
 }
 
 /**
- * A controller whose data were copied while it was down comes back beside the copy, and both would run the
- * same tasks. They hear each other's beacons, and the one that has run longer goes on: the data of the other
- * one are older.
+ * If a stopped controller's data is copied and both copies are started, they would run the same
+ * tasks. They detect each other through beacons. The one with the longer uptime continues, because
+ * its data is newer.
  */
 export class CopiedController {
   readonly #context: NodeContext;
-  readonly #around: Surroundings;
-  #askedMs = Number.NEGATIVE_INFINITY;
-  readonly #refusal = Promise.withResolvers<never>();
+  readonly #deps: CloneGuardDeps;
+  #lastProbeMs = Number.NEGATIVE_INFINITY;
+  readonly #conflict = Promise.withResolvers<never>();
   #isStarting = true;
 
-  constructor(context: NodeContext, around: Surroundings) {
+  constructor(context: NodeContext, deps: CloneGuardDeps) {
     this.#context = context;
-    this.#around = around;
-    this.#refusal.promise.catch(() => {});
+    this.#deps = deps;
+    this.#conflict.promise.catch(() => {});
   }
 
-  /** Before it gives out work. Rejects with CONFLICT when the other one is to go on. */
+  /** Call before scheduling work. Rejects with CONFLICT if a clone has been running for longer. */
   async settle(): Promise<void> {
-    if (this.#around.controller()?.isIdle === false) {
+    if (this.#deps.controller()?.isIdle === false) {
       const { promise, resolve } = Promise.withResolvers<void>();
-      const cancel = this.#context.clock.after(answerMs, resolve);
-      await Promise.race([promise, this.#refusal.promise]).finally(cancel);
+      const cancel = this.#context.clock.after(cloneWaitMs, resolve);
+      await Promise.race([promise, this.#conflict.promise]).finally(cancel);
     }
     this.#isStarting = false;
   }
 
-  /** Somebody who has this node's key may have their door there. Never rejects. */
-  async heard(door: Address): Promise<void> {
+  /** Probes an HTTPS address that was announced with this node's key. Never rejects. */
+  async heard(server: Address): Promise<void> {
     const { clock, identity, credentials, log } = this.#context;
-    const controller = this.#around.controller();
-    if (controller === null || clock.now() - this.#askedMs < pauseMs) return;
-    this.#askedMs = clock.now();
-    const other = await this.#context.controllerAt(identity.nodeId, door, credentials());
-    const own = controller.running();
-    if (other === null || other.boot === own.boot) return;
-    const at = addressText(door);
-    if (other.uptimeMs < own.uptime_ms) {
-      log.warn('a copy of this controller was started; it has to stop', { at });
+    const controller = this.#deps.controller();
+    if (controller === null || clock.now() - this.#lastProbeMs < probeIntervalMs) return;
+    this.#lastProbeMs = clock.now();
+    const other = await this.#context.controllerAt(identity.nodeId, server, credentials());
+    const local = controller.running();
+    if (other === null || other.boot === local.boot) return;
+    const at = addressText(server);
+    if (other.uptimeMs < local.uptime_ms) {
+      log.warn('a clone of this controller was started and must stop', { at });
       return controller.copyFound(at);
     }
-    // The next start looks there first.
-    const known = this.#around.own();
+    // Save the clone's address, so that the next start checks it first.
+    const known = this.#deps.own();
     if (known) await keepOwnAddress(this.#context, { ...known, https: at });
-    const refusal = secondController(at);
-    log.error(refusal.message, { details: refusal.details, suggestion: refusal.suggestion });
-    if (this.#isStarting) this.#refusal.reject(refusal);
-    else this.#around.stop();
+    const conflict = secondController(at);
+    log.error(conflict.message, { details: conflict.details, suggestion: conflict.suggestion });
+    if (this.#isStarting) this.#conflict.reject(conflict);
+    else this.#deps.stop();
   }
 }
 
 function secondController(at: string): MusterError {
-  return new MusterError('CONFLICT', 'another controller runs with the identity of this one', {
-    details: `it answers at ${at} and has run longer; this one has stopped, and its data stay as they are`,
-    suggestion: 'to go on with this one instead, stop the other one first: muster down, there',
+  return new MusterError('CONFLICT', 'another controller is running with the same identity', {
+    details: `the controller at ${at} has run longer, so this one stopped; its data is unchanged`,
+    suggestion: 'to use this controller instead, first run `muster down` on the other machine',
   });
 }

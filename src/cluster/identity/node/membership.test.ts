@@ -1,3 +1,4 @@
+/** Tests the order in which controller addresses are tried. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ControllerAddress } from '../../enrolment/model/join-messages.ts';
@@ -9,11 +10,11 @@ const at = (node_id: string, host: string): ControllerAddress => ({
   https: `${host}:7443`,
 });
 
-test('a controller is tried where it is heard now, then where it was', () => {
+test('a controller is tried at its current address, then at its recorded one', () => {
   const known = [at('a', '10.0.0.1'), at('b', '10.0.0.2')];
-  const heard = new Map([['a', at('a', '10.0.0.9')]]);
+  const current = new Map([['a', at('a', '10.0.0.9')]]);
   assert.deepEqual(
-    controllersNow(known, (id) => heard.get(id)).map(({ link }) => link),
+    controllersNow(known, (id) => current.get(id)).map(({ link }) => link),
     ['10.0.0.9:7947', '10.0.0.1:7947', '10.0.0.2:7947'],
   );
 });

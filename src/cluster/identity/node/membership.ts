@@ -1,3 +1,7 @@
+/**
+ * The node's in-memory membership, and the TLS credentials and controller addresses derived from
+ * it.
+ */
 import { X509Certificate } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { NodeContext } from '../../../daemon/node/context.ts';
@@ -9,8 +13,8 @@ import type { Validity } from '../../pki/model/certificates.ts';
 import type { NodeIdentity, TlsCredentials } from '../ports.ts';
 
 /**
- * What makes this node a member of its cluster, as it changes.
- * @param save resolves once it is on the disk
+ * Holds the current membership and persists changes to it.
+ * @param save Resolves once the membership is on disk.
  */
 export function ownMembership(
   identity: NodeIdentity,
@@ -23,7 +27,7 @@ export function ownMembership(
   return {
     membership: () => current,
     credentials: () => credentialsOf(identity, current),
-    // One change after the other; each is on the disk before it counts.
+    // Changes run sequentially, and each takes effect only after it is saved.
     changeMembership(change) {
       saving = saving.then(async () => {
         const next = change(current);
@@ -33,7 +37,7 @@ export function ownMembership(
           current = next;
         } catch (error) {
           const problem = toMusterError(error).message;
-          log.error('what changed in the cluster cannot be kept', { problem });
+          log.error('cannot save the updated cluster membership', { problem });
         }
       });
       return saving;
@@ -41,7 +45,9 @@ export function ownMembership(
   };
 }
 
-/** Where this controller is: a copy of its data must not be started beside it. */
+/**
+ * Records the address of this node's controller, which startup checks to detect a running clone.
+ */
 export async function keepOwnAddress(
   { changeMembership }: Pick<NodeContext, 'changeMembership'>,
   own: ControllerAddress,
@@ -52,7 +58,7 @@ export async function keepOwnAddress(
   }));
 }
 
-/** What a member shows at its doors and whom it trusts there. */
+/** Derives the certificates that a member presents and the CAs that it trusts. */
 export function credentialsOf(
   { tlsKeyPem: keyPem }: Pick<NodeIdentity, 'tlsKeyPem'>,
   membership: JoinAnswer,
@@ -61,8 +67,8 @@ export function credentialsOf(
   const { removed_nodes: removedNodes = [] } = membership;
   const { own, links } = certificatesOf(membership.certificate_pem);
   const [first = '', last = first] = own;
-  // What leads from it to an earlier CA goes along only while that CA is trusted, so that all clients
-  // notice the end of it together.
+  // Send the chain to a previous CA only while that CA is trusted, so that it stops working for all
+  // clients at the same time.
   if (cas.length === 1) {
     return { keyPem, certificatePem: last, caPem: cas.join('\n'), removedNodes };
   }
@@ -77,7 +83,10 @@ export function credentialsOf(
   };
 }
 
-/** The certificates of a node: one, or a second with names that an earlier CA may not vouch for. */
+/**
+ * Splits a PEM bundle into leaf certificates (`own`) and CA cross-certificates (`links`). A second
+ * leaf exists if the node has names that a previous CA may not certify.
+ */
 export function certificatesOf(pem: string): {
   readonly own: readonly string[];
   readonly links: readonly string[];
@@ -87,12 +96,12 @@ export function certificatesOf(pem: string): {
   return { own: all.filter((_, at) => !isLink[at]), links: all.filter((_, at) => isLink[at]) };
 }
 
-/** The certificates in a text, one by one. */
+/** Splits PEM text into its certificates. */
 export function pemsIn(text: string): readonly string[] {
   return text.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----\n?/g) ?? [];
 }
 
-/** @param cas in PEM */
+/** Whether one of the CAs, given in PEM, signed the certificate. */
 export function isSignedBy(certificate: X509Certificate, cas: readonly string[]): boolean {
   return cas.some((pem) => certificate.verify(new X509Certificate(pem).publicKey));
 }
@@ -102,25 +111,25 @@ function namesIn(pem: string): readonly string[] {
   return [...subjectAltName.matchAll(/DNS:([^,]+)/g)].map(([, name = '']) => name);
 }
 
-/** From when until when a certificate, in PEM, holds. */
+/** The validity period of a PEM certificate. */
 export function validityOf(certificatePem: string): Validity {
   const { validFrom, validTo } = new X509Certificate(certificatePem);
   return { notBefore: Date.parse(validFrom), notAfter: Date.parse(validTo) };
 }
 
 /**
- * Where the controllers of the cluster may be, the likeliest first: where gossip hears them now, then
- * where they were when this node was told last. Gossip only says where a controller is; who is one it
- * must not say, since every member can write what it likes into its tags.
+ * Lists the controller addresses to try: for each controller, its current address from gossip, then
+ * its last recorded one. Gossip is trusted for where a controller is but never for which nodes are
+ * controllers, because any member can set arbitrary tags.
  */
 export function controllersNow(
   known: readonly ControllerAddress[],
   whereIs: (nodeId: string) => ControllerAddress | undefined,
 ): readonly ControllerAddress[] {
   return known.flatMap((controller) => {
-    const heard = whereIs(controller.node_id);
-    if (heard === undefined) return [controller];
-    const hasMoved = heard.link !== controller.link || heard.https !== controller.https;
-    return hasMoved ? [heard, controller] : [controller];
+    const observed = whereIs(controller.node_id);
+    if (observed === undefined) return [controller];
+    const hasMoved = observed.link !== controller.link || observed.https !== controller.https;
+    return hasMoved ? [observed, controller] : [controller];
   });
 }

@@ -1,8 +1,9 @@
+/** Tests parsing and matching of agent RPC event filters. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { EventFilter } from './messages.ts';
 
-test('a filter names kinds of events, and user events and queries by name', () => {
+test('a filter selects events by type, and user events and queries by name', () => {
   const filter = EventFilter.parse('member-join, user:deploy,query');
   assert.ok(filter?.accepts('member-join'));
   assert.ok(!filter?.accepts('member-leave'));
@@ -11,13 +12,13 @@ test('a filter names kinds of events, and user events and queries by name', () =
   assert.ok(filter?.accepts('query', 'anything'));
 });
 
-test('everything is wanted with * or nothing said', () => {
+test('* and the empty filter match all events', () => {
   for (const text of ['*', '', 'user:x,*']) {
     assert.ok(EventFilter.parse(text)?.accepts('member-failed'), text);
   }
 });
 
-test('a kind of event that there is not makes no filter', () => {
+test('a filter with an unknown event type is rejected', () => {
   for (const text of ['member', 'member-join:x', 'users', 'user:x,nonsense']) {
     assert.equal(EventFilter.parse(text), undefined, text);
   }

@@ -1,9 +1,10 @@
+/** Tests the decoding of agent RPC requests. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../../tests/support/properties.ts';
 import { type NextRequest, RequestDecoder, rpcLimits } from './messages.ts';
 
-/** What `serf query -node=n -tag a=b -timeout=2s name pay` sends to its agent, with the key `k`. */
+/** Captured from `serf query -node=n -tag a=b -timeout=2s name pay` with the auth key `k`. */
 const captured = Buffer.from(
   '82a7436f6d6d616e64a968616e647368616b65a35365710181a756657273696f6e01' +
     '82a7436f6d6d616e64a461757468a35365710281a7417574684b6579a16b' +
@@ -27,7 +28,7 @@ function readAll(chunks: readonly Uint8Array[]): NextRequest[] {
   return found;
 }
 
-test('what the serf tool sends is understood, however it is cut', () => {
+test('requests from the serf CLI are decoded regardless of chunk boundaries', () => {
   const payload = new Uint8Array(Buffer.from('pay'));
   const query = {
     filterNodes: ['n'],
@@ -52,15 +53,15 @@ test('what the serf tool sends is understood, however it is cut', () => {
   );
 });
 
-test('an unknown command is named, and nothing after it is read', () => {
+test('an unknown command is reported and stops decoding', () => {
   const sent = Buffer.from('82a7436f6d6d616e64a3666f6fa353657109', 'hex');
   assert.deepEqual(readAll([sent, captured]), [{ type: 'unknown', seq: 9, command: 'foo' }]);
 });
 
-test('a request that promises more than the limit is refused at its header', () => {
-  const promised = Buffer.from('82a7436f6d6d616e64dbffffffff', 'hex');
+test('a request that declares a size over the limit is rejected at its header', () => {
+  const oversized = Buffer.from('82a7436f6d6d616e64dbffffffff', 'hex');
   const decoder = new RequestDecoder();
-  decoder.push(promised);
+  decoder.push(oversized);
   assert.deepEqual(decoder.next(bytesMax), {
     type: 'problem',
     problem: 'the request is too large',
@@ -68,7 +69,7 @@ test('a request that promises more than the limit is refused at its header', () 
   assert.equal(decoder.next(bytesMax)?.type, 'problem');
 });
 
-test('maps nested without end are refused', () => {
+test('excessively nested values are rejected', () => {
   const nested = Buffer.concat([Buffer.from('81a178', 'hex'), Buffer.alloc(500, 0x91)]);
   assert.deepEqual(readAll([nested]), [{ type: 'problem', problem: 'nested too deep' }]);
 });

@@ -1,3 +1,4 @@
+/** Message types, limits, request decoding and event filters for Serf's agent RPC. */
 import { concatBytes, copyOf } from '../../../../lib/bytes.ts';
 import { coordinateRecord } from '../serf/messages.ts';
 import { MsgpackReader } from '../wire/msgpack.ts';
@@ -17,21 +18,21 @@ import {
 } from '../wire/struct.ts';
 
 /**
- * Serf's agent RPC, version 1: every request is a header and, for most commands, a body; every answer is
- * a header and, for some, a body. All of them are msgpack, one after the other, without lengths.
+ * The protocol version. Each request and response is a header, followed by a body for some
+ * commands. Both are consecutive MessagePack values without length prefixes.
  */
 export const rpcVersion = 1;
 
 export const requestHeader = struct({ command: text, seq: uint53 });
 type RequestHeader = Infer<typeof requestHeader>;
 
-/** `error` is empty when all went well. */
+/** `error` is empty on success. */
 export const responseHeader = struct({ seq: uint53, error: text });
 
-const nothing = struct({});
+const emptyStruct = struct({});
 const keyBody = struct({ key: text });
 
-/** Bodies of requests by command; times are in nanoseconds. */
+/** Request bodies by command. Durations are in nanoseconds. */
 export const requestBodies = {
   handshake: struct({ version: int53 }),
   auth: struct({ authKey: text }),
@@ -65,7 +66,7 @@ export const requestBodies = {
 
 export type RpcCommand = keyof typeof requestBodies;
 
-/** What came with a command; commands without a body have `null`. */
+/** The body type of a command, or `null` if it has no body. */
 export type BodyOf<Command extends RpcCommand> = (typeof requestBodies)[Command] extends null
   ? null
   : Infer<(typeof requestBodies)[Command]>;
@@ -105,9 +106,9 @@ export const keyAnswer = struct({
 });
 export const statsAnswer = dictionary(dictionary(text));
 export const coordinateAnswer = struct({ coord: coordinateRecord, ok: boolean });
-export const noCoordinateAnswer = struct({ coord: nothing, ok: boolean });
+export const noCoordinateAnswer = struct({ coord: emptyStruct, ok: boolean });
 
-/** Records of a stream, and of a monitor. */
+/** Records sent by the `stream` and `monitor` commands. */
 export const memberEventRecord = struct({ event: text, members: list(rpcMember) });
 export const userEventRecord = struct({
   event: text,
@@ -121,83 +122,92 @@ export const queryRecord = struct(
   { id: 'ID' },
 );
 export const logRecord = struct({ log: text });
-/** What comes back of a query: `ack`, `response`, and at the end `done`. */
+/** A record of a running query. `type` is `ack`, `response` or, finally, `done`. */
 export const queryAnswerRecord = struct({ type: text, from: text, payload: bytes });
 
-/** Every bound of the agent RPC, with what happens at it. */
+/** Limits of the agent RPC, and what happens when each is reached. */
 export const rpcLimits = {
-  /** Header and body of one request. A longer one is refused and the connection closed. */
+  /** Size of one request, including its header. A larger request closes the connection. */
   requestBytesMax: 64 << 10,
-  /** The same, of a client that has not shown the key yet. */
+  /**
+   * Size of one request before the client has authenticated. A larger request closes the
+   * connection.
+   */
   strangersRequestBytesMax: 1 << 10,
-  /** Connections at once. Further ones are closed at once. */
+  /** Concurrent connections. Further connections are closed immediately. */
   connectionsMax: 64,
-  /** How long a new connection may take until it has shown the key; then it is closed. */
+  /** Time for a new connection to authenticate before it is closed. */
   authenticateMs: 5000,
-  /** How long a client that was turned away may take to close the connection; then the node does. */
+  /** Time for a rejected client to close the connection before the node closes it. */
   goodbyeMs: 1000,
-  /** Streams and monitors of one connection. Further ones are refused. */
+  /** Streams and monitors per connection. Further ones are rejected. */
   subscriptionsMax: 16,
-  /** Queries that one connection may still answer; past it the oldest one is forgotten. */
+  /** Queries per connection that await a response. At the limit, the oldest is evicted. */
   answerableQueriesMax: 256,
-  /** Bytes that a slow client has not taken. Past it the connection is closed: nothing is left out. */
+  /**
+   * Bytes buffered for a slow client. At the limit, the connection is closed instead of dropping
+   * records.
+   */
   backlogBytesMax: 1 << 20,
-  /** Lines of the log that a new monitor sees of the past; older ones are forgotten. */
+  /** Recent log lines replayed to a new monitor. Older lines are discarded. */
   logLinesMax: 256,
 } as const;
 
-/** What comes next from a client. After a problem nothing more can be read: bodies have no lengths. */
+/**
+ * The next decoded item. Decoding cannot resume after an error, because bodies have no length
+ * prefix.
+ */
 export type NextRequest =
   | { readonly type: 'request'; readonly request: RpcRequest }
   | { readonly type: 'unknown'; readonly seq: number; readonly command: string }
   | { readonly type: 'problem'; readonly problem: string };
 
-/** Cuts what a client sends into requests. */
+/** Splits a client's byte stream into requests. */
 export class RequestDecoder {
   #buffer: Uint8Array = new Uint8Array(0);
-  /** No use to look again before there are as many bytes. */
+  /** Decoding is not retried until the buffer holds this many bytes. */
   #neededBytes = 1;
-  #problem: string | undefined;
+  #error: string | undefined;
 
   push(chunk: Uint8Array): void {
-    if (this.#problem === undefined) this.#buffer = concatBytes(this.#buffer, chunk);
+    if (this.#error === undefined) this.#buffer = concatBytes(this.#buffer, chunk);
   }
 
   /**
-   * The next complete request; undefined while more bytes are needed.
-   * @param bytesMax a request that needs more is a problem
+   * Returns the next complete request, or undefined if more bytes are needed.
+   * @param bytesMax Maximum request size. A larger request is an error.
    */
   next(bytesMax: number): NextRequest | undefined {
-    if (this.#problem !== undefined) return { type: 'problem', problem: this.#problem };
-    if (this.#buffer.length < this.#neededBytes) return this.#waitOrRefuse(bytesMax);
+    if (this.#error !== undefined) return { type: 'problem', problem: this.#error };
+    if (this.#buffer.length < this.#neededBytes) return this.#waitOrFail(bytesMax);
     const header = this.#read<RequestHeader>(requestHeader, 0, bytesMax);
-    if (header === undefined) return this.#waitOrRefuse(bytesMax);
+    if (header === undefined) return this.#waitOrFail(bytesMax);
     const { command, seq } = header.value;
     if (!isCommand(command)) {
-      this.#problem = 'after an unknown command nothing can be read';
+      this.#error = 'cannot decode further requests after an unknown command';
       return { type: 'unknown', seq, command };
     }
-    // One type for all bodies: which one it is, the command says, and so does the type of the request.
+    // Widen the type, because the body type depends on `command` at run time.
     const bodyType = requestBodies[command] as WireType<unknown> | null;
     const body =
       bodyType === null
         ? { value: null, endsAt: header.endsAt }
         : this.#read(bodyType, header.endsAt, bytesMax);
-    if (body === undefined) return this.#waitOrRefuse(bytesMax);
+    if (body === undefined) return this.#waitOrFail(bytesMax);
     this.#buffer = copyOf(this.#buffer, body.endsAt);
     this.#neededBytes = 1;
-    // The body was read by the type that belongs to the command.
+    // The body was decoded with the type for this command.
     return { type: 'request', request: { command, seq, body: body.value } as RpcRequest };
   }
 
-  #waitOrRefuse(bytesMax: number): NextRequest | undefined {
-    if (this.#neededBytes > bytesMax) this.#problem ??= 'the request is too large';
-    if (this.#problem === undefined) return undefined;
+  #waitOrFail(bytesMax: number): NextRequest | undefined {
+    if (this.#neededBytes > bytesMax) this.#error ??= 'the request is too large';
+    if (this.#error === undefined) return undefined;
     this.#buffer = new Uint8Array(0);
-    return { type: 'problem', problem: this.#problem };
+    return { type: 'problem', problem: this.#error };
   }
 
-  /** Undefined when bytes are missing or wrong. */
+  /** Returns undefined if the input is incomplete or malformed. */
   #read<T>(
     type: WireType<T>,
     start: number,
@@ -207,7 +217,7 @@ export class RequestDecoder {
     const value = type.read(reader);
     if (reader.problem === undefined) return { value, endsAt: reader.position };
     if (reader.problem === 'truncated') this.#neededBytes = reader.neededBytes;
-    else this.#problem = reader.problem;
+    else this.#error = reader.problem;
     return undefined;
   }
 }
@@ -224,39 +234,43 @@ const memberEvents = [
   'member-reap',
 ] as const;
 
-/** One kind of event, and for user events and queries a name; no name means all. */
-interface Wanted {
+/**
+ * An event type. For user events and queries, `name` selects one name, and undefined matches all.
+ */
+interface FilterRule {
   readonly event: string;
   readonly name: string | undefined;
 }
 
-/** Which events a client wants: `*`, or kinds separated by commas, such as `user:deploy,member-join`. */
+/**
+ * A client's event filter: `*`, or comma-separated event types such as `user:deploy,member-join`.
+ */
 export class EventFilter {
-  readonly #wanted: readonly Wanted[] | 'all';
+  readonly #rules: readonly FilterRule[] | 'all';
 
-  private constructor(wanted: readonly Wanted[] | 'all') {
-    this.#wanted = wanted;
+  private constructor(rules: readonly FilterRule[] | 'all') {
+    this.#rules = rules;
   }
 
-  /** Undefined when it names a kind of event that there is not. */
+  /** Returns undefined if the filter contains an unknown event type. */
   static parse(filters: string): EventFilter | undefined {
     const parts = filters.split(',').map((part) => part.trim());
-    const wanted: Wanted[] = [];
+    const rules: FilterRule[] = [];
     for (const part of parts) {
       if (part === '' || part === '*') return new EventFilter('all');
       const [event = '', ...rest] = part.split(':');
       const isNamed = event === 'user' || event === 'query';
       if (!isNamed && !memberEvents.some((known) => known === part)) return undefined;
-      wanted.push({ event, name: rest.length > 0 ? rest.join(':') : undefined });
+      rules.push({ event, name: rest.length > 0 ? rest.join(':') : undefined });
     }
-    return new EventFilter(wanted);
+    return new EventFilter(rules);
   }
 
-  /** @param name of a user event or query; empty for changes of members */
+  /** @param name Name of the user event or query. Empty for member events. */
   accepts(event: string, name = ''): boolean {
-    if (this.#wanted === 'all') return true;
-    return this.#wanted.some(
-      (wanted) => wanted.event === event && (wanted.name === undefined || wanted.name === name),
+    if (this.#rules === 'all') return true;
+    return this.#rules.some(
+      (rule) => rule.event === event && (rule.name === undefined || rule.name === name),
     );
   }
 }

@@ -1,11 +1,12 @@
+/** Tests the Vivaldi coordinate algorithm. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { SeededRandom } from '../../../../../tests/sim/membership-network.ts';
 import { Coordinates, distanceMs } from './coordinates.ts';
 
-test('nodes learn the round-trip times between any two of them from a few pings', () => {
+test('coordinates converge on the round-trip times between all pairs of nodes', () => {
   const random = new SeededRandom(5);
-  // Two sites with 40 ms between them and 2 ms inside.
+  // Two sites, with 40 ms between the sites and 2 ms within each.
   const nodes = Array.from({ length: 12 }, () => new Coordinates(random));
   const trueMs = (a: number, b: number) => (a < 6 === b < 6 ? 2 : 40);
   for (let round = 0; round < 300; round++) {
@@ -22,7 +23,7 @@ test('nodes learn the round-trip times between any two of them from a few pings'
   assert.ok(mean < 3, `mean error ${mean} ms`);
 });
 
-test('measurements and coordinates that make no sense change nothing', () => {
+test('invalid measurements and coordinates are ignored', () => {
   const own = new Coordinates(new SeededRandom(1));
   const before = own.own;
   const other = new Coordinates(new SeededRandom(2)).own;

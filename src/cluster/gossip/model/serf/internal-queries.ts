@@ -1,3 +1,4 @@
+/** Serf's internal queries: keyring operations and name conflict resolution. */
 import { type Address, ipToText } from '../swim/address.ts';
 import type { KeyRing } from '../wire/key-ring.ts';
 import { serfLimits } from '../wire/limits.ts';
@@ -5,63 +6,63 @@ import { decode, encodeMessage, type Infer } from '../wire/struct.ts';
 import { keyRequest, keyResponse, memberRecord, serfTypes, versionFields } from './messages.ts';
 import { type MemberEntry, memberStatuses } from './serf-types.ts';
 
-/** Queries that every Serf node answers by itself begin with this. */
+/** Name prefix of the queries that Serf handles internally. */
 export const internalPrefix = '_serf_';
-/** What can be done to the key rings of all nodes. */
+/** A cluster-wide keyring operation. */
 export type KeyOperation = 'install-key' | 'use-key' | 'remove-key' | 'list-keys';
 
-type KeyAnswer = Infer<typeof keyResponse>;
+type KeyResponse = Infer<typeof keyResponse>;
 
-const emptyAnswer: KeyAnswer = { result: false, message: '', keys: [], primaryKey: '' };
+const emptyResponse: KeyResponse = { result: false, message: '', keys: [], primaryKey: '' };
 
-/** Is the name that of a key query? */
+/** Whether a query name, without the internal prefix, is a keyring operation. */
 export function isKeyOperation(name: string): name is KeyOperation {
   return ['install-key', 'use-key', 'remove-key', 'list-keys'].includes(name);
 }
 
-/** The payload of a key query. */
+/** Encodes the payload of a key query. */
 export function encodeKeyRequest(key: Uint8Array): Uint8Array {
   return encodeMessage(serfTypes.keyRequest, keyRequest, { key });
 }
 
-/** Does what a key query asks, and gives the payload of the answer. */
+/** Applies a key query to the keyring, and returns the response payload. */
 export function answerKeyQuery(
   operation: KeyOperation,
   payload: Uint8Array,
   ring: KeyRing | null,
 ): { readonly answer: Uint8Array; readonly hasChanged: boolean } {
-  const answered = carryOut(operation, payload, ring);
+  const response = execute(operation, payload, ring);
   return {
-    answer: encodeMessage(serfTypes.keyResponse, keyResponse, answered),
-    hasChanged: answered.result && operation !== 'list-keys',
+    answer: encodeMessage(serfTypes.keyResponse, keyResponse, response),
+    hasChanged: response.result && operation !== 'list-keys',
   };
 }
 
-function carryOut(operation: KeyOperation, payload: Uint8Array, ring: KeyRing | null): KeyAnswer {
+function execute(operation: KeyOperation, payload: Uint8Array, ring: KeyRing | null): KeyResponse {
   if (ring === null) {
     const message =
       operation === 'list-keys'
         ? 'Keyring is empty (encryption not enabled)'
         : 'No keyring to modify (encryption not enabled)';
-    return { ...emptyAnswer, message };
+    return { ...emptyResponse, message };
   }
   if (operation === 'list-keys') {
     const keys = ring.list().map((key) => toBase64(key));
     const [primaryKey = ''] = keys;
     return {
-      ...emptyAnswer,
+      ...emptyResponse,
       result: true,
       keys: keys.slice(0, serfLimits.listedKeysMax),
       primaryKey,
     };
   }
   const request = decode(keyRequest, payload, 1);
-  if (request.problem !== undefined) return { ...emptyAnswer, message: request.problem };
+  if (request.problem !== undefined) return { ...emptyResponse, message: request.problem };
   const { key } = request.value;
   const problem = change(operation, ring, key);
   return problem === undefined
-    ? { ...emptyAnswer, result: true }
-    : { ...emptyAnswer, message: problem };
+    ? { ...emptyResponse, result: true }
+    : { ...emptyResponse, message: problem };
 }
 
 function change(
@@ -73,21 +74,21 @@ function change(
   return operation === 'use-key' ? ring.use(key) : ring.remove(key);
 }
 
-/** How a change of keys went on all nodes. */
+/** The aggregated result of a keyring operation. */
 export interface KeyResult {
-  /** Members when it was asked. */
+  /** Number of members when the query was sent. */
   readonly nodes: number;
   readonly responses: number;
   readonly errors: number;
-  /** What nodes said, by name. */
+  /** Error or status messages by node name. */
   readonly messages: ReadonlyMap<string, string>;
-  /** On how many nodes each key (base64) is installed; for `list-keys`. */
+  /** For `list-keys`: the number of nodes on which each base64 key is installed. */
   readonly keys: ReadonlyMap<string, number>;
-  /** On how many nodes each key is the primary one; old agents do not tell. */
+  /** The number of nodes on which each key is primary. Old agents do not report this. */
   readonly primaryKeys: ReadonlyMap<string, number>;
 }
 
-/** Collects the answers to a key query. */
+/** Aggregates the responses to a key query. */
 export class KeyAnswers {
   readonly #nodes: number;
   #responses = 0;
@@ -109,7 +110,7 @@ export class KeyAnswers {
     const decoded = decode(keyResponse, payload, 1);
     if (payload[0] !== serfTypes.keyResponse || decoded.problem !== undefined) {
       this.#errors += 1;
-      this.#messages.set(from, 'its answer cannot be read');
+      this.#messages.set(from, 'invalid key query response');
       return;
     }
     const { result, message, keys, primaryKey } = decoded.value;
@@ -137,7 +138,7 @@ function toBase64(bytes: Uint8Array): string {
   return btoa(String.fromCharCode(...bytes));
 }
 
-/** What this node believes of the one whose name is contested; nil when it knows none. */
+/** Encodes this node's record of the member whose name is in conflict, or nil if there is none. */
 export function encodeConflictAnswer(entry: MemberEntry | undefined): Uint8Array {
   if (entry === undefined) return Uint8Array.of(serfTypes.conflictResponse, 0xc0);
   const { name, address, tags, status, versions } = entry.member;
@@ -151,14 +152,14 @@ export function encodeConflictAnswer(entry: MemberEntry | undefined): Uint8Array
   });
 }
 
-/** Counts whom the others mean by our name. */
+/** Counts the responses to a conflict query that map this node's name to its address. */
 export class ConflictVotes {
-  readonly #own: Address;
+  readonly #localAddress: Address;
   #votes = 0;
-  #forUs = 0;
+  #matching = 0;
 
-  constructor(own: Address) {
-    this.#own = own;
+  constructor(localAddress: Address) {
+    this.#localAddress = localAddress;
   }
 
   add(payload: Uint8Array): void {
@@ -166,11 +167,12 @@ export class ConflictVotes {
     if (payload[0] !== serfTypes.conflictResponse || decoded.problem !== undefined) return;
     this.#votes += 1;
     const { addr, port } = decoded.value;
-    if (ipToText(addr) === this.#own.host && port === this.#own.port) this.#forUs += 1;
+    if (ipToText(addr) === this.#localAddress.host && port === this.#localAddress.port)
+      this.#matching += 1;
   }
 
-  /** More than half must mean us. Without any vote there is nobody to decide, and we stay. */
+  /** A node needs a majority to keep its name. It also keeps the name if no responses arrive. */
   get isLost(): boolean {
-    return this.#votes > 0 && this.#forUs < Math.floor(this.#votes / 2) + 1;
+    return this.#votes > 0 && this.#matching < Math.floor(this.#votes / 2) + 1;
   }
 }

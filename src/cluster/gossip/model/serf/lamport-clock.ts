@@ -1,18 +1,19 @@
+/** Lamport clocks, and the buffer that deduplicates messages by Lamport time. */
 import { TokenBucket } from '../../../../lib/rate-limit.ts';
 import { serfLimits } from '../wire/limits.ts';
 
-/** Lamport's clock: orders what happened on different nodes. Starts at 1. */
+/** A Lamport clock, which orders events across nodes. Starts at 1. */
 export class LamportClock {
   #time = 1;
   readonly #now: () => number;
-  readonly #leaps = new TokenBucket(serfLimits.clockLeapPerSecond, serfLimits.clockLeapMax, 0);
+  readonly #jumpBudget = new TokenBucket(serfLimits.clockLeapPerSecond, serfLimits.clockLeapMax, 0);
 
-  /** @param now lived milliseconds */
+  /** @param now Returns `Timers.now`, in ms. */
   constructor(now: () => number) {
     this.#now = now;
   }
 
-  /** The time that the next message carries. */
+  /** The Lamport time for the next message. */
   get time(): number {
     return this.#time;
   }
@@ -22,32 +23,36 @@ export class LamportClock {
   }
 
   /**
-   * Sees a time of another node, and is past it from then on. False: it is too far ahead to be believed, or
-   * one member could bring all clocks to their end, where nothing is news any more.
+   * Advances the clock past a time received from another node. Returns false if that time is too
+   * far ahead. Jumps are rate-limited, because otherwise one member could push all clocks to their
+   * maximum, after which no message would count as new.
    */
   witness(time: number): boolean {
-    if (time >= this.#time) this.#time += this.#leaps.takeSome(this.#now(), time + 1 - this.#time);
+    if (time >= this.#time)
+      this.#time += this.#jumpBudget.takeSome(this.#now(), time + 1 - this.#time);
     return time < this.#time;
   }
 }
 
-/** What happened at the last Lamport times, so that nothing is taken twice. */
+/** A ring buffer of the items seen at recent Lamport times, used to drop duplicates. */
 export class Recent<Item> {
   readonly #slots = new Map<number, { readonly lTime: number; readonly items: Item[] }>();
   readonly #isSame: (a: Item, b: Item) => boolean;
-  /** Anything older is not taken any more. */
+  /** Items with an earlier Lamport time are rejected. */
   #minTime = 0;
 
   constructor(isSame: (a: Item, b: Item) => boolean) {
     this.#isSame = isSame;
   }
 
-  /** Takes nothing from before this time. */
+  /** Rejects future additions with a Lamport time before `lTime`. */
   ignoreBefore(lTime: number): void {
     this.#minTime = Math.max(this.#minTime, lTime);
   }
 
-  /** Remembers the item; false when it is known, or too old to tell. */
+  /**
+   * Records an item. Returns false if it is a duplicate, is too old to check, or its slot is full.
+   */
   add(lTime: number, item: Item, currentTime: number): boolean {
     const { recentTimes, recentPerTime } = serfLimits;
     if (lTime < this.#minTime) return false;

@@ -1,3 +1,15 @@
+/**
+ * Serf's member list, which combines SWIM's failure detection with join and leave intents.
+ *
+ * Statuses and transitions:
+ * - `alive` becomes `leaving` on a leave intent, and `failed` when SWIM declares the node dead.
+ * - `leaving` becomes `left` when SWIM declares the node dead, and `alive` on a newer join intent.
+ * - `failed` becomes `left` on a leave intent (force-leave).
+ * - `failed` and `left` become `alive` if the node rejoins, and are otherwise reaped after a
+ *   timeout.
+ *
+ * Invariant: an intent applies only if its Lamport time is newer than the member's `statusLTime`.
+ */
 import type { SwimMember } from '../swim/member.ts';
 import { randomBelow, randomFraction, type SwimRandom } from '../swim/random.ts';
 import type { Timers } from '../swim/timers.ts';
@@ -19,14 +31,13 @@ interface Deps {
   readonly random: SwimRandom;
   readonly clock: LamportClock;
   readonly changed: (change: MemberChange, entry: MemberEntry) => void;
-  /** Others say that this node left, and it did not. */
+  /** Called on a leave intent for this node while it is not leaving. */
   readonly refuteLeave: () => void;
   readonly isLeaving: () => boolean;
 }
 
 /**
- * The members as Serf sees them: what the failure detector says, and what nodes said they meant to do.
- * A node that goes after a leave intent has left; without one it has failed.
+ * Members by name. A node that disappears after a leave intent has left. Otherwise it has failed.
  */
 export class MemberTable {
   readonly #deps: Deps;
@@ -85,7 +96,7 @@ export class MemberTable {
     this.#deps.changed(hasLeft ? 'leave' : 'failed', entry);
   }
 
-  /** True when it is news, to be gossiped on. */
+  /** Applies a join intent. Returns true if it is new and should be rebroadcast. */
   joinIntent({ lTime, node }: JoinIntent): boolean {
     const { clock, timers } = this.#deps;
     if (!clock.witness(lTime)) return false;
@@ -99,7 +110,7 @@ export class MemberTable {
     return true;
   }
 
-  /** True when it is news, to be gossiped on. */
+  /** Applies a leave intent. Returns true if it is new and should be rebroadcast. */
   leaveIntent({ lTime, node, prune }: LeaveIntent): boolean {
     const { clock, timers, name, isLeaving, refuteLeave, changed } = this.#deps;
     if (!clock.witness(lTime)) return false;
@@ -122,18 +133,18 @@ export class MemberTable {
     return true;
   }
 
-  /** A node that is still leaving gets the time to do so before it is forgotten. */
+  /** Removes a member. If it is still leaving, waits for the leave to propagate first. */
   #prune(entry: MemberEntry): void {
     const { timers, timing } = this.#deps;
     const isLeaving = entry.member.status === 'leaving';
     const delayMs = isLeaving ? timing.broadcastTimeoutMs + timing.leavePropagateMs : 0;
     timers.after(delayMs, () => {
       const isSame = this.#entries.get(entry.member.name) === entry;
-      if (isSame && entry.member.status !== 'alive') this.#forget(entry);
+      if (isSame && entry.member.status !== 'alive') this.#erase(entry);
     });
   }
 
-  #forget(entry: MemberEntry): void {
+  #erase(entry: MemberEntry): void {
     this.#entries.delete(entry.member.name);
     this.#deps.changed('reap', entry);
   }
@@ -142,19 +153,23 @@ export class MemberTable {
     entry.member = { ...entry.member, status };
   }
 
-  /** Forgets who was gone for long. */
+  /** Removes failed and left members, and buffered intents, whose timeout has expired. */
   reap(): void {
     const { timers, timing } = this.#deps;
     for (const entry of this.all()) {
       const { status } = entry.member;
-      const keptMs = status === 'failed' ? timing.reconnectTimeoutMs : timing.tombstoneTimeoutMs;
+      const retentionMs =
+        status === 'failed' ? timing.reconnectTimeoutMs : timing.tombstoneTimeoutMs;
       const isGone = status === 'failed' || status === 'left';
-      if (isGone && timers.now - entry.goneAt > keptMs) this.#forget(entry);
+      if (isGone && timers.now - entry.goneAt > retentionMs) this.#erase(entry);
     }
     this.#intents.forgetBefore(timers.now - timing.recentIntentTimeoutMs);
   }
 
-  /** A failed member to try now; chosen so that the cluster tries each about once per interval. */
+  /**
+   * Picks a failed member to reconnect to, so that the cluster as a whole tries each about once per
+   * interval.
+   */
   pickForReconnect(): MemberEntry | undefined {
     const { random } = this.#deps;
     const failed = this.withStatus('failed');
@@ -170,11 +185,13 @@ interface Intent {
   readonly seenAt: number;
 }
 
-/** What nodes that are not known yet mean to do: intents can overtake the news of the node itself. */
+/**
+ * Buffers intents for unknown nodes, because an intent can arrive before the node's alive message.
+ */
 class Intents {
   readonly #byNode = new Map<string, Intent>();
 
-  /** True when it is newer than what was known. */
+  /** Stores an intent. Returns true if it is newer than the buffered one. */
   note(node: string, intent: Intent): boolean {
     const known = this.#byNode.get(node);
     if (known !== undefined && intent.lTime <= known.lTime) return false;

@@ -1,3 +1,4 @@
+/** Wire formats of Serf's messages. */
 import type { Versions } from '../swim/member.ts';
 import {
   boolean,
@@ -16,7 +17,7 @@ import {
   uint53,
 } from '../wire/struct.ts';
 
-/** First byte of every Serf message, inside memberlist's user messages. */
+/** The type byte that starts each Serf message inside a memberlist user message. */
 export const serfTypes = {
   leave: 0,
   join: 1,
@@ -33,15 +34,18 @@ export const serfTypes = {
 /** Flags of queries and responses. */
 export const queryFlags = { ack: 1, noBroadcast: 2 } as const;
 
-/** "`node` means to be in, as of this time." */
+/** Announces that `node` intends to be a member as of `lTime`. */
 export const joinIntent = struct({ lTime: uint53, node: text });
 export type JoinIntent = Infer<typeof joinIntent>;
 
-/** "`node` means to go", or is sent away; `prune`: and shall be forgotten. */
+/**
+ * Announces that `node` is leaving or was force-left. With `prune`, it is also removed from the
+ * list.
+ */
 export const leaveIntent = struct({ lTime: uint53, node: text, prune: boolean });
 export type LeaveIntent = Infer<typeof leaveIntent>;
 
-/** What Serf adds to an exchange of states. */
+/** Serf's state in a push/pull exchange. */
 export const serfState = struct({
   lTime: uint53,
   statusLTimes: dictionary(uint53),
@@ -53,14 +57,14 @@ export const serfState = struct({
   queryLTime: uint53,
 });
 
-/** An event of the users' own. */
+/** An application-defined event. */
 export const userEvent = struct(
   { lTime: uint53, name: text, payload: bytes, canCoalesce: boolean },
   { canCoalesce: 'CC' },
 );
 export type UserEventMessage = Infer<typeof userEvent>;
 
-/** A question to many. `timeout` is in nanoseconds. */
+/** A request broadcast to the cluster. `timeout` is in nanoseconds. */
 export const query = struct(
   {
     lTime: uint53,
@@ -79,23 +83,23 @@ export const query = struct(
 );
 export type QueryMessage = Infer<typeof query>;
 
-/** The receipt of a query (flag `ack`), or the answer to it. */
+/** A response to a query, or an acknowledgement if the `ack` flag is set. */
 export const queryResponse = struct(
   { lTime: uint53, id: uint32, from: text, flags: uint32, payload: bytes },
   { id: 'ID' },
 );
 export type QueryResponseMessage = Infer<typeof queryResponse>;
 
-/** Comes before a message that is to be passed on to `destAddr`. */
+/** Precedes a message that the recipient should forward to `destAddr`. */
 export const relayHeader = struct({
   destAddr: struct({ ip: bytes, port: uint16, zone: text }, { ip: 'IP' }),
   destName: text,
 });
 
-/** A filter of a query: the tag must match the regular expression. */
+/** A query filter: the tag's value must match the regular expression. */
 export const tagFilter = struct({ tag: text, expr: text });
 
-/** What a node believes of another one whose name is contested. */
+/** A member record, sent in response to a name conflict query. */
 export const memberRecord = struct({
   name: text,
   addr: bytes,
@@ -110,7 +114,7 @@ export const memberRecord = struct({
   delegateCur: uint8,
 });
 
-/** Versions under Serf's names. */
+/** Converts protocol versions to Serf's field names. */
 export function versionFields({ pMin, pMax, pCur, dMin, dMax, dCur }: Versions) {
   return {
     protocolMin: pMin,
@@ -122,10 +126,10 @@ export function versionFields({ pMin, pMax, pCur, dMin, dMax, dCur }: Versions) 
   };
 }
 
-/** Asks to install, use or remove a key. */
+/** A request to install, use or remove a key. */
 export const keyRequest = struct({ key: bytes });
 
-/** How that went; `keys` (base64) only for lists. */
+/** The response to a key request. `keys` (base64) is set only for `list-keys`. */
 export const keyResponse = struct({
   result: boolean,
   message: text,
@@ -133,7 +137,7 @@ export const keyResponse = struct({
   primaryKey: text,
 });
 
-/** A position in the network's delay space (Vivaldi), in seconds. */
+/** A Vivaldi network coordinate, in seconds. */
 export const coordinateRecord = struct({
   vec: list(float),
   error: float,

@@ -1,3 +1,4 @@
+/** Serf queries: requests that are broadcast by gossip and receive direct responses. */
 import { concatBytes, copyOf } from '../../../../lib/bytes.ts';
 import { MusterError } from '../../../../lib/errors.ts';
 import { type Address, ipToBytes, ipToText } from '../swim/address.ts';
@@ -24,20 +25,20 @@ import {
 } from './messages.ts';
 import { type IncomingQuery, serfTiming, type Tags } from './serf-types.ts';
 
-/** Members that understand relayed messages speak this version of memberlist's protocol. */
+/** The minimum memberlist protocol version that supports relayed messages. */
 const relayVersionMin = 5;
 const nanosecondsPerMs = 1e6;
-/** Longest time a query of another node is answered: what its deadline may be at most. */
+/** Upper bound on the timeout of an incoming query. */
 const timeoutMsMax = 3_600_000;
 
-/** What to ask, and whom. */
+/** A query and the nodes it targets. */
 export interface QueryRequest {
   readonly name: string;
   readonly payload?: Uint8Array;
   readonly filter?: QueryFilter;
-  /** Every node that has it says so at once. */
+  /** Requests an immediate ack from every matching node. */
   readonly requestAck?: boolean;
-  /** Each answer is also sent through this many other nodes, where packets get lost. */
+  /** Number of other nodes that also relay each response, to tolerate packet loss. */
   readonly relayFactor?: number;
   /** Default: 16 gossip intervals times ⌈log10(nodes + 1)⌉. */
   readonly timeoutMs?: number;
@@ -53,11 +54,11 @@ interface Deps {
   readonly queue: BroadcastQueue;
   readonly members: MemberTable;
   readonly swim: Swim;
-  /** A query of another node, or of our own, that this node should answer. */
+  /** Called for each query that matches this node, including its own. */
   readonly received: (query: IncomingQuery) => void;
 }
 
-/** Questions to many nodes, ours and those of others. */
+/** Sends queries, and handles incoming queries and responses. */
 export class Queries {
   readonly #deps: Deps;
   readonly #open: OpenQueries;
@@ -83,8 +84,9 @@ export class Queries {
   }
 
   /**
-   * Asks. Throws PAYLOAD_TOO_LARGE, RESOURCE_EXHAUSTED.
-   * @returns ends it early
+   * Broadcasts a query.
+   * @returns A function that closes the query early.
+   * @throws PAYLOAD_TOO_LARGE, or RESOURCE_EXHAUSTED if too many queries are open.
    */
   ask(request: QueryRequest, handlers: QueryHandlers): () => void {
     const { clock, random, queue } = this.#deps;
@@ -92,22 +94,22 @@ export class Queries {
     if (this.#open.size >= serfLimits.openQueriesMax) {
       throw new MusterError('RESOURCE_EXHAUSTED', 'too many queries are open', {
         details: `the limit is ${serfLimits.openQueriesMax}`,
-        suggestion: 'wait until some have ended',
+        suggestion: 'wait for running queries to finish, then retry',
       });
     }
     const { timeoutMs = this.defaultTimeoutMs } = request;
     const lTime = clock.time;
-    const asked = this.#message(request, lTime, random.uint32() >>> 1, timeoutMs);
-    const message = encodeMessage(serfTypes.query, queryStruct, asked);
+    const outgoing = this.#message(request, lTime, random.uint32() >>> 1, timeoutMs);
+    const message = encodeMessage(serfTypes.query, queryStruct, outgoing);
     if (message.length > queryBytesMax) {
       throw new MusterError('PAYLOAD_TOO_LARGE', 'the query is too large', {
-        details: `it takes ${message.length} bytes, the limit is ${queryBytesMax}`,
+        details: `the size is ${message.length} bytes, the limit is ${queryBytesMax}`,
         suggestion: 'send a reference and fetch the data elsewhere',
       });
     }
     clock.increment();
-    this.#open.open(lTime, asked.id, timeoutMs, handlers);
-    this.handle(asked);
+    this.#open.open(lTime, outgoing.id, timeoutMs, handlers);
+    this.handle(outgoing);
     queue.add(message);
     return () => this.#open.close(lTime);
   }
@@ -130,14 +132,15 @@ export class Queries {
     };
   }
 
-  /** True when it is news, to be gossiped on. */
+  /** Handles an incoming query. Returns true if it is new and should be rebroadcast. */
   handle(message: QueryMessage): boolean {
     const { clock, name, tags, received, swim } = this.#deps;
     if (!clock.witness(message.lTime)) return false;
     if (!this.#recent.add(message.lTime, message.id, clock.time)) return false;
-    const isSpread = (message.flags & queryFlags.noBroadcast) === 0;
+    const shouldRebroadcast = (message.flags & queryFlags.noBroadcast) === 0;
     const host = ipToText(message.addr);
-    if (host === undefined || !passesFilters(message.filters, name, tags())) return isSpread;
+    if (host === undefined || !passesFilters(message.filters, name, tags()))
+      return shouldRebroadcast;
     const { lTime, id, relayFactor } = message;
     const timeoutMs = Math.min(message.timeout / nanosecondsPerMs, timeoutMsMax);
     const incoming: IncomingQuery = {
@@ -151,23 +154,26 @@ export class Queries {
       deadline: swim.timers.now + timeoutMs,
     };
     if ((message.flags & queryFlags.ack) !== 0) {
-      this.#answer(incoming, { flags: queryFlags.ack, payload: new Uint8Array(0) });
+      this.#sendResponse(incoming, { flags: queryFlags.ack, payload: new Uint8Array(0) });
     }
     received(incoming);
-    return isSpread;
+    return shouldRebroadcast;
   }
 
-  /** Answers a query. Throws PAYLOAD_TOO_LARGE; TIMEOUT when nobody listens any more. */
+  /**
+   * Responds to a query.
+   * @throws PAYLOAD_TOO_LARGE, or TIMEOUT if the query's deadline has passed.
+   */
   respond(incoming: IncomingQuery, payload: Uint8Array): void {
     if (this.#deps.swim.timers.now > incoming.deadline) {
-      throw new MusterError('TIMEOUT', 'the query has ended', {
-        suggestion: 'answer sooner, or let the asking node set a longer timeout',
+      throw new MusterError('TIMEOUT', 'the query deadline has passed', {
+        suggestion: 'respond sooner, or send the query with a longer timeout',
       });
     }
-    this.#answer(incoming, { flags: 0, payload });
+    this.#sendResponse(incoming, { flags: 0, payload });
   }
 
-  #answer(
+  #sendResponse(
     incoming: IncomingQuery,
     { flags, payload }: { flags: number; payload: Uint8Array },
   ): void {
@@ -177,15 +183,15 @@ export class Queries {
     const message = encodeMessage(serfTypes.queryResponse, queryResponse, response);
     if (message.length > serfLimits.queryResponseBytesMax) {
       throw new MusterError('PAYLOAD_TOO_LARGE', 'the response is too large', {
-        details: `it takes ${message.length} bytes, the limit is ${serfLimits.queryResponseBytesMax}`,
-        suggestion: 'answer with less',
+        details: `the size is ${message.length} bytes, the limit is ${serfLimits.queryResponseBytesMax}`,
+        suggestion: 'send a smaller response',
       });
     }
     swim.sendUser(address, message);
     this.#relay(incoming, message);
   }
 
-  /** Sends copies through other nodes, if there are enough of them. */
+  /** Relays copies of a response through other members, if there are enough of them. */
   #relay({ relayFactor, address, from }: IncomingQuery, message: Uint8Array): void {
     const { name, members, random, swim } = this.#deps;
     if (relayFactor === 0 || members.size < relayFactor + 1) return;
@@ -195,11 +201,11 @@ export class Queries {
     });
     const relayed = concatBytes(header, message);
     if (relayed.length > serfLimits.queryResponseBytesMax) return;
-    const helpers = pickRandom(random, members.all(), relayFactor, ({ member }) => {
+    const relays = pickRandom(random, members.all(), relayFactor, ({ member }) => {
       const { status, versions } = member;
       return status === 'alive' && versions.pMax >= relayVersionMin && member.name !== name;
     });
-    for (const { member } of helpers) swim.sendUser(member.address, relayed);
+    for (const { member } of relays) swim.sendUser(member.address, relayed);
   }
 
   handleResponse(message: QueryResponseMessage): void {
@@ -209,14 +215,14 @@ export class Queries {
 
 const filterTypes = { nodes: 0, tag: 1 } as const;
 
-/** Who should answer a query: everybody for whom all of it is true. */
+/** Selects the nodes that should respond. A node must match every condition. */
 interface QueryFilter {
   readonly nodes?: readonly string[];
   /** Regular expressions (RE2) by tag. */
   readonly tags?: Readonly<Record<string, string>>;
 }
 
-/** Filters as they travel. */
+/** Encodes filters in the wire format. */
 function encodeFilters({ nodes = [], tags = {} }: QueryFilter): readonly Uint8Array[] {
   const filters = Object.entries(tags).map(([tag, expr]) =>
     encodeMessage(filterTypes.tag, tagFilter, { tag, expr }),
@@ -226,7 +232,7 @@ function encodeFilters({ nodes = [], tags = {} }: QueryFilter): readonly Uint8Ar
     : [encodeMessage(filterTypes.nodes, texts, nodes), ...filters];
 }
 
-/** Is a query with these filters for this node? Filters that cannot be read exclude it. */
+/** Whether this node matches all filters. A malformed filter never matches. */
 function passesFilters(filters: readonly Uint8Array[], name: string, tags: Tags): boolean {
   if (filters.length > serfLimits.filtersMax) return false;
   return filters.every((filter) => {
@@ -242,12 +248,12 @@ function passesFilters(filters: readonly Uint8Array[], name: string, tags: Tags)
   });
 }
 
-/** What the one who asked hears. */
+/** Callbacks for the sender of a query. */
 export interface QueryHandlers {
-  /** A node has the query. Only with `requestAck`. */
+  /** A node acknowledged the query. Called only with `requestAck`. */
   acked?(from: string): void;
   responded?(from: string, payload: Uint8Array): void;
-  /** The time is up; nothing more comes. */
+  /** The query has closed, and no more callbacks follow. */
   ended?(): void;
 }
 
@@ -258,7 +264,7 @@ interface OpenQuery {
   readonly responses: Set<string>;
 }
 
-/** Our own queries that still wait for answers, by their Lamport time. */
+/** This node's queries that still accept responses, by Lamport time. */
 class OpenQueries {
   readonly #timers: Timers;
   readonly #open = new Map<number, OpenQuery>();
@@ -276,14 +282,14 @@ class OpenQueries {
     this.#timers.after(timeoutMs, () => this.close(lTime));
   }
 
-  /** Ends a query early. */
+  /** Closes a query, on timeout or earlier. */
   close(lTime: number): void {
     const query = this.#open.get(lTime);
     this.#open.delete(lTime);
     query?.handlers.ended?.();
   }
 
-  /** Every node counts once, whatever way its answer came. */
+  /** Delivers at most one ack and one response per node, since relaying creates duplicates. */
   handle({ lTime, id, flags, from, payload }: QueryResponseMessage): void {
     const query = this.#open.get(lTime);
     if (query === undefined || query.id !== id) return;

@@ -1,3 +1,4 @@
+/** Types, default timings and tag encoding for the Serf layer. */
 import type { Address } from '../swim/address.ts';
 import type { SwimMember, Versions } from '../swim/member.ts';
 import type { Profile } from '../swim/profile.ts';
@@ -7,24 +8,26 @@ import type { WireSettings } from '../wire/packet.ts';
 import { decode, dictionary, encodeMessage, text } from '../wire/struct.ts';
 import type { Snapshot } from './snapshot.ts';
 
-/** What became of a member. `reap`: it was gone for so long that it is forgotten. */
+/**
+ * A member event type. `reap` means that a failed or left member was removed from the member list.
+ */
 export type MemberChange = 'join' | 'leave' | 'failed' | 'update' | 'reap';
 
-/** A query of another node that this one should answer, or not. */
+/** A received query, to which this node may respond. */
 export interface IncomingQuery {
   readonly lTime: number;
   readonly id: number;
   readonly name: string;
   readonly payload: Uint8Array;
-  /** The node that asked, and where it wants the answer. */
+  /** Name of the sender. Responses go to `address`. */
   readonly from: string;
   readonly address: Address;
   readonly relayFactor: number;
-  /** Lived time after which nobody listens any more. */
+  /** The `Timers.now` time after which the sender ignores responses. */
   readonly deadline: number;
 }
 
-/** What the machine wants done or told. */
+/** An action or event emitted by the Serf state machine. */
 export type SerfOutput =
   | SwimOutput
   | { readonly type: 'member'; readonly change: MemberChange; readonly member: Member }
@@ -36,30 +39,30 @@ export type SerfOutput =
       readonly canCoalesce: boolean;
     }
   | { readonly type: 'query'; readonly query: IncomingQuery }
-  /** The key ring changed: keep it. */
+  /** The keyring changed and should be persisted. */
   | { readonly type: 'keys' }
   | { readonly type: 'snapshot'; readonly text: string; readonly replaces: boolean }
-  /** Leaving is done: others know. */
+  /** The graceful leave has propagated. */
   | { readonly type: 'left' }
-  /** Another node has our name, and most nodes mean that one. This machine does nothing more. */
+  /** This node lost a name conflict vote. The state machine has stopped. */
   | { readonly type: 'nameLost' };
 
 /** Serf's defaults, in ms. */
 export const serfTiming = {
-  /** How long a leave, removal or change of tags may take to be gossiped. */
+  /** Maximum time to wait for a leave, force-leave or tag update to be broadcast. */
   broadcastTimeoutMs: 5000,
-  /** How long a node that leaves goes on answering, until all know. */
+  /** How long a leaving node keeps responding while its leave propagates. */
   leavePropagateMs: 1000,
   reapIntervalMs: 15_000,
   reconnectIntervalMs: 30_000,
-  /** How long a failed node is expected back. */
+  /** How long reconnection to a failed node is attempted before the node is reaped. */
   reconnectTimeoutMs: 24 * 3_600_000,
-  /** How long it is known that a node left. */
+  /** How long a node that left stays in the member list. */
   tombstoneTimeoutMs: 24 * 3_600_000,
   recentIntentTimeoutMs: 5 * 60_000,
-  /** What changes within this time is written to the snapshot together. */
+  /** Changes within this window are written to the snapshot in one batch. */
   snapshotDelayMs: 500,
-  /** Times gossip interval × ⌈log10(nodes + 1)⌉: how long a query is open by default. */
+  /** The default query timeout is this × the gossip interval × ⌈log10(nodes + 1)⌉. */
   queryTimeoutMultiplier: 16,
 } as const;
 export type SerfTiming = { readonly [K in keyof typeof serfTiming]: number };
@@ -72,27 +75,27 @@ export interface SerfOptions {
   readonly timing?: Partial<SerfTiming>;
   readonly wire: WireSettings;
   readonly random: SwimRandom;
-  /** Versions of memberlist's and Serf's protocol to speak: 2…5 each. */
+  /** The memberlist and Serf protocol versions to use, each from 2 to 5. */
   readonly versions?: Partial<Versions>;
-  /** Null: nothing is remembered. */
+  /** Null disables the snapshot. */
   readonly snapshot: Snapshot | null;
-  /** A user event as encoded, at most; up to `serfLimits.userEventBytesMax`. */
+  /** Maximum encoded size of a user event, up to `serfLimits.userEventBytesMax`. */
   readonly userEventBytesMax?: number;
 }
 
-/** What a node says of itself, by name. */
+/** A node's key-value metadata. */
 export type Tags = ReadonlyMap<string, string>;
 
 const tagsStruct = dictionary(text);
-/** First byte of tags; before there were tags, the bytes were the node's role. */
+/** Marks node metadata as tags. Before Serf had tags, the metadata was the node's role. */
 const magicByte = 255;
 
-/** Tags as they travel with membership. */
+/** Encodes tags as memberlist node metadata. */
 export function encodeTags(tags: Tags): Uint8Array {
   return encodeMessage(magicByte, tagsStruct, tags);
 }
 
-/** Tags of any age; those that cannot be read are none. */
+/** Decodes tags, or a legacy role, from node metadata. Malformed metadata gives no tags. */
 export function decodeTags(meta: Uint8Array): Tags {
   if (meta[0] !== magicByte) {
     return new Map([['role', new TextDecoder().decode(meta)]]);
@@ -101,11 +104,13 @@ export function decodeTags(meta: Uint8Array): Tags {
   return decoded.problem === undefined ? decoded.value : new Map();
 }
 
-/** What a cluster thinks of a node. `failed` nodes are expected back, `left` ones are not. */
+/**
+ * Member statuses and their wire values. Serf reconnects to `failed` nodes but not to `left` ones.
+ */
 export const memberStatuses = { none: 0, alive: 1, leaving: 2, left: 3, failed: 4 } as const;
 export type MemberStatus = Exclude<keyof typeof memberStatuses, 'none'>;
 
-/** One node of the cluster. */
+/** A member of the gossip pool. */
 export interface Member {
   readonly name: string;
   readonly address: Address;
@@ -114,18 +119,18 @@ export interface Member {
   readonly versions: Versions;
 }
 
-/** A member with what only the machine needs. */
+/** A member with the state machine's internal bookkeeping. */
 export interface MemberEntry {
   member: Member;
-  /** The IP address as it came. */
+  /** The IP address bytes as received. */
   ip: Uint8Array;
   /** Lamport time of the last intent. */
   statusLTime: number;
-  /** Lived time when it failed or left. */
+  /** The `Timers.now` time at which the member failed or left. */
   goneAt: number;
 }
 
-/** What membership says of a member, with a status. */
+/** Builds a Serf member from a SWIM member and a status. */
 export function toMember(swim: SwimMember, status: MemberStatus): Member {
   const { name, address, versions, meta } = swim;
   return { name, address, versions, status, tags: decodeTags(meta) };

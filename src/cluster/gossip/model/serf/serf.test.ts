@@ -1,3 +1,4 @@
+/** Tests the timers of the Serf state machine. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { profiles } from '../swim/profile.ts';
@@ -13,7 +14,7 @@ const wire = {
   makeNonce: () => new Uint8Array(12),
 } as const;
 
-test('a snapshot is written soon after something changed, and a quiet node wakes for nothing else', () => {
+test('the snapshot is written once after a change and causes no further wake-ups', () => {
   const serf = new Serf({
     name: 'alone',
     address: { host: '10.0.0.1', port: 7946 },
@@ -36,6 +37,6 @@ test('a snapshot is written soon after something changed, and a quiet node wakes
     wakes += 1;
   }
   assert.deepEqual(writtenAt, [serfTiming.snapshotDelayMs]);
-  // A probe each second, and now and then something that is rarer.
-  assert.ok(wakes < 75, `${wakes} times in a minute`);
+  // One probe per second, plus a few less frequent timers.
+  assert.ok(wakes < 75, `${wakes} wake-ups in a minute`);
 });

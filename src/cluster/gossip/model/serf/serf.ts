@@ -1,3 +1,15 @@
+/**
+ * The Serf state machine, which adds tags, user events, queries and intents to SWIM.
+ *
+ * States:
+ * - `alive`: the initial state, in which the node participates fully.
+ * - `leaving`: `leave` was called, and the leave is propagating.
+ * - `left`: the leave has propagated.
+ * - `nameLost`: the node lost a name conflict vote and ignores all input.
+ *
+ * Invariants: the node never returns to `alive`, and only an `alive` node broadcasts join intents
+ * or reconnects to failed members.
+ */
 import { copyOf } from '../../../../lib/bytes.ts';
 import { MusterError } from '../../../../lib/errors.ts';
 import { type Address, ipToBytes, ipToText } from '../swim/address.ts';
@@ -46,16 +58,16 @@ import {
 } from './serf-types.ts';
 import { UserEvents } from './user-events.ts';
 
-/** Versions 2…5 of both protocols are understood; these are the ones that Serf 0.8 to 0.10 speaks. */
+/** Protocol versions as in Serf 0.8 to 0.10. Versions 2 to 5 of both protocols are supported. */
 const defaultVersions = { pMin: 1, pMax: 5, pCur: 2, dMin: 2, dMax: 5, dCur: 4 };
 
-/** Only `alive` takes part; `nameLost`: another node has our name, and most nodes mean that one. */
+/** See the file header for the meaning of each state. */
 type SerfState = 'alive' | 'leaving' | 'left' | 'nameLost';
 
 /**
- * Serf: tags, events, queries and intents on top of memberlist. A sans-IO machine: told what happens by
- * `handle`, it says what to do in `drain`, and when to wake it in `wakeAt`. Commands take effect at the
- * time of the last `handle`, so callers hand in a `wake` before them.
+ * Performs no I/O: pass inputs to `handle`, execute the outputs of `drain`, and call `handle` again
+ * by `wakeAt`. Commands use the time of the last `handle` call, so callers send a `wake` input
+ * before a command.
  */
 export class Serf {
   readonly #options: SerfOptions;
@@ -66,22 +78,22 @@ export class Serf {
   readonly #members: MemberTable;
   readonly #events: UserEvents;
   readonly #queries: Queries;
-  readonly #delays: DelaySpace;
+  readonly #coordinates: DelaySpace;
   #tags: Tags;
   #state: SerfState = 'alive';
   #isSnapshotDue = false;
   #isResolvingConflict = false;
-  /** Joins under way that do not want to hear of earlier events. */
+  /** Number of joins in progress that ignore earlier user events. */
   #joinsIgnoringOld = 0;
-  #unreadable = 0;
+  #malformed = 0;
   #outbox: SerfOutput[] = [];
 
-  /** Throws INVALID_ARGUMENT when the tags are too large or the address is no IP address. */
+  /** @throws INVALID_ARGUMENT if the tags are too large or the host is not an IP address. */
   constructor(options: SerfOptions) {
     const { name, address, profile, wire, random } = options;
     const ip = ipToBytes(address.host);
     if (ip === undefined) {
-      throw new MusterError('INVALID_ARGUMENT', `${address.host} is no IP address`);
+      throw new MusterError('INVALID_ARGUMENT', `${address.host} is not an IP address`);
     }
     checkTags(options.tags);
     this.#options = options;
@@ -94,7 +106,7 @@ export class Serf {
     this.#swim = new Swim({ ...swimDeps, userBytesMax });
     this.#clock = this.#newClock();
     this.#queues = new GossipQueues(() => retransmitLimit(profile, this.#members.size));
-    this.#delays = new DelaySpace(random);
+    this.#coordinates = new DelaySpace(random);
     this.#members = this.#newMemberTable();
     this.#events = this.#newUserEvents();
     this.#queries = this.#newQueries();
@@ -139,7 +151,7 @@ export class Serf {
       queue: this.#queues.queries,
       members: this.#members,
       swim: this.#swim,
-      received: (query) => this.#queried(query),
+      received: (query) => this.#handleQuery(query),
     });
   }
 
@@ -154,7 +166,7 @@ export class Serf {
     this.#queries.ignoreBefore(this.#queries.clock.time);
   }
 
-  /** Begins to take part, and to look for those who were alive before a restart. */
+  /** Starts SWIM and the periodic reap and reconnect tasks. */
   start(now: number): void {
     this.#swim.start(now, encodeTags(this.#tags));
     this.#every(this.#timing.reapIntervalMs, () => this.#members.reap());
@@ -173,13 +185,13 @@ export class Serf {
     if (this.#state !== 'nameLost') this.#swim.handle(now, input);
   }
 
-  /** When `handle` must be called again at the latest; Infinity when nothing is left to do. */
+  /** The time by which `handle` must be called again, or Infinity if no timer is pending. */
   wakeAt(): number {
     return this.#state === 'nameLost' ? Infinity : this.#swim.wakeAt();
   }
 
   drain(): readonly SerfOutput[] {
-    this.#snapshotSoon();
+    this.#scheduleSnapshot();
     const outbox = [...this.#swim.drain(), ...this.#outbox];
     this.#outbox = [];
     return outbox;
@@ -197,7 +209,7 @@ export class Serf {
     return this.#members.all().map(({ member }) => member);
   }
 
-  /** Figures for people, counters and clocks; named as Serf names them where it has them. */
+  /** Diagnostic counters and clocks, under Serf's names where Serf has them. */
   stats(): Readonly<Record<string, number>> {
     return {
       members: this.#members.size,
@@ -211,25 +223,28 @@ export class Serf {
       event_queue: this.#queues.events.size,
       query_queue: this.#queues.queries.size,
       broadcasts_dropped: this.#queues.dropped,
-      unreadable: this.#unreadable,
+      unreadable: this.#malformed,
       ...this.#swim.counters,
     };
   }
 
-  /** Estimated round-trip time between two nodes in ms; undefined while one of them is not known. */
+  /**
+   * Estimated round-trip time between two nodes in ms, or undefined if either coordinate is
+   * unknown.
+   */
   roundTripMs(a: string, b: string): number | undefined {
-    const own = this.#options.name;
-    return this.#delays.roundTripMs(a === own ? null : a, b === own ? null : b);
+    const localName = this.#options.name;
+    return this.#coordinates.roundTripMs(a === localName ? null : a, b === localName ? null : b);
   }
 
-  /** Where a node is in the delay space of the network; undefined while it is not known. */
+  /** A node's network coordinate, or undefined if it is unknown. */
   coordinateOf(name: string): Coordinate | undefined {
-    return this.#delays.coordinateOf(name === this.#options.name ? null : name);
+    return this.#coordinates.coordinateOf(name === this.#options.name ? null : name);
   }
 
   /**
-   * Exchanges states with nodes of a cluster.
-   * @param ignoreOld events from before are not told
+   * Joins a cluster by a push/pull exchange with each address.
+   * @param ignoreOld If true, user events from before the join are not delivered.
    */
   join(
     addresses: readonly Address[],
@@ -239,7 +254,7 @@ export class Serf {
     if (ignoreOld) this.#joinsIgnoringOld += 1;
     this.#swim.join(addresses, (result) => {
       if (ignoreOld) this.#joinsIgnoringOld -= 1;
-      // Who has begun to leave meanwhile must not take that back.
+      // A join intent would cancel a leave that started in the meantime.
       if (result.contacted > 0 && this.#state === 'alive') this.#broadcastJoin();
       done(result);
     });
@@ -253,7 +268,10 @@ export class Serf {
     this.#swim.scheduleGossip();
   }
 
-  /** Goes gracefully: first says so, then goes, then answers until all know. Output `left` ends it. */
+  /**
+   * Leaves gracefully: broadcasts a leave intent, leaves SWIM, waits for propagation, then emits
+   * `left`.
+   */
   leave(): void {
     if (this.#state !== 'alive') return;
     this.#state = 'leaving';
@@ -265,7 +283,7 @@ export class Serf {
         this.#swim.leave(finished);
         if (!this.#swim.hasOthersAlive) finished();
       };
-      this.#within(this.#timing.broadcastTimeoutMs, leaveSwim, () => {
+      this.#withTimeout(this.#timing.broadcastTimeoutMs, leaveSwim, () => {
         const delayMs = this.#swim.hasOthersAlive ? this.#timing.leavePropagateMs : 0;
         timers.after(delayMs, () => {
           this.#state = 'left';
@@ -276,8 +294,9 @@ export class Serf {
   }
 
   /**
-   * Sends a failed member away: it is not expected back. `done` once that was gossiped.
-   * @param prune it is forgotten, too
+   * Force-leaves a failed member, so that nodes stop reconnecting to it. Calls `done` after the
+   * broadcast.
+   * @param prune Also removes it from the member list.
    */
   removeMember(name: string, prune: boolean, done: () => void): void {
     this.#broadcastLeave(name, prune, done);
@@ -296,15 +315,15 @@ export class Serf {
       this.#queues.intents.add(message, undefined, finished);
       this.#swim.scheduleGossip();
     };
-    this.#within(this.#timing.broadcastTimeoutMs, gossip, done);
+    this.#withTimeout(this.#timing.broadcastTimeoutMs, gossip, done);
   }
 
-  /** Begins something, and goes on when it is finished or the time is up. */
-  #within(timeoutMs: number, begin: (finished: () => void) => void, next: () => void): void {
-    let isOver = false;
+  /** Starts an operation, and calls `next` once when it finishes or times out. */
+  #withTimeout(timeoutMs: number, begin: (finished: () => void) => void, next: () => void): void {
+    let isDone = false;
     const finish = (): void => {
-      if (isOver) return;
-      isOver = true;
+      if (isDone) return;
+      isDone = true;
       timer.cancel();
       next();
     };
@@ -316,7 +335,9 @@ export class Serf {
     return this.#tags;
   }
 
-  /** Tells all what this node says of itself from now on. Throws INVALID_ARGUMENT when too large. */
+  /**
+   * Replaces this node's tags and broadcasts them. Throws INVALID_ARGUMENT if they are too large.
+   */
   setTags(tags: Tags, done: () => void): void {
     checkTags(tags);
     this.#tags = tags;
@@ -324,18 +345,18 @@ export class Serf {
       this.#swim.update(encodeTags(tags), finished);
       if (!this.#swim.hasOthersAlive) finished();
     };
-    this.#within(this.#timing.broadcastTimeoutMs, gossip, done);
+    this.#withTimeout(this.#timing.broadcastTimeoutMs, gossip, done);
   }
 
-  /** Sends an event to all nodes, this one included. Throws PAYLOAD_TOO_LARGE. */
+  /** Sends a user event to all nodes, including this one. Throws PAYLOAD_TOO_LARGE. */
   sendEvent(name: string, payload: Uint8Array, canCoalesce: boolean): void {
     this.#events.send(name, payload, canCoalesce);
     this.#swim.scheduleGossip();
   }
 
   /**
-   * Asks other nodes, and this one. Throws PAYLOAD_TOO_LARGE, RESOURCE_EXHAUSTED.
-   * @returns ends the query early
+   * Sends a query to all nodes, including this one. Throws PAYLOAD_TOO_LARGE or RESOURCE_EXHAUSTED.
+   * @returns A function that closes the query early.
    */
   query(request: QueryRequest, handlers: QueryHandlers): () => void {
     const close = this.#queries.ask(request, handlers);
@@ -343,23 +364,24 @@ export class Serf {
     return close;
   }
 
-  /** Answers a query of another node. Throws PAYLOAD_TOO_LARGE, TIMEOUT. */
+  /** Responds to a query. Throws PAYLOAD_TOO_LARGE or TIMEOUT. */
   respond(query: IncomingQuery, payload: Uint8Array): void {
     this.#queries.respond(query, payload);
   }
 
-  /** Changes or lists the keys of all nodes; empty key for lists. */
+  /** Runs a keyring operation on all nodes. `key` is empty for `list-keys`. */
   changeKeys(operation: KeyOperation, key: Uint8Array, done: (result: KeyResult) => void): void {
-    const answers = new KeyAnswers(this.#swim.aliveCount);
+    const responses = new KeyAnswers(this.#swim.aliveCount);
     const close = this.query(
       { name: internalPrefix + operation, payload: encodeKeyRequest(key) },
       {
         responded: (from, payload) => {
-          answers.add(from, payload);
-          // The first answers, our own among them, can come before the query is open for us.
-          if (answers.isComplete) this.#swim.timers.after(0, () => close());
+          responses.add(from, payload);
+          // Defer, because a response may arrive before `query` has returned and `close` is
+          // defined.
+          if (responses.isComplete) this.#swim.timers.after(0, () => close());
         },
-        ended: () => done(answers.result()),
+        ended: () => done(responses.result()),
       },
     );
   }
@@ -368,15 +390,16 @@ export class Serf {
     return {
       broadcasts: (overheadBytes, bytesMax) => this.#queues.take(overheadBytes, bytesMax),
       hasBroadcasts: () => this.#queues.size > 0,
-      message: (message) => this.#received(message),
-      localState: () => encodeState(this.#exchangeParts()),
+      message: (message) => this.#handleMessage(message),
+      localState: () => encodeState(this.#pushPullDeps()),
       mergeState: (state, join) => {
         const ignoreOld = join && this.#joinsIgnoringOld > 0;
-        if (!mergeState(this.#exchangeParts(), state, ignoreOld)) this.#unreadable += 1;
+        if (!mergeState(this.#pushPullDeps(), state, ignoreOld)) this.#malformed += 1;
         if (this.#queues.size > 0) this.#swim.scheduleGossip();
       },
-      ackPayload: () => this.#delays.payload,
-      pinged: ({ name }, roundTripMs, payload) => this.#delays.measured(name, roundTripMs, payload),
+      ackPayload: () => this.#coordinates.payload,
+      pinged: ({ name }, roundTripMs, payload) =>
+        this.#coordinates.measured(name, roundTripMs, payload),
       joined: (member) => this.#members.joined(member),
       updated: (member) => this.#members.updated(member),
       gone: (member) => this.#members.gone(member),
@@ -386,7 +409,7 @@ export class Serf {
     };
   }
 
-  #exchangeParts(): Parameters<typeof encodeState>[0] {
+  #pushPullDeps(): Parameters<typeof encodeState>[0] {
     return {
       clock: this.#clock,
       members: this.#members,
@@ -396,8 +419,8 @@ export class Serf {
     };
   }
 
-  #received(message: Uint8Array): void {
-    const isReadable = receive(
+  #handleMessage(message: Uint8Array): void {
+    const isValid = receive(
       {
         members: this.#members,
         events: this.#events,
@@ -407,7 +430,7 @@ export class Serf {
       },
       message,
     );
-    if (!isReadable) this.#unreadable += 1;
+    if (!isValid) this.#malformed += 1;
     if (this.#queues.size > 0) this.#swim.scheduleGossip();
   }
 
@@ -415,7 +438,7 @@ export class Serf {
     const { snapshot } = this.#options;
     if (change === 'join') snapshot?.joined(member.name, member.address);
     if (change === 'leave' || change === 'failed') snapshot?.gone(member.name);
-    if (change === 'reap') this.#delays.forget(member.name);
+    if (change === 'reap') this.#coordinates.forget(member.name);
     this.#outbox.push({ type: 'member', change, member });
   }
 
@@ -424,8 +447,8 @@ export class Serf {
     if (entry !== undefined) this.#swim.join([entry.member.address], () => {});
   }
 
-  /** Notes what has changed, to be written soon; while nothing does, nothing wakes the node for it. */
-  #snapshotSoon(): void {
+  /** Records the clocks and schedules a snapshot write. An idle node sets no timer for this. */
+  #scheduleSnapshot(): void {
     const { snapshot } = this.#options;
     snapshot?.saw({
       clock: this.#clock.time - 1,
@@ -443,8 +466,8 @@ export class Serf {
     if (written !== undefined) this.#outbox.push({ type: 'snapshot', ...written });
   }
 
-  /** Queries of Serf itself are answered here, the others by who uses this machine. */
-  #queried(query: IncomingQuery): void {
+  /** Handles Serf's internal queries, and emits all others to the caller. */
+  #handleQuery(query: IncomingQuery): void {
     if (!query.name.startsWith(internalPrefix)) {
       this.#outbox.push({ type: 'query', query });
       return;
@@ -462,7 +485,9 @@ export class Serf {
     }
   }
 
-  /** Another node has our name: all others say whom they mean by it, and the minority goes. */
+  /**
+   * Resolves a name conflict: queries which address has this name, and stops without a majority.
+   */
   #resolveConflict(): void {
     if (this.#isResolvingConflict || this.#state !== 'alive') return;
     this.#isResolvingConflict = true;
@@ -487,14 +512,14 @@ function checkTags(tags: Tags): void {
   const { length } = encodeTags(tags);
   if (length <= swimLimits.metaBytesMax) return;
   throw new MusterError('INVALID_ARGUMENT', 'the tags are too large', {
-    details: `they take ${length} bytes, the limit is ${swimLimits.metaBytesMax}`,
+    details: `the size is ${length} bytes, the limit is ${swimLimits.metaBytesMax}`,
     suggestion: 'use fewer or shorter tags',
   });
 }
 
 function eventBytesMax({ userEventBytesMax }: SerfOptions): number {
-  const wanted = userEventBytesMax ?? serfLimits.userEventBytesDefault;
-  return Math.min(wanted, serfLimits.userEventBytesMax);
+  const configured = userEventBytesMax ?? serfLimits.userEventBytesDefault;
+  return Math.min(configured, serfLimits.userEventBytesMax);
 }
 
 interface Deps {
@@ -505,7 +530,7 @@ interface Deps {
   readonly queues: GossipQueues;
 }
 
-/** What this node knows, for another one. */
+/** Encodes this node's Serf state for a push/pull exchange. */
 function encodeState({ clock, members, events, queries }: Deps): Uint8Array {
   return encodeMessage(serfTypes.pushPull, serfState, {
     lTime: clock.time,
@@ -518,24 +543,24 @@ function encodeState({ clock, members, events, queries }: Deps): Uint8Array {
 }
 
 /**
- * Takes in what another node knows; false when it cannot be read.
- * @param ignoreOldEvents events from before are not told
+ * Merges a remote node's push/pull state. Returns false if it is malformed.
+ * @param ignoreOldEvents If true, earlier user events are not delivered.
  */
 function mergeState(deps: Deps, state: Uint8Array, ignoreOldEvents: boolean): boolean {
   const decoded = decode(serfState, state, 1);
   if (state[0] !== serfTypes.pushPull || decoded.problem !== undefined) return false;
   const { lTime, eventLTime, queryLTime, statusLTimes, leftMembers, events } = decoded.value;
-  // Nothing was sent yet with the times themselves.
+  // Subtract one, because no message has been sent with the remote clocks' current values yet.
   deps.clock.witness(lTime - 1);
   deps.events.clock.witness(eventLTime - 1);
   deps.queries.clock.witness(queryLTime - 1);
   const left = new Set(leftMembers);
-  // The leave itself came after the last known intent.
+  // Add one, because the leave happened after the last known intent.
   for (const node of left) {
     const intent = { lTime: (statusLTimes.get(node) ?? 0) + 1, node, prune: false };
-    const isNews = deps.members.leaveIntent(intent);
-    // Who came back after leaving is here all the same, and has to hear of it to contradict.
-    if (isNews && deps.members.get(node)?.member.status === 'leaving') {
+    const isNew = deps.members.leaveIntent(intent);
+    // The node may have rejoined since. Rebroadcast the intent so that it can refute it.
+    if (isNew && deps.members.get(node)?.member.status === 'leaving') {
       deps.queues.intents.add(encodeMessage(serfTypes.leave, leaveIntent, intent));
     }
   }
@@ -553,7 +578,7 @@ function mergeState(deps: Deps, state: Uint8Array, ignoreOldEvents: boolean): bo
   return true;
 }
 
-/** Serf's messages that wait to be gossiped: intents first, then queries, then events. */
+/** Serf's broadcast queues, in priority order: intents, queries, events. */
 class GossipQueues {
   readonly intents: BroadcastQueue;
   readonly queries: BroadcastQueue;
@@ -569,7 +594,7 @@ class GossipQueues {
     return this.intents.size + this.queries.size + this.events.size;
   }
 
-  /** How many were dropped because too many waited. */
+  /** Number of messages dropped because a queue was full. */
   get dropped(): number {
     return this.intents.dropped + this.queries.dropped + this.events.dropped;
   }
@@ -588,7 +613,10 @@ interface Receivers extends Omit<Deps, 'clock'> {
   readonly relay: (to: Address, message: Uint8Array) => void;
 }
 
-/** Hands a message of another node to its part, and gossips on what was news. False: unreadable. */
+/**
+ * Dispatches a Serf message and queues it for rebroadcast if it is new. Returns false if it is
+ * malformed.
+ */
 function receive(deps: Receivers, message: Uint8Array): boolean {
   const { members, events, queries, queues } = deps;
   const type = message[0];
@@ -608,14 +636,14 @@ function receive(deps: Receivers, message: Uint8Array): boolean {
     });
   }
   if (type === serfTypes.query) {
-    return read(queryStruct, message, (asked) => {
-      if (queries.handle(asked)) queues.queries.add(copyOf(message));
+    return read(queryStruct, message, (incoming) => {
+      if (queries.handle(incoming)) queues.queries.add(copyOf(message));
     });
   }
   if (type === serfTypes.queryResponse) {
     return read(queryResponse, message, (response) => queries.handleResponse(response));
   }
-  return type === serfTypes.relay && passOn(deps, message);
+  return type === serfTypes.relay && forwardRelayed(deps, message);
 }
 
 function read<T>(type: WireType<T>, message: Uint8Array, then: (value: T) => void): boolean {
@@ -625,7 +653,7 @@ function read<T>(type: WireType<T>, message: Uint8Array, then: (value: T) => voi
   return true;
 }
 
-function passOn({ relay }: Receivers, message: Uint8Array): boolean {
+function forwardRelayed({ relay }: Receivers, message: Uint8Array): boolean {
   const header = decode(relayHeader, message, 1);
   if (header.problem !== undefined) return false;
   const { ip, port } = header.value.destAddr;

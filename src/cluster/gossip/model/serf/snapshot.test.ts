@@ -1,8 +1,9 @@
+/** Tests the Serf snapshot format. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Snapshot } from './snapshot.ts';
 
-/** As an agent of Serf 0.9.4 writes it. */
+/** A snapshot in the format that a Serf 0.9.4 agent writes. */
 const written = `alive: h1 10.77.0.1:7946
 clock: 2
 alive: node with spaces 10.77.0.2:7946
@@ -14,7 +15,7 @@ coordinate: ignored
 `;
 const address = { host: '10.0.0.1', port: 7946 };
 
-test('a snapshot of a real agent is read', () => {
+test('reads a snapshot written by a Serf agent', () => {
   const { alive, clocks } = new Snapshot(written, false);
   assert.deepEqual(
     [...alive],
@@ -26,7 +27,7 @@ test('a snapshot of a real agent is read', () => {
   assert.deepEqual(clocks, { clock: 2, eventClock: 7, queryClock: 9 });
 });
 
-test('what is written is read again', () => {
+test('members and clocks round-trip through a snapshot', () => {
   const first = new Snapshot('', false);
   first.joined('a', address);
   first.joined('b', address);
@@ -38,7 +39,7 @@ test('what is written is read again', () => {
   assert.equal(first.drain(), undefined);
 });
 
-test('after a graceful leave nothing is remembered, unless that was asked for', () => {
+test('a graceful leave clears the members unless rejoinAfterLeave is set', () => {
   const leave = (rejoin: boolean) => {
     const first = new Snapshot(written, rejoin);
     first.leave();
@@ -49,7 +50,7 @@ test('after a graceful leave nothing is remembered, unless that was asked for', 
   assert.equal(leave(true), 2);
 });
 
-test('it is rewritten before it grows without end, and a line cut short is left out', () => {
+test('the snapshot is compacted, and a truncated last line is ignored', () => {
   const snapshot = new Snapshot('alive: x 1.2.3.4:1\nalive: y 1.2.3', false);
   assert.deepEqual([...snapshot.alive.keys()], ['x']);
   let file = '';
@@ -63,7 +64,7 @@ test('it is rewritten before it grows without end, and a line cut short is left 
   assert.deepEqual([...new Snapshot(file, false).alive.keys()], ['x']);
 });
 
-test('a name with a line end in it makes no lines of its own', () => {
+test('a node name with a newline cannot inject lines', () => {
   const snapshot = new Snapshot('', false);
   snapshot.joined('evil\nalive: fake', address);
   assert.equal(snapshot.drain(), undefined);

@@ -1,7 +1,8 @@
+/** Reads and writes Serf's snapshot format. */
 import type { Address } from '../swim/address.ts';
 import { addressText } from '../swim/address.ts';
 
-/** Lamport times up to which everything was seen. */
+/** The last Lamport time seen on each clock. */
 export interface SnapshotClocks {
   readonly clock: number;
   readonly eventClock: number;
@@ -9,7 +10,9 @@ export interface SnapshotClocks {
 }
 
 const noClocks: SnapshotClocks = { clock: 0, eventClock: 0, queryClock: 0 };
-/** The file is rewritten when it is longer than this, and than twice what its nodes need. */
+/**
+ * The file is compacted when it exceeds both this size and twice the estimated size of its nodes.
+ */
 const compactBytesMin = 128 * 1024;
 const bytesPerNode = 128;
 
@@ -20,8 +23,8 @@ const clockNames = {
 } as const satisfies Record<string, keyof SnapshotClocks>;
 
 /**
- * Serf's snapshot file: who was alive and what was seen, as lines that are appended, so that a node finds
- * back after a restart. Files of Serf agents can be read, and they can read ours.
+ * An append-only log of alive nodes and Lamport clocks, which lets a node rejoin after a restart.
+ * The format is interchangeable with that of Serf agents.
  */
 export class Snapshot {
   readonly #rejoinAfterLeave: boolean;
@@ -31,7 +34,10 @@ export class Snapshot {
   #sizeBytes = 0;
   #isLeaving = false;
 
-  /** @param text the file's content; @param rejoinAfterLeave a leave does not make it forget */
+  /**
+   * @param text The file's content.
+   * @param rejoinAfterLeave If true, known nodes are retained after a leave.
+   */
   constructor(text: string, rejoinAfterLeave: boolean) {
     this.#rejoinAfterLeave = rejoinAfterLeave;
     this.#sizeBytes = text.length;
@@ -39,7 +45,7 @@ export class Snapshot {
     for (const line of complete.split('\n')) this.#replay(line);
   }
 
-  /** Nodes that were alive: name and `host:port`. */
+  /** The `host:port` of each alive node, by name. */
   get alive(): ReadonlyMap<string, string> {
     return this.#alive;
   }
@@ -78,7 +84,7 @@ export class Snapshot {
     this.#append(`not-alive: ${name}`);
   }
 
-  /** Notes what was seen since; times that did not grow cost nothing. */
+  /** Appends a line for each clock that has advanced. */
   saw(clocks: SnapshotClocks): void {
     for (const [name, field] of Object.entries(clockNames)) {
       if (clocks[field] <= this.#clocks[field]) continue;
@@ -87,7 +93,10 @@ export class Snapshot {
     }
   }
 
-  /** This node goes on purpose: it will not come back by itself. */
+  /**
+   * Records a graceful leave, after which the node does not rejoin unless `rejoinAfterLeave` is
+   * set.
+   */
   leave(): void {
     this.#append('leave');
     if (!this.#rejoinAfterLeave) this.#alive.clear();
@@ -95,16 +104,18 @@ export class Snapshot {
   }
 
   #append(line: string): void {
-    // Names come from the network and must not make lines of their own.
+    // Node names are untrusted and must not inject lines.
     if (!this.#isLeaving && !line.includes('\n')) this.#lines.push(`${line}\n`);
   }
 
-  /** Is there something to write? */
+  /** Whether there are unwritten lines. */
   get isChanged(): boolean {
     return this.#lines.length > 0;
   }
 
-  /** What to write since the last time: appended, or in place of the whole file. */
+  /**
+   * Returns the pending text. If `replaces` is true it replaces the file. Otherwise it is appended.
+   */
   drain(): { readonly text: string; readonly replaces: boolean } | undefined {
     if (this.#lines.length === 0) return undefined;
     const text = this.#lines.join('');
@@ -112,12 +123,12 @@ export class Snapshot {
     this.#sizeBytes += text.length;
     const compactAt = Math.max(compactBytesMin, 2 * bytesPerNode * this.#alive.size);
     if (this.#sizeBytes <= compactAt || this.#isLeaving) return { text, replaces: false };
-    const whole = [
+    const compacted = [
       ...Array.from(this.#alive, ([name, address]) => `alive: ${name} ${address}\n`),
       ...Object.entries(clockNames).map(([name, field]) => `${name}: ${this.#clocks[field]}\n`),
     ].join('');
-    this.#sizeBytes = whole.length;
-    return { text: whole, replaces: true };
+    this.#sizeBytes = compacted.length;
+    return { text: compacted, replaces: true };
   }
 }
 

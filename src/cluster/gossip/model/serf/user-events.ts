@@ -1,3 +1,4 @@
+/** Serf user events: sending, deduplication and delivery. */
 import { copyOf, equalBytes } from '../../../../lib/bytes.ts';
 import { MusterError } from '../../../../lib/errors.ts';
 import type { BroadcastQueue } from '../swim/broadcast-queue.ts';
@@ -9,7 +10,7 @@ import type { SerfOutput } from './serf-types.ts';
 
 type SeenEvent = Pick<UserEventMessage, 'name' | 'payload'>;
 
-/** Events that users send to all nodes. Each is told once, in no particular order. */
+/** Broadcasts user events and delivers each one once, in no particular order. */
 export class UserEvents {
   readonly clock: LamportClock;
   readonly #queue: BroadcastQueue;
@@ -31,13 +32,13 @@ export class UserEvents {
     this.#emit = deps.emit;
   }
 
-  /** Sends an event to all, this node included. Throws PAYLOAD_TOO_LARGE. */
+  /** Sends an event to all nodes, including this one. Throws PAYLOAD_TOO_LARGE. */
   send(name: string, payload: Uint8Array, canCoalesce: boolean): void {
     const event = { lTime: this.clock.time, name, payload: copyOf(payload), canCoalesce };
     const message = encodeMessage(serfTypes.userEvent, userEvent, event);
     if (message.length > this.#bytesMax) {
       throw new MusterError('PAYLOAD_TOO_LARGE', 'the event is too large', {
-        details: `it takes ${message.length} bytes, the limit is ${this.#bytesMax}`,
+        details: `the size is ${message.length} bytes, the limit is ${this.#bytesMax}`,
         suggestion: 'send a reference and fetch the data elsewhere',
       });
     }
@@ -46,7 +47,7 @@ export class UserEvents {
     this.#queue.add(message);
   }
 
-  /** True when it is news, to be gossiped on. */
+  /** Delivers an event. Returns true if it is new and should be rebroadcast. */
   handle(event: UserEventMessage): boolean {
     const { lTime, name, canCoalesce } = event;
     if (!this.clock.witness(lTime)) return false;
@@ -60,7 +61,7 @@ export class UserEvents {
     this.#recent.ignoreBefore(lTime);
   }
 
-  /** For an exchange of states. */
+  /** The recent events, for push/pull. */
   recent(): readonly { readonly lTime: number; readonly events: readonly SeenEvent[] }[] {
     return this.#recent.all().map(({ lTime, items }) => ({ lTime, events: items }));
   }

@@ -1,10 +1,11 @@
+/** Tests IP address parsing and formatting. */
 import assert from 'node:assert/strict';
 import { isIP } from 'node:net';
 import { test } from 'node:test';
 import * as fc from '../../../../../tests/support/properties.ts';
 import { addressText, ipToBytes, ipToText } from './address.ts';
 
-test('any address is given back, and Node takes its text for one', () => {
+test('addresses round-trip, and net.isIP accepts the formatted text', () => {
   fc.assert(
     fc.property(fc.oneof(fc.ipV4(), fc.ipV6()), (host) => {
       const bytes = ipToBytes(host);
@@ -17,11 +18,11 @@ test('any address is given back, and Node takes its text for one', () => {
   );
 });
 
-test('an IPv4 address in 16 bytes, as Go may send it, reads as IPv4', () => {
+test('an IPv4-mapped address, which Go may send, is formatted as IPv4', () => {
   assert.equal(ipToText(Uint8Array.of(...new Uint8Array(10), 255, 255, 10, 77, 0, 1)), '10.77.0.1');
 });
 
-test('what is no address is refused', () => {
+test('invalid addresses are rejected', () => {
   for (const host of ['', 'name', '1.2.3', '1.2.3.256', '1:2', '::1::', '1:2:3:4:5:6:7:8:9']) {
     assert.equal(ipToBytes(host), undefined, host);
   }

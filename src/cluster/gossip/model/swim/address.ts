@@ -1,10 +1,14 @@
-/** Where a node is reached, by UDP and TCP. `host` is an IP address as text, never a name. */
+/** Parsing and formatting of IP addresses and `host:port` pairs. */
+
+/** A node's UDP and TCP address. `host` is an IP address, never a host name. */
 export interface Address {
   readonly host: string;
   readonly port: number;
 }
 
-/** An IP address as Go writes it: 4 bytes, or 16. Undefined when the text is none. */
+/**
+ * Parses an IP address into 4 or 16 bytes, as in Go's `net.IP`. Returns undefined if it is invalid.
+ */
 export function ipToBytes(host: string): Uint8Array | undefined {
   return host.includes(':') ? ipv6ToBytes(host) : ipv4ToBytes(host);
 }
@@ -49,7 +53,7 @@ function groupsOf(text: string): readonly number[] | undefined {
   return groups;
 }
 
-/** The text of an IP address of 4 or 16 bytes; one that is an IPv4 address in 16 bytes reads as IPv4. */
+/** Formats an IP address of 4 or 16 bytes. IPv4-mapped IPv6 addresses are formatted as IPv4. */
 export function ipToText(bytes: Uint8Array): string | undefined {
   if (bytes.length === 4) return bytes.join('.');
   if (bytes.length !== 16) return undefined;
@@ -62,12 +66,14 @@ export function ipToText(bytes: Uint8Array): string | undefined {
   return shorten(groups);
 }
 
-/** One spelling for each IP address: no zone, IPv4 in IPv6 form as IPv4. Undefined for anything else. */
+/**
+ * Normalises an IP address: strips the zone and unmaps IPv4-mapped addresses. Undefined if invalid.
+ */
 export function canonicalAddress(text: string): string | undefined {
   const [host = ''] = text.split('%', 1);
   const bytes = ipToBytes(host);
   const canonical = bytes && ipToText(bytes);
-  // `010.0.0.1` is another machine to some programs.
+  // Reject leading zeros, because some programs parse `010.0.0.1` as octal.
   return host.includes(':') || canonical === host ? canonical : undefined;
 }
 
@@ -84,7 +90,7 @@ function shorten(groups: readonly string[]): string {
   return `${head}::${groups.slice(best.start + best.length).join(':')}`;
 }
 
-/** The parts of `host:port` or `[v6]:port`; undefined when it is neither. */
+/** Parses `host:port` or `[v6]:port`. Returns undefined for anything else. */
 export function splitHostPort(text: string): Address | undefined {
   const match = /^(?:\[([0-9a-fA-F:.]+)\]|([^:[\]]+)):(\d{1,5})$/.exec(text);
   const [, ipv6, name, digits] = match ?? [];

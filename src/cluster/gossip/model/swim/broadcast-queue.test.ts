@@ -1,3 +1,4 @@
+/** Tests the ordering, invalidation and limits of the broadcast queue. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { swimLimits } from '../wire/limits.ts';
@@ -5,7 +6,7 @@ import { BroadcastQueue } from './broadcast-queue.ts';
 
 const message = (length: number, fill = 0) => new Uint8Array(length).fill(fill);
 
-test('a message is sent as often as the limit says, then it is finished', () => {
+test('a message is finished when it reaches the transmit limit', () => {
   const queue = new BroadcastQueue(() => 3);
   let finished = 0;
   queue.add(message(10), undefined, () => {
@@ -16,7 +17,7 @@ test('a message is sent as often as the limit says, then it is finished', () => 
   assert.deepEqual(queue.take(2, 100), []);
 });
 
-test('those sent least go first, of these the largest that fit', () => {
+test('messages are ordered by fewest transmits, then by the largest size that fits', () => {
   const queue = new BroadcastQueue(() => 9);
   queue.add(message(30, 1));
   assert.equal(queue.take(2, 100).length, 1);
@@ -29,7 +30,7 @@ test('those sent least go first, of these the largest that fit', () => {
   );
 });
 
-test('news of a node replaces older news of it', () => {
+test('a new message invalidates an older one with the same key', () => {
   const queue = new BroadcastQueue(() => 9);
   let replaced = 0;
   queue.add(message(1, 1), 'a', () => {
@@ -42,7 +43,7 @@ test('news of a node replaces older news of it', () => {
   assert.deepEqual(new Set(fills), new Set([2, 3]));
 });
 
-test('when too many wait, those sent most often go', () => {
+test('a full queue drops the most transmitted message', () => {
   const queue = new BroadcastQueue(() => 9);
   queue.add(message(1, 9));
   queue.take(2, 100);

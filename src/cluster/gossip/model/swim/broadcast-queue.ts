@@ -1,82 +1,90 @@
+/** The queue of pending gossip broadcasts, equivalent to memberlist's `TransmitLimitedQueue`. */
 import { swimLimits } from '../wire/limits.ts';
 
 interface Broadcast {
   readonly message: Uint8Array;
   readonly lengthBytes: number;
-  /** A later message with the same key replaces it; undefined: nothing does. */
+  /**
+   * A later message with the same key invalidates this one. Undefined if it is never invalidated.
+   */
   readonly key: string | undefined;
-  /** Grows with every message. */
+  /** Insertion sequence number. */
   readonly order: number;
   readonly finished: () => void;
   transmits: number;
 }
 
-/** Where a message stands in the queue. */
+/** The fields that determine a message's position in the queue. */
 type Rank = Pick<Broadcast, 'lengthBytes' | 'order' | 'transmits'>;
 
-const nothing = (): void => {};
+const noop = (): void => {};
 
 /**
- * Messages to gossip. Each is sent a limited number of times; those sent least go first, of these the
- * largest, of these the newest.
+ * Transmits each message a limited number of times. Priority: fewest transmits, then largest, then
+ * newest.
  */
 export class BroadcastQueue {
   readonly #transmitLimit: () => number;
   /** Sorted by rank. */
-  readonly #waiting: Broadcast[] = [];
+  readonly #pending: Broadcast[] = [];
   readonly #byKey = new Map<string, Broadcast>();
   #order = 0;
   #dropped = 0;
 
-  /** @param transmitLimit how often a message is sent, given the cluster's size of now */
+  /**
+   * @param transmitLimit Returns the number of transmits per message for the current cluster size.
+   */
   constructor(transmitLimit: () => number) {
     this.#transmitLimit = transmitLimit;
   }
 
   get size(): number {
-    return this.#waiting.length;
+    return this.#pending.length;
   }
 
-  /** How many were dropped because too many waited. */
+  /** Number of messages dropped because the queue was full. */
   get dropped(): number {
     return this.#dropped;
   }
 
-  /** @param finished called once it was sent often enough, replaced or dropped */
-  add(message: Uint8Array, key?: string, finished: () => void = nothing): void {
+  /**
+   * @param finished Called when the message reaches the transmit limit, is invalidated or is
+   *   dropped.
+   */
+  add(message: Uint8Array, key?: string, finished: () => void = noop): void {
     const replaced = key === undefined ? undefined : this.#byKey.get(key);
-    if (replaced !== undefined) this.#end(this.#placeOf(replaced));
+    if (replaced !== undefined) this.#finish(this.#indexOf(replaced));
     this.#order += 1;
     const { length: lengthBytes } = message;
     const order = this.#order;
     this.#insert({ message, lengthBytes, key, order, finished, transmits: 0 });
-    if (this.#waiting.length <= swimLimits.broadcastsMax) return;
+    if (this.#pending.length <= swimLimits.broadcastsMax) return;
     this.#dropped += 1;
-    this.#end(this.#waiting.length - 1);
+    this.#finish(this.#pending.length - 1);
   }
 
   #insert(broadcast: Broadcast): void {
-    this.#waiting.splice(this.#placeOf(broadcast), 0, broadcast);
+    this.#pending.splice(this.#indexOf(broadcast), 0, broadcast);
     if (broadcast.key !== undefined) this.#byKey.set(broadcast.key, broadcast);
   }
 
   #removeAt(index: number): Broadcast | undefined {
-    const [removed] = this.#waiting.splice(index, 1);
+    const [removed] = this.#pending.splice(index, 1);
     if (removed?.key !== undefined) this.#byKey.delete(removed.key);
     return removed;
   }
 
-  #end(index: number): void {
+  #finish(index: number): void {
     this.#removeAt(index)?.finished();
   }
 
-  /** Index of the first message that does not go before this rank. */
-  #placeOf(rank: Rank): number {
+  /** Binary search for the first message that does not sort before `rank`. */
+  #indexOf(rank: Rank): number {
     let low = 0;
-    let high = this.#waiting.length;
+    let high = this.#pending.length;
     while (low < high) {
       const middle = (low + high) >>> 1;
-      const other = this.#waiting[middle];
+      const other = this.#pending[middle];
       if (other !== undefined && isBefore(other, rank)) low = middle + 1;
       else high = middle;
     }
@@ -84,8 +92,8 @@ export class BroadcastQueue {
   }
 
   /**
-   * The messages for one packet; each counts as sent.
-   * @param overheadBytes what each message costs besides its length
+   * Selects the messages for one packet, and increments their transmit counts.
+   * @param overheadBytes Framing overhead per message.
    */
   take(overheadBytes: number, bytesMax: number): readonly Uint8Array[] {
     const taken: Broadcast[] = [];
@@ -95,11 +103,11 @@ export class BroadcastQueue {
       const run = this.#takeRun(at, swimLimits.takenMax - taken.length, overheadBytes, freeBytes);
       taken.push(...run);
       for (const { lengthBytes } of run) freeBytes -= overheadBytes + lengthBytes;
-      const tooLong = this.#waiting[at];
+      const tooLong = this.#pending[at];
       if (tooLong === undefined) break;
-      // On to the first that fits of those sent as often, or to the next ones.
+      // Skip to the next message with the same transmit count that fits, or to the next count.
       const lengthBytes = freeBytes - overheadBytes;
-      at = this.#placeOf({ transmits: tooLong.transmits, lengthBytes, order: Infinity });
+      at = this.#indexOf({ transmits: tooLong.transmits, lengthBytes, order: Infinity });
     }
     const limit = taken.length === 0 ? 0 : this.#transmitLimit();
     for (const broadcast of taken) {
@@ -110,7 +118,7 @@ export class BroadcastQueue {
     return taken.map(({ message }) => message);
   }
 
-  /** Takes out those that fit, one after the other, up to the first that does not. */
+  /** Removes and returns consecutive messages, up to the first that does not fit. */
   #takeRun(
     from: number,
     countMax: number,
@@ -120,12 +128,12 @@ export class BroadcastQueue {
     let freeBytes = bytesMax - overheadBytes;
     let end = from;
     for (; end < from + countMax; end++) {
-      const next = this.#waiting[end];
+      const next = this.#pending[end];
       if (next === undefined || next.lengthBytes > freeBytes) break;
       freeBytes -= overheadBytes + next.lengthBytes;
       if (next.key !== undefined) this.#byKey.delete(next.key);
     }
-    return end === from ? [] : this.#waiting.splice(from, end - from);
+    return end === from ? [] : this.#pending.splice(from, end - from);
   }
 }
 

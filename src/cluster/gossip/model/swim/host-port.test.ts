@@ -1,8 +1,9 @@
+/** Tests `host:port` parsing and formatting. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { addressText, splitHostPort } from './address.ts';
 
-test('a host and a port are told apart, and joined again', () => {
+test('host:port pairs round-trip', () => {
   for (const [text, host, port] of [
     ['nas:7443', 'nas', 7443],
     ['192.168.1.10:1', '192.168.1.10', 1],
@@ -13,7 +14,7 @@ test('a host and a port are told apart, and joined again', () => {
   }
 });
 
-test('what is no host and port is neither, also in brackets', () => {
+test('malformed host:port pairs are rejected, with or without brackets', () => {
   for (const text of [
     'nas',
     'nas:',

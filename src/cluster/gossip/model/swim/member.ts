@@ -1,20 +1,24 @@
+/** SWIM member records, the probe order, and protocol version checks. */
 import type { TokenBucket } from '../../../../lib/rate-limit.ts';
 import type { NodeState } from '../wire/messages.ts';
 import type { Address } from './address.ts';
 import { pickRandom, randomBelow, type SwimRandom, shuffle } from './random.ts';
 
-/** What one node believes of another. The numbers are those of the wire. */
+/** SWIM member states and their wire values. */
 export const memberStates = { alive: 0, suspect: 1, dead: 2, left: 3 } as const;
 export type MemberState = keyof typeof memberStates;
 
 const stateNames: readonly MemberState[] = ['alive', 'suspect', 'dead', 'left'];
 
-/** The name of a state on the wire; undefined for numbers that mean nothing. */
+/** Maps a wire value to its state. Returns undefined for unknown values. */
 export function memberStateOf(state: number): MemberState | undefined {
   return stateNames[state];
 }
 
-/** Least, greatest and current version of the protocol, and of the layer above (`d`). */
+/**
+ * Minimum, maximum and current versions of the memberlist protocol (`p`) and the delegate protocol
+ * (`d`).
+ */
 export interface Versions {
   readonly pMin: number;
   readonly pMax: number;
@@ -24,39 +28,39 @@ export interface Versions {
   readonly dCur: number;
 }
 
-/** Versions from their six bytes on the wire; zeros for those that are missing. */
+/** Decodes the six version bytes. Returns all zeros if there are fewer than six. */
 export function versionsOf(vsn: Uint8Array): Versions {
   const [pMin = 0, pMax = 0, pCur = 0, dMin = 0, dMax = 0, dCur = 0] = vsn.length < 6 ? [] : vsn;
   return { pMin, pMax, pCur, dMin, dMax, dCur };
 }
 
-/** Versions as their six bytes on the wire. */
+/** Encodes versions as six bytes. */
 export function versionBytes({ pMin, pMax, pCur, dMin, dMax, dCur }: Versions): Uint8Array {
   return Uint8Array.of(pMin, pMax, pCur, dMin, dMax, dCur);
 }
 
-/** One node as the failure detector knows it. */
+/** The failure detector's record of one node. */
 export interface SwimMember {
   readonly name: string;
   address: Address;
-  /** The IP address as it came: nodes written in Go compare these bytes. */
+  /** The IP address bytes as received. Go nodes compare them, so they must not be normalised. */
   ip: Uint8Array;
   meta: Uint8Array;
   versions: Versions;
   incarnation: number;
-  /** How far others may raise its incarnation now. */
+  /** Limits how fast incoming messages may raise this member's incarnation. */
   readonly leaps: TokenBucket;
   state: MemberState;
-  /** Lived time of the last change of state. */
+  /** The `Timers.now` time of the last state change. */
   changedAt: number;
 }
 
-/** Dead or left: nothing is expected of it. */
+/** Whether the member is dead or has left. */
 export function isGone({ state }: SwimMember): boolean {
   return state === 'dead' || state === 'left';
 }
 
-/** A member as it stands in an exchange of states. */
+/** Converts a member to its push/pull representation. */
 export function toNodeState(member: SwimMember): NodeState {
   return {
     name: member.name,
@@ -69,11 +73,11 @@ export function toNodeState(member: SwimMember): NodeState {
   };
 }
 
-/** All known members, by name and in the order in which they are probed. */
+/** All known members, by name and in probe order. */
 export class MemberList {
   readonly #byName = new Map<string, SwimMember>();
   readonly #random: SwimRandom;
-  /** Probing order: shuffled after each round, newcomers at a random place. */
+  /** Probe order, shuffled after each round. */
   #order: SwimMember[] = [];
   #next = 0;
 
@@ -93,40 +97,42 @@ export class MemberList {
     return this.#order;
   }
 
-  /** A newcomer gets a random place, so that it is probed soon by some and late by others. */
+  /** Inserts a member at a random position, so that nodes probe it at different times. */
   add(member: SwimMember): void {
     this.#byName.set(member.name, member);
-    const place = randomBelow(this.#random, this.#order.length + 1);
-    const displaced = this.#order[place];
+    const index = randomBelow(this.#random, this.#order.length + 1);
+    const displaced = this.#order[index];
     if (displaced === undefined) {
       this.#order.push(member);
       return;
     }
-    this.#order[place] = member;
+    this.#order[index] = member;
     this.#order.push(displaced);
   }
 
-  /** The next member to probe. At the end of a round the gone are forgotten and the rest shuffled. */
+  /**
+   * Returns the next member to probe. After each round, reaps dead and left members and reshuffles.
+   */
   nextToProbe(
-    isProbed: (member: SwimMember) => boolean,
-    isForgotten: (member: SwimMember) => boolean,
+    shouldProbe: (member: SwimMember) => boolean,
+    shouldReap: (member: SwimMember) => boolean,
   ): SwimMember | undefined {
     for (let checked = 0; checked <= this.#order.length; checked++) {
       if (this.#next >= this.#order.length) {
-        this.#forget(isForgotten);
+        this.#reap(shouldReap);
         shuffle(this.#random, this.#order);
         this.#next = 0;
       }
       const member = this.#order[this.#next++];
-      if (member !== undefined && isProbed(member)) return member;
+      if (member !== undefined && shouldProbe(member)) return member;
     }
     return undefined;
   }
 
-  #forget(isForgotten: (member: SwimMember) => boolean): void {
-    const gone = this.#order.filter((member) => isGone(member) && isForgotten(member));
-    if (gone.length === 0) return;
-    for (const { name } of gone) this.#byName.delete(name);
+  #reap(shouldReap: (member: SwimMember) => boolean): void {
+    const reaped = this.#order.filter((member) => isGone(member) && shouldReap(member));
+    if (reaped.length === 0) return;
+    for (const { name } of reaped) this.#byName.delete(name);
     this.#order = this.#order.filter((member) => this.#byName.has(member.name));
   }
 
@@ -135,21 +141,21 @@ export class MemberList {
   }
 }
 
-interface Speaker {
+interface VersionedNode {
   readonly name: string;
   readonly isAlive: boolean;
   readonly versions: Versions;
 }
 
 /**
- * Can everybody understand everybody? The range that all living nodes understand is found, and each
- * node must speak a version within it. The sentence names the first that does not.
+ * Checks that every node's current versions lie in the range that all alive nodes support. Returns
+ * memberlist's error message for the first incompatible node, or undefined.
  */
 export function findIncompatible(
   remote: readonly NodeState[],
   local: readonly SwimMember[],
 ): string | undefined {
-  const speakers: readonly Speaker[] = [
+  const nodes: readonly VersionedNode[] = [
     ...remote
       .filter(({ vsn }) => vsn.length >= 6)
       .map(({ name, state, vsn }) => ({
@@ -161,12 +167,12 @@ export function findIncompatible(
       .filter(({ versions }) => versions.pMax > 0)
       .map(({ name, state, versions }) => ({ name, isAlive: state === 'alive', versions })),
   ];
-  const spoken = speakers.filter(({ isAlive }) => isAlive).map(({ versions }) => versions);
-  const pMin = Math.max(0, ...spoken.map((versions) => versions.pMin));
-  const pMax = Math.min(255, ...spoken.map((versions) => versions.pMax));
-  const dMin = Math.max(0, ...spoken.map((versions) => versions.dMin));
-  const dMax = Math.min(255, ...spoken.map((versions) => versions.dMax));
-  for (const { name, versions } of speakers) {
+  const aliveVersions = nodes.filter(({ isAlive }) => isAlive).map(({ versions }) => versions);
+  const pMin = Math.max(0, ...aliveVersions.map((versions) => versions.pMin));
+  const pMax = Math.min(255, ...aliveVersions.map((versions) => versions.pMax));
+  const dMin = Math.max(0, ...aliveVersions.map((versions) => versions.dMin));
+  const dMax = Math.min(255, ...aliveVersions.map((versions) => versions.dMax));
+  for (const { name, versions } of nodes) {
     const { pCur, dCur } = versions;
     if (pCur < pMin || pCur > pMax) {
       return `Node '${name}' protocol version (${pCur}) is incompatible: [${pMin}, ${pMax}]`;

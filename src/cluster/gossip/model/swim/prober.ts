@@ -1,3 +1,10 @@
+/**
+ * SWIM's failure detector.
+ *
+ * A probe starts with a direct UDP ping. If that times out, indirect pings and a TCP fallback ping
+ * are sent in parallel. If no ack arrives by the end of the probe interval, the member is
+ * suspected. At most one probe runs at a time.
+ */
 import { swimLimits } from '../wire/limits.ts';
 import {
   type Ack,
@@ -16,32 +23,32 @@ import { isGone, type SwimMember } from './member.ts';
 import type { SwimContext } from './swim-types.ts';
 import type { Timer } from './timers.ts';
 
-/** Versions from which a node answers pings on streams, and says when an indirect ping failed. */
+/** Minimum protocol versions for TCP fallback pings and for nacks. */
 const streamPingVersionMin = 3;
 const nackVersionMin = 4;
 
-/** One ping that waits for its answer. */
-interface Awaited {
+/** Callbacks of a ping that awaits its ack. */
+interface AckHandler {
   acked(payload: Uint8Array): void;
   nacked(): void;
 }
 
-/** Finds out who is alive: one member after the other, directly, then through others, then by TCP. */
+/** Probes members in turn, and handles pings from other nodes. */
 export class Prober {
   readonly #context: SwimContext;
   readonly #suspected: (member: SwimMember) => void;
-  readonly #awaited = new Map<number, Awaited>();
+  readonly #ackHandlers = new Map<number, AckHandler>();
   #sequence = 0;
   #relayed = 0;
   #isProbing = false;
 
-  /** @param suspected told of a member that did not answer in any way */
+  /** @param suspected Called when a member fails all stages of a probe. */
   constructor(context: SwimContext, suspected: (member: SwimMember) => void) {
     this.#context = context;
     this.#suspected = suspected;
   }
 
-  /** Probes the next member, unless one is still being probed. */
+  /** Probes the next member, unless a probe is in progress. */
   probeNext(): void {
     if (this.#isProbing) return;
     const { members, name, timers, profile } = this.#context;
@@ -70,19 +77,19 @@ export class Prober {
     let failure: FailedPing | undefined;
     const done = (): void => {
       this.#isProbing = false;
-      this.#awaited.delete(seqNo);
-      slow.cancel();
-      end.cancel();
+      this.#ackHandlers.delete(seqNo);
+      ackTimer.cancel();
+      probeTimer.cancel();
     };
-    const slow = timers.after(profile.probeTimeoutMs, () => {
-      failure = this.#askOthers(member, seqNo, lengthMs - profile.probeTimeoutMs);
+    const ackTimer = timers.after(profile.probeTimeoutMs, () => {
+      failure = this.#probeIndirectly(member, seqNo, lengthMs - profile.probeTimeoutMs);
     });
-    const end = timers.after(lengthMs, () => {
+    const probeTimer = timers.after(lengthMs, () => {
       done();
-      this.#conclude(member, failure);
+      this.#handleProbeTimeout(member, failure);
     });
     this.#isProbing = true;
-    this.#awaited.set(seqNo, {
+    this.#ackHandlers.set(seqNo, {
       acked: (payload) => {
         done();
         awareness.add(-1);
@@ -95,7 +102,9 @@ export class Prober {
     this.#sendPing(member, seqNo);
   }
 
-  /** A suspect is told of the suspicion in the same packet, so that it can contradict at once. */
+  /**
+   * A ping to a suspect includes the suspect message, so that the node can refute it immediately.
+   */
   #sendPing(member: SwimMember, seqNo: number): void {
     const { name, send, sendTo } = this.#context;
     const message = encodeMessage(messageTypes.ping, ping, this.#ping(seqNo, member.name));
@@ -108,15 +117,15 @@ export class Prober {
     sendTo(member, [message, encodeMessage(messageTypes.suspect, accusation, suspicion)]);
   }
 
-  #askOthers(member: SwimMember, seqNo: number, timeoutMs: number): FailedPing {
+  #probeIndirectly(member: SwimMember, seqNo: number, timeoutMs: number): FailedPing {
     const { members, profile, name, send, ask } = this.#context;
     const failure: FailedPing = { nacksExpected: 0, nacks: 0, isReachedByStream: false };
-    const helpers = members.pick(
+    const relays = members.pick(
       profile.indirectChecks,
       (other) => other.state === 'alive' && other.name !== name && other.name !== member.name,
     );
-    for (const helper of helpers) {
-      const wantsNack = helper.versions.pMax >= nackVersionMin;
+    for (const relay of relays) {
+      const wantsNack = relay.versions.pMax >= nackVersionMin;
       if (wantsNack) failure.nacksExpected += 1;
       const request = {
         ...this.#ping(seqNo, member.name),
@@ -124,20 +133,23 @@ export class Prober {
         port: member.address.port,
         nack: wantsNack,
       };
-      send(helper.address, encodeMessage(messageTypes.indirectPing, indirectPing, request));
+      send(relay.address, encodeMessage(messageTypes.indirectPing, indirectPing, request));
     }
     if (member.versions.pMax >= streamPingVersionMin) {
       const message = encodeMessage(messageTypes.ping, ping, this.#ping(seqNo, member.name));
-      ask(member.address, message, timeoutMs, (answer) => {
-        if (typeof answer === 'string' || answer.type !== 'ack') return;
-        failure.isReachedByStream = answer.ack.seqNo === seqNo;
+      ask(member.address, message, timeoutMs, (response) => {
+        if (typeof response === 'string' || response.type !== 'ack') return;
+        failure.isReachedByStream = response.ack.seqNo === seqNo;
       });
     }
     return failure;
   }
 
-  /** Nothing came by UDP. Helpers that are silent too say that the trouble is with us. */
-  #conclude(member: SwimMember, failure: FailedPing | undefined): void {
+  /**
+   * Ends a probe that got no UDP ack. Missing nacks suggest a local problem and raise the health
+   * score.
+   */
+  #handleProbeTimeout(member: SwimMember, failure: FailedPing | undefined): void {
     const { awareness, counters } = this.#context;
     if (failure?.isReachedByStream === true) {
       awareness.add(-1);
@@ -149,18 +161,18 @@ export class Prober {
     this.#suspected(member);
   }
 
-  /** Another node asks whether we are there. */
+  /** Acks a ping, unless it is addressed to another node name. */
   handlePing(from: Address, message: Ping): void {
     const { name, counters, delegate, send } = this.#context;
     if (message.node !== '' && message.node !== name) {
       counters.pingsForOthers += 1;
       return;
     }
-    const answer = { seqNo: message.seqNo, payload: delegate.ackPayload() };
-    send(replyAddress(message, from), encodeMessage(messageTypes.ack, ack, answer));
+    const response = { seqNo: message.seqNo, payload: delegate.ackPayload() };
+    send(replyAddress(message, from), encodeMessage(messageTypes.ack, ack, response));
   }
 
-  /** Another node asks us to ping a third one. */
+  /** Pings a target on behalf of another node, and returns an ack or a nack. */
   handleIndirectPing(from: Address, request: IndirectPing): void {
     const { timers, profile, counters, send } = this.#context;
     const host = ipToText(request.target);
@@ -173,25 +185,25 @@ export class Prober {
       return;
     }
     const seqNo = this.#nextSequence();
-    const { seqNo: askedSeqNo } = request;
-    const asker = replyAddress(request, from);
+    const { seqNo: requestSeqNo } = request;
+    const requester = replyAddress(request, from);
     this.#relayed += 1;
     const done = (): void => {
       this.#relayed -= 1;
-      this.#awaited.delete(seqNo);
+      this.#ackHandlers.delete(seqNo);
       timeout.cancel();
     };
     const timeout: Timer = timers.after(profile.probeTimeoutMs, () => {
       done();
       if (request.nack) {
-        send(asker, encodeMessage(messageTypes.nack, nack, { seqNo: askedSeqNo }));
+        send(requester, encodeMessage(messageTypes.nack, nack, { seqNo: requestSeqNo }));
       }
     });
-    this.#awaited.set(seqNo, {
+    this.#ackHandlers.set(seqNo, {
       acked: () => {
         done();
-        const answer = { seqNo: askedSeqNo, payload: new Uint8Array(0) };
-        send(asker, encodeMessage(messageTypes.ack, ack, answer));
+        const response = { seqNo: requestSeqNo, payload: new Uint8Array(0) };
+        send(requester, encodeMessage(messageTypes.ack, ack, response));
       },
       nacked: () => {},
     });
@@ -200,22 +212,22 @@ export class Prober {
   }
 
   handleAck(message: Ack): void {
-    this.#awaited.get(message.seqNo)?.acked(message.payload);
+    this.#ackHandlers.get(message.seqNo)?.acked(message.payload);
   }
 
   handleNack(seqNo: number): void {
-    this.#awaited.get(seqNo)?.nacked();
+    this.#ackHandlers.get(seqNo)?.nacked();
   }
 }
 
-/** What is known of a ping that was not answered in time. */
+/** The progress of the fallback probes after a direct ping timed out. */
 interface FailedPing {
   nacksExpected: number;
   nacks: number;
   isReachedByStream: boolean;
 }
 
-/** Where the sender says it is reached, else where the packet came from. */
+/** The source address in the message, or the packet's source if the message has none. */
 function replyAddress(
   message: { readonly sourceAddr: Uint8Array; readonly sourcePort: number },
   from: Address,

@@ -1,25 +1,36 @@
-/** The pace of a cluster. All nodes should keep the same one. Constants are those of memberlist. */
+/** Gossip timing profiles, and the formulas that scale them with the cluster size. */
+
+/**
+ * Timing parameters, equivalent to those in memberlist's `Config`. All nodes should use the same
+ * ones.
+ */
 export interface Profile {
-  /** How long one exchange over a stream may take. */
+  /** Timeout of one TCP exchange. */
   readonly streamTimeoutMs: number;
-  /** Nodes asked to ping for us when a ping stays unanswered. */
+  /** Number of nodes that probe indirectly after a direct ping times out. */
   readonly indirectChecks: number;
-  /** A message is gossiped this many times ⌈log10(nodes + 1)⌉ times. */
+  /** A message is transmitted this × ⌈log10(nodes + 1)⌉ times. */
   readonly retransmitMultiplier: number;
-  /** A suspect has this many times max(1, log10(nodes)) probe intervals to answer… */
+  /** The minimum suspicion timeout is this × max(1, log10(nodes)) probe intervals. */
   readonly suspicionMultiplier: number;
-  /** … and at first this many times longer, until others confirm the suspicion. */
+  /**
+   * The suspicion timeout starts at this multiple of the minimum, and shrinks with each
+   * confirmation.
+   */
   readonly suspicionMaxMultiplier: number;
   readonly pushPullIntervalMs: number;
   readonly probeTimeoutMs: number;
   readonly probeIntervalMs: number;
-  /** A node in trouble stretches its probes at most this many times. */
+  /** Maximum factor by which an unhealthy node lengthens its probe interval. */
   readonly awarenessMax: number;
   readonly gossipNodes: number;
   readonly gossipIntervalMs: number;
-  /** Dead nodes are still gossiped to for so long, so that they can contradict. */
+  /** How long dead nodes still receive gossip, so that they can refute. */
   readonly gossipToTheDeadMs: number;
-  /** A dead node's name may be taken by another address after this; 0: only once it was forgotten. */
+  /**
+   * Time after which another address may claim a dead node's name. 0: only after the node is
+   * reaped.
+   */
   readonly deadNodeReclaimMs: number;
 }
 
@@ -39,7 +50,9 @@ const lan: Profile = {
   deadNodeReclaimMs: 0,
 };
 
-/** `lan`, `wan` and `local` are Serf's; `calm` is Hypercore's, for networks that cost money. */
+/**
+ * `lan`, `wan` and `local` come from Serf. `calm` comes from Hypercore and suits metered networks.
+ */
 export const profiles = {
   lan,
   wan: {
@@ -75,21 +88,21 @@ export const profiles = {
 
 export type ProfileName = keyof typeof profiles;
 
-/** Clusters up to this size exchange states at the full pace. */
+/** The push/pull interval is not scaled for clusters up to this size. */
 const pushPullScaleNodes = 32;
 
-/** How long a suspect has at least, in a cluster of `nodes`. */
+/** The minimum suspicion timeout in a cluster of `nodes` members. */
 export function suspicionMinMs(profile: Profile, nodes: number): number {
   const scale = Math.max(1, Math.log10(Math.max(1, nodes)));
   return profile.suspicionMultiplier * scale * profile.probeIntervalMs;
 }
 
-/** How often one message is gossiped by one node. */
+/** The number of times that a node transmits each broadcast. */
 export function retransmitLimit(profile: Profile, nodes: number): number {
   return profile.retransmitMultiplier * Math.ceil(Math.log10(nodes + 1));
 }
 
-/** How long between exchanges of states: longer in larger clusters, since states are longer there. */
+/** The push/pull interval. It grows with the cluster, because the state to transfer grows too. */
 export function pushPullIntervalMs(profile: Profile, nodes: number): number {
   if (nodes <= pushPullScaleNodes) return profile.pushPullIntervalMs;
   const multiplier = Math.ceil(Math.log2(nodes) - Math.log2(pushPullScaleNodes)) + 1;

@@ -1,20 +1,22 @@
-/** Randomness of the membership plane: a pacemaker, not a secret. */
+/** Random selection helpers for the gossip protocol. */
+
+/** A random source for peer selection and jitter. It need not be cryptographically secure. */
 export interface SwimRandom {
-  /** 0 … 2^32 - 1. */
+  /** Returns an integer in [0, 2^32). */
   uint32(): number;
 }
 
-/** 0 … count - 1. */
+/** Returns an integer in [0, count). */
 export function randomBelow(random: SwimRandom, count: number): number {
   return random.uint32() % count;
 }
 
-/** 0 … 1, without 1. */
+/** Returns a number in [0, 1). */
 export function randomFraction(random: SwimRandom): number {
   return random.uint32() / 2 ** 32;
 }
 
-/** Puts the items into random order, in place. */
+/** Shuffles in place (Fisher-Yates). */
 export function shuffle(random: SwimRandom, items: unknown[]): void {
   for (let last = items.length - 1; last > 0; last--) {
     const other = randomBelow(random, last + 1);
@@ -22,7 +24,7 @@ export function shuffle(random: SwimRandom, items: unknown[]): void {
   }
 }
 
-/** Up to `count` different items that match, in random order. */
+/** Returns up to `count` distinct matching items, in random order. */
 export function pickRandom<T>(
   random: SwimRandom,
   items: readonly T[],
@@ -30,7 +32,7 @@ export function pickRandom<T>(
   matches: (item: T) => boolean,
 ): readonly T[] {
   const picked = new Set<T>();
-  // Where most match, trying a few finds enough without a look at all of them.
+  // If most items match, a few random samples suffice and avoid a full scan.
   for (let tries = 0; tries < 4 * count && picked.size < count; tries++) {
     const item = items[randomBelow(random, Math.max(1, items.length))];
     if (item !== undefined && matches(item)) picked.add(item);

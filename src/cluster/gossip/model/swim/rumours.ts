@@ -1,3 +1,17 @@
+/**
+ * SWIM's member state machine, driven by alive, suspect and dead messages.
+ *
+ * States and transitions:
+ * - `alive` becomes `suspect` on a suspect message.
+ * - `suspect` becomes `dead` when the suspicion times out.
+ * - Both become `dead` on a dead message, or `left` if the member itself sent that message.
+ * - Any state becomes `alive` on an alive message with a higher incarnation.
+ *
+ * Invariants:
+ * - Only a node itself increments its incarnation, to refute a message or to update its metadata.
+ * - Messages with an older incarnation are ignored, unless a new address reclaims a free name.
+ * - The local node refutes suspect and dead messages about itself unless it has left.
+ */
 import { copyOf, equalBytes } from '../../../../lib/bytes.ts';
 import { TokenBucket } from '../../../../lib/rate-limit.ts';
 import { swimLimits } from '../wire/limits.ts';
@@ -25,12 +39,14 @@ import type { SwimContext } from './swim-types.ts';
 import type { Timer, Timers } from './timers.ts';
 
 const { incarnationLeapMax, incarnationLeapPerSecond } = swimLimits;
-/** How often a suspect is told before the verdict: at 20 % loss each way, one in 460 hears of none. */
-const warnings = 6;
+/**
+ * Suspect messages sent directly to a suspect. With 20% loss each way, all six fail once in 460
+ * cases.
+ */
+const directSuspectCount = 6;
 
 /**
- * What nodes say of each other, and what we make of it. Each statement carries the incarnation of the
- * node it is about; only that node raises it, to contradict. Older statements lose.
+ * Applies alive, suspect and dead messages to the member list, and rebroadcasts those that are new.
  */
 export class Rumours {
   readonly #context: SwimContext;
@@ -46,17 +62,17 @@ export class Rumours {
     return this.#hasLeft;
   }
 
-  /** Announces this node, or its new tags. */
+  /** Broadcasts an alive message for this node, at startup or after its metadata changed. */
   announce(meta: Uint8Array, versions: Versions, finished?: () => void): void {
     const { name, ip, address } = this.#context;
     this.#incarnation += 1;
     const incarnation = this.#incarnation;
     const vsn = versionBytes(versions);
-    const statement = { incarnation, node: name, addr: ip, port: address.port, meta, vsn };
-    this.#takeAlive(statement, { isOwn: true, finished });
+    const claim = { incarnation, node: name, addr: ip, port: address.port, meta, vsn };
+    this.#applyAlive(claim, { isOwn: true, finished });
   }
 
-  /** Tells all that this node goes on purpose. */
+  /** Broadcasts that this node is leaving gracefully. */
   leave(finished: () => void): void {
     const { name, members } = this.#context;
     const self = members.get(name);
@@ -65,68 +81,68 @@ export class Rumours {
     this.dead({ incarnation: self.incarnation, node: name, from: name }, finished);
   }
 
-  alive(statement: Alive): void {
-    this.#takeAlive(statement, { isOwn: false, finished: undefined });
+  alive(claim: Alive): void {
+    this.#applyAlive(claim, { isOwn: false, finished: undefined });
   }
 
-  #takeAlive(
-    statement: Alive,
-    { isOwn, finished }: { isOwn: boolean; finished: (() => void) | undefined },
+  #applyAlive(
+    claim: Alive,
+    { isOwn: isLocal, finished }: { isOwn: boolean; finished: (() => void) | undefined },
   ): void {
     const { name, members, delegate, counters, broadcast } = this.#context;
-    const isSelf = statement.node === name;
+    const isSelf = claim.node === name;
     if (this.#hasLeft && isSelf) return;
-    const host = ipToText(statement.addr);
-    if (host === undefined || !isSane(statement)) {
+    const host = ipToText(claim.addr);
+    if (host === undefined || !isValidAlive(claim)) {
       counters.malformedMessages += 1;
       return;
     }
-    const port = statement.port === 0 ? this.#context.address.port : statement.port;
-    const known = members.get(statement.node);
+    const port = claim.port === 0 ? this.#context.address.port : claim.port;
+    const known = members.get(claim.node);
     if (known === undefined && members.size >= swimLimits.membersMax) {
       counters.tooManyMembers += 1;
       return;
     }
-    if (known === undefined && statement.incarnation >= incarnationLeapMax) return;
-    const member = known ?? this.#newMember(statement, { host, port });
-    const isMoved = !equalBytes(member.ip, statement.addr) || member.address.port !== port;
-    const mayMove = isMoved && this.#mayMove(member);
-    if (isMoved && !mayMove) {
+    if (known === undefined && claim.incarnation >= incarnationLeapMax) return;
+    const member = known ?? this.#newMember(claim, { host, port });
+    const isMoved = !equalBytes(member.ip, claim.addr) || member.address.port !== port;
+    const canReclaim = isMoved && this.#canReclaim(member);
+    if (isMoved && !canReclaim) {
       counters.conflicts += 1;
       delegate.conflict(member, { host, port });
       return;
     }
-    if (isSelf ? statement.incarnation < member.incarnation : !mayMove && isOld(statement, member))
+    if (isSelf ? claim.incarnation < member.incarnation : !canReclaim && isOld(claim, member))
       return;
-    if (!isOwn && !this.#isBelieved(member, statement)) return;
-    this.#endSuspicion(statement.node);
-    if (isSelf && !isOwn) {
-      this.#contradictAlive(member, statement);
+    if (!isLocal && !this.#isPlausible(member, claim)) return;
+    this.#endSuspicion(claim.node);
+    if (isSelf && !isLocal) {
+      this.#refuteAlive(member, claim);
       return;
     }
     const { state: oldState, meta: oldMeta } = member;
     broadcast(
       member.name,
-      encodeMessage(messageTypes.alive, aliveStruct, { ...statement, port }),
+      encodeMessage(messageTypes.alive, aliveStruct, { ...claim, port }),
       finished,
     );
-    member.incarnation = statement.incarnation;
-    member.ip = copyOf(statement.addr);
+    member.incarnation = claim.incarnation;
+    member.ip = copyOf(claim.addr);
     member.address = { host, port };
-    member.meta = copyOf(statement.meta);
-    if (statement.vsn.length >= 6) member.versions = versionsOf(statement.vsn);
-    if (oldState !== 'alive') this.#enter(member, 'alive');
+    member.meta = copyOf(claim.meta);
+    if (claim.vsn.length >= 6) member.versions = versionsOf(claim.vsn);
+    if (oldState !== 'alive') this.#setState(member, 'alive');
     if (oldState === 'dead' || oldState === 'left') delegate.joined(member);
     else if (!equalBytes(oldMeta, member.meta)) delegate.updated(member);
   }
 
-  #newMember(statement: Alive, address: SwimMember['address']): SwimMember {
+  #newMember(claim: Alive, address: SwimMember['address']): SwimMember {
     const member: SwimMember = {
-      name: statement.node,
+      name: claim.node,
       address,
-      ip: copyOf(statement.addr),
-      meta: copyOf(statement.meta),
-      versions: versionsOf(statement.vsn),
+      ip: copyOf(claim.addr),
+      meta: copyOf(claim.meta),
+      versions: versionsOf(claim.vsn),
       incarnation: -1,
       leaps: new TokenBucket(
         incarnationLeapPerSecond,
@@ -140,35 +156,40 @@ export class Rumours {
     return member;
   }
 
-  /** The name of a node that left is free at once, that of a dead one after a while. */
-  #mayMove({ state, changedAt }: SwimMember): boolean {
+  /**
+   * A name can be reclaimed immediately if its node left, or after `deadNodeReclaimMs` if it died.
+   */
+  #canReclaim({ state, changedAt }: SwimMember): boolean {
     const { timers, profile } = this.#context;
     if (state === 'left') return true;
     const { deadNodeReclaimMs } = profile;
     return state === 'dead' && deadNodeReclaimMs > 0 && timers.now - changedAt > deadNodeReclaimMs;
   }
 
-  /** Others tell about us from before a restart: we say the same, or raise the incarnation. */
-  #contradictAlive(self: SwimMember, statement: Alive): void {
+  /**
+   * Refutes an alive message about this node that differs from its state, such as one from before a
+   * restart.
+   */
+  #refuteAlive(self: SwimMember, claim: Alive): void {
     const isSame =
-      statement.incarnation === self.incarnation &&
-      equalBytes(statement.meta, self.meta) &&
-      equalBytes(statement.vsn, versionBytes(self.versions));
-    if (!isSame) this.#refute(self, statement.incarnation);
+      claim.incarnation === self.incarnation &&
+      equalBytes(claim.meta, self.meta) &&
+      equalBytes(claim.vsn, versionBytes(self.versions));
+    if (!isSame) this.#refute(self, claim.incarnation);
   }
 
-  /** Contradicts: alive, with an incarnation above the accusation's. */
+  /** Broadcasts an alive message with an incarnation higher than the accused one. */
   #refute(self: SwimMember, accusedIncarnation: number): void {
     const { awareness, counters } = this.#context;
     this.#incarnation = Math.max(this.#incarnation, accusedIncarnation) + 1;
     self.incarnation = this.#incarnation;
     awareness.add(1);
     counters.refutations += 1;
-    this.#context.broadcast(self.name, this.#contradiction(self));
+    this.#context.broadcast(self.name, this.#refutation(self));
   }
 
-  #contradiction(self: SwimMember): Uint8Array {
-    const statement = {
+  #refutation(self: SwimMember): Uint8Array {
+    const claim = {
       incarnation: self.incarnation,
       node: self.name,
       addr: self.ip,
@@ -176,49 +197,50 @@ export class Rumours {
       meta: self.meta,
       vsn: versionBytes(self.versions),
     };
-    return encodeMessage(messageTypes.alive, aliveStruct, statement);
+    return encodeMessage(messageTypes.alive, aliveStruct, claim);
   }
 
   /**
-   * Whoever still accuses us has missed our contradiction, and would take us for dead. We repeat it to them
-   * alone: others, who know it, would not pass it on.
+   * Whether an accusation is outdated. If it targets this node, the accuser missed the refutation
+   * and would declare this node dead. The refutation is then resent directly, because other nodes
+   * already have it and would not rebroadcast it.
    */
   #isRefuted(member: SwimMember, { incarnation, from }: Accusation): boolean {
     if (incarnation >= member.incarnation) return false;
     const { name, members, send } = this.#context;
     const accuser = member.name === name && member.state === 'alive' && members.get(from);
-    if (accuser && accuser !== member) send(accuser.address, this.#contradiction(member));
+    if (accuser && accuser !== member) send(accuser.address, this.#refutation(member));
     return true;
   }
 
-  suspect(statement: Accusation): void {
+  suspect(claim: Accusation): void {
     const { members, name, broadcast } = this.#context;
-    const member = members.get(statement.node);
-    if (member === undefined || this.#isRefuted(member, statement)) return;
-    if (!this.#isBelieved(member, statement)) return;
-    const message = encodeMessage(messageTypes.suspect, accusation, statement);
+    const member = members.get(claim.node);
+    if (member === undefined || this.#isRefuted(member, claim)) return;
+    if (!this.#isPlausible(member, claim)) return;
+    const message = encodeMessage(messageTypes.suspect, accusation, claim);
     const suspicion = this.#suspicions.get(member.name);
     if (suspicion !== undefined) {
-      if (suspicion.confirm(statement.from)) broadcast(member.name, message);
+      if (suspicion.confirm(claim.from)) broadcast(member.name, message);
       return;
     }
     if (member.state !== 'alive') return;
     if (member.name === name) {
-      this.#refute(member, statement.incarnation);
+      this.#refute(member, claim.incarnation);
       return;
     }
     broadcast(member.name, message);
-    member.incarnation = statement.incarnation;
-    this.#enter(member, 'suspect');
-    this.#beginSuspicion(member, statement.from);
+    member.incarnation = claim.incarnation;
+    this.#setState(member, 'suspect');
+    this.#beginSuspicion(member, claim.from);
   }
 
   #beginSuspicion(member: SwimMember, accuser: string): void {
     const { members, profile, timers, name } = this.#context;
-    const wanted = profile.suspicionMultiplier - 2;
+    const expected = profile.suspicionMultiplier - 2;
     const minMs = suspicionMinMs(profile, members.size);
-    // Without us and the suspect there may be too few to confirm anything.
-    const confirmationsWanted = members.size - 2 < wanted ? 0 : wanted;
+    // Excluding this node and the suspect, there may be too few members to confirm.
+    const confirmationsWanted = members.size - 2 < expected ? 0 : expected;
     const maxMs = profile.suspicionMaxMultiplier * minMs;
     const times = { confirmationsWanted, minMs, maxMs };
     const suspicion = new Suspicion(timers, accuser, times, () => {
@@ -226,20 +248,24 @@ export class Rumours {
       this.dead({ incarnation, node: member.name, from: name });
     });
     this.#suspicions.set(member.name, suspicion);
-    timers.after(minMs / 2, () => this.#warn(member, suspicion, minMs / 2 / warnings, warnings));
+    timers.after(minMs / 2, () =>
+      this.#notifySuspect(member, suspicion, minMs / 2 / directSuspectCount, directSuspectCount),
+    );
   }
 
   /**
-   * Gossip ends a suspicion in a moment. Who still holds one may have missed the contradiction, and passes it
-   * on in the name of others: only when it accuses in its own does the suspect know whom to answer.
+   * Sends a suspect message directly to the suspect. Gossip clears a suspicion quickly, so a node
+   * that still holds one has probably missed the refutation. Relayed suspicions carry the original
+   * accuser's name, so this node must use its own name for the suspect to know where to resend the
+   * refutation.
    */
-  #warn(member: SwimMember, suspicion: Suspicion, intervalMs: number, left: number): void {
+  #notifySuspect(member: SwimMember, suspicion: Suspicion, intervalMs: number, left: number): void {
     if (this.#suspicions.get(member.name) !== suspicion) return;
     const { name, sendTo, timers } = this.#context;
-    const statement = { incarnation: member.incarnation, node: member.name, from: name };
-    sendTo(member, [encodeMessage(messageTypes.suspect, accusation, statement)]);
+    const claim = { incarnation: member.incarnation, node: member.name, from: name };
+    sendTo(member, [encodeMessage(messageTypes.suspect, accusation, claim)]);
     if (left > 1)
-      timers.after(intervalMs, () => this.#warn(member, suspicion, intervalMs, left - 1));
+      timers.after(intervalMs, () => this.#notifySuspect(member, suspicion, intervalMs, left - 1));
   }
 
   #endSuspicion(name: string): void {
@@ -247,34 +273,40 @@ export class Rumours {
     this.#suspicions.delete(name);
   }
 
-  /** A node that calls itself dead has left. */
-  dead(statement: Accusation, finished?: () => void): void {
+  /** Handles a dead message. If a node declares itself dead, it has left. */
+  dead(claim: Accusation, finished?: () => void): void {
     const { members, name, delegate, broadcast } = this.#context;
-    const member = members.get(statement.node);
-    if (member === undefined || this.#isRefuted(member, statement)) return;
-    if (!this.#isBelieved(member, statement)) return;
+    const member = members.get(claim.node);
+    if (member === undefined || this.#isRefuted(member, claim)) return;
+    if (!this.#isPlausible(member, claim)) return;
     this.#endSuspicion(member.name);
     if (isGone(member)) return;
     if (member.name === name && !this.#hasLeft) {
-      this.#refute(member, statement.incarnation);
+      this.#refute(member, claim.incarnation);
       return;
     }
-    const message = encodeMessage(messageTypes.dead, accusation, statement);
+    const message = encodeMessage(messageTypes.dead, accusation, claim);
     broadcast(member.name, message, finished);
-    member.incarnation = statement.incarnation;
-    this.#enter(member, statement.node === statement.from ? 'left' : 'dead');
+    member.incarnation = claim.incarnation;
+    this.#setState(member, claim.node === claim.from ? 'left' : 'dead');
     delegate.gone(member);
   }
 
-  /** Only its own node raises an incarnation, by one each time: who is far ahead of what is known lies. */
-  #isBelieved(
+  /**
+   * Rate-limits incarnation jumps. Incarnations normally grow by one, so a large jump suggests
+   * forgery.
+   */
+  #isPlausible(
     { leaps, incarnation: known }: SwimMember,
     { incarnation }: Accusation | Alive,
   ): boolean {
     return leaps.take(this.#context.timers.now, Math.max(0, incarnation - known));
   }
 
-  /** What another node knows. Its dead are only suspects to us: they may answer us. */
+  /**
+   * Merges push/pull state. Nodes that the peer considers dead become suspects, so that they can
+   * refute.
+   */
   merge(nodes: readonly NodeState[]): void {
     const { name } = this.#context;
     for (const node of nodes) {
@@ -286,17 +318,17 @@ export class Rumours {
     }
   }
 
-  #enter(member: SwimMember, state: MemberState): void {
+  #setState(member: SwimMember, state: MemberState): void {
     member.state = state;
     member.changedAt = this.#context.timers.now;
   }
 }
 
-function isOld(statement: Alive, member: SwimMember): boolean {
-  return statement.incarnation <= member.incarnation;
+function isOld(claim: Alive, member: SwimMember): boolean {
+  return claim.incarnation <= member.incarnation;
 }
 
-function isSane({ node, meta, vsn }: Alive): boolean {
+function isValidAlive({ node, meta, vsn }: Alive): boolean {
   if (node === '' || node.length > swimLimits.nameLengthMax) return false;
   if (meta.length > swimLimits.metaBytesMax) return false;
   const [pMin = 1, pMax = 1] = vsn;
@@ -304,13 +336,13 @@ function isSane({ node, meta, vsn }: Alive): boolean {
 }
 
 /**
- * The time one suspect has to answer. It starts long and shrinks with each further node that
- * suspects it too, on a logarithmic scale (Lifeguard).
+ * The suspicion timer of one member. It starts at the maximum timeout and shrinks logarithmically
+ * with each independent confirmation (Lifeguard).
  */
 export class Suspicion {
   readonly #timers: Timers;
   readonly #startedAt: number;
-  readonly #confirmationsWanted: number;
+  readonly #confirmationsExpected: number;
   readonly #minMs: number;
   readonly #maxMs: number;
   readonly #expired: () => void;
@@ -318,7 +350,9 @@ export class Suspicion {
   #confirmations = 0;
   #timer: Timer;
 
-  /** @param times.confirmationsWanted further accusers after which it lasts no longer than `minMs` */
+  /**
+   * @param times.confirmationsWanted Number of confirmations that reduce the timeout to `minMs`.
+   */
   constructor(
     timers: Timers,
     accuser: string,
@@ -331,7 +365,7 @@ export class Suspicion {
   ) {
     this.#timers = timers;
     this.#startedAt = timers.now;
-    this.#confirmationsWanted = times.confirmationsWanted;
+    this.#confirmationsExpected = times.confirmationsWanted;
     this.#minMs = times.minMs;
     this.#maxMs = times.maxMs;
     this.#expired = expired;
@@ -340,14 +374,16 @@ export class Suspicion {
     this.#timer = timers.after(firstMs, expired);
   }
 
-  /** Takes another accuser into account; false when that told nothing new. */
+  /**
+   * Records a confirmation. Returns false if the accuser is already counted or no more are needed.
+   */
   confirm(accuser: string): boolean {
-    if (this.#confirmations >= this.#confirmationsWanted || this.#accusers.has(accuser)) {
+    if (this.#confirmations >= this.#confirmationsExpected || this.#accusers.has(accuser)) {
       return false;
     }
     this.#accusers.add(accuser);
     this.#confirmations += 1;
-    const share = Math.log(this.#confirmations + 1) / Math.log(this.#confirmationsWanted + 1);
+    const share = Math.log(this.#confirmations + 1) / Math.log(this.#confirmationsExpected + 1);
     const lengthMs = Math.max(this.#minMs, this.#maxMs - share * (this.#maxMs - this.#minMs));
     this.#timer.cancel();
     const remainingMs = this.#startedAt + lengthMs - this.#timers.now;

@@ -1,3 +1,4 @@
+/** Tests Lifeguard's dynamic suspicion timeout. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Suspicion } from './rumours.ts';
@@ -5,7 +6,7 @@ import { Timers } from './timers.ts';
 
 const times = { confirmationsWanted: 3, minMs: 2000, maxMs: 30_000 };
 
-/** When it ends, in ms, given who confirms it at once. */
+/** Returns the timeout in ms if the given nodes confirm the suspicion immediately. */
 function lengthMs(confirmations: readonly string[], given = times): number {
   const timers = new Timers(() => {});
   timers.advance(0);
@@ -18,15 +19,15 @@ function lengthMs(confirmations: readonly string[], given = times): number {
   return endedAt;
 }
 
-test('it shrinks with each confirmation to the figures of memberlist', () => {
-  // From memberlist's own tests: k 3, 2 s to 30 s.
+test('the timeout shrinks with each confirmation as in memberlist', () => {
+  // Values from memberlist's tests: k = 3, min = 2 s, max = 30 s.
   assert.equal(lengthMs([]), 30_000);
   assert.equal(Math.floor(lengthMs(['a'])), 16_000);
   assert.equal(Math.floor(lengthMs(['a', 'b'])), 7810);
   assert.equal(lengthMs(['a', 'b', 'c']), 2000);
 });
 
-test('the same accuser counts once, and none more than needed', () => {
+test('duplicate and surplus confirmations are ignored', () => {
   assert.equal(lengthMs(['me', 'me']), 30_000);
   assert.equal(Math.floor(lengthMs(['a', 'a', 'me'])), 16_000);
   const timers = new Timers(() => {});
@@ -37,6 +38,6 @@ test('the same accuser counts once, and none more than needed', () => {
   );
 });
 
-test('without anybody to confirm, it is short from the start', () => {
+test('the timeout starts at the minimum if no confirmations are expected', () => {
   assert.equal(lengthMs([], { ...times, confirmationsWanted: 0 }), 2000);
 });

@@ -1,3 +1,4 @@
+/** Inputs, outputs and shared context of the SWIM state machine. */
 import type { StreamMessage } from '../wire/stream.ts';
 import type { Address } from './address.ts';
 import type { MemberList, SwimMember } from './member.ts';
@@ -6,9 +7,9 @@ import type { SwimRandom } from './random.ts';
 import type { Timers } from './timers.ts';
 
 /**
- * What happens to the machine. An exchange is one stream with one message each way: we `ask` and it is
- * `answered` or has `failed`, or another node makes a `request`. Its number is chosen by who opens it;
- * numbers of requests are negative.
+ * An input to the state machine. An exchange is one TCP stream with one message in each direction.
+ * An outgoing exchange starts with an `ask` output and ends with an `answered` or `failed` input.
+ * An incoming exchange starts with a `request` input and has a negative id.
  */
 export type SwimInput =
   | { readonly type: 'wake' }
@@ -17,7 +18,7 @@ export type SwimInput =
   | { readonly type: 'answered'; readonly exchange: number; readonly message: StreamMessage }
   | { readonly type: 'failed'; readonly exchange: number; readonly reason: string };
 
-/** What the machine wants done. */
+/** I/O that the state machine needs the caller to perform. */
 export type SwimOutput =
   | { readonly type: 'packet'; readonly to: Address; readonly bytes: Uint8Array }
   | {
@@ -27,32 +28,36 @@ export type SwimOutput =
       readonly bytes: Uint8Array;
       readonly timeoutMs: number;
     }
-  /** The answer to a request; none: close the stream. */
+  /** The response to a request. If `bytes` is undefined, close the stream without responding. */
   | { readonly type: 'answer'; readonly exchange: number; readonly bytes: Uint8Array | undefined };
 
-/** The layer above: what it adds to messages, and what it is told. All of it runs inside `handle`. */
+/**
+ * Hooks for the layer above, like memberlist's delegates. All run synchronously inside `handle`.
+ */
 export interface SwimDelegate {
-  /** Messages to gossip along. `overheadBytes` is what each costs besides its length. */
+  /**
+   * Returns messages to piggyback on a packet. `overheadBytes` is the framing overhead per message.
+   */
   broadcasts(overheadBytes: number, bytesMax: number): readonly Uint8Array[];
-  /** Messages wait in its queues. */
+  /** Whether the delegate has queued broadcasts. */
   hasBroadcasts(): boolean;
-  /** A message of this layer from another node. Views of the packet: copy what is kept. */
+  /** Handles a user message. It is a view into the packet, so copy anything that is retained. */
   message(message: Uint8Array): void;
   localState(join: boolean): Uint8Array;
   mergeState(state: Uint8Array, join: boolean): void;
-  /** Travels with every answer to a ping. */
+  /** Returns the payload to include in each ack. */
   ackPayload(): Uint8Array;
-  /** A ping was answered directly. */
+  /** A direct ping was acked. */
   pinged(member: SwimMember, roundTripMs: number, payload: Uint8Array): void;
   joined(member: SwimMember): void;
   updated(member: SwimMember): void;
-  /** Dead, or left. */
+  /** A member died or left. */
   gone(member: SwimMember): void;
-  /** Another address claims the name of a member, which keeps it. */
+  /** Another address claimed an existing member's name. The existing member keeps the name. */
   conflict(member: SwimMember, other: Address): void;
 }
 
-/** What went wrong or was bounded, since the start. */
+/** Initial values of the counters for traffic, errors and exceeded limits. */
 export const zeroCounters = {
   'packet.label': 0,
   'packet.key': 0,
@@ -74,7 +79,7 @@ export const zeroCounters = {
 };
 export type SwimCounters = typeof zeroCounters;
 
-/** What the parts of one membership machine share. */
+/** State and I/O helpers shared by the components of one SWIM instance. */
 export interface SwimContext {
   readonly name: string;
   readonly address: Address;
@@ -86,28 +91,31 @@ export interface SwimContext {
   readonly awareness: Awareness;
   readonly delegate: SwimDelegate;
   readonly counters: SwimCounters;
-  /** One packet, with as much gossip as fits. */
+  /** Sends a message in one packet, and piggybacks as many broadcasts as fit. */
   send(to: Address, message: Uint8Array): void;
-  /** One packet with just these messages, checksummed if the member understands that. */
+  /** Sends only these messages in one packet, with a checksum if the member supports it. */
   sendTo(member: SwimMember, messages: readonly Uint8Array[]): void;
-  /** Gossips; a later message with the same key replaces it. */
+  /** Queues a broadcast. A later one with the same key invalidates it. */
   broadcast(key: string, message: Uint8Array, finished?: () => void): void;
-  /** Opens a stream, writes the message and hears once what came of it. False: too many are open. */
-  ask(to: Address, message: Uint8Array, timeoutMs: number, heard: AnswerHandler): boolean;
+  /**
+   * Sends a request over TCP and calls `onResponse` once. Returns false if too many streams are
+   * open.
+   */
+  ask(to: Address, message: Uint8Array, timeoutMs: number, onResponse: AnswerHandler): boolean;
 }
 
-/** The answer as it came, or a sentence that says why there is none. */
+/** Receives the response, or a string that explains the failure. */
 export type AnswerHandler = (answer: StreamMessage | string) => void;
 
 /**
- * Local health: how much this node doubts itself (0: not at all). Probes that fail while others hear
- * well, and being accused, raise it; answered probes lower it. From Lifeguard.
+ * Lifeguard's local health score, where 0 is healthy. Failed probes with missing nacks and
+ * refutations raise the score. Successful probes lower it.
  */
 export class Awareness {
   readonly #max: number;
   #score = 0;
 
-  /** @param max scores are below it */
+  /** @param max Exclusive upper bound of the score. */
   constructor(max: number) {
     this.#max = max;
   }
@@ -120,7 +128,7 @@ export class Awareness {
     this.#score = Math.min(Math.max(0, this.#score + delta), this.#max - 1);
   }
 
-  /** A node in doubt gives others more time. */
+  /** Scales a timeout by the score, so that an unhealthy node gives its peers more time. */
   scale(durationMs: number): number {
     return durationMs * (this.#score + 1);
   }

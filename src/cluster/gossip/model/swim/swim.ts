@@ -1,3 +1,10 @@
+/**
+ * The SWIM protocol as implemented by HashiCorp's memberlist: probes, gossip and push/pull.
+ *
+ * An instance is idle until `start`, and then runs its probe and push/pull timers. The gossip timer
+ * runs only while broadcasts are queued. rumours.ts describes the member states and their
+ * invariants.
+ */
 import { concatBytes } from '../../../../lib/bytes.ts';
 import { sealOverheadBytes } from '../wire/key-ring.ts';
 import { swimLimits } from '../wire/limits.ts';
@@ -52,16 +59,16 @@ import {
 } from './swim-types.ts';
 import { Timers } from './timers.ts';
 
-/** The version of memberlist's protocol from which packets can carry a checksum. */
+/** The minimum memberlist protocol version that supports packet checksums. */
 const checksumVersionMin = 5;
-/** News is gossiped this soon when nothing was for a while, at a random moment up to it. */
+/** After an idle period, a new broadcast is gossiped after a random delay of up to this long. */
 const firstGossipMsMax = 20;
-/** Rounds of gossip after joining, give or take a half, until one more exchange of states. */
+/** Gossip intervals (±50%) between a join and the extra push/pull that follows it. */
 const catchUpRounds = 5;
 
 interface SwimOptions {
   readonly name: string;
-  /** Where others reach this node; `ip` are the bytes of its host. */
+  /** The advertised address. `ip` is its host as bytes. */
   readonly address: Address;
   readonly ip: Uint8Array;
   readonly profile: Profile;
@@ -69,17 +76,23 @@ interface SwimOptions {
   readonly versions: Versions;
   readonly random: SwimRandom;
   readonly delegate: SwimDelegate;
-  /** The largest message of the layer above; packets grow beyond their usual size for it. */
+  /**
+   * Maximum size of a delegate message. Packets exceed the default size limit if necessary to hold
+   * one.
+   */
   readonly userBytesMax: number;
 }
 
-/** How joining went: how many nodes were reached, and why others were not. */
+/** The number of nodes contacted in a join, and the errors for the others. */
 export interface JoinResult {
   readonly contacted: number;
   readonly problems: readonly string[];
 }
 
-/** memberlist: who is in the cluster, and who of them is alive. A sans-IO machine. */
+/**
+ * Tracks cluster membership and detects failures. Performs no I/O: the caller uses `handle` and
+ * `drain`.
+ */
 export class Swim {
   readonly timers: Timers;
   readonly counters: SwimCounters = { ...zeroCounters };
@@ -123,7 +136,8 @@ export class Swim {
         this.#queue.add(message, key, finished);
         this.scheduleGossip();
       },
-      ask: (to, message, timeoutMs, heard) => this.#ask(to, message, timeoutMs, heard),
+      ask: (to, message, timeoutMs, onResponse) =>
+        this.#sendStreamRequest(to, message, timeoutMs, onResponse),
     };
     this.#rumours = new Rumours(context);
     this.#prober = new Prober(context, ({ name: node, incarnation }) =>
@@ -131,7 +145,7 @@ export class Swim {
     );
   }
 
-  /** Begins to probe and to gossip. */
+  /** Starts probing and gossiping. */
   start(now: number, meta: Uint8Array): void {
     this.timers.advance(now);
     if (this.#isStarted) return;
@@ -139,21 +153,21 @@ export class Swim {
     this.#rumours.announce(meta, this.#options.versions);
     const { profile, random } = this.#options;
     this.timers.after(randomFraction(random) * profile.probeIntervalMs, () => this.#probeTick());
-    // Joining exchanges states, so the first exchange is a whole interval away, as memberlist's.
+    // As in memberlist, wait at least a full interval, because joining already does a push/pull.
     this.timers.after(randomFraction(random) * profile.pushPullIntervalMs, () =>
-      this.#pushPullLater(),
+      this.#schedulePushPull(),
     );
   }
 
   handle(now: number, input: SwimInput): void {
     this.timers.advance(now);
-    if (input.type === 'packet') this.#packet(input.from, input.bytes);
-    else if (input.type === 'request') this.#request(input.exchange, input.message);
-    else if (input.type === 'answered') this.#heard(input.exchange, input.message);
-    else if (input.type === 'failed') this.#heard(input.exchange, input.reason);
+    if (input.type === 'packet') this.#handlePacket(input.from, input.bytes);
+    else if (input.type === 'request') this.#handleRequest(input.exchange, input.message);
+    else if (input.type === 'answered') this.#completeExchange(input.exchange, input.message);
+    else if (input.type === 'failed') this.#completeExchange(input.exchange, input.reason);
   }
 
-  /** When `handle` must be called again at the latest. */
+  /** The time by which `handle` must be called again. */
   wakeAt(): number {
     return this.timers.wakeAt();
   }
@@ -172,7 +186,7 @@ export class Swim {
     return this.#members.get(this.#options.name);
   }
 
-  /** Members that are not dead and have not left, with this node. */
+  /** Number of alive and suspect members, including this node. */
   get aliveCount(): number {
     return this.#members.all().filter((member) => !isGone(member)).length;
   }
@@ -182,19 +196,19 @@ export class Swim {
     return this.#members.all().some((member) => member.name !== name && !isGone(member));
   }
 
-  /** 0: this node trusts itself; up to `awarenessMax` - 1. */
+  /** The local health score, from 0 (healthy) to `awarenessMax` - 1. */
   get healthScore(): number {
     return this.#awareness.score;
   }
 
-  /** Exchanges states with each address; `done` hears once all have answered or failed. */
+  /** Runs a push/pull with each address, and calls `done` when all have succeeded or failed. */
   join(addresses: readonly Address[], done: (result: JoinResult) => void): void {
     let contacted = 0;
     let waiting = addresses.length;
     const problems: string[] = [];
     const finish = (): void => {
       if (waiting > 0) return;
-      if (contacted > 0) this.#catchUpLater();
+      if (contacted > 0) this.#scheduleCatchUp();
       done({ contacted, problems });
     };
     for (const address of addresses) {
@@ -209,26 +223,27 @@ export class Swim {
   }
 
   /**
-   * Where many join at once, gossip about some is over before all are there to hear it. Memberlist finds
-   * that out with the next exchange of states, up to a minute later.
+   * Schedules an extra push/pull. When many nodes join at once, some alive messages finish
+   * spreading before all nodes are present. memberlist repairs that only at its next push/pull, up
+   * to a minute later.
    */
-  #catchUpLater(): void {
+  #scheduleCatchUp(): void {
     const { profile, random } = this.#options;
     const rounds = catchUpRounds * (0.5 + randomFraction(random));
-    this.timers.after(rounds * profile.gossipIntervalMs, () => this.#exchangeStates());
+    this.timers.after(rounds * profile.gossipIntervalMs, () => this.#pushPullRandomMember());
   }
 
-  /** Gossips changed tags. */
+  /** Broadcasts new node metadata. */
   update(meta: Uint8Array, finished?: () => void): void {
     this.#rumours.announce(meta, this.#options.versions, finished);
   }
 
-  /** Says goodbye; `finished` when it was gossiped often enough. */
+  /** Broadcasts a graceful leave. Calls `finished` when the message reaches its transmit limit. */
   leave(finished: () => void): void {
     this.#rumours.leave(finished);
   }
 
-  /** One message of the layer above, straight to an address. */
+  /** Sends a delegate message directly to an address by UDP. */
   sendUser(to: Address, message: Uint8Array): void {
     this.#sendRaw(to, concatBytes(Uint8Array.of(messageTypes.user), message), false);
   }
@@ -238,17 +253,17 @@ export class Swim {
     this.#prober.probeNext();
   }
 
-  #pushPullLater(): void {
+  #schedulePushPull(): void {
     const intervalMs = pushPullIntervalMs(this.#options.profile, this.#members.size);
     this.timers.after(intervalMs, () => this.#pushPullTick());
   }
 
   #pushPullTick(): void {
-    this.#pushPullLater();
-    this.#exchangeStates();
+    this.#schedulePushPull();
+    this.#pushPullRandomMember();
   }
 
-  #exchangeStates(): void {
+  #pushPullRandomMember(): void {
     const { name } = this.#options;
     const [member] = this.#members.pick(
       1,
@@ -257,7 +272,10 @@ export class Swim {
     if (member !== undefined) this.#pushPull(member.address, false, () => {});
   }
 
-  /** Sees to it that what waits is gossiped: soon when it was quiet, else at the usual pace. */
+  /**
+   * Schedules a gossip round: almost immediately if idle, otherwise one interval after the last
+   * round.
+   */
   scheduleGossip(): void {
     if (this.#isGossipDue || !this.#isStarted) return;
     this.#isGossipDue = true;
@@ -273,11 +291,11 @@ export class Swim {
     const { profile, name, delegate } = this.#options;
     const targets = this.#members.pick(profile.gossipNodes, (member) => {
       if (member.name === name || member.state === 'left') return false;
-      const isForgotten = this.timers.now - member.changedAt > profile.gossipToTheDeadMs;
-      return member.state !== 'dead' || !isForgotten;
+      const isExpired = this.timers.now - member.changedAt > profile.gossipToTheDeadMs;
+      return member.state !== 'dead' || !isExpired;
     });
     for (const member of targets) {
-      const messages = this.#takeBroadcasts(this.#roomBytes());
+      const messages = this.#takeBroadcasts(this.#broadcastCapacity());
       if (messages.length === 0) return;
       this.#sendTo(member, messages);
     }
@@ -286,29 +304,32 @@ export class Swim {
     }
   }
 
-  /** How much gossip fits into one packet. */
-  #roomBytes(): number {
+  /** The number of bytes available for broadcasts in one packet. */
+  #broadcastCapacity(): number {
     const { label, keyRing, sealVersion } = this.#options.wire;
-    const sealBytes = keyRing === null ? 0 : sealOverheadBytes(sealVersion);
+    const encryptionBytes = keyRing === null ? 0 : sealOverheadBytes(sealVersion);
     const labelBytes = label.length === 0 ? 0 : 2 + label.length;
     const userBytes = this.#options.userBytesMax + compoundEntryBytes + 1;
-    const usualBytes = swimLimits.packetBytesMax - compoundHeaderBytes - labelBytes - sealBytes;
-    return Math.max(usualBytes, userBytes);
+    const defaultBytes =
+      swimLimits.packetBytesMax - compoundHeaderBytes - labelBytes - encryptionBytes;
+    return Math.max(defaultBytes, userBytes);
   }
 
   #takeBroadcasts(bytesMax: number): readonly Uint8Array[] {
-    const own = this.#queue.take(compoundEntryBytes, bytesMax);
-    const used = own.reduce((sum, { length }) => sum + compoundEntryBytes + length, 0);
+    const swimMessages = this.#queue.take(compoundEntryBytes, bytesMax);
+    const used = swimMessages.reduce((sum, { length }) => sum + compoundEntryBytes + length, 0);
     const { delegate } = this.#options;
     const overheadBytes = compoundEntryBytes + 1;
-    if (bytesMax - used <= overheadBytes || !delegate.hasBroadcasts()) return own;
+    if (bytesMax - used <= overheadBytes || !delegate.hasBroadcasts()) return swimMessages;
     const type = Uint8Array.of(messageTypes.user);
-    const others = delegate.broadcasts(overheadBytes, bytesMax - used);
-    return [...own, ...others.map((message) => concatBytes(type, message))];
+    const delegateMessages = delegate.broadcasts(overheadBytes, bytesMax - used);
+    return [...swimMessages, ...delegateMessages.map((message) => concatBytes(type, message))];
   }
 
   #send(to: Address, message: Uint8Array): void {
-    const extra = this.#takeBroadcasts(this.#roomBytes() - message.length - compoundEntryBytes);
+    const extra = this.#takeBroadcasts(
+      this.#broadcastCapacity() - message.length - compoundEntryBytes,
+    );
     this.#sendRaw(to, extra.length === 0 ? message : joinMessages([message, ...extra]), false);
   }
 
@@ -325,17 +346,17 @@ export class Swim {
     });
   }
 
-  #packet(from: Address, bytes: Uint8Array): void {
+  #handlePacket(from: Address, bytes: Uint8Array): void {
     this.counters.packets += 1;
     const messages = openPacket(bytes, this.#options.wire);
     if (typeof messages === 'string') {
       this.counters[`packet.${messages}`] += 1;
       return;
     }
-    for (const message of messages) this.#message(from, message);
+    for (const message of messages) this.#handleMessage(from, message);
   }
 
-  #message(from: Address, message: Uint8Array): void {
+  #handleMessage(from: Address, message: Uint8Array): void {
     const body = message.subarray(1);
     const type = message[0];
     if (type === messageTypes.ping) this.#read(ping, body, (m) => this.#prober.handlePing(from, m));
@@ -358,24 +379,29 @@ export class Swim {
     else this.counters.malformedMessages += 1;
   }
 
-  #ask(to: Address, message: Uint8Array, timeoutMs: number, heard: AnswerHandler): boolean {
+  #sendStreamRequest(
+    to: Address,
+    message: Uint8Array,
+    timeoutMs: number,
+    onResponse: AnswerHandler,
+  ): boolean {
     if (this.#exchanges.size >= swimLimits.exchangesMax) {
       this.counters.tooManyExchanges += 1;
-      heard('too many streams are open');
+      onResponse('too many streams are open');
       return false;
     }
     this.#lastExchange += 1;
     const exchange = this.#lastExchange;
-    this.#exchanges.set(exchange, heard);
+    this.#exchanges.set(exchange, onResponse);
     const bytes = makeStreamBytes(message, this.#options.wire);
     this.#outbox.push({ type: 'ask', exchange, to, bytes, timeoutMs });
     return true;
   }
 
-  #heard(exchange: number, answer: StreamMessage | string): void {
+  #completeExchange(exchange: number, response: StreamMessage | string): void {
     const handler = this.#exchanges.get(exchange);
     this.#exchanges.delete(exchange);
-    handler?.(answer);
+    handler?.(response);
   }
 
   #localState(join: boolean): Uint8Array {
@@ -385,11 +411,11 @@ export class Swim {
 
   #pushPull(to: Address, join: boolean, done: (problem: string | undefined) => void): void {
     const { streamTimeoutMs } = this.#options.profile;
-    this.#ask(to, this.#localState(join), streamTimeoutMs, (answer) => {
-      if (typeof answer === 'string') done(answer);
-      else if (answer.type === 'pushPull') done(this.#merge({ ...answer.state, join }));
-      else if (answer.type === 'error') done(`it refused: ${answer.error}`);
-      else done(answer.type === 'problem' ? answer.problem : 'it answered something else');
+    this.#sendStreamRequest(to, this.#localState(join), streamTimeoutMs, (response) => {
+      if (typeof response === 'string') done(response);
+      else if (response.type === 'pushPull') done(this.#merge({ ...response.state, join }));
+      else if (response.type === 'error') done(`remote error: ${response.error}`);
+      else done(response.type === 'problem' ? response.problem : 'unexpected response type');
     });
   }
 
@@ -401,15 +427,16 @@ export class Swim {
     return undefined;
   }
 
-  #request(exchange: number, message: StreamMessage): void {
+  #handleRequest(exchange: number, message: StreamMessage): void {
     this.counters.streams += 1;
-    const answer = this.#answerTo(message);
-    const bytes = answer === undefined ? undefined : makeStreamBytes(answer, this.#options.wire);
+    const response = this.#respondTo(message);
+    const bytes =
+      response === undefined ? undefined : makeStreamBytes(response, this.#options.wire);
     this.#outbox.push({ type: 'answer', exchange, bytes });
     if (message.type === 'pushPull') this.#merge(message.state);
   }
 
-  #answerTo(message: StreamMessage): Uint8Array | undefined {
+  #respondTo(message: StreamMessage): Uint8Array | undefined {
     if (message.type === 'pushPull') return this.#localState(message.state.join);
     if (message.type === 'user') this.#options.delegate.message(message.message);
     if (message.type === 'ping') {

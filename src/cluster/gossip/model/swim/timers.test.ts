@@ -1,9 +1,10 @@
+/** Tests timer ordering and stall detection. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../../tests/support/properties.ts';
 import { Timers } from './timers.ts';
 
-test('callbacks run in the order of their times, and cancelled ones do not', () => {
+test('timers fire in order of their deadlines, and cancelled timers do not fire', () => {
   const timers = new Timers(() => {});
   const ran: string[] = [];
   timers.advance(1000);
@@ -16,7 +17,7 @@ test('callbacks run in the order of their times, and cancelled ones do not', () 
   assert.equal(timers.wakeAt(), Infinity);
 });
 
-test('a callback due at the very time of the wake-up runs then, whatever the fractions', () => {
+test('a timer fires at exactly wakeAt despite floating-point rounding', () => {
   const time = fc.double({ min: 0, max: 1e9, noNaN: true });
   const delay = fc.double({ min: 0, max: 1000, noNaN: true });
   fc.assert(
@@ -34,7 +35,7 @@ test('a callback due at the very time of the wake-up runs then, whatever the fra
   );
 });
 
-test('while the process stands still the time does, and what came meanwhile is read first', () => {
+test('the clock pauses during a stall, and due timers get a grace period', () => {
   const stalls: number[] = [];
   const timers = new Timers((stallMs) => stalls.push(stallMs));
   let isDue = false;

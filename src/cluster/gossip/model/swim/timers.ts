@@ -1,11 +1,12 @@
+/** Timers for the gossip state machines, on a clock that pauses while the process is stalled. */
 import { Heap } from '../../../../lib/heap.ts';
 
-/** A wake-up later than this means that the process stood still, not that it was a little busy. */
+/** A wake-up that is later than this counts as a stall rather than normal scheduling delay. */
 const stallMsMin = 150;
-/** After a stall, what is due waits so long, so that what arrived meanwhile is read first. */
+/** After a stall, due timers are delayed by this long, so that queued packets are handled first. */
 const stallGraceMs = 100;
 
-/** One callback to come. */
+/** A scheduled callback. */
 export class Timer {
   readonly at: number;
   readonly callback: () => void;
@@ -22,8 +23,8 @@ export class Timer {
 }
 
 /**
- * The timers of one machine, in lived time: while the process is paused or starved the time stands
- * still. So a stalled observer does not take its own silence for that of others, and accuses no one.
+ * A timer queue whose clock (`now`) does not advance while the process is paused or starved of CPU.
+ * A stalled node therefore does not time out its probes and suspect healthy peers.
  */
 export class Timers {
   readonly #heap = new Heap<Timer>(
@@ -32,15 +33,15 @@ export class Timers {
   );
   readonly #stalled: (stallMs: number) => void;
   #now = 0;
-  /** Time handed in minus lived time. */
-  #lostMs: number | undefined;
+  /** The caller's clock minus `now`. */
+  #offsetMs: number | undefined;
 
-  /** @param stalled told of every stall that was noticed */
+  /** @param stalled Called with the duration of each detected stall. */
   constructor(stalled: (stallMs: number) => void) {
     this.#stalled = stalled;
   }
 
-  /** Lived milliseconds; never goes back. */
+  /** Monotonic milliseconds, excluding stalls. */
   get now(): number {
     return this.#now;
   }
@@ -51,24 +52,24 @@ export class Timers {
     return timer;
   }
 
-  /** Moves to the time handed in and runs what is due. */
+  /** Advances to `time` on the caller's clock, and runs the due timers. */
   advance(time: number): void {
-    this.#lostMs ??= time;
+    this.#offsetMs ??= time;
     const lateMs = time - this.wakeAt();
     if (lateMs > stallMsMin) {
-      const resumeAt = Math.max(this.#now, this.wakeAt() - this.#lostMs - stallGraceMs);
-      this.#lostMs = time - resumeAt;
+      const resumeAt = Math.max(this.#now, this.wakeAt() - this.#offsetMs - stallGraceMs);
+      this.#offsetMs = time - resumeAt;
       this.#stalled(lateMs);
     }
-    this.#now = Math.max(this.#now, time - this.#lostMs);
-    // Compared as `wakeAt` tells it, so that who comes at that very time is never sent away.
+    this.#now = Math.max(this.#now, time - this.#offsetMs);
+    // Compare with `wakeAt` itself, so that rounding never skips a timer when `time` equals it.
     while (this.wakeAt() <= time) this.#heap.pop()?.callback();
   }
 
-  /** When `advance` is due, in the time handed in; Infinity when nothing waits. */
+  /** When `advance` is next due, on the caller's clock. Infinity if no timer is pending. */
   wakeAt(): number {
     const next = this.#next();
-    return next === undefined ? Infinity : next.at + (this.#lostMs ?? 0);
+    return next === undefined ? Infinity : next.at + (this.#offsetMs ?? 0);
   }
 
   #next(): Timer | undefined {

@@ -1,10 +1,13 @@
+/**
+ * memberlist's message compression, with an LZW codec that is compatible with Go's `compress/lzw`.
+ */
 import { copyOf } from '../../../../lib/bytes.ts';
 import { compressed, messageTypes } from './messages.ts';
 import { decode, encodeMessage } from './struct.ts';
 
 const lzwAlgorithm = 0;
 
-/** The message compressed, or as it is when that is shorter. */
+/** Returns the compressed message, or the original if compression does not make it smaller. */
 export function compressMessage(message: Uint8Array): Uint8Array {
   const smaller = encodeMessage(messageTypes.compressed, compressed, {
     algo: lzwAlgorithm,
@@ -13,14 +16,16 @@ export function compressMessage(message: Uint8Array): Uint8Array {
   return smaller.length < message.length ? smaller : message;
 }
 
-/** What was compressed, given without the type byte; undefined when malformed or too large. */
+/**
+ * Decompresses a message body (without the type byte). Returns undefined if malformed or too large.
+ */
 export function decompressBody(body: Uint8Array, bytesMax: number): Uint8Array | undefined {
   const decoded = decode(compressed, body);
   if (decoded.problem !== undefined || decoded.value.algo !== lzwAlgorithm) return undefined;
   return decompressLzw(decoded.value.buf, bytesMax);
 }
 
-/** Codes 0…255 stand for bytes; the two after them have a meaning of their own. */
+/** Codes 0 to 255 are literals. The next two are control codes. */
 const clearCode = 256;
 const endCode = 257;
 const firstFreeCode = 258;
@@ -28,16 +33,16 @@ const widthMin = 9;
 const widthMax = 12;
 const codeMax = (1 << widthMax) - 1;
 
-/** Slots of the compressor's table: four times as many as codes, so that searches stay short. */
+/** The compressor's hash table has four slots per code, which keeps probe sequences short. */
 const slotsMask = (4 << widthMax) - 1;
 const slots = new Uint32Array(slotsMask + 1);
 
 /**
- * Compresses as Go's compress/lzw does with LSB order and 8-bit literals (the variant of GIF):
- * the same bytes come out.
+ * Produces the same bytes as Go's `compress/lzw` with LSB order and 8-bit literals (the GIF
+ * variant).
  */
 export function compressLzw(input: Uint8Array): Uint8Array {
-  // No code is wider than 12 bits, and no byte needs more than one of them; clear and end are extra.
+  // Worst case: one 12-bit code per input byte, plus the clear and end codes.
   const output = new Uint8Array(Math.ceil((input.length * widthMax) / 8) + 16);
   let length = 0;
   let pending = 0;
@@ -53,7 +58,7 @@ export function compressLzw(input: Uint8Array): Uint8Array {
       pendingBits -= 8;
     }
   };
-  /** Takes the next code for a new string; false when the table is full and begins anew. */
+  /** Allocates the next code. Returns false if the table was full and has been reset. */
   const advance = (): boolean => {
     lastCode += 1;
     if (lastCode === 1 << width && width < widthMax) width += 1;
@@ -101,8 +106,9 @@ const suffixes = new Uint8Array(codeMax + 1);
 const scratch = new Uint8Array(codeMax + 2);
 
 /**
- * Decompresses what Go's compress/lzw wrote with LSB order and 8-bit literals. Undefined when the
- * bytes are malformed, end too early, or would give more than `bytesMax`: a bomb costs no more.
+ * Decompresses the output of Go's `compress/lzw` with LSB order and 8-bit literals. Returns
+ * undefined if the input is malformed, is truncated or expands beyond `bytesMax`, which bounds
+ * decompression bombs.
  */
 export function decompressLzw(input: Uint8Array, bytesMax: number): Uint8Array | undefined {
   let output = new Uint8Array(Math.min(bytesMax, Math.max(64, 4 * input.length)));
@@ -131,7 +137,7 @@ export function decompressLzw(input: Uint8Array, bytesMax: number): Uint8Array |
       continue;
     }
     if (code > highest || (previous === -1 && code >= clearCode)) return undefined;
-    // The string of a code is found from its end; the newest code repeats its own first byte.
+    // Expand the code backwards. The newest code (the KwKwK case) ends with its own first byte.
     let start = scratch.length;
     const isNewest = code === highest && previous !== -1 && code >= firstFreeCode;
     let walk = isNewest ? previous : code;

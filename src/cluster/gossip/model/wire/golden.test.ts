@@ -1,3 +1,4 @@
+/** Tests the wire codecs against traffic captured from real Serf agents. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
@@ -41,7 +42,7 @@ const captured: {
   readonly key: string;
 } = JSON.parse(readFileSync(new URL('./fixtures/serf-agents.json', import.meta.url), 'utf8'));
 
-const open: WireSettings = {
+const unencrypted: WireSettings = {
   label: new Uint8Array(0),
   keyRing: null,
   sealVersion: 1,
@@ -52,7 +53,7 @@ const open: WireSettings = {
 function withKey(): WireSettings {
   const keyRing = new KeyRing(makeAesGcmKey);
   keyRing.add(Buffer.from(captured.key, 'base64'));
-  return { ...open, keyRing };
+  return { ...unencrypted, keyRing };
 }
 
 const swimStructs: Readonly<Record<number, WireType<never>>> = {
@@ -72,13 +73,15 @@ const serfStructs: Readonly<Record<number, WireType<never>>> = {
   [serfTypes.queryResponse]: queryResponse as WireType<never>,
 };
 
-/** Decodes a message, encodes it again, and says what kind it was. */
+/** Asserts that a message re-encodes to the same bytes, and returns its layer and type. */
 function roundTrip(message: Uint8Array): string {
   const [type = -1] = message;
-  if (type !== messageTypes.user) return again(message, type, swimStructs[type], 'memberlist');
+  if (type !== messageTypes.user)
+    return assertReencodes(message, type, swimStructs[type], 'memberlist');
   const inner = message.subarray(1);
   const [serfType = -1] = inner;
-  if (serfType !== serfTypes.relay) return again(inner, serfType, serfStructs[serfType], 'serf');
+  if (serfType !== serfTypes.relay)
+    return assertReencodes(inner, serfType, serfStructs[serfType], 'serf');
   const header = decode(relayHeader, inner, 1);
   assert.ok(header.problem === undefined);
   const encoded = encodeMessage(serfType, relayHeader, header.value);
@@ -87,13 +90,13 @@ function roundTrip(message: Uint8Array): string {
   return 'serf 9';
 }
 
-function again(
+function assertReencodes(
   message: Uint8Array,
   type: number,
   struct: WireType<never> | undefined,
   layer: string,
 ): string {
-  assert.ok(struct !== undefined, `${layer} ${type} is not known`);
+  assert.ok(struct !== undefined, `unknown message type: ${layer} ${type}`);
   const decoded = decode(struct, message, 1);
   assert.ok(decoded.problem === undefined, decoded.problem);
   assert.equal(decoded.endsAt, message.length);
@@ -115,8 +118,8 @@ function kindsOf(traffic: Traffic, settings: WireSettings): ReadonlySet<string> 
   return kinds;
 }
 
-test('every captured message is read, and written again with the same bytes', () => {
-  const kinds = kindsOf(captured.plain, open);
+test('captured messages decode and re-encode to the same bytes', () => {
+  const kinds = kindsOf(captured.plain, unencrypted);
   const expected = ['memberlist 0', 'memberlist 1', 'memberlist 2', 'memberlist 4']
     .concat(['memberlist 11', 'serf 1', 'serf 5', 'serf 9'])
     .toSorted();
@@ -126,11 +129,11 @@ test('every captured message is read, and written again with the same bytes', ()
   );
 });
 
-test('captured compressed packets are read', () => {
-  assert.ok(kindsOf(captured.compressed, open).size > 3);
+test('captured compressed packets decode', () => {
+  assert.ok(kindsOf(captured.compressed, unencrypted).size > 3);
 });
 
-test('captured compressed bytes are what our compressor makes', () => {
+test('the compressor reproduces the captured compressed bytes', () => {
   let seen = 0;
   for (const hex of captured.compressed.packets) {
     const packet = bytesOf(hex);
@@ -138,7 +141,7 @@ test('captured compressed bytes are what our compressor makes', () => {
     if (body[0] !== messageTypes.compressed) continue;
     const wrapped = decode(compressed, body, 1);
     assert.ok(wrapped.problem === undefined);
-    const messages = openPacket(packet, open);
+    const messages = openPacket(packet, unencrypted);
     assert.ok(typeof messages !== 'string');
     assert.deepEqual(compressLzw(joinMessages(messages)), new Uint8Array(wrapped.value.buf));
     seen += 1;
@@ -146,12 +149,12 @@ test('captured compressed bytes are what our compressor makes', () => {
   assert.ok(seen > 0);
 });
 
-test('captured encrypted packets are read with their key, and only with it', () => {
+test('captured encrypted packets decrypt only with their key', () => {
   assert.ok(kindsOf(captured.encrypted, withKey()).size > 1);
   const other = new KeyRing(makeAesGcmKey);
   other.add(new Uint8Array(32));
   for (const hex of captured.encrypted.packets) {
-    assert.equal(openPacket(bytesOf(hex), { ...open, keyRing: other }), 'key');
+    assert.equal(openPacket(bytesOf(hex), { ...unencrypted, keyRing: other }), 'key');
   }
 });
 
@@ -165,10 +168,10 @@ function readStream(hex: string, settings: WireSettings, chunkBytes: number): St
   assert.fail('the stream ended before its message');
 }
 
-test('captured streams are read however they are cut, and written again with the same bytes', () => {
+test('captured streams decode at any chunk size and re-encode to the same bytes', () => {
   for (const [traffic, settings] of [
-    [captured.plain, open],
-    [captured.compressed, open],
+    [captured.plain, unencrypted],
+    [captured.compressed, unencrypted],
     [captured.encrypted, withKey()],
   ] as const) {
     for (const hex of traffic.streams) {
@@ -178,7 +181,7 @@ test('captured streams are read however they are cut, and written again with the
         const state = decode(serfState, message.state.userState, 1);
         assert.ok(state.problem === undefined, state.problem);
         assert.ok(state.value.lTime > 0);
-        if (settings === open && traffic === captured.plain) {
+        if (settings === unencrypted && traffic === captured.plain) {
           assert.equal(Buffer.from(encodePushPull(message.state)).toString('hex'), hex);
         }
       }

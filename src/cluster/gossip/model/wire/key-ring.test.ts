@@ -1,3 +1,4 @@
+/** Tests the keyring and payload encryption. */
 import assert from 'node:assert/strict';
 import { createDecipheriv } from 'node:crypto';
 import { test } from 'node:test';
@@ -16,42 +17,42 @@ function ringOf(...keys: readonly Uint8Array[]): KeyRing {
   return ring;
 }
 
-test('both versions are read again, with any key of the ring and every key size', () => {
+test('both encryption versions round-trip with any installed key and every key size', () => {
   for (const length of [16, 24, 32]) {
     for (const version of [0, 1] as const) {
-      const sealed = seal(ringOf(key(1, length)), plain, { version, nonce, authData });
-      assert.equal(sealed.length, sealedBytes(version, plain.length));
-      const opened = unseal(ringOf(key(2), key(1, length)), sealed, authData);
-      assert.deepEqual(new Uint8Array(opened ?? []), plain);
+      const encrypted = seal(ringOf(key(1, length)), plain, { version, nonce, authData });
+      assert.equal(encrypted.length, sealedBytes(version, plain.length));
+      const decrypted = unseal(ringOf(key(2), key(1, length)), encrypted, authData);
+      assert.deepEqual(new Uint8Array(decrypted ?? []), plain);
     }
   }
 });
 
-test('the layout is version, nonce, ciphertext and tag of AES-GCM', () => {
-  const sealed = seal(ringOf(key(1)), plain, { version: 1, nonce, authData });
-  assert.equal(sealed[0], 1);
-  assert.deepEqual(sealed.subarray(1, 13), nonce);
+test('the layout is version, nonce, AES-GCM ciphertext and tag', () => {
+  const encrypted = seal(ringOf(key(1)), plain, { version: 1, nonce, authData });
+  assert.equal(encrypted[0], 1);
+  assert.deepEqual(encrypted.subarray(1, 13), nonce);
   const decipher = createDecipheriv('aes-256-gcm', key(1), nonce);
   decipher.setAAD(authData);
-  decipher.setAuthTag(sealed.subarray(-16));
-  const opened = Buffer.concat([decipher.update(sealed.subarray(13, -16)), decipher.final()]);
-  assert.deepEqual(new Uint8Array(opened), plain);
+  decipher.setAuthTag(encrypted.subarray(-16));
+  const decrypted = Buffer.concat([decipher.update(encrypted.subarray(13, -16)), decipher.final()]);
+  assert.deepEqual(new Uint8Array(decrypted), plain);
 });
 
-test('a changed bit, another label, another key and a cut are refused', () => {
+test('decryption fails on a flipped bit, a wrong label, a wrong key or truncation', () => {
   const ring = ringOf(key(1));
-  const sealed = seal(ring, plain, { version: 1, nonce, authData });
-  for (let at = 0; at < sealed.length; at++) {
-    const changed = copyOf(sealed);
+  const encrypted = seal(ring, plain, { version: 1, nonce, authData });
+  for (let at = 0; at < encrypted.length; at++) {
+    const changed = copyOf(encrypted);
     changed[at] = (changed[at] ?? 0) ^ 1;
     assert.equal(unseal(ring, changed, authData), undefined);
-    assert.equal(unseal(ring, sealed.subarray(0, at), authData), undefined);
+    assert.equal(unseal(ring, encrypted.subarray(0, at), authData), undefined);
   }
-  assert.equal(unseal(ring, sealed, new Uint8Array(0)), undefined);
-  assert.equal(unseal(ringOf(key(2)), sealed, authData), undefined);
+  assert.equal(unseal(ring, encrypted, new Uint8Array(0)), undefined);
+  assert.equal(unseal(ringOf(key(2)), encrypted, authData), undefined);
 });
 
-test('a ring answers as that of memberlist', () => {
+test('keyring operations and their errors match memberlist', () => {
   const ring = ringOf(key(1), key(2));
   assert.equal(ring.add(key(1, 15)), 'key size must be 16, 24 or 32 bytes');
   assert.equal(ring.use(key(3)), 'requested key is not in the keyring');

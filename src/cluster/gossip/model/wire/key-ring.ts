@@ -1,7 +1,8 @@
+/** The gossip keyring, and memberlist's AES-GCM payload encryption. */
 import { concatBytes, copyOf } from '../../../../lib/bytes.ts';
 
 const keySizes: readonly number[] = [16, 24, 32];
-/** Keys of one ring. Every one of them is tried on a packet that none opens. */
+/** Maximum keyring size. It bounds the work per packet, because decryption may try every key. */
 const keysMax = 16;
 
 interface RingKey {
@@ -10,8 +11,9 @@ interface RingKey {
 }
 
 /**
- * The keys of a cluster: the first one seals, all of them open. What cannot be done is answered with
- * the sentence that memberlist uses, since it travels to the one who asked.
+ * The primary key encrypts, and any key may decrypt. Operations return undefined on success or an
+ * error message on failure. The messages follow memberlist's wording, because they are sent in key
+ * query responses.
  */
 export class KeyRing {
   #keys: readonly RingKey[] = [];
@@ -22,7 +24,7 @@ export class KeyRing {
     this.#makeKey = makeKey;
   }
 
-  /** Installed keys, the primary one first. Secret. */
+  /** The installed secret keys, primary key first. */
   list(): readonly Uint8Array[] {
     return this.#keys.map(({ bytes }) => bytes);
   }
@@ -40,13 +42,13 @@ export class KeyRing {
     this.#ciphers = keys.map(({ cipher }) => cipher);
   }
 
-  /** Adds a key; the first one becomes primary. A no-op when it is there. */
+  /** Installs a key, unless it is already installed. The first key becomes primary. */
   add(bytes: Uint8Array): string | undefined {
     if (!keySizes.includes(bytes.length)) return 'key size must be 16, 24 or 32 bytes';
     if (this.#find(bytes) !== undefined) return undefined;
     if (this.#keys.length >= keysMax) return `a keyring holds at most ${keysMax} keys`;
-    const own = copyOf(bytes);
-    this.#install([...this.#keys, { bytes: own, cipher: this.#makeKey(own) }]);
+    const copy = copyOf(bytes);
+    this.#install([...this.#keys, { bytes: copy, cipher: this.#makeKey(copy) }]);
     return undefined;
   }
 
@@ -58,7 +60,7 @@ export class KeyRing {
     return undefined;
   }
 
-  /** Removes a key that is not the primary one. A no-op when it is not there. */
+  /** Removes a key other than the primary one. Does nothing if the key is not installed. */
   remove(bytes: Uint8Array): string | undefined {
     const key = this.#find(bytes);
     if (key === undefined) return undefined;
@@ -75,17 +77,19 @@ export class KeyRing {
   }
 }
 
-/** A key from its base64. */
+/** Decodes a base64 key. */
 export function keyBytes(key: string): Uint8Array {
   return new Uint8Array(Buffer.from(key, 'base64'));
 }
 
-/** Installed keys in base64, the primary one first. Secret. */
+/** The installed secret keys in base64, primary key first. */
 export function keyTexts(ring: KeyRing | null): readonly string[] {
   return (ring?.list() ?? []).map((key) => Buffer.from(key).toString('base64'));
 }
 
-/** Makes these the keys of a running ring, the first one sealing. */
+/**
+ * Replaces the keys of a live keyring. The first becomes primary. Does nothing if `keys` is empty.
+ */
 export function replaceKeys(ring: KeyRing, keys: readonly string[]): void {
   const [primary] = keys;
   if (primary === undefined) return;
@@ -94,30 +98,30 @@ export function replaceKeys(ring: KeyRing, keys: readonly string[]): void {
   for (const key of keyTexts(ring)) if (!keys.includes(key)) ring.remove(keyBytes(key));
 }
 
-/** One AES key, ready for use. GCM with 12-byte nonces and 16-byte tags. */
+/** An AES-GCM key, used with 12-byte nonces and 16-byte tags. */
 export interface CipherKey {
-  /** Ciphertext and tag, which stand one after the other in a message. */
+  /** Encrypts. In a message, the tag follows the ciphertext. */
   seal(
     nonce: Uint8Array,
     plain: Uint8Array,
     authData: Uint8Array,
   ): readonly [ciphertext: Uint8Array, tag: Uint8Array];
-  /** The plaintext; undefined when the key is another or anything was changed. */
+  /** Decrypts. Returns undefined if the key is wrong or the data was modified. */
   open(nonce: Uint8Array, sealed: Uint8Array, authData: Uint8Array): Uint8Array | undefined;
 }
 
-/** Makes a key of 16, 24 or 32 bytes ready (AES-128, -192, -256). */
+/** Creates a cipher from a key of 16, 24 or 32 bytes (AES-128, AES-192 or AES-256). */
 export type MakeCipherKey = (key: Uint8Array) => CipherKey;
 
-/** A key of Serf in base64: 16, 24 or 32 bytes. */
+/** A base64 Serf key of 16, 24 or 32 bytes. */
 const keyPattern = '([A-Za-z0-9+/]{22}==|[A-Za-z0-9+/]{32}|[A-Za-z0-9+/]{43}=)';
 
-/** The same, or empty: gossip is not encrypted. As JSON Schema has it. */
+/** JSON Schema pattern for a gossip key. The empty string means that gossip is not encrypted. */
 export const gossipKeyPattern = `^${keyPattern}?$`;
 
 const keyExpression = new RegExp(`^${keyPattern}$`);
 
-/** Can it be a key of Serf? */
+/** Whether the text is a well-formed Serf key. */
 export function isGossipKey(text: string): boolean {
   return keyExpression.test(text);
 }
@@ -127,23 +131,26 @@ const tagBytes = 16;
 const blockBytes = 16;
 const versionHeaders = [new Uint8Array([0]), new Uint8Array([1])] as const;
 
-/** 0 pads to whole blocks (PKCS7) and is used by protocol version 1 only; 1 does not. Both are read. */
+/**
+ * Version 0 uses PKCS#7 padding and belongs to protocol version 1. Version 1 has no padding. Both
+ * are read.
+ */
 export type SealVersion = 0 | 1;
 
-/** What sealing adds to a message, at most. */
+/** The maximum number of bytes that encryption adds to a message. */
 export function sealOverheadBytes(version: SealVersion): number {
   return 1 + nonceBytes + tagBytes + (version === 0 ? blockBytes : 0);
 }
 
-/** Exactly how long a sealed message is. */
+/** The exact length of an encrypted message. */
 export function sealedBytes(version: SealVersion, plainBytes: number): number {
   const padding = version === 0 ? blockBytes - (plainBytes % blockBytes) : 0;
   return 1 + nonceBytes + plainBytes + padding + tagBytes;
 }
 
 /**
- * Version, nonce, ciphertext, tag; with the primary key.
- * @param nonce 12 bytes, never used before with this key
+ * Encrypts with the primary key. The output is the version, nonce, ciphertext and tag.
+ * @param options.nonce 12 bytes that have never been used with this key.
  */
 export function seal(
   ring: KeyRing,
@@ -157,7 +164,7 @@ export function seal(
   return concatBytes(versionHeaders[version], nonce, ciphertext, tag);
 }
 
-/** The plaintext; undefined when no key of the ring opens it. */
+/** Decrypts a message. Returns undefined if no installed key can decrypt it. */
 export function unseal(
   ring: KeyRing,
   message: Uint8Array,

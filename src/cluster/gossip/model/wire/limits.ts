@@ -1,79 +1,96 @@
-/** Bounds of what is read from the network. Past any of them a message is refused as malformed. */
+/** Size and rate limits of the gossip stack. */
+
+/** Limits on network input. A message that exceeds any of them is rejected as malformed. */
 export const wireLimits = {
-  /** Maps and arrays inside each other; the deepest real message (Serf's push/pull) has 5. */
+  /**
+   * Nesting depth of maps and arrays. The deepest real message, Serf's push/pull state, has 5
+   * levels.
+   */
   depthMax: 8,
-  /** Entries of one map or array. memberlist allows 2^20 nodes in one push/pull. */
+  /** Entries in one map or array. memberlist allows 2^20 nodes in one push/pull. */
   countMax: 1 << 20,
-  /** Compressed, compound and checksummed wrappings inside each other; real packets have 3. */
+  /** Nesting depth of compressed, compound and checksummed messages. Real packets have 3 levels. */
   wrapDepthMax: 4,
-  /** Messages in one packet, over all compounds in it. */
+  /** Messages in one packet, counted across all of its compound messages. */
   packetMessagesMax: 1024,
-  /** One datagram, after decompression. */
+  /** Size of one datagram after decompression. */
   packetBytesMax: 1 << 16,
-  /** One message on a stream, encrypted or decompressed (memberlist: 20 MiB). */
+  /** Size of one stream message, encrypted or decompressed (20 MiB, as in memberlist). */
   streamBytesMax: 20 << 20,
-  /** Bytes of the label that keeps clusters on one network apart. */
+  /** Size of the label that separates clusters on one network. */
   labelBytesMax: 255,
 } as const;
 
-/** Every bound of the membership plane, with what happens at it. */
+/** Limits of the SWIM layer, and what happens when each is reached. */
 export const swimLimits = {
-  /** Members known at once. Past it, unknown nodes are not taken in; `counters.tooManyMembers` tells. */
+  /**
+   * Known members. At the limit, new nodes are ignored and counted in `counters.tooManyMembers`.
+   */
   membersMax: 10_000,
-  /** Length of a member's name in characters. Messages about longer ones are dropped. */
+  /** Length of a member name in characters. Messages with longer names are dropped. */
   nameLengthMax: 256,
-  /** Tags of one member as bytes (memberlist's MetaMaxSize). More is refused when set, dropped when read. */
+  /**
+   * Encoded size of a member's tags (memberlist's MetaMaxSize). Larger tags are rejected when set
+   * and dropped when received.
+   */
   metaBytesMax: 512,
   /**
-   * How far others may raise the incarnation of a member at once. What is beyond is not believed: its 32 bits
-   * would soon be at their end, and the member could contradict nobody any more.
+   * Largest jump in a member's incarnation that is accepted at once. Larger jumps are ignored,
+   * because a member whose 32-bit incarnation is exhausted can no longer refute suspicions.
    */
   incarnationLeapMax: 2 ** 20,
-  /** How fast it may be raised beyond that. */
+  /** Sustained rate at which a member's incarnation may increase. */
   incarnationLeapPerSecond: 256,
-  /** Messages that wait to be gossiped, per queue. Past it those sent most often go first. */
+  /** Pending broadcasts per queue. At the limit, the most transmitted message is dropped. */
   broadcastsMax: 4096,
-  /** Pings on behalf of others that wait for their answer. Past it further ones are not done. */
+  /** Pending indirect pings on behalf of other nodes. Further requests are ignored. */
   relayedPingsMax: 1024,
-  /** Exchanges of states that wait for their answer. Past it no new ones are begun. */
+  /** Pending outgoing TCP exchanges, such as push/pull. Further exchanges fail immediately. */
   exchangesMax: 256,
-  /** One datagram, so that it passes without fragmentation, unless larger user events are allowed. */
+  /**
+   * Size of an outgoing datagram, chosen to avoid fragmentation. Allowing larger user events raises
+   * it.
+   */
   packetBytesMax: 1400,
-  /** Messages taken from one queue for one packet: a packet holds 255, from four queues and its own. */
+  /**
+   * Messages per queue in one packet. A packet holds at most 255: one of its own plus those of four
+   * queues.
+   */
   takenMax: 60,
 } as const;
 
-/** Every bound of the Serf layer, with what happens at it. */
+/** Limits of the Serf layer, and what happens when each is reached. */
 export const serfLimits = {
-  /** A user event as encoded, by default. A larger one is refused when sent. */
+  /** Default limit on the encoded size of a user event. Sending a larger one fails. */
   userEventBytesDefault: 512,
-  /** The largest a cluster may allow for user events. */
+  /** The highest value to which the user event size limit can be raised. */
   userEventBytesMax: 9 * 1024,
-  /** A query as encoded. A larger one is refused when sent. */
+  /** Encoded size of a query. Sending a larger one fails. */
   queryBytesMax: 1024,
-  /** A response to a query as encoded. A larger one is refused when sent. */
+  /** Encoded size of a query response. Sending a larger one fails. */
   queryResponseBytesMax: 1024,
-  /** Lamport times of which events (and queries) are remembered, so that none is taken twice. */
+  /** Number of recent Lamport times for which events and queries are retained for deduplication. */
   recentTimes: 512,
-  /** Events or queries remembered per Lamport time; more are dropped. */
+  /** Events or queries retained per Lamport time. Further ones are dropped. */
   recentPerTime: 64,
   /**
-   * How far others may move a Lamport clock at once. Messages from beyond are dropped while the clock
-   * follows: it is with the others within a minute, and at its end in 17 years.
+   * Largest jump of a Lamport clock that is accepted at once. Messages further ahead are dropped
+   * while the clock catches up. A clock catches up with its peers within a minute, and takes 17
+   * years to overflow.
    */
   clockLeapMax: 2 ** 30,
-  /** How fast the clock follows beyond that. */
+  /** Sustained rate at which a Lamport clock catches up. */
   clockLeapPerSecond: 2 ** 24,
-  /** Queries of ours that are open at once. Past it: RESOURCE_EXHAUSTED. */
+  /** Concurrent outgoing queries. Further ones fail with RESOURCE_EXHAUSTED. */
   openQueriesMax: 256,
-  /** Intents remembered of nodes that are not known yet. Past it the oldest is forgotten. */
+  /** Buffered intents for unknown nodes. At the limit, the oldest is evicted. */
   intentsMax: 4096,
-  /** Keys named in one answer to `list-keys`; each takes up to 44 characters. */
+  /** Keys in one `list-keys` response. Each takes up to 44 characters. */
   listedKeysMax: 16,
-  /** Filters of one query; one with more is not for us. */
+  /** Filters per query. A query with more filters does not match this node. */
   filtersMax: 16,
-  /** Instructions of one compiled tag expression; a longer one matches nothing. */
+  /** Instructions in one compiled tag expression. A longer expression matches nothing. */
   expressionSizeMax: 2000,
-  /** A relayed message is refused when its query asks for more copies. */
+  /** Relay factor of an outgoing query. Higher values are reduced to this. */
   relayFactorMax: 255,
 } as const;

@@ -1,10 +1,11 @@
+/** Tests the LZW codec against vectors from Go and with random input. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../../tests/support/properties.ts';
 import { crc32 } from '../../../../lib/bytes.ts';
 import { compressLzw, decompressLzw } from './compression.ts';
 
-/** What Go 1.19's compress/lzw (LSB, 8) makes of `sample(length, mask)`. */
+/** Output of Go 1.19's compress/lzw (LSB, 8) for `sample(length, mask)`. */
 const vectors = [
   { length: 0, mask: 255, compressedBytes: 3, crc: 979561469, hex: '000302' },
   { length: 1, mask: 255, compressedBytes: 4, crc: 426085854, hex: '00790404' },
@@ -17,7 +18,7 @@ const vectors = [
   { length: 40000, mask: 3, compressedBytes: 12027, crc: 1221515826 },
 ];
 
-/** Bytes of a linear congruential generator. */
+/** Deterministic bytes from a linear congruential generator. */
 function sample(length: number, mask: number): Uint8Array {
   let state = 1;
   return Uint8Array.from({ length }, () => {
@@ -26,7 +27,7 @@ function sample(length: number, mask: number): Uint8Array {
   });
 }
 
-test('compresses to the same bytes as Go, and back', () => {
+test('compresses to the same bytes as Go, and decompresses them', () => {
   for (const { length, mask, compressedBytes, crc, hex } of vectors) {
     const plain = sample(length, mask);
     const compressed = compressLzw(plain);
@@ -37,7 +38,7 @@ test('compresses to the same bytes as Go, and back', () => {
   }
 });
 
-test('gives back any bytes', () => {
+test('arbitrary bytes round-trip', () => {
   const anything = fc.oneof(
     fc.uint8Array({ maxLength: 20_000 }),
     fc.uint8Array({ min: 1, max: 3, maxLength: 20_000 }),
@@ -49,20 +50,20 @@ test('gives back any bytes', () => {
   );
 });
 
-test('stops at the bound instead of building what a bomb asks for', () => {
+test('rejects a decompression bomb at the size limit', () => {
   const bomb = compressLzw(new Uint8Array(10_000_000));
   assert.ok(bomb.length < 30_000);
   assert.equal(decompressLzw(bomb, 1 << 20), undefined);
 });
 
-test('refuses bytes that end too early', () => {
+test('rejects truncated input', () => {
   const compressed = compressLzw(sample(300, 255));
   for (let end = 0; end < compressed.length - 1; end++) {
     assert.equal(decompressLzw(compressed.subarray(0, end), 1000), undefined);
   }
 });
 
-test('neither throws nor exceeds the bound whatever comes', () => {
+test('never throws or exceeds the size limit on arbitrary input', () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 2000 }), (garbage) => {
       const plain = decompressLzw(garbage, 5000);

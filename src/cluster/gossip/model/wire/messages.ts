@@ -1,3 +1,4 @@
+/** Wire formats of memberlist's messages. */
 import {
   boolean,
   bytes,
@@ -12,18 +13,20 @@ import {
   uint53,
 } from './struct.ts';
 
-/** Where the answer to a ping goes; older nodes send none and are answered where they sent from. */
+/**
+ * The reply address of a ping. Older nodes omit it, and the ack then goes to the packet's source.
+ */
 const source = {
   sourceAddr: optional(bytes),
   sourcePort: optional(uint16),
   sourceNode: optional(text),
 };
 
-/** "Are you there, `node`?" */
+/** A direct probe of `node`. */
 export const ping = struct({ seqNo: uint32, node: text, ...source });
 export type Ping = Infer<typeof ping>;
 
-/** "Ask `node` for me." */
+/** A request to probe `node` on the sender's behalf (SWIM's ping-req). */
 export const indirectPing = struct({
   seqNo: uint32,
   target: bytes,
@@ -34,20 +37,25 @@ export const indirectPing = struct({
 });
 export type IndirectPing = Infer<typeof indirectPing>;
 
-/** The answer to a ping. Serf sends its network coordinate as payload. */
+/** The response to a ping. Serf sends its network coordinate as the payload. */
 export const ack = struct({ seqNo: uint32, payload: bytes });
 export type Ack = Infer<typeof ack>;
 
-/** "I asked for you and heard nothing": the one who asked is well connected. */
+/**
+ * Reports that an indirect ping timed out. It shows the requester that its own connectivity works.
+ */
 export const nack = struct({ seqNo: uint32 });
 
-/** "`from` suspects `node`" or "`from` calls `node` dead"; a node that calls itself dead has left. */
+/**
+ * The body of suspect and dead messages, in which `from` accuses `node`. A dead message with `from`
+ * equal to `node` is a graceful leave.
+ */
 export const accusation = struct({ incarnation: uint32, node: text, from: text });
 export type Accusation = Infer<typeof accusation>;
 
 /**
- * "`node` is alive at this address." `vsn`: least, greatest and current version of the protocol, then
- * of the layer above.
+ * Announces that `node` is alive at an address. `vsn` holds the minimum, maximum and current
+ * versions of the memberlist protocol, followed by those of the delegate protocol.
  */
 export const alive = struct({
   incarnation: uint32,
@@ -59,11 +67,11 @@ export const alive = struct({
 });
 export type Alive = Infer<typeof alive>;
 
-/** What comes first in an exchange of states. */
+/** The header of a push/pull message. */
 export const pushPullHeader = struct({ nodes: uint53, userStateLen: uint53, join: boolean });
 export type PushPullHeader = Infer<typeof pushPullHeader>;
 
-/** One node in an exchange of states. */
+/** One node in a push/pull message. */
 export const nodeState = struct({
   name: text,
   addr: bytes,
@@ -75,19 +83,19 @@ export const nodeState = struct({
 });
 export type NodeState = Infer<typeof nodeState>;
 
-/** What comes first in a message of the layer above that travels on a stream. */
+/** The header of a user message on a stream. */
 export const userMessageHeader = struct({ userMsgLen: uint53 });
 
-/** Why a stream was refused. */
+/** The reason for rejecting a stream. */
 export const errorMessage = struct({ error: text });
 
-/** Compressed bytes; the only algorithm is 0, LZW. */
+/** A compressed message. The only algorithm is 0 (LZW). */
 export const compressed = struct({ algo: uint8, buf: bytes });
 
-/** Node names, as filters of queries carry them. */
+/** The node names in a query filter. */
 export const texts = list(text);
 
-/** First byte of every memberlist message. */
+/** The type byte that starts each memberlist message. */
 export const messageTypes = {
   ping: 0,
   indirectPing: 1,
@@ -103,6 +111,6 @@ export const messageTypes = {
   nack: 11,
   checksummed: 12,
   error: 13,
-  /** Not a message of its own: a label comes first in its packet or stream. */
+  /** Marks the label header at the start of a packet or stream. It is not a message type. */
   labelled: 244,
 } as const;

@@ -1,3 +1,4 @@
+/** Tests buffer growth in the MessagePack writer. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { decode } from '@msgpack/msgpack';
@@ -34,7 +35,7 @@ const writes: readonly (readonly [unknown, (writer: MsgpackWriter) => void])[] =
   ['x'.repeat(70_000), (writer) => writer.writeText('x'.repeat(70_000))],
 ];
 
-test('every value is whole wherever the buffer has to grow in the middle of it', () => {
+test('values are written correctly when the buffer grows in the middle of them', () => {
   for (const [value, write] of writes) {
     for (let before = 490; before <= 512; before++) {
       const writer = new MsgpackWriter();

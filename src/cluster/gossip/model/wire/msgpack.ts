@@ -1,23 +1,24 @@
+/** A MessagePack reader and writer that are compatible with HashiCorp's go-msgpack. */
 import { allocateBytes } from '../../../../lib/bytes.ts';
 import { wireLimits } from './limits.ts';
 
 const strictUtf8 = new TextDecoder('utf-8', { fatal: true });
 const noBytes = new Uint8Array(0);
-/** Longest text that is put together character by character; beyond, the decoder is faster. */
+/** Strings up to this length are decoded by hand. TextDecoder is faster for longer ones. */
 const shortTextBytes = 48;
 
 /**
- * Reads msgpack, in the old form (raw) and the new (str8, bin). It never throws: once something is
- * wrong, `problem` says what and every further read gives an empty value, so that a caller checks once,
- * at the end. Lengths and counts are checked against the bytes that are there before anything is built.
+ * Reads both the old (raw) and the new (str8, bin) MessagePack formats. Never throws: the first
+ * error is stored in `problem` and later reads return zero values, so the caller checks once at the
+ * end. Lengths and counts are validated against the remaining input before anything is allocated.
  */
 export class MsgpackReader {
   readonly bytes: Uint8Array;
-  /** Where the next value begins. */
+  /** Offset of the next value. */
   position: number;
-  /** Why reading failed; undefined while it has not. */
+  /** The first error, or undefined if there has been none. */
   problem: string | undefined;
-  /** When bytes are missing: how many there must be at least, counted from the start. */
+  /** After a `truncated` error, the minimum total input length that is needed. */
   neededBytes = 0;
   #depth = 0;
 
@@ -30,7 +31,7 @@ export class MsgpackReader {
     this.problem ??= problem;
   }
 
-  /** Is there enough for `count` more bytes? */
+  /** Whether `count` more bytes are available. Sets the `truncated` error if not. */
   #has(count: number): boolean {
     if (this.problem !== undefined) return false;
     if (this.position + count <= this.bytes.length) return true;
@@ -39,7 +40,7 @@ export class MsgpackReader {
     return false;
   }
 
-  /** Big-endian. Bytes are put together by hand: a view for each short message costs more. */
+  /** Reads a big-endian integer by hand, which is cheaper than creating a DataView per message. */
   #unsigned(width: number): number {
     if (!this.#has(width)) return 0;
     let value = 0;
@@ -67,14 +68,14 @@ export class MsgpackReader {
     return this.problem === undefined ? value : 0;
   }
 
-  /** True, and past it, when the next value is nil. */
+  /** If the next value is nil, consumes it and returns true. */
   readNil(): boolean {
     if (!this.#has(1) || this.bytes[this.position] !== 0xc0) return false;
     this.position += 1;
     return true;
   }
 
-  /** A whole number that JavaScript represents exactly. Nil counts as 0. */
+  /** Reads a safe integer. Nil reads as 0. */
   readInteger(): number {
     const head = this.#unsigned(1);
     if (head <= 0x7f) return head;
@@ -87,11 +88,11 @@ export class MsgpackReader {
     if (head === 0xd1) return this.#signed(2);
     if (head === 0xd2) return this.#signed(4);
     if (head === 0xd3) return this.#signed64();
-    if (head !== 0xc0) this.fail('expected a whole number');
+    if (head !== 0xc0) this.fail('expected an integer');
     return 0;
   }
 
-  /** A number of any kind. */
+  /** Reads a float or an integer. */
   readFloat(): number {
     const head = this.bytes[this.position];
     if (head !== 0xca && head !== 0xcb) return this.readInteger();
@@ -103,7 +104,7 @@ export class MsgpackReader {
     return width === 4 ? view.getFloat32(0) : view.getFloat64(0);
   }
 
-  /** Nil counts as false. */
+  /** Nil reads as false. */
   readBoolean(): boolean {
     const head = this.#unsigned(1);
     if (head === 0xc3) return true;
@@ -121,7 +122,7 @@ export class MsgpackReader {
     return 0;
   }
 
-  /** A view of the input, not a copy. Nil counts as empty. */
+  /** Returns a view into the input, not a copy. Nil reads as empty. */
   readBytes(): Uint8Array {
     const length = this.#rawLength();
     if (length === 0 || !this.#has(length)) return noBytes;
@@ -130,7 +131,7 @@ export class MsgpackReader {
     return this.bytes.subarray(start, this.position);
   }
 
-  /** True, and past them, when the next value is these bytes, of which there are at most 31. */
+  /** If the next value equals `expected` (at most 31 bytes), consumes it and returns true. */
   readIfSame(expected: Uint8Array): boolean {
     const { bytes, position } = this;
     const { length } = expected;
@@ -140,7 +141,10 @@ export class MsgpackReader {
     return true;
   }
 
-  /** Text must be UTF-8, since it is sent on and must stay the same. Nil counts as empty. */
+  /**
+   * Requires valid UTF-8, so that a forwarded string re-encodes to the same bytes. Nil reads as
+   * empty.
+   */
   readText(): string {
     const length = this.#rawLength();
     if (length === 0 || !this.#has(length)) return '';
@@ -165,7 +169,7 @@ export class MsgpackReader {
     }
   }
 
-  /** How many entries follow; close it with `leave`. Nil counts as empty. */
+  /** Returns the number of elements. Call `leave` after reading them. Nil reads as empty. */
   enterArray(): number {
     const head = this.#unsigned(1);
     if (head >= 0x90 && head <= 0x9f) return this.#enter(head & 0x0f, 1);
@@ -175,7 +179,7 @@ export class MsgpackReader {
     return this.#enter(0, 1);
   }
 
-  /** How many pairs of key and value follow; close it with `leave`. Nil counts as empty. */
+  /** Returns the number of key-value pairs. Call `leave` after reading them. Nil reads as empty. */
   enterMap(): number {
     const head = this.#unsigned(1);
     if (head >= 0x80 && head <= 0x8f) return this.#enter(head & 0x0f, 2);
@@ -196,7 +200,7 @@ export class MsgpackReader {
     this.#depth -= 1;
   }
 
-  /** Passes over one value of any kind. */
+  /** Skips one value of any type. */
   skip(): void {
     const head = this.bytes[this.position];
     if (!this.#has(1) || head === undefined) return;
@@ -207,7 +211,7 @@ export class MsgpackReader {
     else if (head >= 0xd9 && head <= 0xdb) this.readBytes();
     else if (head <= 0x8f || head === 0xde || head === 0xdf) this.#skipEntries(this.enterMap() * 2);
     else if (head <= 0x9f || head === 0xdc || head === 0xdd) this.#skipEntries(this.enterArray());
-    else this.fail('an unknown kind of value');
+    else this.fail('unsupported value type');
   }
 
   #skipEntries(count: number): void {
@@ -217,16 +221,16 @@ export class MsgpackReader {
 }
 
 const utf8 = new TextEncoder();
-const firstBytes = 512;
-/** Shorter ones are copied byte by byte: a call of `set` costs more. */
+const initialCapacity = 512;
+/** Buffers up to this length are copied in a loop, which is cheaper than calling `set`. */
 const shortBytes = 24;
 
 /**
- * Writes msgpack in the old form that go-msgpack writes without `WriteExt`: text and bytes are both
- * raw (0xa0…0xbf, 0xda, 0xdb), numbers take the shortest form.
+ * Writes the old MessagePack format, as go-msgpack does without `WriteExt`: strings and bytes both
+ * use the raw types (0xa0 to 0xbf, 0xda, 0xdb), and integers use their shortest encoding.
  */
 export class MsgpackWriter {
-  #bytes = new Uint8Array(firstBytes);
+  #bytes = new Uint8Array(initialCapacity);
   #view = new DataView(this.#bytes.buffer);
   #length = 0;
 
@@ -234,7 +238,7 @@ export class MsgpackWriter {
     return this.#length;
   }
 
-  /** A copy of what was written. The writer can go on, or be cleared and used again. */
+  /** Returns a copy of the output. The writer can continue, or be cleared and reused. */
   finish(): Uint8Array {
     const copy = allocateBytes(this.#length);
     copy.set(this.#bytes.subarray(0, this.#length));
@@ -262,7 +266,7 @@ export class MsgpackWriter {
     this.#bytes[at] = byte;
   }
 
-  /** Bytes as they are, without a header. */
+  /** Appends bytes without a header. */
   append(bytes: Uint8Array): void {
     const { length } = bytes;
     const at = this.#reserve(length);
@@ -278,14 +282,14 @@ export class MsgpackWriter {
     this.writeByte(value ? 0xc3 : 0xc2);
   }
 
-  /** A whole number that JavaScript represents exactly. */
+  /** Writes a safe integer. */
   writeInteger(value: number): void {
     if (value >= 0) this.#writeUnsigned(value);
     else if (value >= -0x20) this.writeByte(value & 0xff);
     else this.#writeNegative(value);
   }
 
-  // Reserving may replace the view: the place comes first, in a statement of its own.
+  // `#tagged` may replace `#view`, so it must be called in a separate statement first.
   #writeNegative(value: number): void {
     if (value >= -0x80) {
       const at = this.#tagged(0xd0, 1);
@@ -316,7 +320,7 @@ export class MsgpackWriter {
     }
   }
 
-  /** Reserves a tag and its body, writes the tag and returns where the body goes. */
+  /** Reserves space for a tag and its body, writes the tag, and returns the body's offset. */
   #tagged(tag: number, count: number): number {
     const at = this.#reserve(1 + count);
     this.#bytes[at] = tag;

@@ -1,3 +1,4 @@
+/** Tests packet checksums with and without encryption. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { makeAesGcmKey } from '../../cipher.ts';
@@ -6,28 +7,28 @@ import { messageTypes } from './messages.ts';
 import { makePacket, openPacket, type WireSettings } from './packet.ts';
 
 const message = Uint8Array.of(messageTypes.nack, 1, 2, 3);
-const open: WireSettings = {
+const unencrypted: WireSettings = {
   label: new Uint8Array(0),
   keyRing: null,
   sealVersion: 1,
   compress: false,
   makeNonce: () => new Uint8Array(12),
 };
-const sealed: WireSettings = { ...open, keyRing: new KeyRing(makeAesGcmKey) };
-sealed.keyRing?.add(new Uint8Array(32));
+const encrypted: WireSettings = { ...unencrypted, keyRing: new KeyRing(makeAesGcmKey) };
+encrypted.keyRing?.add(new Uint8Array(32));
 
-test('an open packet carries a checksum, and one that does not fit is told', () => {
-  const packet = makePacket(message, open, true);
+test('an unencrypted packet has a checksum, and a mismatch is reported', () => {
+  const packet = makePacket(message, unencrypted, true);
   assert.equal(packet[0], messageTypes.checksummed);
-  assert.deepEqual(openPacket(packet, open), [message]);
+  assert.deepEqual(openPacket(packet, unencrypted), [message]);
   packet[5] = messageTypes.ping;
-  assert.equal(openPacket(packet, open), 'checksum');
+  assert.equal(openPacket(packet, unencrypted), 'checksum');
 });
 
-test('a sealed packet needs none, and is read with one too, as memberlist writes it', () => {
+test('encrypted packets are sent without a checksum, but accepted with one as memberlist sends them', () => {
   const overhead = 1 + 12 + 16;
-  assert.equal(makePacket(message, sealed, true).length, message.length + overhead);
-  const both = makePacket(makePacket(message, open, true), sealed, true);
-  const read = openPacket(both, sealed);
+  assert.equal(makePacket(message, encrypted, true).length, message.length + overhead);
+  const both = makePacket(makePacket(message, unencrypted, true), encrypted, true);
+  const read = openPacket(both, encrypted);
   assert.deepEqual(Array.isArray(read) && read.map((one) => new Uint8Array(one)), [message]);
 });

@@ -1,3 +1,7 @@
+/**
+ * Framing of memberlist's UDP packets: label, encryption, checksum, compression and compound
+ * messages.
+ */
 import {
   allocateBytes,
   concatBytes,
@@ -11,27 +15,32 @@ import { wireLimits } from './limits.ts';
 import { messageTypes } from './messages.ts';
 import { labelHeader, splitLabel } from './stream.ts';
 
-/** What a cluster agrees on before any message is read. */
+/** Framing settings. The label and keys must match across the cluster. */
 export interface WireSettings {
-  /** Keeps clusters on one network apart; empty: none. */
+  /** Separates clusters on one network. Empty means no label. */
   readonly label: Uint8Array;
-  /** Null: nothing is encrypted. */
+  /** Null disables encryption. */
   readonly keyRing: KeyRing | null;
   readonly sealVersion: SealVersion;
-  /** Send compressed what that makes shorter. Compressed messages are always read. */
+  /**
+   * Compress outgoing messages if that makes them smaller. Incoming ones are always decompressed.
+   */
   readonly compress: boolean;
-  /** 12 random bytes. */
+  /** Returns 12 random bytes. */
   readonly makeNonce: () => Uint8Array;
 }
 
-/** Why a packet was dropped; counted by the machine. */
+/** The reason for dropping a packet. The SWIM layer has a counter for each. */
 export type PacketProblem = 'label' | 'key' | 'checksum' | 'malformed';
 
-/** Shorter messages gain too little from compression to be worth the work. */
+/** Shorter messages are not worth compressing. */
 const compressBytesMin = 256;
 const checksumHeaderBytes = 5;
 
-/** The messages of a packet, each with its type byte, compounds and wrappings opened. */
+/**
+ * Unwraps a packet into its messages, each with its type byte, or returns the reason for dropping
+ * it.
+ */
 export function openPacket(
   packet: Uint8Array,
   settings: WireSettings,
@@ -51,7 +60,9 @@ export function openPacket(
   return unwrap(message, messages, 0) ? messages : 'malformed';
 }
 
-/** Collects what is inside; false when it is malformed or too much. */
+/**
+ * Recursively collects the inner messages. Returns false if they are malformed or exceed a limit.
+ */
 function unwrap(message: Uint8Array, into: Uint8Array[], depth: number): boolean {
   const type = message[0];
   if (type === undefined || depth > wireLimits.wrapDepthMax) return false;
@@ -69,8 +80,9 @@ function unwrap(message: Uint8Array, into: Uint8Array[], depth: number): boolean
 }
 
 /**
- * A packet that holds the message.
- * @param checksum for a reader of protocol version 5; left out of a sealed packet, whose tag proves more
+ * Frames a message as a packet.
+ * @param checksum Adds a CRC (protocol version 5). Ignored with encryption, where the GCM tag
+ *   covers it.
  */
 export function makePacket(
   message: Uint8Array,
@@ -97,12 +109,12 @@ function withChecksum(body: Uint8Array): Uint8Array {
   return result;
 }
 
-/** Type and number of messages. */
+/** Size of a compound message's header: the type and the message count. */
 export const compoundHeaderBytes = 2;
-/** Length of each message. */
+/** Size of each length field in a compound message. */
 export const compoundEntryBytes = 2;
 
-/** Several messages, at most 255, as one. One message stays as it is. */
+/** Combines up to 255 messages into a compound message. A single message is returned unchanged. */
 export function joinMessages(messages: readonly Uint8Array[]): Uint8Array {
   const [first] = messages;
   if (messages.length === 1 && first !== undefined) return first;
@@ -122,7 +134,10 @@ export function joinMessages(messages: readonly Uint8Array[]): Uint8Array {
   return result;
 }
 
-/** The messages of a compound, given without its type byte. A truncated end is left out, as Go does. */
+/**
+ * Splits a compound body (without the type byte). Drops truncated trailing messages, as memberlist
+ * does.
+ */
 function splitMessages(body: Uint8Array): readonly Uint8Array[] | undefined {
   const count = body[0];
   if (count === undefined || body.length < 1 + compoundEntryBytes * count) return undefined;

@@ -1,3 +1,4 @@
+/** Framing and incremental decoding of memberlist's TCP streams. */
 import { concatBytes, copyOf, equalBytes, readUint32, uint32Bytes } from '../../../../lib/bytes.ts';
 import { compressMessage, decompressBody } from './compression.ts';
 import { seal, sealedBytes, unseal } from './key-ring.ts';
@@ -20,7 +21,7 @@ import { MsgpackReader, MsgpackWriter } from './msgpack.ts';
 import type { WireSettings } from './packet.ts';
 import type { WireType } from './struct.ts';
 
-/** The bytes to write for one message on a stream: label, encryption, compression. */
+/** Frames one message for a stream: compresses it, encrypts it and adds the label. */
 export function makeStreamBytes(message: Uint8Array, settings: WireSettings): Uint8Array {
   const { label, keyRing, compress, sealVersion: version, makeNonce } = settings;
   let body = compress ? compressMessage(message) : message;
@@ -35,15 +36,15 @@ export function makeStreamBytes(message: Uint8Array, settings: WireSettings): Ui
   return concatBytes(labelHeader(label), body);
 }
 
-/** All that one side knows, in an exchange of states. */
+/** One side's full state in a push/pull exchange. */
 export interface PushPull {
   readonly join: boolean;
   readonly nodes: readonly NodeState[];
-  /** State of the layer above; empty when it has none. */
+  /** The delegate's state, or empty if it has none. */
   readonly userState: Uint8Array;
 }
 
-/** An exchange of states as one message. */
+/** Encodes a push/pull message. */
 export function encodePushPull({ join, nodes, userState }: PushPull): Uint8Array {
   const writer = new MsgpackWriter();
   writer.writeByte(messageTypes.pushPull);
@@ -53,15 +54,15 @@ export function encodePushPull({ join, nodes, userState }: PushPull): Uint8Array
   return writer.finish();
 }
 
-/** The header that says which cluster a packet or stream is for; nothing for the empty label. */
+/** The label header of a packet or stream. Empty if the label is empty. */
 export function labelHeader(label: Uint8Array): Uint8Array {
   if (label.length === 0) return label;
   return concatBytes(Uint8Array.of(messageTypes.labelled, label.length), label);
 }
 
 /**
- * Splits the label from the start of a packet or stream. `missing`: more bytes must come before one
- * can say; `problem`: it is malformed.
+ * Splits the label from the start of a packet or stream. Returns `missing` if more bytes are
+ * needed, and `problem` if the header is malformed.
  */
 export function splitLabel(
   bytes: Uint8Array,
@@ -75,7 +76,7 @@ export function splitLabel(
   return { label: bytes.subarray(2, 2 + size), rest: bytes.subarray(2 + size) };
 }
 
-/** What a stream can carry: one message each way. */
+/** A decoded stream message. A stream carries one message in each direction. */
 export type StreamMessage =
   | { readonly type: 'pushPull'; readonly state: PushPull }
   | { readonly type: 'ping'; readonly ping: Ping }
@@ -87,24 +88,24 @@ export type StreamMessage =
 const encryptedHeaderBytes = 5;
 
 /**
- * Reads the one message of a stream from chunks of any size. Nothing is read twice but the struct at
- * which the bytes ended, and memory is bounded by `wireLimits.streamBytesMax`.
+ * Decodes a stream's message from chunks of any size. Only a partially received struct is parsed
+ * again, and memory use is bounded by `wireLimits.streamBytesMax`.
  */
 export class StreamDecoder {
   readonly #settings: WireSettings;
-  /** What has come; more room than bytes, so that appending is cheap. */
+  /** The received bytes, with spare capacity so that appending is cheap. */
   #buffer = new Uint8Array(4096);
   #length = 0;
-  /** What has come since, and is of no use alone. */
+  /** Chunks that wait until `#neededBytes` is reached before they are copied into the buffer. */
   #chunks: Uint8Array[] = [];
   #chunksLength = 0;
-  /** No use to look again before there are as many bytes. */
+  /** Decoding is not retried until this many bytes have arrived. */
   #neededBytes = 1;
   #isLabelRead = false;
-  /** The header of an unwrapped push/pull of which the nodes are being read. */
+  /** The header of the push/pull message whose nodes are being decoded. */
   #header: PushPullHeader | undefined;
   #nodes: NodeState[] = [];
-  /** Where the next struct begins in the plain bytes. */
+  /** Offset of the next struct in the plaintext. */
   #position = 0;
   #isDone = false;
 
@@ -112,7 +113,7 @@ export class StreamDecoder {
     this.#settings = settings;
   }
 
-  /** The message once it is complete, or what is wrong with it; after that, nothing. */
+  /** Returns the message or an error exactly once. Returns undefined before and after that. */
   push(chunk: Uint8Array): StreamMessage | undefined {
     if (this.#isDone) return undefined;
     this.#chunks.push(chunk);
@@ -148,7 +149,8 @@ export class StreamDecoder {
       const split = splitLabel(this.#buffer.subarray(0, this.#length));
       if (split === 'missing') return undefined;
       if (split === 'problem') return problem('the label is malformed');
-      if (!equalBytes(split.label, this.#settings.label)) return problem('the label is another');
+      if (!equalBytes(split.label, this.#settings.label))
+        return problem('the cluster label does not match');
       this.#buffer = copyOf(split.rest);
       this.#length = this.#buffer.length;
       this.#isLabelRead = true;
@@ -178,7 +180,7 @@ export class StreamDecoder {
     return this.#readWhole(plain);
   }
 
-  /** Reads a message of which all bytes are there. */
+  /** Decodes a message that has been received in full. */
   #readWhole(bytes: Uint8Array): StreamMessage {
     return this.#readPlain(bytes) ?? problem('the message is truncated');
   }
@@ -211,7 +213,7 @@ export class StreamDecoder {
       if (read === undefined || 'type' in read) return read;
       return { type: 'error', error: read.value.error };
     }
-    return problem(`a message of type ${type ?? 'none'} does not belong on a stream`);
+    return problem(`unexpected message type ${type ?? 'none'} on a stream`);
   }
 
   #readPushPull(bytes: Uint8Array): StreamMessage | undefined {
@@ -228,7 +230,7 @@ export class StreamDecoder {
     while (this.#nodes.length < this.#header.nodes) {
       const read = this.#readStruct(nodeState, bytes, this.#position);
       if (read === undefined || 'type' in read) return read;
-      // The buffer moves when it grows, so nodes keep bytes of their own.
+      // Copy the bytes, because the buffer is reallocated when it grows.
       const { value } = read;
       this.#nodes.push({
         ...value,

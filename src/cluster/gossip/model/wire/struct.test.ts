@@ -1,3 +1,4 @@
+/** Tests the struct codecs, including against an independent MessagePack implementation. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { decode as oracleDecode, encode as oracleEncode } from '@msgpack/msgpack';
@@ -37,7 +38,7 @@ const anySample = fc.record(
     flag: fc.boolean(),
     whole: fc.maxSafeInteger(),
     port: fc.integer({ min: 0, max: 65_535 }),
-    // -0 loses its sign in the other implementation.
+    // The reference implementation drops the sign of -0.
     real: fc.double({ noNaN: true }).map((real) => (real === 0 ? 0 : real)),
     words: fc.array(fc.string({ unit: 'grapheme' })),
     raw: fc.uint8Array({ maxLength: 70_000, size: 'medium' }),
@@ -50,7 +51,7 @@ const anySample = fc.record(
   { noNullPrototype: true },
 );
 
-test('gives back whatever was encoded', () => {
+test('values round-trip', () => {
   fc.assert(
     fc.property(anySample, (value) => {
       const decoded = decode(sample, encode(sample, value));
@@ -60,10 +61,10 @@ test('gives back whatever was encoded', () => {
   );
 });
 
-test('another implementation reads what we write', () => {
+test('the reference implementation decodes our output', () => {
   fc.assert(
     fc.property(anySample, (value) => {
-      // The other implementation makes objects of tables, and refuses this one key.
+      // The reference implementation decodes maps to objects, and rejects this key.
       fc.pre(!value.table.has('__proto__'));
       const read = oracleDecode(encode(sample, { ...value, raw: new Uint8Array(0) }));
       assert.deepEqual(read, {
@@ -81,12 +82,12 @@ test('another implementation reads what we write', () => {
   );
 });
 
-test('reads what another implementation writes: the new form, any order, unknown fields', () => {
+test('decodes the reference output: new format, any field order, unknown fields', () => {
   fc.assert(
-    fc.property(anySample, fc.anything({ maxDepth: 2 }).filter(isPlain), (value, surprise) => {
+    fc.property(anySample, fc.anything({ maxDepth: 2 }).filter(isPlain), (value, unknownField) => {
       const written = oracleEncode({
         ID: value.id,
-        Surprise: surprise,
+        Surprise: unknownField,
         Table: Object.fromEntries(value.table),
         Raw: value.raw,
         Words: value.words,
@@ -102,7 +103,7 @@ test('reads what another implementation writes: the new form, any order, unknown
   );
 });
 
-/** What msgpack has a form for, without extensions. */
+/** Whether MessagePack can encode the value without extension types. */
 function isPlain(value: unknown): boolean {
   try {
     return JSON.stringify(value) !== undefined && !JSON.stringify(value).includes('__proto__');
@@ -111,7 +112,7 @@ function isPlain(value: unknown): boolean {
   }
 }
 
-test('every cut of a message is told as truncated, never as something else', () => {
+test('every proper prefix of a message is reported as truncated', () => {
   const whole = encode(sample, {
     flag: true,
     whole: -70_000,
@@ -128,7 +129,7 @@ test('every cut of a message is told as truncated, never as something else', () 
   }
 });
 
-test('numbers out of range, bad text, deep nesting and false counts are refused', () => {
+test('out-of-range numbers, invalid UTF-8, deep nesting and wrong counts are rejected', () => {
   const problemOf = (hex: string, type: Parameters<typeof decode>[0] = sample) =>
     decode(type, new Uint8Array(Buffer.from(hex, 'hex'))).problem;
   assert.equal(problemOf('cd0001', uint16), undefined);

@@ -1,13 +1,14 @@
+/** Composable codecs that map TypeScript values to go-msgpack's encoding of Go types. */
 import { equalBytes } from '../../../../lib/bytes.ts';
 import { MsgpackReader, MsgpackWriter } from './msgpack.ts';
 
-/** How one kind of value stands on the wire. */
+/** The codec for one type. */
 export interface WireType<T> {
-  /** What a missing field counts as. */
+  /** The zero value, used for a missing field. */
   empty(): T;
   read(reader: MsgpackReader): T;
   write(writer: MsgpackWriter, value: T): void;
-  /** Go's `omitempty`: the field is left out when this says so. */
+  /** Go's `omitempty`: the field is omitted if this returns true. */
   isOmitted?(value: T): boolean;
 }
 
@@ -17,7 +18,7 @@ export const text: WireType<string> = {
   write: (writer, value) => writer.writeText(value),
 };
 
-/** Views of the input; who keeps them longer than the packet copies them. */
+/** Decodes to a view into the input. Copy it to retain it beyond the packet's lifetime. */
 export const bytes: WireType<Uint8Array> = {
   empty: () => new Uint8Array(0),
   read: (reader) => reader.readBytes(),
@@ -36,7 +37,7 @@ export const float: WireType<number> = {
   write: (writer, value) => writer.writeFloat(value),
 };
 
-function wholeNumber(min: number, max: number): WireType<number> {
+function integerInRange(min: number, max: number): WireType<number> {
   return {
     empty: () => 0,
     read(reader) {
@@ -49,12 +50,12 @@ function wholeNumber(min: number, max: number): WireType<number> {
   };
 }
 
-export const uint8 = wholeNumber(0, 0xff);
-export const uint16 = wholeNumber(0, 0xffff);
-export const uint32 = wholeNumber(0, 0xffffffff);
-/** Go's uint64 and Lamport times; above 2^53 - 1 they are refused. */
-export const uint53 = wholeNumber(0, Number.MAX_SAFE_INTEGER);
-export const int53 = wholeNumber(Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER);
+export const uint8 = integerInRange(0, 0xff);
+export const uint16 = integerInRange(0, 0xffff);
+export const uint32 = integerInRange(0, 0xffffffff);
+/** Go's uint64, as used for Lamport times. Values above 2^53 - 1 are rejected. */
+export const uint53 = integerInRange(0, Number.MAX_SAFE_INTEGER);
+export const int53 = integerInRange(Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER);
 
 /** Go's `omitempty`, for text, bytes and numbers. */
 export function optional<T extends string | number | Uint8Array>(type: WireType<T>): WireType<T> {
@@ -64,7 +65,7 @@ export function optional<T extends string | number | Uint8Array>(type: WireType<
   };
 }
 
-/** An array; empty is written as nil, as Go writes a nil slice. */
+/** An array. An empty one is encoded as nil, like a nil slice in Go. */
 export function list<T>(type: WireType<T>): WireType<readonly T[]> {
   return {
     empty: () => [],
@@ -86,7 +87,7 @@ export function list<T>(type: WireType<T>): WireType<readonly T[]> {
   };
 }
 
-/** An array in which nil stands for holes, which are left out when reading. */
+/** An array whose nil elements are skipped when decoding. */
 export function sparseList<T>(type: WireType<T>): WireType<readonly T[]> {
   return {
     ...list(type),
@@ -102,7 +103,7 @@ export function sparseList<T>(type: WireType<T>): WireType<readonly T[]> {
   };
 }
 
-/** A map from text. */
+/** A map with string keys. */
 export function dictionary<T>(type: WireType<T>): WireType<ReadonlyMap<string, T>> {
   return {
     empty: () => new Map(),
@@ -130,7 +131,7 @@ type Fields = Readonly<Record<string, WireType<unknown>>>;
 type StructOf<F extends Fields> = {
   readonly [K in keyof F]: F[K] extends WireType<infer T> ? T : never;
 };
-/** The value that a wire type reads. */
+/** The TypeScript type that a codec decodes to. */
 export type Infer<Type> = Type extends WireType<infer T> ? T : never;
 
 interface Field {
@@ -141,9 +142,9 @@ interface Field {
 }
 
 /**
- * A Go struct: a map from field names. Names on the wire are ours with a capital first letter, unless
- * `names` says otherwise. Fields are written in the order of their names, as Go writes them; any order is
- * read, unknown fields are passed over, missing ones are empty.
+ * A Go struct, encoded as a map. Wire names are the capitalised field names, unless `names`
+ * overrides them. Fields are written sorted by name, as in Go. Decoding accepts any order, skips
+ * unknown fields, and gives missing fields their zero value.
  */
 export function struct<F extends Fields>(
   fields: F,
@@ -156,7 +157,7 @@ export function struct<F extends Fields>(
   known.sort((a, b) => (a.wireName < b.wireName ? -1 : 1));
   const mayOmit = known.some(({ type }) => type.isOmitted !== undefined);
   return {
-    // Every field of F is set from its own type.
+    // `complete` sets every field of F using that field's codec.
     empty: () => complete({}, known) as StructOf<F>,
     read(reader) {
       const result: Record<string, unknown> = {};
@@ -169,7 +170,7 @@ export function struct<F extends Fields>(
         if (field !== known[i]) isComplete = false;
       }
       reader.leave();
-      // Every field of F was set from its own type.
+      // Every field of F was set using that field's codec.
       return (isComplete ? result : complete(result, known)) as StructOf<F>;
     },
     write(writer, value) {
@@ -188,7 +189,7 @@ function isOmitted({ name, type }: Field, value: Readonly<Record<string, unknown
   return type.isOmitted?.(value[name]) === true;
 }
 
-/** Sets the fields that did not come. */
+/** Sets missing fields to their zero values. */
 function complete(
   result: Record<string, unknown>,
   known: readonly Field[],
@@ -197,7 +198,9 @@ function complete(
   return result;
 }
 
-/** Fields mostly come in the order we know, so the expected one is tried first. */
+/**
+ * Reads a field name. Fields usually arrive in sorted order, so the expected one is tried first.
+ */
 function readField(
   known: readonly Field[],
   reader: MsgpackReader,
@@ -209,7 +212,7 @@ function readField(
   return known.find(({ wireBytes }) => equalBytes(wireBytes, name));
 }
 
-/** The value, or why the bytes are none. Bytes after the value are left alone, as Go leaves them. */
+/** A decoded value or an error. Trailing bytes are ignored, as in Go. */
 export type Decoded<T> =
   | { readonly value: T; readonly endsAt: number; readonly problem?: undefined }
   | { readonly problem: string };
@@ -225,7 +228,7 @@ export function decode<T>(type: WireType<T>, from: Uint8Array, start = 0): Decod
 
 const sharedWriter = new MsgpackWriter();
 
-/** A type byte and one value, as every message of memberlist and Serf is laid out. */
+/** Encodes a type byte followed by one value, the layout of all memberlist and Serf messages. */
 export function encodeMessage<T>(messageType: number, type: WireType<T>, value: T): Uint8Array {
   sharedWriter.clear();
   sharedWriter.writeByte(messageType);
@@ -233,7 +236,7 @@ export function encodeMessage<T>(messageType: number, type: WireType<T>, value: 
   return sharedWriter.finish();
 }
 
-/** One value without a type byte. */
+/** Encodes one value without a type byte. */
 export function encode<T>(type: WireType<T>, value: T): Uint8Array {
   sharedWriter.clear();
   type.write(sharedWriter, value);
