@@ -295,10 +295,10 @@ test('outputs have their names as bytes, and one that is too long comes with the
 test('folders that a task has closed are deleted, also by a daemon that is not root', async (t) => {
   const program = `
     import { existsSync, mkdirSync, chmodSync, writeFileSync, readdirSync } from 'node:fs';
-    import { FileAttemptFolders } from ${JSON.stringify(join(import.meta.dirname, 'attempt-directories.ts'))};
+    import { FileAttemptDirectories } from ${JSON.stringify(join(import.meta.dirname, 'attempt-directories.ts'))};
     import { createSystemClock } from ${JSON.stringify(join(import.meta.dirname, '../../lib/system/clock.ts'))};
     const root = ${JSON.stringify(join(root, 'own'))};
-    const folders = new FileAttemptFolders({ root, clock: createSystemClock() });
+    const folders = new FileAttemptDirectories({ root, clock: createSystemClock() });
     await folders.start();
     const folder = await folders.create({ taskId: 'a', attempt: 1, spec: { command: ['x'] }, leaseMs: 1 });
     const inner = folder + '/work/module';
@@ -519,9 +519,9 @@ test('outputs that twice were the end of a daemon are looked for no third time',
   // A daemon that ends while it looks, as if what it sees were the cause.
   const program = `
     import { statSync } from 'node:fs';
-    import { FileAttemptFolders } from ${JSON.stringify(join(import.meta.dirname, 'attempt-directories.ts'))};
+    import { FileAttemptDirectories } from ${JSON.stringify(join(import.meta.dirname, 'attempt-directories.ts'))};
     const [root, folder] = ${JSON.stringify([root, directory])};
-    new FileAttemptFolders({ root }).collect(folder, ['*']).then(() => process.exit(1));
+    new FileAttemptDirectories({ root }).collect(folder, ['*']).then(() => process.exit(1));
     const begun = () => statSync(folder + '/collecting', { throwIfNoEntry: false })?.size ?? 0;
     while (begun() < Number(process.argv[1])) await new Promise(setImmediate);
     process.kill(process.pid, 'SIGKILL');`;

@@ -56,7 +56,7 @@ test('a database that another process has open is refused, with the name of that
   const store = storeAt(context, path);
   await assert.rejects(store.open(), {
     code: 'CONFLICT',
-    details: new RegExp(`^${path} is locked by process ${child.pid} .*test-crash-writer`),
+    details: new RegExp(`^${path} is locked by process ${child.pid} .*crash-writer`),
   });
   const exited = once(child, 'exit');
   child.kill('SIGKILL');
