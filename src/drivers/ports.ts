@@ -1,3 +1,4 @@
+/** The driver interface, through which a worker launches, controls and observes attempts. */
 import type { Readable, Writable } from 'node:stream';
 import type { Usage } from '../tasks/model/outcome.ts';
 import type { TerminalCommand } from './pty/ports.ts';
@@ -9,148 +10,173 @@ export interface AttemptKey {
   readonly attempt: number;
 }
 
-/** What a self-test has just seen working on this machine. */
+/** The features that the driver's self-test found to work on this machine. */
 export interface DriverCapabilities {
   readonly driver: string;
   /** Isolation levels, ascending, e.g. [0, 1, 2]. */
   readonly isolationLevels: readonly number[];
-  /** Does each concurrent attempt run as its own unprivileged uid? */
+  /** Whether each concurrent attempt runs under its own unprivileged uid. */
   readonly ownUid: boolean;
-  /** What enforces memory, CPU and pids: a control group, or rlimits only. */
+  /** The mechanism that enforces memory, CPU and process limits. */
   readonly limits: 'cgroup-v2' | 'cgroup-v1' | 'rlimit';
   /**
-   * Which of the attempts that listen have a network of their own in a sandbox: all, or those that need no
-   * way out of it. Absent: none, and they share this machine's.
+   * Which sandboxed attempts with ports get their own network namespace: all of them, or only those
+   * without outbound access. Absent: none, so they share the host network.
    */
   readonly ownNetworks?: 'all' | 'offline';
-  /** For people: why a level is missing, e.g. `sandbox: bubblewrap is not installed`. */
+  /** Human-readable reasons for missing levels, e.g. `sandbox: bubblewrap is not installed`. */
   readonly notes: readonly string[];
 }
 
-/** An image that is on a machine, for others of its cluster. */
+/** An image that a node has locally and can send to other nodes in its cluster. */
 export interface HeldImage {
-  /** Of a document that names all parts of it: its configuration, or a manifest that leads there. */
+  /**
+   * Digest of a document that covers the whole image: its config, or a manifest or index that leads
+   * to it.
+   */
   readonly digest: string;
-  /** About that much is sent. */
+  /** Approximate transfer size. */
   readonly sizeBytes: number;
 }
 
-/** An image that another machine of the cluster sends: whoever reads it compares it with its digest. */
+/** An image being received from another node. The reader must verify it against its digest. */
 export interface SentImage extends HeldImage {
-  /** Name of that machine. */
+  /** Name of the sending node. */
   readonly node: string;
-  /** An archive, as `docker save` writes it. */
+  /** An archive in `docker save` format. */
   readonly body: Readable;
 }
 
-/** A container image as a task names it. */
+/** The container image that a task specifies, and the ways to obtain it. */
 export interface ImageSource {
   readonly name: string;
-  /** The level at which it is going to run. */
+  /** The isolation level at which the image will run. */
   readonly isolationLevel: number;
-  /** It is a file; absent: it is in a registry. */
+  /** Set if the image is an archive file. Absent: the image is in a registry. */
   readonly archive?: {
     readonly sha256: string;
-    /** Brings the file here, and resolves with its path; for who does not have the image yet. */
+    /** Downloads the archive and resolves with its path. Called only if the image is not cached. */
     fetch(): Promise<string>;
   };
-  /** Has another machine of the cluster send it, when no registry does. A text says why none does. */
+  /**
+   * Requests the image from another node after the registry has failed. A string result explains
+   * why no node can supply it.
+   */
   fromMember?(): Promise<SentImage | string>;
-  /** Whose task it is for: what a tag means, a machine may say for its own people alone. */
+  /**
+   * The account that owns the task. A peer's resolution of a tag is trusted only for that peer's
+   * accounts.
+   */
   readonly account?: string;
-  /** Aborted when the attempt that it is for is to end: it may come for ever. */
+  /** Aborted when the attempt is to be stopped. A download has no other time limit. */
   readonly abort?: AbortSignal;
 }
 
 export interface Launch {
   readonly key: AttemptKey;
   /**
-   * The attempt's folder; exists and is private to the daemon's user. `work/` in it holds the
-   * inputs and is the working directory. The driver creates stdin (FIFO), stdout, stderr and its own
-   * notes; the attempt can replace none of them where it has a uid of its own.
+   * The attempt directory, which exists and is private to the daemon's user. Its `work/`
+   * subdirectory holds the inputs and is the working directory. The driver creates stdin (a FIFO),
+   * stdout, stderr and its own state files. An attempt with its own uid cannot replace any of them.
    */
   readonly directory: string;
-  /** Whose it is; absent: nobody knows. What ran one attempt below the sandbox runs none of somebody else. */
+  /**
+   * The owning account; absent if unknown. A runner that executed an unsandboxed attempt is never
+   * reused for another account.
+   */
   readonly account?: string;
-  /** With an image it may be empty: then the image's own. */
+  /** May be empty if there is an image, in which case the image's default command runs. */
   readonly command: readonly string[];
-  /** Stands before the command, instead of what the image has for that. */
+  /** Overrides the image's entrypoint. */
   readonly entrypoint?: readonly string[];
-  /** What it runs in, as `Driver.bring` has called it; absent: this machine's own files. */
+  /** The image id returned by `Driver.bring`. Absent: the attempt uses the host file system. */
   readonly image?: string;
   readonly env: Readonly<Record<string, string>>;
   /**
-   * Values that stand nowhere but where the command finds them: in the variable of that name, or in a file
-   * below /run/secrets, which takes a sandbox.
+   * Secret values, keyed by environment variable name or by a file path under /run/secrets (which
+   * requires a sandbox). They must not be exposed anywhere else.
    */
   readonly secrets?: Readonly<Record<string, string>>;
-  /** Folders that outlive the attempt, by where the command finds them: names. They take a sandbox. */
+  /** Persistent volumes, as mount path → volume name. Requires a sandbox. */
   readonly volumes?: Readonly<Record<string, string>>;
-  /** Folders of this machine that it may read, by where the command finds them. They take a sandbox. */
+  /** Read-only host directories, as mount path → host path. Requires a sandbox. */
   readonly mounts?: Readonly<Record<string, string>>;
-  /** Folders that it may find again, by where the command finds them: whose they are, and their names. */
+  /**
+   * Cache directories that may be reused between attempts, as mount path → cache id (owner and
+   * name).
+   */
   readonly caches?: Readonly<Record<string, string>>;
-  /** Where the command begins, in a sandbox; absent: in its work folder, or where its image says. */
+  /**
+   * Working directory inside the sandbox. Absent: the work directory, or the image's working
+   * directory.
+   */
   readonly workdir?: string;
-  /** Is stdin a stream? Then the daemon feeds it with `Driver.stdin`; else it is /dev/null. */
+  /**
+   * Whether stdin is a stream, which the daemon writes through `Driver.stdin`. Otherwise it is
+   * /dev/null.
+   */
   readonly stdin: boolean;
   /**
-   * Does its command run on a terminal? Then `Driver.enter` without a command says how; the attempt itself
-   * only waits on stdin for a line when that has begun, and for its exit status.
+   * Whether the command runs on a terminal. If so, `Driver.enter` with an empty command returns how
+   * to start it. The attempt's own process only reads stdin: one line when the command has started,
+   * then its exit status.
    */
   readonly terminal?: boolean;
-  /** Level to run at, one of the declared ones. */
+  /** One of the levels in `DriverCapabilities.isolationLevels`. */
   readonly isolationLevel: number;
   readonly network: boolean;
-  /** Of what has a network of its own: ports as this node calls them, and where the program listens. */
+  /**
+   * Port mappings for an attempt with its own network: the port on the node, and the port the
+   * program listens on.
+   */
   readonly ports?: readonly { readonly host: number; readonly container: number }[];
-  /** Services that it reaches there, each at this port. */
+  /** Services reachable from the attempt's network, as service name → port. */
   readonly links?: Readonly<Record<string, number>>;
-  /** UUIDs of the GPUs that it has. */
+  /** UUIDs of the GPUs assigned to the attempt. */
   readonly gpus?: readonly string[];
-  /** Device files, such as those of GPUs, that a sandbox must show. */
+  /** Device files, such as those of GPUs, to expose in the sandbox. */
   readonly devices?: readonly string[];
   /** Hard limits; absent means none beyond the node's own. */
   readonly memoryBytes?: number;
   readonly cpus?: number;
   readonly pids?: number;
   readonly fileSizeBytes?: number;
-  /** Bound of stdout and of stderr each. */
+  /** Size limit that applies separately to stdout and stderr. */
   readonly outputBytes: number;
-  /** What prints more loses its oldest lines; absent: it is ended. */
+  /** At the output limit, discard the oldest lines. Absent: the attempt is killed. */
   readonly losesOldest?: boolean;
   /**
-   * What all of its folder may take of the disk, as measured from time to time; absent: half of what is free
-   * at its start.
+   * Disk usage limit for the attempt directory, checked periodically. Absent: half of the space
+   * that is free at launch.
    */
   readonly diskBytes?: number;
   /**
-   * True under `on_disconnect: exclusive`: the supervisor ends the attempt by itself when its lease
-   * (see `Driver.renewLease`) runs out, even when the daemon is dead.
+   * True under `on_disconnect: exclusive`. The supervisor kills the attempt when its lease expires
+   * (see `Driver.renewLease`), even if the daemon is dead.
    */
   readonly leased: boolean;
-  /** What is left of that lease at the launch; absent: the driver's default. */
+  /** Time remaining on the lease at launch. Absent: the driver's default. */
   readonly leaseMs?: number;
 }
 
-/** What an attempt uses at this moment, all of its processes together. Absent: not measured. */
+/** Current resource usage, summed over an attempt's processes. An absent field was not measured. */
 export interface DriverLoad {
-  /** CPU time since its start. */
+  /** CPU time since the attempt started. */
   readonly cpuMs?: number;
   readonly memoryBytes?: number;
 }
 
 export interface DriverExit {
-  /** Exit status 0–255, null when ended by a signal or never started. */
+  /** Exit status 0–255, or null if the process was killed by a signal or never started. */
   readonly exitCode: number | null;
   readonly signal?: string;
-  /** Set when a limit ended it or it could not start: `OOM killed: …`, `output limit …`. */
+  /** Set if the attempt exceeded a limit or could not start: `OOM killed: …`, `output limit …`. */
   readonly reason?: string;
-  /** Nothing of it was executed: its command is not there, or may not be executed. */
+  /** The command was never executed, because it does not exist or is not executable. */
   readonly neverRan?: boolean;
-  /** The supervisor was killed or the machine restarted: the true exit status is not known. */
+  /** The supervisor was killed or the machine restarted, so the real exit status is unknown. */
   readonly interrupted: boolean;
-  /** Wall-clock ms since 1970. */
+  /** Unix time in milliseconds. */
   readonly startedAt: number;
   readonly endedAt: number;
   readonly usage: Usage;
@@ -160,71 +186,78 @@ export interface DriverExit {
 export interface DriverEvents {
   /**
    * The process is running.
-   * @param startedAt wall-clock ms, for people
-   * @param ageMs how long it has been running: more than 0 when it was adopted. Whatever the clocks did.
+   * @param startedAt Wall-clock time in ms, for display.
+   * @param ageMs How long it has been running, independent of clock changes. Positive for an
+   *   adopted attempt.
    */
   started(key: AttemptKey, startedAt: number, ageMs: number): void;
-  /** The whole process tree is gone and the output files are complete. Once per attempt. */
+  /**
+   * The whole process tree has exited and the output files are complete. Called once per attempt.
+   */
   exited(key: AttemptKey, exit: DriverExit): void;
-  /** A container engine has come or gone since the start. */
+  /** A container engine became available or unavailable after `start`. */
   changed?(capabilities: DriverCapabilities): void;
 }
 
-/** How attempts are executed. One life cycle: start → launch/adopt … → stop. */
+/** Executes attempts. Lifecycle: start → launch/adopt … → stop. */
 export interface Driver {
   readonly name: string;
-  /** Self-test, then ready. */
+  /** Runs the self-test and resolves when the driver is ready. */
   start(events: DriverEvents): Promise<DriverCapabilities>;
-  /** Lets go of everything; running attempts keep running and can be adopted later. Idempotent. */
+  /** Releases all resources. Running attempts continue and can be adopted later. Idempotent. */
   stop(): Promise<void>;
   /**
-   * Takes up an attempt launched by an earlier daemon, from its folder. `running`: events follow as
-   * if launched here (also `exited` if it ended meanwhile). `unknown`: nothing of it was ever started.
+   * Adopts an attempt that an earlier daemon launched. Resolves with `running` if events will
+   * follow as for a normal launch (including `exited` if it has already ended), or `unknown` if it
+   * was never started.
    */
   adopt(key: AttemptKey, directory: string): Promise<'running' | 'unknown'>;
   /**
-   * Has the image ready for a launch, which may take minutes. Resolves with how `Launch.image` calls it;
-   * rejects when it cannot be used.
+   * Prepares an image for launch, which may take minutes. Resolves with the id for `Launch.image`,
+   * and rejects if the image is unusable.
    *
-   * @param tell hears for people how far it is
+   * @param onProgress Receives human-readable progress messages.
    */
-  bring(image: ImageSource, tell: (progress: string) => void): Promise<string>;
-  /** What this machine has under this name, and can prove to be what its digest says; null: nothing. */
+  bring(image: ImageSource, onProgress: (progress: string) => void): Promise<string>;
+  /** Looks up a local image that can be verified against its digest. Null if there is none. */
   findImage(name: string): Promise<HeldImage | null>;
-  /** Sends that, as `docker save` writes it. Rejects with NOT_FOUND. */
+  /** Streams a local image in `docker save` format. Rejects with NOT_FOUND. */
   packImage(name: string): Promise<Readable>;
-  /** Resolves when the start is under way; what goes wrong later comes as `exited` with a reason. */
+  /**
+   * Resolves once the launch has begun. Later failures are reported through `exited`, with a
+   * reason.
+   */
   launch(launch: Launch): Promise<void>;
-  /** Where to write a streamed stdin. The driver ends the process' stdin when the stream ends. */
+  /** Returns the stream for the attempt's stdin. Ending the stream closes the process's stdin. */
   stdin(key: AttemptKey): Promise<Writable>;
-  /** To every process of the attempt. A no-op when it has ended. */
+  /** Sends a signal to every process of the attempt. A no-op if it has ended. */
   signal(
     key: AttemptKey,
     signal: 'SIGTERM' | 'SIGKILL' | 'SIGINT' | 'SIGHUP' | 'SIGUSR1' | 'SIGUSR2',
   ): Promise<void>;
-  /** Stops all processes of the attempt where they are, or lets them go on. A no-op when it has ended. */
+  /** Pauses or resumes all processes of the attempt. A no-op if it has ended. */
   setPaused(key: AttemptKey, isPaused: boolean): Promise<void>;
-  /** The lease of a leased attempt now ends this many ms from now. */
+  /** Sets the lease of a leased attempt to expire `remainingMs` from now. */
   renewLease(key: AttemptKey, remainingMs: number): Promise<void>;
   usage(key: AttemptKey): Promise<Usage>;
-  /** Nothing when it has ended. */
+  /** Resolves with an empty object if the attempt has ended. */
   load(key: AttemptKey): Promise<DriverLoad>;
   /**
-   * How to run a command beside the attempt's own processes: with their user, limits, sandbox and
-   * environment. It ends with the attempt at the latest. Rejects with NOT_FOUND (it does not run), or
-   * UNSATISFIABLE (this machine cannot).
-   * @param command empty: a shell, or what the attempt is for, see `Launch.terminal`
+   * Returns a command line that runs `command` inside the attempt, like `docker exec`: with the
+   * same user, limits, sandbox and environment. It does not outlive the attempt. Rejects with
+   * NOT_FOUND if the attempt is not running, or UNSATISFIABLE if this machine does not support it.
+   * @param command If empty, a shell, or the attempt's own command (see `Launch.terminal`).
    */
   enter(key: AttemptKey, command: readonly string[]): Promise<TerminalCommand>;
   /**
-   * Runs a command beside the attempt's own processes, likewise, without a terminal. Null: it ended with 0;
-   * else why not, for people. Never rejects.
+   * Runs a command inside the attempt, as for `enter` but without a terminal. Resolves with null if
+   * it exits with status 0, otherwise with a human-readable reason. Never rejects.
    */
   check(key: AttemptKey, command: readonly string[], timeoutMs: number): Promise<string | null>;
   /** Deletes a volume. Rejects with UNAVAILABLE while an attempt uses it. */
   removeVolume(name: string): Promise<void>;
-  /** The same of a cache, as `Launch.caches` calls it. */
+  /** Like `removeVolume`, for a cache id from `Launch.caches`. */
   removeCache(cache: string): Promise<void>;
-  /** The attempt to which a process of this machine belongs; undefined: to none. */
+  /** Returns the attempt that a host process belongs to, if any. */
   ownerOf(pid: number): Promise<AttemptKey | undefined>;
 }

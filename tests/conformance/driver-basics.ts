@@ -143,7 +143,7 @@ export function commandTests(subject: DriverSubject, level: number): void {
     assert.equal(forbidden.exit.exitCode, 126);
     assert.match(
       forbidden.exit.reason ?? '',
-      /could not be started: .*([Pp]ermission denied|may not be executed)/,
+      /could not be started: .*([Pp]ermission denied|is not executable)/,
     );
   });
 }

@@ -180,7 +180,10 @@ describe('an image in a container', { skip: missing ?? false }, () => {
     const nothing = await world.run(['no-such-program'], at);
     assert.equal(nothing.exit.exitCode, 127);
     assert.match(nothing.exit.reason ?? '', /could not be started: .*no-such-program/);
-    await assert.rejects(world.run([], { ...at, env: { A: 'two\nlines' } }), /has one line/);
+    await assert.rejects(
+      world.run([], { ...at, env: { A: 'two\nlines' } }),
+      /cannot contain newlines/,
+    );
   });
 
   test('is asked by a command beside it, and finds services by their names', async (t) => {
@@ -229,7 +232,7 @@ describe('an image in a container', { skip: missing ?? false }, () => {
     const { world, at } = (await start(t, { architecture: 's390x' })) ?? {};
     if (!world) return;
     const { exit } = await world.run(['sh', '-c', 'exit 3'], at);
-    assert.equal(exit.reason, `its image is made for s390x, and this is ${process.arch}`);
+    assert.equal(exit.reason, `image is for s390x, but this node is ${process.arch}`);
     assert.equal((await world.run(['true'], at)).exit.reason, undefined);
   });
 
@@ -399,7 +402,7 @@ describe('an image in a container', { skip: missing ?? false }, () => {
     const fed = await world.launch(['cat'], { ...at, stdin: true });
     await Promise.all([attempt.started, fed.started]);
     await engine.restart('live on');
-    assert.equal((await fed.exited).reason, 'its standard input was cut off by a restart');
+    assert.equal((await fed.exited).reason, 'its standard input was disconnected by a restart');
     const { length } = await attempt.stdout();
     await until('it is heard again', async () => (await attempt.stdout()).length > length);
     await writeFile(join(attempt.directory, 'work', 'go'), '');

@@ -73,7 +73,7 @@ test('a sandbox that does not isolate is not declared', async (t) => {
   await chmod(join(programs, 'bwrap'), 0o755);
   const world = await startedWorld(t, await makeDirectory(t), { programDirectories: [programs] });
   assert.deepEqual(world.capabilities?.isolationLevels, [0, 1]);
-  assert.match(world.capabilities?.notes.join() ?? '', /it does not isolate/);
+  assert.match(world.capabilities?.notes.join() ?? '', /isolation check failed/);
 });
 
 test('without a shell there is no level at all, and the driver starts all the same', async (t) => {

@@ -62,5 +62,8 @@ test('who takes all the room that a disk has for files is ended', {
   const { exited } = await world.launchIn(key, directory, greedy, { isolationLevel });
   const { interrupted, reason = '' } = await exited;
   assert.equal(interrupted, false);
-  assert.match(reason, /^it made 1[0-2]\d{3} files, and the disk has room for \d+ more$/);
+  assert.match(
+    reason,
+    /^too many files: the attempt created 1[0-2]\d{3}, and the disk has \d+ inodes free$/,
+  );
 });

@@ -289,7 +289,7 @@ describe('an image in a sandbox', () => {
     assert.equal(await bring(world, { name }), image);
     await assert.rejects(bring(world, { name: name.replace(':1', ':2') }), /is busy/);
     registry.fault = 'none';
-    await assert.rejects(bring(world, { name: name.replace(':1', ':2') }), /there is no image/);
+    await assert.rejects(bring(world, { name: name.replace(':1', ':2') }), /image not found/);
   });
 
   test('comes from another machine when its registry is away, if that is what its digest says', async (t) => {
@@ -323,7 +323,7 @@ describe('an image in a sandbox', () => {
     };
     for (const [lie, change] of Object.entries(lies)) {
       const told = bring(world, { name, fromMember: () => from(nas, change) });
-      const refusal = { code: 'UNAVAILABLE', message: /what nas sent is not the image/ };
+      const refusal = { code: 'UNAVAILABLE', message: /the image from nas does not match/ };
       await assert.rejects(told, refusal, lie);
     }
     const told: string[] = [];
@@ -391,7 +391,10 @@ describe('an image in a sandbox', () => {
     const registry = await startRegistry(t, await makeImage(t, { isOci: true }));
     registry.fault = 'other bytes';
     await assert.rejects(bring(world, registry), (error: unknown) => {
-      assert.match(error instanceof MusterError ? `${error.details}` : '', /is not sha256:/);
+      assert.match(
+        error instanceof MusterError ? `${error.details}` : '',
+        /does not match sha256:/,
+      );
       return true;
     });
   });
@@ -408,7 +411,7 @@ describe('an image in a sandbox', () => {
     const cases: readonly (readonly [string, RegExp])[] = [
       [text, /damaged|cut off/],
       [cut, /cut off/],
-      [other, /made for linux on s390x/],
+      [other, /is for linux\/s390x/],
     ];
     for (const [archive, details] of cases) {
       await assert.rejects(bring(world, sourceOf(archive)), (error: unknown) => {
@@ -420,6 +423,6 @@ describe('an image in a sandbox', () => {
     }
     assert.deepEqual(await readdir(join(world.root, '.exec', 'images')), []);
     const mute = await ready(t, world, { config: { Cmd: null } });
-    await assert.rejects(world.run([], mute), /no command of its own/);
+    await assert.rejects(world.run([], mute), /no default command/);
   });
 });

@@ -102,7 +102,7 @@ test('a program is reached wherever it listens, and only through its node', opti
     await world.driver.signal(attempt.key, 'SIGKILL');
     await attempt.exited;
   }
-  assert.match((await ports.ask(first.host, 5000)) ?? '', /ECONNREFUSED|nobody/);
+  assert.match((await ports.ask(first.host, 5000)) ?? '', /ECONNREFUSED|nothing is listening/);
 });
 
 test('with a way out it reaches others, and they do not reach it', options, async (t) => {

@@ -222,7 +222,7 @@ export function restartTests(subject: DriverSubject, level: number): void {
       async check(_next, { exited }) {
         const exit = await exited;
         assert.deepEqual([exit.exitCode, exit.interrupted], [null, true]);
-        assert.equal(exit.reason, 'its standard input was cut off by a restart');
+        assert.equal(exit.reason, 'its standard input was disconnected by a restart');
         await untilNoneWith(fed);
       },
     },

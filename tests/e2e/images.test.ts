@@ -39,7 +39,7 @@ describe('an image', () => {
     const other = await makeImage(t, { architecture: 's390x' });
     const cases = [
       ['127.0.0.1:9/none:1', /the registry 127\.0\.0\.1:9 cannot be reached/],
-      [other, /made for linux on s390x/],
+      [other, /is for linux\/s390x/],
     ] as const;
     for (const [image, why] of cases) {
       await assert.rejects(home.muster('services', 'update', 'site', '--image', image), why);

@@ -101,7 +101,7 @@ describe('services', () => {
     const worse = ['--health', 'cmd:echo no luck; exit 3', '--health-start', '1s'];
     const { exitCode, stderr } = await controller.muster(['services', 'update', 'asked', ...worse]);
     assert.equal(exitCode, 1);
-    assert.match(stderr, /its check ended with status 3: no luck/);
+    assert.match(stderr, /its check exited with status 3: no luck/);
     // That was no version that worked: what was before the last one is what a rollback leads to.
     await controller.expect('services', 'rollback', 'asked');
     const asked = await show('asked');

@@ -1,3 +1,4 @@
+/** Runs the detached `docker` or `podman` client process that copies a container's output. */
 import type { ChildProcess } from 'node:child_process';
 import { closeSync, openSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
@@ -6,14 +7,17 @@ import { type ProcessIdentity, readProcessStat } from '../../lib/system/process-
 import type { Engine } from './engine.ts';
 
 const statusFile = 'client-status';
-/** An engine's program ends with the status of its container, or with one of its own. */
+/**
+ * Records the client's exit status, which is either the container's status or the client's own
+ * error code.
+ */
 const script = `folder=$1; shift; "$@"; echo $? >"$folder/${statusFile}"`;
 
 /**
- * Starts the program of an engine that copies the output of a container into the folder of its attempt. It
- * goes on without this process.
+ * Starts an engine client that copies a container's output into the attempt directory. The client
+ * outlives this process.
  *
- * @param args what it is told, without the container's name
+ * @param args Client arguments, without the container name.
  */
 export function startClient(
   engine: Engine,
@@ -36,8 +40,9 @@ export function startClient(
 }
 
 /**
- * How it has heard that the container ended: an exit status. When its engine was away or ended, it has heard
- * nothing of that, and has another status, or none.
+ * Reads the client's exit status, which normally equals the container's. If the engine was
+ * unavailable or shut down, the client missed the container's exit, and the status is different or
+ * undefined.
  */
 export async function statusHeard(directory: string): Promise<number | undefined> {
   const text = await readFile(join(directory, statusFile), 'utf8').catch(() => '');

@@ -1,3 +1,4 @@
+/** The driver for isolation level 3, which runs attempts in Docker or Podman containers. */
 import { createHash } from 'node:crypto';
 import { existsSync, statSync, truncateSync } from 'node:fs';
 import {
@@ -59,23 +60,25 @@ import { noImage } from './engine-images.ts';
 import leaseGuard from './lease-guard.sh' with { type: 'text' };
 
 export const containerLevel = 3;
-/** How often it is looked how attempts are. */
-const lookMs = 500;
-const firstStartLookMs = 200;
-const execLookMs = 50;
-const execLooksMax = 200;
+/** Interval at which running attempts are polled. */
+const pollMs = 500;
+const firstStartPollMs = 200;
+const execPollMs = 50;
+const execPollsMax = 200;
 const firstLeaseMs = 30_000;
-const cutOff = 'its standard input was cut off by a restart';
+const stdinDisconnected = 'its standard input was disconnected by a restart';
 
 interface ContainerDriverOptions extends EngineHostDeps {
-  /** Those of the sandbox, too: a program finds its files wherever it runs. */
+  /**
+   * Shared with the sandbox driver, so a volume has the same contents at either isolation level.
+   */
   readonly volumes: VolumeDirectories;
-  /** Leads to the ports of containers, and has services opened in their networks. */
+  /** Forwards ports into containers and exposes linked services in their networks. */
   readonly networks: OwnNetworks;
 }
 
-/** What of a launch counts for as long as the container runs. */
-function lastingOf({
+/** Selects the launch options that apply for the container's whole lifetime. */
+function persistentOptionsOf({
   losesOldest,
   links,
   ports,
@@ -89,7 +92,10 @@ function lastingOf({
   };
 }
 
-/** What a later daemon has to know of an attempt; `container.json` in its folder. */
+/**
+ * The state that a later daemon needs to adopt the attempt. Stored as `container.json` in its
+ * directory.
+ */
 interface ContainerRecord
   extends Pick<
     LaunchRecord,
@@ -102,12 +108,14 @@ interface ContainerRecord
     | 'stopSignal'
   > {
   readonly name: string;
-  /** Who copies its output, and goes on without the daemon. */
+  /** The client process that copies the output. It outlives the daemon. */
   readonly client: ProcessIdentity;
   readonly startedAt: number;
   readonly links?: Readonly<Record<string, number>>;
   readonly ports?: Launch['ports'];
-  /** Another kind of processor: some machines can run that all the same. */
+  /**
+   * The image's architecture, if it differs from the host's. Some hosts can run it under emulation.
+   */
   readonly madeFor?: string;
   /** Names of volumes. */
   readonly volumes?: readonly string[];
@@ -118,23 +126,23 @@ interface Attempt {
   readonly directory: string;
   record: ContainerRecord;
   readonly stdin: Writable | null;
-  /** Resolves when its container runs, or never will. */
+  /** Resolves when the container is running or has failed to start. */
   readonly begun: PromiseWithResolvers<void>;
-  /** Of its first process; 0: none yet. */
+  /** Pid of the container's init process, or 0 if not yet known. */
   pid: number;
-  /** As it was seen last. */
+  /** The most recent measurement. */
   usage: Usage;
-  /** One renewal of its lease after the other. */
+  /** Serialises lease renewals. */
   renewing: Promise<void>;
-  /** It was told to end at once: an engine that was away has not heard it. */
+  /** SIGKILL was requested. The engine may have been unavailable and missed the request. */
   isKilled?: boolean;
   endedBecause?: string;
   interruptedBecause?: string;
 }
 
 /**
- * Runs images by the Docker or Podman of this machine. The engine keeps the container, and a client
- * of its own copies the output into the attempt's folder: both go on while there is no daemon.
+ * Runs images with the host's Docker or Podman. The engine owns the container, and an engine client
+ * copies its output into the attempt directory. Both keep running while the daemon is down.
  */
 export class ContainerDriver implements Driver {
   readonly name = 'container';
@@ -154,7 +162,7 @@ export class ContainerDriver implements Driver {
     this.#events = events;
     this.#isStopped = false;
     this.#bootId = await readBootId();
-    // Others could neither read nor delete what a container leaves.
+    // Only root can read and delete the files that a container leaves behind.
     if (process.getuid?.() !== 0) return capabilitiesOf({ isThere: false, problem: undefined });
     return capabilitiesOf(await this.#host.start((now) => events.changed?.(capabilitiesOf(now))));
   }
@@ -188,11 +196,12 @@ export class ContainerDriver implements Driver {
     await writeFile(join(directory, 'environment'), environmentFile({ ...home, ...env }), {
       mode: 0o600,
     });
-    // Whoever runs in the container writes there; nobody else gets through the folder above.
+    // Any user in the container may write to work/. The private parent directory keeps host users
+    // out.
     await chmod(directory, 0o700);
     await chmod(join(directory, 'work'), 0o777);
-    const made = await this.#create(engine, { ...launch, image });
-    const { name } = made;
+    const created = await this.#create(engine, { ...launch, image });
+    const { name } = created;
     const place = { directory, name, bootId: this.#bootId };
     const attach = ['start', '--attach', ...(stdin ? ['--interactive'] : [])];
     const client = startClient(engine, place, attach, stdin);
@@ -203,10 +212,10 @@ export class ContainerDriver implements Driver {
         client: client.identity,
         startedAt: this.#options.clock.wallNow(),
         outputBytes,
-        ...lastingOf(launch),
+        ...persistentOptionsOf(launch),
         ...(memoryBytes !== undefined && { memoryBytes }),
         stdin,
-        ...made,
+        ...created,
       },
       pid: 0,
       usage: {},
@@ -223,7 +232,7 @@ export class ContainerDriver implements Driver {
     void this.#watch(attempt, 0);
   }
 
-  /** Makes the container, and all that it is shown; or nothing of it is left. */
+  /** Creates the container with its volumes and secrets. Cleans up on failure. */
   async #create(
     engine: Engine,
     launch: Launch & { readonly image: string },
@@ -250,11 +259,12 @@ export class ContainerDriver implements Driver {
         await fillVolume(engine, image, path, directories.filesOf(volume));
       }
       if (launch.mounts) await directories.open(volumeNames, user, readerId);
-      // The engine would make these places with an owner that this user may not delete.
+      // The engine would create these mount points with an owner whose files this user cannot
+      // delete.
       for (const path of Object.keys(caches)) {
         await mkdir(join(directory, path.slice(1)), { recursive: true });
       }
-      // Each image runs its programs as somebody else.
+      // Images run as different users, so cache files must be accessible to all of them.
       for (const cache of Object.values(caches)) await openFiles(directories.filesOf(cache));
       const mounts = Object.entries({ ...volumes, ...caches }).map(([path, volume]) => {
         return [directories.filesOf(volume), path] as const;
@@ -282,7 +292,9 @@ export class ContainerDriver implements Driver {
     };
   }
 
-  /** Ends the container when its lease is over, also without a daemon. */
+  /**
+   * Starts a process that kills the container when its lease expires, even if the daemon is dead.
+   */
   #guardLease(engine: Engine, { directory, record }: Attempt): void {
     engine.detachShell(leaseGuard, [directory, engine.program, record.name]);
   }
@@ -293,36 +305,36 @@ export class ContainerDriver implements Driver {
       await this.#host.engine?.remove(nameOf(directory)).catch(() => undefined);
       return 'unknown';
     }
-    // Written by `launch`, in a folder that belongs to this daemon.
+    // `launch` wrote this file, in a directory that the daemon owns.
     const record = JSON.parse(text) as ContainerRecord;
     const begun = Promise.withResolvers<void>();
     const fresh = { pid: 0, usage: {}, renewing: Promise.resolve() };
     const attempt: Attempt = { key, directory, record, stdin: null, begun, ...fresh };
     this.#options.volumes.adopt(record.volumes ?? [], basename(directory));
-    if (record.stdin) attempt.interruptedBecause = cutOff;
+    if (record.stdin) attempt.interruptedBecause = stdinDisconnected;
     this.#attempts.set(basename(directory), attempt);
     const ageMs = Math.max(0, this.#options.clock.wallNow() - record.startedAt);
     setImmediate(() => void this.#watch(attempt, ageMs));
     return 'running';
   }
 
-  /** From the start of its client to the end of it. Never rejects. */
+  /** Monitors an attempt from the start of its client until it exits. Never rejects. */
   async #watch(attempt: Attempt, ageMs: number): Promise<void> {
     const { clock, log } = this.#options;
     const { key } = attempt;
     const isCopying = () => isAlive(attempt.record.client, this.#bootId);
     try {
-      let state = await this.#stateOnceThere(attempt);
-      // On a busy machine, questions would only keep it from its start.
+      let state = await this.#inspectWithRetry(attempt);
+      // Back off, because frequent polling would delay the start on a busy machine.
       for (
-        let restMs = firstStartLookMs;
+        let delayMs = firstStartPollMs;
         state?.Status === 'created' && isCopying();
-        restMs *= 1.5
+        delayMs *= 1.5
       ) {
-        await pause(clock, restMs);
-        state = await this.#stateOnceThere(attempt);
+        await pause(clock, delayMs);
+        state = await this.#inspectWithRetry(attempt);
       }
-      if (this.#hasLetGo(attempt)) return;
+      if (this.#isReleased(attempt)) return;
       const { startedAt } = attempt.record;
       if (state?.Pid) this.#connect(attempt.record, state.Pid);
       if (state && state.Status !== 'created') this.#events?.started(key, startedAt, ageMs);
@@ -331,28 +343,31 @@ export class ContainerDriver implements Driver {
       if (attempt.interruptedBecause !== undefined) await this.signal(key, 'SIGKILL');
       do {
         while (isCopying()) {
-          await pause(clock, lookMs);
-          if (this.#hasLetGo(attempt)) return;
-          await this.#boundOutput(attempt);
+          await pause(clock, pollMs);
+          if (this.#isReleased(attempt)) return;
+          await this.#enforceOutputLimit(attempt);
           measure(attempt);
         }
-        state = await this.#stateOnceThere(attempt);
-        if (this.#hasLetGo(attempt)) return;
-      } while (await this.#followAgain(attempt, state));
-      const exit = withKind(await this.#settle(attempt, state), attempt.record);
-      if (this.#hasLetGo(attempt)) return;
+        state = await this.#inspectWithRetry(attempt);
+        if (this.#isReleased(attempt)) return;
+      } while (await this.#reattach(attempt, state));
+      const exit = withArchitectureHint(await this.#settle(attempt, state), attempt.record);
+      if (this.#isReleased(attempt)) return;
       this.#attempts.delete(basename(attempt.directory));
       this.#events?.exited(key, exit);
     } catch (error) {
-      log.error('a container is in trouble', {
+      log.error('container monitoring failed', {
         name: attempt.record.name,
         problem: String(error),
       });
     }
   }
 
-  /** Null: there is no such container, or its engine is away, and its first process is gone. */
-  async #stateOnceThere(attempt: Attempt): Promise<ContainerState | null> {
+  /**
+   * Returns the container's state, retrying while the engine is unavailable. Null if the container
+   * does not exist, or if the engine is unavailable and the init process has exited.
+   */
+  async #inspectWithRetry(attempt: Attempt): Promise<ContainerState | null> {
     const { name, client } = attempt.record;
     for (;;) {
       try {
@@ -360,22 +375,22 @@ export class ContainerDriver implements Driver {
         return (await engine.inspect('container', name))?.State ?? null;
       } catch {
         const isGone = attempt.pid !== 0 && readProcessStat(attempt.pid) === undefined;
-        if (isGone || client.bootId !== this.#bootId || this.#hasLetGo(attempt)) return null;
-        await pause(this.#options.clock, lookMs);
+        if (isGone || client.bootId !== this.#bootId || this.#isReleased(attempt)) return null;
+        await pause(this.#options.clock, pollMs);
       }
     }
   }
 
   /**
-   * Whether it runs on without its client, as it may while its engine restarts. Then it gets another one;
-   * what it says until then is lost.
+   * Starts a new client if the container outlived the previous one, which can happen when the
+   * engine restarts. Output written in between is lost. Returns whether monitoring should continue.
    */
-  async #followAgain(attempt: Attempt, state: ContainerState | null): Promise<boolean> {
+  async #reattach(attempt: Attempt, state: ContainerState | null): Promise<boolean> {
     const { record, directory } = attempt;
     if (state?.Status !== 'running' && state?.Status !== 'paused') return false;
-    if (record.stdin) attempt.interruptedBecause ??= cutOff;
+    if (record.stdin) attempt.interruptedBecause ??= stdinDisconnected;
     if (attempt.isKilled || attempt.interruptedBecause !== undefined) return false;
-    // An engine shows nothing of who is paused.
+    // Docker and Podman cannot attach to a paused container.
     if (state.Status === 'running') {
       const place = { directory, name: record.name, bootId: this.#bootId };
       const attach = ['attach', '--no-stdin', '--sig-proxy=false'];
@@ -387,23 +402,26 @@ export class ContainerDriver implements Driver {
       );
       attempt.record = { ...record, client };
       await writeRecord(attempt);
-    } else await pause(this.#options.clock, lookMs);
-    return !this.#hasLetGo(attempt);
+    } else await pause(this.#options.clock, pollMs);
+    return !this.#isReleased(attempt);
   }
 
-  /** An engine would publish its ports to every program of this machine. */
+  /**
+   * Sets up links and port forwarding. Ports published by the engine would be open to every local
+   * process.
+   */
   #connect({ links, ports = [] }: ContainerRecord, pid: number): void {
     const { networks } = this.#options;
     if (links) networks.link(pid, links);
     for (const { host, container } of ports) networks.lead(host, pid, container);
   }
 
-  /** The daemon has stopped meanwhile: another one takes it up. */
-  #hasLetGo({ directory }: Attempt): boolean {
+  /** Whether the driver has stopped and left the attempt for the next daemon to adopt. */
+  #isReleased({ directory }: Attempt): boolean {
     return !this.#attempts.has(basename(directory));
   }
 
-  async #boundOutput(attempt: Attempt): Promise<void> {
+  async #enforceOutputLimit(attempt: Attempt): Promise<void> {
     const { outputBytes } = attempt.record;
     const isTooLong = ['stdout', 'stderr'].some(
       (stream) => statSync(join(attempt.directory, stream)).size > outputBytes,
@@ -416,13 +434,13 @@ export class ContainerDriver implements Driver {
 
   async #settle(attempt: Attempt, state: ContainerState | null): Promise<DriverExit> {
     const { directory, record } = attempt;
-    const isLeaseOver = existsSync(join(directory, 'expired'));
+    const isLeaseExpired = existsSync(join(directory, 'expired'));
     await rm(join(directory, 'lease'), { force: true });
-    const removed = this.#removeOnceThere(record.name);
+    const removed = this.#removeWithRetry(record.name);
     if (state !== null) await removed;
     await removeSecrets(record.secretsFolder);
     await this.#options.volumes.close(record.volumes ?? [], basename(directory));
-    // Whoever it ran as: nobody else had a file there.
+    // Reclaim all files, whichever user the container ran as. No other user had files here.
     await giveFiles(join(directory, 'work'), 0);
     for (const stream of ['stdout', 'stderr']) {
       const path = join(directory, stream);
@@ -430,7 +448,7 @@ export class ContainerDriver implements Driver {
       if (isTooLong) truncateSync(path, record.outputBytes);
     }
     const isOver = state !== null && !['running', 'created', 'paused'].includes(state.Status);
-    const isKnown = isOver && (await this.#isItsOwnEnd(attempt, state));
+    const isKnown = isOver && (await this.#exitedByItself(attempt, state));
     const neverRan = state?.Status === 'created' || (state?.Error ?? '') !== '';
     const interruptedBecause =
       attempt.interruptedBecause ?? (isKnown || neverRan ? undefined : 'its container was lost');
@@ -439,7 +457,7 @@ export class ContainerDriver implements Driver {
       record: {
         isolationLevel: containerLevel,
         stdin: record.stdin,
-        leased: isLeaseOver,
+        leased: isLeaseExpired,
         outputBytes: record.outputBytes,
         ...(record.memoryBytes !== undefined && { memoryBytes: record.memoryBytes }),
         grouped: true,
@@ -447,7 +465,7 @@ export class ContainerDriver implements Driver {
       report: {
         status: state?.ExitCode ?? 0,
         failed: neverRan,
-        leaseEnded: isLeaseOver,
+        leaseEnded: isLeaseExpired,
         terminated: false,
         childrenCpuMs: undefined,
       },
@@ -463,7 +481,7 @@ export class ContainerDriver implements Driver {
     });
   }
 
-  async #isItsOwnEnd(
+  async #exitedByItself(
     { directory, record }: Attempt,
     { ExitCode }: ContainerState,
   ): Promise<boolean> {
@@ -472,14 +490,17 @@ export class ContainerDriver implements Driver {
     return (await seen?.catch(() => false)) ?? false;
   }
 
-  /** What is left when this driver stops before, its next start removes. */
-  async #removeOnceThere(name: string): Promise<void> {
+  /**
+   * Removes the container, retrying while the engine is unavailable. If the driver stops first, the
+   * next start removes it.
+   */
+  async #removeWithRetry(name: string): Promise<void> {
     while (!this.#isStopped) {
       try {
         await (this.#host.engine ?? noEngine()).remove(name);
         return;
       } catch {
-        await pause(this.#options.clock, lookMs);
+        await pause(this.#options.clock, pollMs);
       }
     }
   }
@@ -496,13 +517,14 @@ export class ContainerDriver implements Driver {
     await attempt?.begun.promise;
     if (!attempt || this.#isStopped) return;
     const { name, terminal, stopSignal = 'SIGTERM' } = attempt.record;
-    const word = (signal === 'SIGTERM' ? stopSignal : signal).slice(3);
-    // An engine tells the first process only, which then waits for the one on the terminal.
+    const signalName = (signal === 'SIGTERM' ? stopSignal : signal).slice(3);
+    // The engine signals only the init process, which would then keep waiting for the terminal
+    // command.
     const kill =
       terminal && signal !== 'SIGKILL'
-        ? ['exec', name, '/bin/sh', '-c', `kill -${word} -1`]
-        : ['kill', '--signal', word, name];
-    // It may have ended just now.
+        ? ['exec', name, '/bin/sh', '-c', `kill -${signalName} -1`]
+        : ['kill', '--signal', signalName, name];
+    // The container may have just exited.
     await this.#host.engine?.request(kill).catch(() => undefined);
   }
 
@@ -545,14 +567,14 @@ export class ContainerDriver implements Driver {
     });
   }
 
-  async check(...asked: Parameters<Driver['check']>): Promise<string | null> {
-    const [key, command, timeoutMs] = asked;
+  async check(...requested: Parameters<Driver['check']>): Promise<string | null> {
+    const [key, command, timeoutMs] = requested;
     try {
-      const { argv, ...more } = await this.enter(key, command);
-      // There is no terminal.
-      const [program, ...words] = argv;
-      const plain = words.filter((word, at) => at > 3 || word !== '--tty');
-      return await runCommand({ ...more, argv: [program, ...plain] }, timeoutMs);
+      const { argv, ...rest } = await this.enter(key, command);
+      // Health checks have no terminal, so drop `--tty`.
+      const [program, ...args] = argv;
+      const plain = args.filter((signalName, at) => at > 3 || signalName !== '--tty');
+      return await runCommand({ ...rest, argv: [program, ...plain] }, timeoutMs);
     } catch (error) {
       return toMusterError(error).message;
     }
@@ -560,15 +582,15 @@ export class ContainerDriver implements Driver {
 
   async enter(key: AttemptKey, command: readonly string[]): Promise<TerminalCommand> {
     const attempt = this.#find(key);
-    if (!attempt) throw new MusterError('NOT_FOUND', 'this attempt does not run here');
+    if (!attempt) throw new MusterError('NOT_FOUND', 'this attempt is not running on this node');
     const { record, pid } = attempt;
     const isWhole = command.length === 0 && record.terminal === true;
-    const asked = command.length === 0 ? ['sh'] : command;
-    const plain = isWhole ? await commandOnceBeside(pid, this.#options.clock) : asked;
-    const words = record.secretsFolder === undefined ? plain : withVariables(plain);
+    const requested = command.length === 0 ? ['sh'] : command;
+    const plain = isWhole ? await commandBesideWithRetry(pid, this.#options.clock) : requested;
+    const args = record.secretsFolder === undefined ? plain : withVariables(plain);
     const { program } = this.#host.engine ?? noEngine();
     return {
-      argv: ['/usr/bin/env', program, 'exec', '--interactive', '--tty', record.name, ...words],
+      argv: ['/usr/bin/env', program, 'exec', '--interactive', '--tty', record.name, ...args],
       env: Object.fromEntries(
         Object.entries(this.#options.env).flatMap(([name, value]) =>
           value === undefined ? [] : [[name, value]],
@@ -583,7 +605,7 @@ export class ContainerDriver implements Driver {
     return Promise.resolve(undefined);
   }
 
-  /** Is it an attempt of this driver? */
+  /** Whether this driver manages the attempt. */
   has(key: AttemptKey): boolean {
     return this.#find(key) !== undefined;
   }
@@ -595,15 +617,18 @@ export class ContainerDriver implements Driver {
   }
 }
 
-/** An engine says that a container runs a moment before its first process is what it is to be. */
-async function commandOnceBeside(pid: number, clock: Clock): Promise<readonly string[]> {
-  for (let looks = 1; ; looks++) {
+/**
+ * Retries `commandBeside`, because the engine reports a container as running just before its init
+ * process has called exec.
+ */
+async function commandBesideWithRetry(pid: number, clock: Clock): Promise<readonly string[]> {
+  for (let polls = 1; ; polls++) {
     try {
       return await commandBeside(pid);
     } catch (error) {
-      if (looks === execLooksMax || readProcessStat(pid) === undefined) throw error;
+      if (polls === execPollsMax || readProcessStat(pid) === undefined) throw error;
     }
-    await pause(clock, execLookMs);
+    await pause(clock, execPollMs);
   }
 }
 
@@ -622,16 +647,22 @@ async function writeRecord({ directory, record }: Attempt): Promise<void> {
 }
 
 function noEngine(): never {
-  throw new MusterError('UNAVAILABLE', 'there is no container engine on this node');
+  throw new MusterError('UNAVAILABLE', 'no container engine is available on this node');
 }
 
-/** A program for other processors fails with words that few understand. */
-function withKind(exit: DriverExit, { madeFor }: ContainerRecord): DriverExit {
+/**
+ * Explains a failure caused by an architecture mismatch, because the native error message is
+ * obscure.
+ */
+function withArchitectureHint(exit: DriverExit, { madeFor }: ContainerRecord): DriverExit {
   if (madeFor === undefined || exit.exitCode === 0 || exit.reason !== undefined) return exit;
-  return { ...exit, reason: `its image is made for ${madeFor}, and this is ${process.arch}` };
+  return { ...exit, reason: `image is for ${madeFor}, but this node is ${process.arch}` };
 }
 
-/** Its control group is gone as soon as it ends: what was seen last counts then. */
+/**
+ * Samples usage. The cgroup disappears when the container exits, so the last sample is the final
+ * value.
+ */
 function measure(attempt: Attempt): void {
   if (attempt.pid === 0) return;
   const { cpuMs, memoryPeakBytes } = usageOfGroupOf(attempt.pid);
@@ -642,8 +673,8 @@ function measure(attempt: Attempt): void {
 }
 
 /**
- * A new volume has what the image has there, with its owners, as by Docker: programs that are not root could
- * not write to it otherwise.
+ * Initialises an empty volume with the image's files at the mount path, preserving owners, as
+ * Docker does. Non-root programs could not otherwise write to it.
  */
 async function fillVolume(
   engine: Engine,
@@ -659,30 +690,33 @@ async function fillVolume(
     image,
     '-',
   ]);
-  const filling = `${files}.new`;
+  const staging = `${files}.new`;
   try {
-    await removeTree(filling);
-    await engine.request(['cp', '--archive', `${container}:${path}`, filling]);
-    // A link would lead anywhere on this machine, and the container there.
-    if (!(await lstat(filling)).isDirectory()) return;
+    await removeTree(staging);
+    await engine.request(['cp', '--archive', `${container}:${path}`, staging]);
+    // Reject a symbolic link, which could expose any host path to the container.
+    if (!(await lstat(staging)).isDirectory()) return;
     await removeTree(files);
-    await rename(filling, files);
+    await rename(staging, files);
   } catch {
-    // The image has nothing there.
+    // The image has nothing at this path.
     await mkdir(files, { recursive: true });
   } finally {
-    await removeTree(filling);
+    await removeTree(staging);
     await engine.remove(container);
   }
 }
 
-/** Who may use these devices, besides root. */
+/** Returns the non-root groups that own these devices. */
 async function groupsOf(devices: readonly string[] = []): Promise<readonly number[]> {
   const found = devices.map(async (path) => (await stat(path).catch(() => undefined))?.gid ?? 0);
   return [...new Set(await Promise.all(found))].filter((gid) => gid !== 0);
 }
 
-/** Two nodes on one machine may have the same task, one after the other. */
+/**
+ * The name includes a hash of the directory, because two nodes on one machine may run the same task
+ * in turn.
+ */
 function nameOf(directory: string): string {
   const place = createHash('sha256').update(directory).digest('hex').slice(0, 8);
   return `muster-${basename(directory)}-${place}`;

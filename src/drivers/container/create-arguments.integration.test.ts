@@ -1,3 +1,4 @@
+/** Tests for the `docker create` command line. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { createArguments } from './create-arguments.ts';
@@ -15,7 +16,7 @@ const launch = {
   leased: false,
 };
 
-function textOf(more: Partial<Parameters<typeof createArguments>[0]>): string {
+function textOf(overrides: Partial<Parameters<typeof createArguments>[0]>): string {
   const place = {
     name: 'name',
     engine: 'docker',
@@ -23,10 +24,10 @@ function textOf(more: Partial<Parameters<typeof createArguments>[0]>): string {
     deviceGroups: [44],
     secretsFolder: '/s',
   } as const;
-  return createArguments({ ...launch, ...more }, place, { Entrypoint: ['/start'] }).join(' ');
+  return createArguments({ ...launch, ...overrides }, place, { Entrypoint: ['/start'] }).join(' ');
 }
 
-test('a container has the GPUs that are reserved for it, and no others', () => {
+test('a container gets only the GPUs reserved for it', () => {
   const gpus = ['GPU-1', 'GPU-2'];
   assert.match(
     textOf({ gpus, devices: ['/dev/nvidia0'] }),
@@ -39,28 +40,28 @@ test('a container has the GPUs that are reserved for it, and no others', () => {
   assert.ok(!/ --(gpus|device) .* sha256:1 /.test(textOf({})));
 });
 
-test('its limits are the engine’s, and what follows the image is its command', () => {
+test('limits become engine options, and the command follows the image', () => {
   const limited = textOf({ memoryBytes: 64 << 20, cpus: 0.5, pids: 9 });
   assert.match(limited, /--memory 67108864 --memory-swap 67108864 --cpus 0\.5 --pids-limit 9 /);
   assert.ok(limited.endsWith(' sha256:1 --gpus x'));
 });
 
-test('what a task says stands in the place of what the image starts with', () => {
+test('a task’s entrypoint overrides the image’s', () => {
   const text = textOf({ entrypoint: ['/mine', '-v'] });
   assert.match(text, / --entrypoint \/mine .* sha256:1 -v --gpus x$/);
 });
 
-test('secret variables are set by the shell of its image, before what the image starts', () => {
+test('the image’s shell sets secret variables before it runs the entrypoint', () => {
   const text = textOf({ secrets: { PASSWORD: 'hunter2' } });
   assert.ok(!text.includes('hunter2'));
   assert.match(text, / --entrypoint \/bin\/sh .* sha256:1 -c .*exec "\$@" sh \/start --gpus x$/);
   assert.match(text, /--mount type=bind,"source=\/volumes\/a,b",target=\/data /);
 });
 
-test('no secret stands on the command line, and only what asks for the network has one', () => {
+test('the command line has no secrets, and networking is enabled only on request', () => {
   assert.ok(!textOf({}).includes('hunter2'));
   assert.match(textOf({}), / --network none /);
   assert.ok(!textOf({ network: true }).includes('--network'));
   const ports = [{ host: 1234, container: 80 }];
-  assert.ok(!textOf({ network: true, ports }).includes('1234'), 'who is on the machine gets in');
+  assert.ok(!textOf({ network: true, ports }).includes('1234'), 'ports must not be published');
 });

@@ -1,3 +1,4 @@
+/** Builds the `docker create` or `podman create` command line for an attempt. */
 import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import { commandOf } from '../images/model/documents.ts';
@@ -7,52 +8,59 @@ import { waitBeside } from '../process/launch-script.ts';
 import { secretFiles, secretsPlace } from '../process/secret-files.ts';
 import type { ImageConfig } from './engine.ts';
 
-/** Marks the containers of Muster, with the folder of the attempt. */
+/** Label that identifies Muster's containers. Its value is the attempt directory. */
 export const directoryLabel = 'muster.attempt';
 
-interface ContainerPlace {
+interface ContainerSetup {
   readonly name: string;
   readonly engine: 'docker' | 'podman';
-  /** For containers that have a way out; absent: the engine's own. */
+  /** Network for containers with outbound access. Absent: the engine's default. */
   readonly networkName?: string | undefined;
-  /** Folders of this machine, and where the program finds them. */
+  /** Bind mounts, as host directory and path in the container. */
   readonly mounts: readonly (readonly [source: string, target: string])[];
-  /** Of the devices that it gets. */
+  /** Group ids that own the devices passed to the container. */
   readonly deviceGroups: readonly number[];
   /** See `writeSecrets`. */
   readonly secretsFolder?: string;
 }
 
 /**
- * Who reads what owners of machines share: `nobody`. Root, and the users of an image, are accounts of this
- * machine, too, and could read what is private there.
+ * The uid and gid (`nobody`) of containers with host mounts. Root and the image's users also exist
+ * on the host, and could read private files in a shared directory.
  */
 export const readerId = 65_534;
 
 const variablesFile = '/run/muster-variables';
 
 /**
- * What `docker create` is told of an attempt. Nothing secret: a command line can be read by everybody on
- * the machine, and an engine writes down what a container is told. So secret variables are set in it, by its
- * own shell.
+ * Returns the `docker create` arguments for an attempt. They contain no secrets, because any local
+ * user can read a command line and the engine stores the container's configuration. Secret
+ * environment variables are instead set by a shell inside the container.
  */
 export function createArguments(
   launch: Launch & { readonly image: string },
-  { name, engine, networkName, mounts, deviceGroups, secretsFolder }: ContainerPlace,
+  { name, engine, networkName, mounts, deviceGroups, secretsFolder }: ContainerSetup,
   config: ImageConfig,
 ): string[] {
-  const isTold = Object.keys(launch.secrets ?? {}).some((place) => !place.startsWith('/'));
+  const hasSecretVariables = Object.keys(launch.secrets ?? {}).some(
+    (mountPath) => !mountPath.startsWith('/'),
+  );
   const { entrypoint, command } = launch;
-  const whole = commandOf({ config }, command, entrypoint);
-  const isAsItIs = entrypoint === undefined && !isTold && !launch.terminal;
-  const told = launch.terminal ? ['/bin/sh', ...waitBeside(whole).slice(1)] : whole;
-  const [program = '', ...words] = isTold && !launch.terminal ? withVariables(whole) : told;
+  const fullCommand = commandOf({ config }, command, entrypoint);
+  const keepsEntrypoint = entrypoint === undefined && !hasSecretVariables && !launch.terminal;
+  const initCommand = launch.terminal
+    ? ['/bin/sh', ...waitBeside(fullCommand).slice(1)]
+    : fullCommand;
+  const [program = '', ...args] =
+    hasSecretVariables && !launch.terminal ? withVariables(fullCommand) : initCommand;
   const secret = (file: string, target: string) => [`${secretsFolder}/${file}`, target] as const;
   const readOnly =
     secretsFolder === undefined
       ? []
       : [secret(secretFiles.files, secretsPlace), secret(secretFiles.variables, variablesFile)];
-  const shared = Object.entries(launch.mounts ?? {}).map(([place, path]) => [path, place] as const);
+  const shared = Object.entries(launch.mounts ?? {}).map(
+    ([mountPath, path]) => [path, mountPath] as const,
+  );
   const { directory, memoryBytes, cpus, pids, fileSizeBytes, network } = launch;
   const { gpus = [], devices = [] } = launch;
   const nvidia = gpus.filter((uuid) => uuid.startsWith('GPU-') || uuid.startsWith('MIG-'));
@@ -66,31 +74,32 @@ export function createArguments(
       `${bindOf(source, target)},readonly`,
     ]),
     ...(shared.length === 0 ? [] : readerOf(deviceGroups)),
-    ...(isAsItIs ? [] : ['--entrypoint', program]),
+    ...(keepsEntrypoint ? [] : ['--entrypoint', program]),
     ...workdirOf(launch, config),
     ...['--security-opt', 'no-new-privileges', '--oom-score-adj', '500'],
-    // To open one is enough for some, such as a watchdog, and the daemon opens what is in the work folder.
+    // The daemon opens files in the work directory, and merely opening a device such as a watchdog
+    // has effects.
     ...['--cap-drop', 'MKNOD'],
-    // Containers of others are on the same bridge: who may forge frames there gets what is meant for them.
+    // Other users' containers share the bridge, and forged frames could intercept their traffic.
     ...['--cap-drop', 'NET_RAW'],
-    // Podman would forget the limits that its settings name.
+    // With any `--ulimit`, Podman discards the limits from its own configuration.
     ...(engine === 'podman' ? [] : ['--ulimit', 'core=0']),
     ...networkOf(network ? networkName : 'none'),
     ...hostsOf(launch.links ?? {}).flatMap(([host, address]) =>
       [host, `${host}.local`].flatMap((each) => ['--add-host', `${each}:${address}`]),
     ),
-    // As much with swap as without: else it is slow before it is ended.
+    // Disallow swap. Otherwise a container at its limit would thrash before it is killed.
     ...(memoryBytes === undefined
       ? []
       : ['--memory', String(memoryBytes), '--memory-swap', String(memoryBytes)]),
     ...(cpus === undefined ? [] : ['--cpus', String(cpus)]),
     ...['--pids-limit', String(pids ?? limits.processesDefault)],
     ...(fileSizeBytes === undefined ? [] : ['--ulimit', `fsize=${fileSizeBytes}`]),
-    // The quotes are Docker's: a comma would begin another option.
+    // Docker requires the quotes, because an unquoted comma starts another option.
     ...(nvidia.length === 0 ? [] : ['--gpus', `"device=${nvidia.join()}"`]),
     ...(nvidia.length > 0 ? [] : devices.flatMap((path) => ['--device', path])),
     ...(launch.stdin ? ['--interactive'] : []),
-    ...[launch.image, ...(isAsItIs ? command : words)],
+    ...[launch.image, ...(keepsEntrypoint ? command : args)],
   ];
 }
 
@@ -99,34 +108,41 @@ function networkOf(name: string | undefined): string[] {
 }
 
 function readerOf(groups: readonly number[]): string[] {
-  const more = groups.flatMap((gid) => ['--group-add', String(gid)]);
-  return ['--user', `${readerId}:${readerId}`, ...more];
+  const groupArgs = groups.flatMap((gid) => ['--group-add', String(gid)]);
+  return ['--user', `${readerId}:${readerId}`, ...groupArgs];
 }
 
-function workdirOf({ workdir }: Launch, { WorkingDir: own }: ImageConfig): string[] {
-  return workdir === undefined && own ? [] : ['--workdir', workdir ?? '/work'];
+function workdirOf({ workdir }: Launch, { WorkingDir: imageWorkdir }: ImageConfig): string[] {
+  return workdir === undefined && imageWorkdir ? [] : ['--workdir', workdir ?? '/work'];
 }
 
-/** A command that finds its secret variables. */
+/** Wraps a command in a shell that first loads the secret environment variables. */
 export function withVariables(command: readonly string[]): readonly string[] {
   return ['/bin/sh', '-c', `. ${variablesFile}; exec "$@"`, 'sh', ...command];
 }
 
-/** In the CSV that engines read there. A line end would hide from them what follows. */
+/**
+ * Formats a `--mount` value, which is CSV. An unquoted newline would hide the remaining fields from
+ * the engine.
+ */
 function bindOf(source: string, target: string): string {
   const quoted = (field: string) =>
     /[",\r\n]/.test(field) ? `"${field.replaceAll('"', '""')}"` : field;
   return ['type=bind', quoted(`source=${source}`), quoted(`target=${target}`)].join();
 }
 
-/** The environment as engines read it from a file, a line each. */
+/** Formats an `--env-file`, with one variable per line. */
 export function environmentFile(env: Launch['env']): string {
   const lines = Object.entries(env).map(([name, value]) => {
     if (!/[\r\n]/.test(value)) return `${name}=${value}\n`;
-    throw new MusterError('INVALID_ARGUMENT', 'a variable of a container has one line', {
-      details: `${name} has several`,
-      suggestion: 'send it as a file (--input), or run it with --isolation sandbox',
-    });
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      'container environment variables cannot contain newlines',
+      {
+        details: `${name} contains a newline`,
+        suggestion: 'send it as a file (--input), or run it with --isolation sandbox',
+      },
+    );
   });
   return lines.join('');
 }

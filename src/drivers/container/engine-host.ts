@@ -1,3 +1,4 @@
+/** Detects the host's container engine and tracks its availability. */
 import { existsSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -6,11 +7,11 @@ import { directoryLabel } from './create-arguments.ts';
 import { Engine, findEngine, findNetwork } from './engine.ts';
 import { EngineImages } from './engine-images.ts';
 
-/** How often it is looked whether there is an engine. */
-const lookMs = 20_000;
+/** Interval between checks of the engine's availability. */
+const pollMs = 20_000;
 
 export interface EngineHostDeps {
-  /** For the engine's own files; attempts may be anywhere. */
+  /** Directory for the driver's engine-related state. Attempt directories may be elsewhere. */
   readonly directory: string;
   readonly env: NodeJS.ProcessEnv;
   readonly clock: Clock;
@@ -18,15 +19,15 @@ export interface EngineHostDeps {
 }
 
 export interface EngineStatus {
-  /** Can containers be started now? */
+  /** Whether containers can be started now. */
   readonly isThere: boolean;
-  /** Why not, or what they lack. */
+  /** Why the engine is unavailable, or which feature containers lack. */
   readonly problem: string | undefined;
 }
 
 /**
- * Finds the engine of this machine, and tells when it comes and goes: Docker may start after its node, be
- * installed later, and is away while it is upgraded.
+ * Finds the host's engine and reports changes in its availability. Docker may start after the node,
+ * be installed later, or be down during an upgrade.
  */
 export class EngineHost {
   readonly #deps: EngineHostDeps;
@@ -34,14 +35,14 @@ export class EngineHost {
   #images: EngineImages | null = null;
   #network: Awaited<ReturnType<typeof findNetwork>> = {};
   #changed: (status: EngineStatus) => void = () => {};
-  #cancelLook = () => {};
+  #cancelPoll = () => {};
   #isStopped = false;
 
   constructor(deps: EngineHostDeps) {
     this.#deps = deps;
   }
 
-  /** Null: none was seen yet. One that is away stays the engine. */
+  /** Null until an engine has been found. It stays set while the engine is unavailable. */
   get engine(): Engine | null {
     return this.#engine;
   }
@@ -50,26 +51,32 @@ export class EngineHost {
     return this.#images;
   }
 
-  /** Of the network that keeps containers apart; undefined: there is none. */
+  /** Name of the network that isolates containers from each other, if there is one. */
   get networkName(): string | undefined {
     return this.#network.name;
   }
 
-  /** Resolves with how it is now. @param changed is told from then on */
+  /**
+   * Resolves with the current status.
+   * @param changed Called on each later change.
+   */
   async start(changed: (status: EngineStatus) => void): Promise<EngineStatus> {
     this.#changed = changed;
     this.#isStopped = false;
     const found = await findEngine(this.#deps.env, this.#deps.directory);
-    const isThere = found instanceof Engine;
-    if (isThere) await this.#use(found);
-    // Podman has no daemon that could come and go.
-    if (!isThere || found.program === 'docker') this.#lookLater(isThere);
-    return { isThere, problem: isThere ? this.#network.problem : (found ?? undefined) };
+    const isAvailable = found instanceof Engine;
+    if (isAvailable) await this.#use(found);
+    // Podman has no daemon, so its availability does not change.
+    if (!isAvailable || found.program === 'docker') this.#schedulePoll(isAvailable);
+    return {
+      isThere: isAvailable,
+      problem: isAvailable ? this.#network.problem : (found ?? undefined),
+    };
   }
 
   stop(): void {
     this.#isStopped = true;
-    this.#cancelLook();
+    this.#cancelPoll();
   }
 
   async #use(engine: Engine): Promise<void> {
@@ -81,31 +88,34 @@ export class EngineHost {
     this.#engine = engine;
   }
 
-  #lookLater(wasThere: boolean): void {
-    this.#cancelLook = this.#deps.clock.after(lookMs, () => {
-      void this.#look(wasThere)
+  #schedulePoll(wasAvailable: boolean): void {
+    this.#cancelPoll = this.#deps.clock.after(pollMs, () => {
+      void this.#poll(wasAvailable)
         .catch((error: unknown) => {
-          this.#deps.log.error('Docker cannot be used', { problem: String(error) });
-          return wasThere;
+          this.#deps.log.error('Docker is unavailable', { problem: String(error) });
+          return wasAvailable;
         })
-        .then((isThere) => {
-          if (!this.#isStopped) this.#lookLater(isThere);
+        .then((isAvailable) => {
+          if (!this.#isStopped) this.#schedulePoll(isAvailable);
         });
     });
   }
 
-  async #look(wasThere: boolean): Promise<boolean> {
+  async #poll(wasAvailable: boolean): Promise<boolean> {
     const docker = this.#engine ?? new Engine('docker', this.#deps.env);
     const problem = await docker.problem();
-    const isThere = problem === null;
-    if (this.#isStopped || isThere === wasThere) return isThere;
-    if (isThere && this.#engine === null) await this.#use(docker);
-    this.#changed({ isThere, problem: problem ?? this.#network.problem });
-    return isThere;
+    const isAvailable = problem === null;
+    if (this.#isStopped || isAvailable === wasAvailable) return isAvailable;
+    if (isAvailable && this.#engine === null) await this.#use(docker);
+    this.#changed({ isThere: isAvailable, problem: problem ?? this.#network.problem });
+    return isAvailable;
   }
 }
 
-/** What a killed daemon had begun, and whose attempt nobody knows any more. */
+/**
+ * Removes containers whose attempt directory no longer exists, such as those left by a killed
+ * daemon.
+ */
 async function removeOrphans(engine: Engine): Promise<void> {
   const label = engine.program === 'podman' ? 'index .Labels' : '.Label';
   const format = `{{.Names}}\t{{${label} "${directoryLabel}"}}`;

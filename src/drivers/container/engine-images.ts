@@ -1,3 +1,4 @@
+/** Pulls, loads and exports images through the host's container engine. */
 import { randomUUID } from 'node:crypto';
 import { readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -29,14 +30,17 @@ import type { HeldImage, ImageSource } from '../ports.ts';
 import type { Engine } from './engine.ts';
 
 const documentsPrefix = 'documents-';
-/** What a registry may take for them: nobody waits that could give it up. */
+/**
+ * Timeout for fetching manifests from a registry. The fetch runs in the background, so no caller
+ * can cancel it.
+ */
 const documentsMs = 60_000;
 const documentsFile = (digest: string) => `${documentsPrefix}${digest.replace('sha256:', '')}`;
 
-/** Images as the engine of this machine has them: brought from registries, other machines and files. */
+/** The engine's local images, obtained from registries, other nodes and archive files. */
 export class EngineImages {
   readonly #engine: Engine;
-  /** For what has to be known of them beside what the engine keeps. */
+  /** Holds image metadata that the engine does not store. */
   readonly #directory: string;
   readonly #clock: Clock;
 
@@ -46,119 +50,123 @@ export class EngineImages {
     this.#clock = clock;
   }
 
-  async bring(image: ImageSource, tell: (progress: string) => void): Promise<string> {
+  async bring(image: ImageSource, onProgress: (progress: string) => void): Promise<string> {
     const engine = this.#engine;
     if (image.archive) return await this.#load(image.name, image.archive);
     const reference = parseImageName(image.name);
-    // What has a digest never changes.
-    const known = reference?.digest && (await idOf(engine, ownName(reference.digest)));
+    // An image pinned by digest is immutable, so a local copy is always current.
+    const known = reference?.digest && (await idOf(engine, musterTag(reference.digest)));
     if (known) return known;
     const name = reference && engine.program === 'podman' ? wholeName(reference) : image.name;
     let layers = 0;
     let done = 0;
-    const hear = (line: string) => {
+    const onLine = (line: string) => {
       if (line.endsWith(': Pulling fs layer')) layers += 1;
       if (!line.endsWith(': Pull complete')) return;
       done += 1;
-      tell(`fetching ${name}: ${done} of ${layers} layers`);
+      onProgress(`fetching ${name}: ${done} of ${layers} layers`);
     };
-    // Docker does so by itself.
-    const isPlain = engine.program === 'podman' && reference && isOnThisMachine(reference);
+    // Docker skips TLS verification for loopback registries by default. Podman needs a flag.
+    const skipsTlsVerify = engine.program === 'podman' && reference && isOnThisMachine(reference);
     try {
       await engine.follow(
-        ['pull', ...(isPlain ? ['--tls-verify=false'] : []), name],
-        hear,
+        ['pull', ...(skipsTlsVerify ? ['--tls-verify=false'] : []), name],
+        onLine,
         image.abort,
       );
     } catch (error) {
-      // What is here can be run while the registry is away.
+      // Fall back to the local copy while the registry is unavailable.
       const last = await idOf(engine, name);
       if (last !== null) return last;
-      const said = toMusterError(error).details ?? '';
-      const problem = (reference && pullProblem(reference, said)) ?? error;
-      return await this.#ofMember(image, tell, problem);
+      const output = toMusterError(error).details ?? '';
+      const problem = (reference && pullProblem(reference, output)) ?? error;
+      return await this.#fetchFromPeer(image, onProgress, problem);
     }
     if (reference?.digest) void this.#documentsOf(reference, reference.digest);
     return (await idOf(engine, name)) ?? noImage(name);
   }
 
   /**
-   * What another machine of the cluster has by this name, or had when it was asked last.
-   * @param problem why its registry does not give it: thrown when there is none
+   * Fetches the image from another node, or falls back to the copy last received under this name.
+   * @param problem The registry's error, which is thrown if neither is available.
    */
-  async #ofMember(
+  async #fetchFromPeer(
     { name, fromMember, abort, account = '' }: ImageSource,
-    tell: (progress: string) => void,
+    onProgress: (progress: string) => void,
     problem: unknown,
   ): Promise<string> {
     const engine = this.#engine;
     const reference = parseImageName(name);
     if (reference === undefined) throw problem;
-    // What one machine has said for its own people holds for nobody else.
-    const lastName = ownName(digestOf(`${wholeName(reference)}\n${account}`));
+    // A peer's resolution of a tag is trusted only for the account that requested it.
+    const lastName = musterTag(digestOf(`${wholeName(reference)}\n${account}`));
     const image = (await fromMember?.()) ?? '';
     if (typeof image === 'string') {
       const last = await idOf(engine, lastName);
       if (last !== null) return last;
       throw alsoBecause(problem, image);
     }
-    const known = await idOf(engine, ownName(image.digest));
+    const known = await idOf(engine, musterTag(image.digest));
     if (known) {
       image.body.destroy();
       return known;
     }
     const directory = this.#directory;
-    const place = join(directory, `coming-${randomUUID()}`);
+    const tempPath = join(directory, `coming-${randomUUID()}`);
     try {
       const bounds = new ImageBounds(directory);
-      const told = (progress: string) => tell(`fetching ${name}: ${progress}`);
-      const parts = await receiveImage(image, place, { bounds, tell: told, stop: abort });
-      // Only what was proven: there may be more in the file.
+      const reportProgress = (progress: string) => onProgress(`fetching ${name}: ${progress}`);
+      const parts = await receiveImage(image, tempPath, {
+        bounds,
+        onProgress: reportProgress,
+        stop: abort,
+      });
+      // Load only the verified blobs, because the archive may contain others.
       const archive = Readable.from(archiveOf({ ...parts, documents: [] }, directory));
       const [id = ''] = await loadedNames(name, engine.request(['load'], 0, archive));
-      if (parts.documents.length > 0) await this.#keepDocuments(image.digest, parts.documents);
-      for (const own of [ownName(image.digest), lastName]) await engine.request(['tag', id, own]);
+      if (parts.documents.length > 0) await this.#saveDocuments(image.digest, parts.documents);
+      for (const tag of [musterTag(image.digest), lastName]) await engine.request(['tag', id, tag]);
       return id;
     } catch (error) {
       throw redactHostPaths(error);
     } finally {
-      await rm(place, { force: true });
+      await rm(tempPath, { force: true });
     }
   }
 
   async find(name: string): Promise<HeldImage | null> {
-    const found = await this.#held(name);
+    const found = await this.#findLocal(name);
     return found && { digest: found.digest, sizeBytes: found.sizeBytes };
   }
 
   async pack(name: string): Promise<Readable> {
-    const found = await this.#held(name);
+    const found = await this.#findLocal(name);
     if (found === null) return noImage(name);
     const archive = this.#engine.read(['save', found.id]);
-    async function* proven({ documents }: { readonly documents: readonly string[] }) {
+    async function* withManifests({ documents }: { readonly documents: readonly string[] }) {
       yield* entriesOf(documents);
       yield* archive;
     }
-    return Readable.from(proven(found), { objectMode: false });
+    return Readable.from(withManifests(found), { objectMode: false });
   }
 
-  async #held(
+  async #findLocal(
     name: string,
   ): Promise<(HeldImage & { readonly id: string; readonly documents: readonly string[] }) | null> {
     const reference = parseImageName(name);
     if (!reference) return null;
     const { digest } = reference;
     const tagged = wholeName({ ...reference, digest: null });
-    // Podman calls so what was built here.
+    // Podman prefixes locally built images with `localhost/`.
     const names = [tagged, `localhost/${tagged.replace(/^docker\.io\/(library\/)?/, '')}`];
-    const pinned = digest === null ? [] : [wholeName(reference), ownName(digest)];
+    const pinned = digest === null ? [] : [wholeName(reference), musterTag(digest)];
     for (const each of [...pinned, ...names]) {
       const image = await this.#engine.inspect('image', each);
       if (image === null) continue;
       const { Id: id, Size: sizeBytes } = image;
-      const own = id.startsWith('sha256:') ? id : `sha256:${id}`;
-      const found = { id, digest: digest ?? own, sizeBytes };
-      if (found.digest === own) return { ...found, documents: [] };
+      const idDigest = id.startsWith('sha256:') ? id : `sha256:${id}`;
+      const found = { id, digest: digest ?? idDigest, sizeBytes };
+      if (found.digest === idDigest) return { ...found, documents: [] };
       const documents = pinned.includes(each) && (await this.#documentsOf(reference, found.digest));
       if (documents) return { ...found, documents };
     }
@@ -166,8 +174,9 @@ export class EngineImages {
   }
 
   /**
-   * What leads from a digest to the image: engines forget it, and without it no other machine would believe
-   * this one. Null: its registry does not say it now. Never rejects.
+   * Returns the manifests that link a digest to the image. Engines discard them, but other nodes
+   * need them to verify the image. Null if they are not cached and the registry does not supply
+   * them. Never rejects.
    */
   async #documentsOf(reference: ImageReference, digest: string): Promise<readonly string[] | null> {
     const text = await readFile(join(this.#directory, documentsFile(digest)), 'utf8').catch(
@@ -179,14 +188,14 @@ export class EngineImages {
       const stop = AbortSignal.timeout(documentsMs);
       const repository = new Repository(reference, this.#clock, stop);
       const { documents } = await manifestsOf(repository, digest);
-      await this.#keepDocuments(digest, documents);
+      await this.#saveDocuments(digest, documents);
       return documents;
     } catch {
       return null;
     }
   }
 
-  async #keepDocuments(digest: string, documents: readonly string[]): Promise<void> {
+  async #saveDocuments(digest: string, documents: readonly string[]): Promise<void> {
     const directory = this.#directory;
     await writeFile(join(directory, documentsFile(digest)), JSON.stringify(documents), {
       mode: 0o600,
@@ -201,54 +210,57 @@ export class EngineImages {
     if (oldest) await rm(join(directory, oldest.name), { force: true });
   }
 
-  /** Once: which image came of a file stands in a note. */
+  /**
+   * Loads an archive into the engine once. A file named after the archive's hash records the image
+   * id.
+   */
   async #load(
     name: string,
     { sha256, fetch }: NonNullable<ImageSource['archive']>,
   ): Promise<string> {
     const engine = this.#engine;
-    const note = join(this.#directory, sha256);
-    const known = await readFile(note, 'utf8').catch(() => '');
+    const idFile = join(this.#directory, sha256);
+    const known = await readFile(idFile, 'utf8').catch(() => '');
     const last = known === '' ? null : await idOf(engine, known);
     if (last !== null) return last;
-    const place = join(this.#directory, `coming-${randomUUID()}`);
+    const tempPath = join(this.#directory, `coming-${randomUUID()}`);
     try {
-      const path = await unpacked(await fetch(), place, new ImageBounds(this.#directory));
-      // What an archive calls itself is not what people of this machine mean by that name: an engine would
-      // give it their names as it reads them, and keep them when it cannot read on.
-      const nameless = Readable.from(archiveOf(await partsOf(path), dirname(path)));
-      const [id = ''] = await loadedNames(name, engine.request(['load'], 0, nameless));
-      await engine.request(['tag', id, ownName(sha256)]);
-      await writeFile(note, id);
+      const path = await unpacked(await fetch(), tempPath, new ImageBounds(this.#directory));
+      // Strip the archive's tags so that it cannot overwrite the host's image names. The engine
+      // would apply them as it reads, and keep them even if the load then failed.
+      const untagged = Readable.from(archiveOf(await partsOf(path), dirname(path)));
+      const [id = ''] = await loadedNames(name, engine.request(['load'], 0, untagged));
+      await engine.request(['tag', id, musterTag(sha256)]);
+      await writeFile(idFile, id);
       return id;
     } catch (error) {
       throw unusable(name, error);
     } finally {
-      await rm(place, { force: true });
+      await rm(tempPath, { force: true });
     }
   }
 }
 
-/** It was removed by somebody since it was found or brought. */
+/** Throws NOT_FOUND for an image that was removed after it was found or pulled. */
 export function noImage(name: string): never {
-  throw new MusterError('NOT_FOUND', 'the image is not here any more', { details: name });
+  throw new MusterError('NOT_FOUND', 'the image is no longer on this node', { details: name });
 }
 
-/** The id of what the engine has by this name; null: nothing. */
+/** Returns the id of the engine's image with this name, or null. */
 async function idOf(engine: Engine, name: string): Promise<string | null> {
   return (await engine.inspect('image', name))?.Id ?? null;
 }
 
-/** What Muster has brought is called so: no name of people's own leads there. */
-function ownName(digest: string): string {
+/** The tag for images that Muster loaded, which is separate from the names that users choose. */
+function musterTag(digest: string): string {
   return `muster-image:${digest.replace('sha256:', '')}`;
 }
 
-/** What an engine calls the images that it has just loaded. */
+/** Parses the names of the loaded images from the output of `docker load`. */
 async function loadedNames(name: string, loading: Promise<string>): Promise<readonly string[]> {
   try {
-    const said = await loading;
-    return [...said.matchAll(/Loaded image(?: ID|\(s\))?: (\S+)/g)].map(([, it = '']) => it);
+    const output = await loading;
+    return [...output.matchAll(/Loaded image(?: ID|\(s\))?: (\S+)/g)].map(([, it = '']) => it);
   } catch (error) {
     const { details = '' } = error instanceof MusterError ? error : {};
     throw new MusterError('INVALID_ARGUMENT', `the image ${name} cannot be used`, { details });

@@ -1,3 +1,4 @@
+/** A client for Docker and Podman, with engine detection and network setup. */
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { lstat, mkdir, readlink, rm, symlink } from 'node:fs/promises';
 import { type IncomingMessage, request } from 'node:http';
@@ -9,15 +10,18 @@ import { promisify } from 'node:util';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 
 const run = promisify(execFile);
-/** Without an answer for so long, an engine counts as absent. */
-const answerMs = 10_000;
-/** It has work to do when it is asked of a container. While it restarts, its socket takes questions, too. */
-const busyAnswerMs = 60_000;
-/** So many events Docker remembers until it ends: `eventsLimit` in its source. */
-const eventsRemembered = 256;
-const answerBytesMax = 16 << 20;
+/** An engine that does not respond within this time is considered unavailable. */
+const responseTimeoutMs = 10_000;
+/**
+ * Longer timeout for container requests, which can be slow. The socket also accepts requests while
+ * the engine restarts.
+ */
+const socketTimeoutMs = 60_000;
+/** Size of Docker's in-memory event history (`eventsLimit` in its source). */
+const eventHistorySize = 256;
+const responseBytesMax = 16 << 20;
 
-/** What an image says of itself, as far as it is read. */
+/** The fields of an image's configuration that Muster reads. */
 export interface ImageConfig {
   readonly WorkingDir?: string;
   readonly Entrypoint?: string[] | null;
@@ -25,8 +29,8 @@ export interface ImageConfig {
   readonly StopSignal?: string;
 }
 
-/** What an engine says of what it has, as far as it is read. */
-interface EngineThings {
+/** The fields of `inspect` responses that Muster reads. */
+interface InspectResults {
   readonly image: {
     readonly Id: string;
     readonly Size: number;
@@ -43,9 +47,12 @@ interface EngineThings {
     };
   };
 }
-export type ContainerState = EngineThings['container']['State'];
+export type ContainerState = InspectResults['container']['State'];
 
-/** Docker or Podman, by the program that people use: it knows where its engine is, and who is logged in. */
+/**
+ * Drives Docker or Podman through its CLI, which already has the engine's address and registry
+ * credentials.
+ */
 export class Engine {
   readonly program: 'docker' | 'podman';
   readonly #env: NodeJS.ProcessEnv;
@@ -53,32 +60,35 @@ export class Engine {
 
   constructor(program: 'docker' | 'podman', env: NodeJS.ProcessEnv) {
     this.program = program;
-    // It would stand in the output of each task.
+    // This warning would otherwise appear in every task's output.
     this.#env = { ...env, PODMAN_IGNORE_CGROUPSV1_WARNING: 'yes' };
   }
 
   /**
-   * Resolves with what it prints. Rejects with UNAVAILABLE and its complaint.
-   * @param input for its standard input
+   * Runs a CLI command and resolves with its stdout. Rejects with UNAVAILABLE and the engine's
+   * error message.
+   * @param input Piped to the command's stdin.
    */
   async request(args: readonly string[], timeoutMs = 0, input?: Readable): Promise<string> {
     try {
-      const options = { env: this.#env, timeout: timeoutMs, maxBuffer: answerBytesMax };
-      const asked = run(this.program, args, options);
-      // Whoever does not read to the end says why.
-      if (input && asked.child.stdin) pipeline(input, asked.child.stdin, () => undefined);
-      return (await asked).stdout.trim();
+      const options = { env: this.#env, timeout: timeoutMs, maxBuffer: responseBytesMax };
+      const running = run(this.program, args, options);
+      // Ignore pipe errors. A command that stops reading early reports its own error.
+      if (input && running.child.stdin) pipeline(input, running.child.stdin, () => undefined);
+      return (await running).stdout.trim();
     } catch (error) {
-      // Who is not there has said nothing.
-      const said = error instanceof Error && 'stderr' in error ? error.stderr : '';
-      throw complaint(this.program, said === '' ? error : said);
+      // stderr is empty if the executable is missing.
+      const stderr = error instanceof Error && 'stderr' in error ? error.stderr : '';
+      throw engineError(this.program, stderr === '' ? error : stderr);
     }
   }
 
-  /** The same for what takes long: each line is told as it comes. */
+  /**
+   * Like `request`, for slow commands. Passes each line of stdout to the callback as it arrives.
+   */
   async follow(
     args: readonly string[],
-    hear: (line: string) => void,
+    onLine: (line: string) => void,
     signal?: AbortSignal,
   ): Promise<void> {
     const stdio = ['ignore', 'pipe', 'pipe'] as const;
@@ -86,15 +96,18 @@ export class Engine {
     const ended = new Promise<number | null>((resolve, reject) => {
       child.on('error', reject).on('close', resolve);
     });
-    createInterface(child.stdout).on('line', hear);
+    createInterface(child.stdout).on('line', onLine);
     let problem = '';
     child.stderr.on('data', (text: Buffer) => {
       problem = `${problem}${text}`.slice(-2000);
     });
-    if ((await ended) !== 0) throw complaint(this.program, problem);
+    if ((await ended) !== 0) throw engineError(this.program, problem);
   }
 
-  /** What it prints, as it comes. Whoever destroys that ends it; it breaks off when the program fails. */
+  /**
+   * Streams a command's stdout. Destroying the stream kills the command, and the stream fails if
+   * the command does.
+   */
   read(args: readonly string[]): Readable {
     const child = spawn(this.program, args, { env: this.#env, stdio: ['ignore', 'pipe', 'pipe'] });
     let problem = '';
@@ -105,9 +118,9 @@ export class Engine {
     failed.promise.catch(() => undefined);
     child.on('error', failed.reject).on('close', (code) => {
       if (code === 0) failed.resolve();
-      else failed.reject(complaint(this.program, problem));
+      else failed.reject(engineError(this.program, problem));
     });
-    async function* whole() {
+    async function* chunks() {
       try {
         yield* child.stdout;
         await failed.promise;
@@ -115,103 +128,107 @@ export class Engine {
         child.kill();
       }
     }
-    return Readable.from(whole(), { objectMode: false });
+    return Readable.from(chunks(), { objectMode: false });
   }
 
   /**
-   * Where it listens, if that is on this machine. What is asked for each container is asked there: to start
-   * a program takes fifty times as long.
+   * Returns the engine's Unix socket, if it is local. Per-container requests use the socket,
+   * because spawning the CLI takes about 50 times as long.
    */
   async #findSocket(): Promise<string | undefined> {
     if (this.program === 'podman') return undefined;
-    const asked = ['context', 'inspect', '--format', '{{.Endpoints.docker.Host}}'];
-    const address = await this.request(asked, answerMs).catch(() => '');
+    const query = ['context', 'inspect', '--format', '{{.Endpoints.docker.Host}}'];
+    const address = await this.request(query, responseTimeoutMs).catch(() => '');
     return /^unix:\/\/(.+)/.exec(address)?.[1];
   }
 
-  /** Why it cannot be asked for anything just now; null: it can. */
+  /** Returns why the engine is unavailable, or null if it is available. */
   async problem(): Promise<string | null> {
-    const asked = ['version', '--format', '{{.Server.Version}}'];
-    return await this.request(asked, answerMs).then(() => null, detailsOf);
+    const query = ['version', '--format', '{{.Server.Version}}'];
+    return await this.request(query, responseTimeoutMs).then(() => null, detailsOf);
   }
 
-  /** Null: it has nothing of that name. Rejects with UNAVAILABLE when it does not answer. */
-  async inspect<Kind extends keyof EngineThings>(
+  /** Null if the engine has no such object. Rejects with UNAVAILABLE if it does not respond. */
+  async inspect<Kind extends keyof InspectResults>(
     kind: Kind,
     name: string,
-  ): Promise<EngineThings[Kind] | null> {
+  ): Promise<InspectResults[Kind] | null> {
     const socketPath = await (this.#socketPath ??= this.#findSocket());
     if (socketPath === undefined) {
-      const told = await this.request([kind, 'inspect', name]).catch((error: unknown) => {
-        if (isNothing(error)) return '[]';
+      const body = await this.request([kind, 'inspect', name]).catch((error: unknown) => {
+        if (isNotFound(error)) return '[]';
         throw error;
       });
-      // The engine's own answer.
-      const [found = null] = JSON.parse(told) as EngineThings[Kind][];
+      // The engine's output is trusted to have this shape.
+      const [found = null] = JSON.parse(body) as InspectResults[Kind][];
       return found;
     }
     const path = `/${kind}s/${encodeURIComponent(name)}/json`;
-    const told = await this.#askSocket(socketPath, 'GET', path);
-    // The same in another form.
-    return told === '' ? null : (JSON.parse(told) as EngineThings[Kind]);
+    const body = await this.#requestSocket(socketPath, 'GET', path);
+    // The API returns the same object as the CLI, without the enclosing array.
+    return body === '' ? null : (JSON.parse(body) as InspectResults[Kind]);
   }
 
   /**
-   * Whether this container ended by itself, for all that its engine knows: one that stops ends all of them,
-   * and the next one tells how they ended as if that had been their own doing. Rejects with UNAVAILABLE.
-   * @param wallMs now
+   * Whether the container exited by itself, according to the engine's event history. An engine that
+   * shuts down kills all containers, and after a restart reports them as normal exits. Rejects with
+   * UNAVAILABLE.
+   * @param wallMs The current time.
    */
   async hasSeenEnd(name: string, wallMs: number): Promise<boolean> {
     const socketPath = await (this.#socketPath ??= this.#findSocket());
-    // Podman has no daemon that could stop.
+    // Podman has no daemon that could shut down.
     if (socketPath === undefined) return true;
     const countOf = async (filters: object) => {
-      const asked = {
+      const query = {
         since: '0',
         until: String(wallMs / 1000),
         filters: JSON.stringify(filters),
       };
-      const told = await this.#askSocket(
+      const body = await this.#requestSocket(
         socketPath,
         'GET',
-        `/events?${new URLSearchParams(asked)}`,
+        `/events?${new URLSearchParams(query)}`,
       );
-      return told.split('\n').filter(Boolean).length;
+      return body.split('\n').filter(Boolean).length;
     };
     if ((await countOf({ container: [name], event: ['die'] })) > 0) return true;
-    return (await countOf({})) >= eventsRemembered;
+    return (await countOf({})) >= eventHistorySize;
   }
 
-  /** Ends the container, too, if there is one. Rejects with UNAVAILABLE when the engine does not answer. */
+  /**
+   * Removes a container if it exists, killing it first. Rejects with UNAVAILABLE if the engine does
+   * not respond.
+   */
   async remove(name: string): Promise<void> {
     const socketPath = await (this.#socketPath ??= this.#findSocket());
     if (socketPath === undefined) {
       await this.request(['rm', '--force', '--volumes', name]).catch((error: unknown) => {
-        if (!isNothing(error)) throw error;
+        if (!isNotFound(error)) throw error;
       });
     } else {
       const path = `/containers/${encodeURIComponent(name)}?force=1&v=1`;
-      await this.#askSocket(socketPath, 'DELETE', path);
+      await this.#requestSocket(socketPath, 'DELETE', path);
     }
   }
 
-  /** Resolves with what is there; with nothing where there is nothing. */
-  async #askSocket(socketPath: string, method: string, path: string): Promise<string> {
-    const answered = Promise.withResolvers<IncomingMessage>();
-    const signal = AbortSignal.timeout(busyAnswerMs);
-    request({ socketPath, method, path, agent: false, signal }, answered.resolve)
-      .on('error', answered.reject)
+  /** Resolves with the response body, or with an empty string unless the status is 200. */
+  async #requestSocket(socketPath: string, method: string, path: string): Promise<string> {
+    const responded = Promise.withResolvers<IncomingMessage>();
+    const signal = AbortSignal.timeout(socketTimeoutMs);
+    request({ socketPath, method, path, agent: false, signal }, responded.resolve)
+      .on('error', responded.reject)
       .end();
     try {
-      const answer = await answered.promise;
-      const told = await textOf(answer);
-      return answer.statusCode === 200 ? told : '';
+      const response = await responded.promise;
+      const body = await textOf(response);
+      return response.statusCode === 200 ? body : '';
     } catch (error) {
-      throw complaint(this.program, error);
+      throw engineError(this.program, error);
     }
   }
 
-  /** Starts a script for sh, which goes on without this process. */
+  /** Starts a shell script that outlives this process. */
   detachShell(
     script: string,
     args: readonly string[],
@@ -225,37 +242,42 @@ export class Engine {
 }
 
 const networkName = 'muster';
-const isClosed = 'com.docker.network.bridge.enable_icc';
+const iccOption = 'com.docker.network.bridge.enable_icc';
 
 /**
- * A network in which containers reach the outside and not each other: they are of different people. Made
- * once. Without a name: the engine has none such, and why.
+ * Finds or creates a network in which containers have outbound access but cannot reach each other,
+ * because they belong to different users. If that is not possible, returns a `problem` instead of a
+ * `name`.
  */
 export async function findNetwork(
   engine: Engine,
 ): Promise<{ readonly name?: string; readonly problem?: string }> {
-  const problem = 'containers with a way out reach the ports of each other';
+  const problem = "containers with network access can reach each other's ports";
   if (engine.program === 'podman') {
-    // A bridge of Podman's keeps none apart; with this, each container has a network of its own.
-    const asked = ['info', '--format', '{{.Host.Slirp4NetNS.Executable}}'];
-    const program = await engine.request(asked).catch(() => '');
+    // Podman's bridges do not isolate containers. With slirp4netns, each container has its own
+    // network.
+    const query = ['info', '--format', '{{.Host.Slirp4NetNS.Executable}}'];
+    const program = await engine.request(query).catch(() => '');
     if (program !== '') return { name: 'slirp4netns' };
-    return { problem: `${problem}: to change that, install slirp4netns and restart the node` };
+    return { problem: `${problem}: to prevent this, install slirp4netns and restart the node` };
   }
-  const format = `{{index .Options "${isClosed}"}}`;
+  const format = `{{index .Options "${iccOption}"}}`;
   const inspect = () => engine.request(['network', 'inspect', '--format', format, networkName]);
-  const create = ['network', 'create', '--opt', `${isClosed}=false`, networkName];
+  const create = ['network', 'create', '--opt', `${iccOption}=false`, networkName];
   try {
-    // Another daemon may make it at the same moment.
+    // Another daemon may create the network concurrently.
     const found = await inspect().catch(() => engine.request(create).then(inspect, inspect));
     if (found === 'false') return { name: networkName };
-    return { problem: `${problem}: the network ${networkName} is not Muster's` };
+    return { problem: `${problem}: the network ${networkName} was not created by Muster` };
   } catch (error) {
     return { problem: `${problem}: ${detailsOf(error)}` };
   }
 }
 
-/** The Docker of this machine, or its Podman; else why there is none; null: none is installed. */
+/**
+ * Returns Docker if it works, otherwise Podman. A string explains why neither works; null means
+ * that neither is installed.
+ */
 export async function findEngine(
   env: NodeJS.ProcessEnv,
   directory: string,
@@ -266,36 +288,36 @@ export async function findEngine(
   const podman = new Engine('podman', env);
   const otherProblem = await tryPodman(podman, directory).then(() => null, detailsOf);
   if (otherProblem === null) return podman;
-  // Who has started neither wants to hear of the one that was to be there.
+  // Report only the errors of engines that are installed.
   const problems = [problem, otherProblem].filter((one) => !one.includes('ENOENT'));
   return problems[0] ?? null;
 }
 
 /**
- * Podman always answers, and may be unable to run anything all the same: so it runs a program of this
- * machine, in a container that has no files but those.
+ * Tests Podman by running a host executable in a minimal container. Podman always responds to
+ * requests, even when it cannot run containers.
  */
 async function tryPodman(podman: Engine, directory: string): Promise<void> {
   const root = join(directory, 'podman-test');
   await rm(root, { recursive: true, force: true });
   await mkdir(root, { recursive: true });
-  const shown: string[] = [];
+  const volumeArgs: string[] = [];
   for (const name of ['usr', 'bin', 'lib', 'lib64']) {
     const found = await lstat(join('/', name)).catch(() => undefined);
     if (found?.isSymbolicLink()) {
       await symlink(await readlink(join('/', name)), join(root, name));
-    } else if (found) shown.push('--volume', `/${name}:/${name}:ro`);
+    } else if (found) volumeArgs.push('--volume', `/${name}:/${name}:ro`);
   }
-  const how = ['run', '--rm', '--network', 'none', ...shown, '--rootfs', root];
+  const runArgs = ['run', '--rm', '--network', 'none', ...volumeArgs, '--rootfs', root];
   try {
-    await podman.request([...how, '/usr/bin/env', 'true'], answerMs);
+    await podman.request([...runArgs, '/usr/bin/env', 'true'], responseTimeoutMs);
   } finally {
     await rm(root, { recursive: true, force: true });
   }
 }
 
-/** Does it complain that there is nothing of that name? */
-function isNothing(error: unknown): boolean {
+/** Whether the error means that the object does not exist. */
+function isNotFound(error: unknown): boolean {
   return /no such|not known/i.test(detailsOf(error));
 }
 
@@ -303,11 +325,11 @@ function detailsOf(error: unknown): string {
   return toMusterError(error).details ?? '';
 }
 
-function complaint(program: string, said: unknown): MusterError {
-  // What it was about to do stands before it.
-  const [details = ''] = String(said)
+function engineError(program: string, stderr: unknown): MusterError {
+  // Drop the progress output that precedes the error.
+  const [details = ''] = String(stderr)
     .trim()
     .split(/(?:^|\n)Error(?: response from daemon)?: /)
     .slice(-1);
-  return new MusterError('UNAVAILABLE', `${program} refused`, { details: details.slice(0, 1000) });
+  return new MusterError('UNAVAILABLE', `${program} failed`, { details: details.slice(0, 1000) });
 }

@@ -1,7 +1,7 @@
-# Ends a container when its lease is over, whether there is a daemon or not.
-#   sh -c '…' sh FOLDER ENGINE CONTAINER
-# `lease` in the folder holds the end in hundredths of a second since boot, as in /proc/uptime. It is
-# removed when the container has ended.
+# Kills a container when its lease expires, even if the daemon is not running.
+#   sh -c '…' sh DIRECTORY ENGINE CONTAINER
+# DIRECTORY/lease holds the expiry time in hundredths of a second since boot, as in /proc/uptime. The
+# daemon removes the file when the container has exited.
 while [ -e "$1/lease" ]; do
   read -r end <"$1/lease"
   read -r uptime idle </proc/uptime

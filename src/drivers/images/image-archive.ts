@@ -1,3 +1,4 @@
+/** Reads image archives in `docker save` and OCI layout formats. */
 import { createReadStream, createWriteStream } from 'node:fs';
 import { open, stat } from 'node:fs/promises';
 import { posix } from 'node:path';
@@ -16,20 +17,20 @@ import {
   readPacked,
 } from './packed-image.ts';
 
-/** More than this is no archive of one image. */
+/** An archive of a single image never has more entries than this. */
 const entriesMax = 10_000;
 /**
- * Opens what `docker save`, `podman save` or `skopeo copy … oci-archive:` wrote. Throws when it is none, or
- * has no image for this machine.
+ * Opens the output of `docker save`, `podman save` or `skopeo copy … oci-archive:`. Throws if the
+ * file is not an image archive or has no image for this platform.
  *
- * @param place file for what it is when it is unpacked, if it was packed as a whole
+ * @param tempPath Where to write the decompressed archive, if it is compressed.
  */
 export async function openImageArchive(
   packed: string,
-  place: string,
+  tempPath: string,
   bounds: ImageBounds,
 ): Promise<PackedImage> {
-  const archive = await openArchive(await unpacked(packed, place, bounds));
+  const archive = await openArchive(await unpacked(packed, tempPath, bounds));
   const { config, layers } = await archive.manifest();
   const parsed = parseDocument(ImageConfig, await archive.text(config));
   return { config: parsed, layers: layers.map((name) => () => archive.open(name)) };
@@ -40,39 +41,40 @@ export async function openArchive(path: string): Promise<ImageArchive> {
 }
 
 /**
- * `docker save … | gzip` is common; in what is packed as a whole nothing can be found.
+ * Decompresses an archive if necessary. `docker save … | gzip` is common, but a compressed file
+ * does not allow random access.
  *
- * @param place file for what it is when it is unpacked
- * @returns the file to read: that one, or the first, if it was not packed
+ * @param tempPath Where to write the decompressed archive.
+ * @returns `tempPath`, or the original path if the archive was not compressed.
  */
 export async function unpacked(
   packed: string,
-  place: string,
+  tempPath: string,
   bounds: ImageBounds,
 ): Promise<string> {
   if (!(await isPacked(packed))) return packed;
   const { size } = await stat(packed);
-  async function* counted(pieces: AsyncIterable<Buffer>) {
-    for await (const piece of pieces) {
-      bounds.count(0, piece.length);
-      yield piece;
+  async function* counted(chunks: AsyncIterable<Buffer>) {
+    for await (const chunk of chunks) {
+      bounds.count(0, chunk.length);
+      yield chunk;
     }
   }
   const content = await readPacked(packed, { start: 0, end: size });
-  await pipeline(content, counted, createWriteStream(place, { mode: 0o600 }));
-  return place;
+  await pipeline(content, counted, createWriteStream(tempPath, { mode: 0o600 }));
+  return tempPath;
 }
 
 async function entriesOf(path: string): Promise<ReadonlyMap<string, TarEntry>> {
   const entries = new Map<string, TarEntry>();
   const reader = new TarReader();
-  // As it is: what is packed once more would be unpacked without end.
-  for await (const piece of createReadStream(path, { highWaterMark: 256 << 10 })) {
+  // Read the raw bytes. Decompressing again would let nested compression expand without limit.
+  for await (const chunk of createReadStream(path, { highWaterMark: 256 << 10 })) {
     // A stream without an encoding yields buffers.
-    for (const part of reader.push(piece as Buffer)) {
+    for (const part of reader.push(chunk as Buffer)) {
       if (part instanceof Uint8Array) continue;
       entries.set(posix.normalize(part.name), part);
-      if (entries.size > entriesMax) throw new Error('it is no archive of an image');
+      if (entries.size > entriesMax) throw new Error('not an image archive: too many entries');
     }
   }
   reader.end();
@@ -88,17 +90,17 @@ export class ImageArchive {
     this.#entries = entries;
   }
 
-  /** Names of its parts in the archive. */
+  /** Returns the entry names of the config and the layers. */
   async manifest(): Promise<{ config: string; layers: readonly string[] }> {
     if (this.#entries.has('manifest.json')) {
       const manifests = parseDocument(ArchiveManifests, await this.text('manifest.json'));
       const [manifest] = manifests;
-      if (!manifest) throw new Error('there is no image in the archive');
-      if (manifests.length > 1) throw new Error('there are several images in the archive');
+      if (!manifest) throw new Error('the archive contains no image');
+      if (manifests.length > 1) throw new Error('the archive contains more than one image');
       return { config: manifest.Config, layers: manifest.Layers };
     }
     if (!this.#entries.has('index.json')) {
-      throw new Error('it is no archive of an image: it has no manifest.json and no index.json');
+      throw new Error('not an image archive: it has neither manifest.json nor index.json');
     }
     const read = (digest: string) => this.text(blobName(digest));
     const { config, layers } = await findManifest(await this.text('index.json'), read);
@@ -123,13 +125,13 @@ export class ImageArchive {
     return readPacked(this.#path, { start, end: start + sizeBytes });
   }
 
-  /** Where it stands in the file, packed as it is. */
+  /** Returns the byte range of an entry in the archive file. The entry itself may be compressed. */
   placeOf(name: string): { readonly start: number; readonly size: number } {
     const { offsetBytes: start, sizeBytes: size } = this.#find(name);
     return { start, size };
   }
 
-  /** Layers that are the same as another are links to it. */
+  /** Finds an entry, following one link. Duplicate layers are stored as links. */
   #find(name: string): TarEntry {
     const entry = this.#entries.get(posix.normalize(name));
     if (!entry) throw new Error(`the archive lacks ${JSON.stringify(name.slice(0, 200))}`);
@@ -146,7 +148,7 @@ export function blobName(digest: string): string {
   return `blobs/${digest.replace(':', '/')}`;
 }
 
-/** What is wrong with an image is for who asked for it; what is wrong here is not. */
+/** Converts an error for the user who requested the image, redacting host paths. */
 export function unusable(name: string, thrown: unknown): MusterError {
   const error = redactHostPaths(thrown);
   const known = toMusterError(error);

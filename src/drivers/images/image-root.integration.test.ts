@@ -1,3 +1,4 @@
+/** Tests for layer extraction, including attempts to escape the image root. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs';
@@ -8,9 +9,9 @@ import { type TestContext, test } from 'node:test';
 import { tarHeader } from '../../lib/tar.ts';
 import { ImageRoot } from './image-root.ts';
 
-const boundless = { count: () => undefined };
+const unlimited = { count: () => undefined };
 
-/** An empty root folder, beside a folder that no layer may reach. */
+/** Creates an empty root directory, next to a directory that layers must not be able to reach. */
 function makeRoot(t: TestContext) {
   const directory = mkdtempSync(join(tmpdir(), 'muster-root-'));
   t.after(() => rmSync(directory, { recursive: true, force: true }));
@@ -24,64 +25,65 @@ function makeRoot(t: TestContext) {
   return { path: join(directory, 'root'), outside };
 }
 
-/** The archive that a shell makes of an empty folder. */
+/** Runs a script in an empty directory and returns the result as a tar archive. */
 function layer(script: string, ...args: readonly string[]): Iterable<Buffer> {
   const pack = `cd $(mktemp -d) && { ${script}\n} >/dev/null && exec tar -cP`;
   return [execFileSync('sh', ['-c', `${pack} $(ls -A)`, 'sh', ...args])];
 }
 
-async function* pieces(all: Iterable<Buffer>) {
+async function* chunks(all: Iterable<Buffer>) {
   yield* all;
 }
 
-test('layers lie on each other, and take away what is below', async (t) => {
+test('layers are applied in order, and whiteouts delete lower entries', async (t) => {
   const { path } = makeRoot(t);
-  const root = new ImageRoot(path, boundless);
+  const root = new ImageRoot(path, unlimited);
   const first =
     'mkdir -p a/deep b usr/lib; echo 1 >a/1; echo 1 >a/deep/1; echo 1 >b/1; ln -s usr/lib lib; echo 1 >gone; echo 1 >same';
-  await root.apply(pieces(layer(first)));
+  await root.apply(chunks(layer(first)));
   const second =
     'mkdir -p a lib b; echo 2 >a/2; touch a/.wh..wh..opq .wh.gone; rmdir lib b; echo 2 >b; echo 2 >same; chmod 700 same';
-  await root.apply(pieces(layer(second)));
+  await root.apply(chunks(layer(second)));
   assert.deepEqual(await readdir(join(path, 'a')), ['2']);
   assert.ok(!existsSync(join(path, 'gone')));
   assert.ok(!existsSync(`${path}.trash`));
   assert.equal(readFileSync(join(path, 'b'), 'utf8'), '2\n');
-  // Everybody reads and executes what its owner may, and nobody writes.
+  // Files are readable by all, executable by all if their owner can execute them, and read-only for
+  // others.
   assert.equal(statSync(join(path, 'same')).mode & 0o777, 0o755);
   assert.equal(statSync(join(path, 'a', '2')).mode & 0o777, 0o644);
 });
 
-test('a link leads to where it would inside the image', async (t) => {
+test('symbolic links resolve inside the image root', async (t) => {
   const { path, outside } = makeRoot(t);
-  const root = new ImageRoot(path, boundless);
-  await root.apply(pieces(layer('ln -s "$1" a; ln -s ../../../../.. b; ln -s /b/x c', outside)));
+  const root = new ImageRoot(path, unlimited);
+  await root.apply(chunks(layer('ln -s "$1" a; ln -s ../../../../.. b; ln -s /b/x c', outside)));
   const through =
     'mkdir a b c; for i in a b c; do echo evil >$i/file; done; exec tar -cP a/file b/file c/file; :';
   const archive = execFileSync('sh', ['-c', `cd $(mktemp -d) && ${through}`]);
-  await root.apply(pieces([archive]));
+  await root.apply(chunks([archive]));
   assert.equal(readFileSync(join(outside, 'file'), 'utf8'), 'safe\n');
   assert.equal(readFileSync(join(path, outside, 'file'), 'utf8'), 'evil\n');
   assert.equal(readFileSync(join(path, 'file'), 'utf8'), 'evil\n');
   assert.equal(readFileSync(join(path, 'x', 'file'), 'utf8'), 'evil\n');
 });
 
-test('nothing gets out of the root, or makes it a loop', async (t) => {
+test('path traversal and symbolic link loops are rejected', async (t) => {
   const { path, outside } = makeRoot(t);
-  const apply = async (archive: Buffer) => new ImageRoot(path, boundless).apply(pieces([archive]));
+  const apply = async (archive: Buffer) => new ImageRoot(path, unlimited).apply(chunks([archive]));
   const packed = (script: string) =>
     execFileSync('sh', ['-c', `cd $(mktemp -d) && ${script}`, 'sh', outside]);
   await assert.rejects(
     apply(packed('mkdir a; echo evil >file; cd a; tar -cP ../file')),
-    /out of it/,
+    /outside its root/,
   );
   await assert.rejects(
     apply(packed('ln -s x y; ln -s y x; mkdir z; echo 1 >z/1; tar -c x y --transform s,z,x, z/1')),
-    /circle/,
+    /symbolic link loop/,
   );
   const deep = 'touch f; exec tar -cP --transform "s,f,$(printf a/%.0s $(seq 3000))f," f';
   await assert.rejects(apply(packed(deep)), /too long a name/);
-  // Another name of a file outside would make that readable.
+  // A hard link to a file outside the root would expose that file.
   const named = packed(
     'ln "$1/file" here; ln here there; tar -cP --transform "flags=h;s,here,$1/file," here there',
   );
@@ -90,14 +92,14 @@ test('nothing gets out of the root, or makes it a loop', async (t) => {
   assert.equal(readFileSync(join(outside, 'file'), 'utf8'), 'safe\n');
 });
 
-test('places for mounts are no links', async (t) => {
+test('mount points are never symbolic links', async (t) => {
   const { path, outside } = makeRoot(t);
-  const root = new ImageRoot(path, boundless);
+  const root = new ImageRoot(path, unlimited);
   await root.apply(
-    pieces(layer('mkdir etc; ln -s "$1" work; ln -s "$1/file" etc/hosts; ln -s "$1" var', outside)),
+    chunks(layer('mkdir etc; ln -s "$1" work; ln -s "$1/file" etc/hosts; ln -s "$1" var', outside)),
   );
-  root.ensure('/work', 'folder');
-  root.ensure('/var/tmp', 'folder');
+  root.ensure('/work', 'directory');
+  root.ensure('/var/tmp', 'directory');
   root.ensure('/etc/hosts', 'file');
   for (const name of ['work', 'var', 'var/tmp', 'etc/hosts']) {
     assert.ok(
@@ -110,7 +112,7 @@ test('places for mounts are no links', async (t) => {
 
 test('characters whose low byte is "." or "/" do not traverse out of the root', async (t) => {
   const { path, outside } = makeRoot(t);
-  const root = new ImageRoot(path, boundless);
+  const root = new ImageRoot(path, unlimited);
   // Latin-1 encoding truncates U+012E to "." and U+012F to "/".
   for (const directory of ['/\u012e\u012e/outside/file', '/..\u012foutside\u012ffile']) {
     root.enter(directory);
@@ -123,7 +125,7 @@ test('a whiteout must name an entry of its directory', async (t) => {
   const { path } = makeRoot(t);
   for (const name of ['.wh.', '.wh..', '.wh...', 'a/.wh...']) {
     const header = tarHeader({ name: Buffer.from(name), sizeBytes: 0, mode: 0o644 });
-    const applied = new ImageRoot(path, boundless).apply(pieces([Buffer.from(header)]));
+    const applied = new ImageRoot(path, unlimited).apply(chunks([Buffer.from(header)]));
     await assert.rejects(applied, /invalid file name/, name);
     assert.ok(existsSync(path), name);
   }
@@ -135,6 +137,6 @@ test('NUL bytes in PAX names and link targets are rejected', async (t) => {
     const script = `cd $(mktemp -d) && ln -s a b && tar -c --format=pax --pax-option ${key}:=..NUL b`;
     const archive = execFileSync('sh', ['-c', script]);
     archive[archive.indexOf('..NUL') + 2] = 0;
-    await assert.rejects(new ImageRoot(path, boundless).apply(pieces([archive])), /NUL byte/, key);
+    await assert.rejects(new ImageRoot(path, unlimited).apply(chunks([archive])), /NUL byte/, key);
   }
 });

@@ -1,3 +1,4 @@
+/** Extracts image layers into a root directory without letting any path escape it. */
 import {
   chmodSync,
   closeSync,
@@ -21,31 +22,39 @@ import { checkPathBytes, ImagePath, isAbsolutePath, isDotDot, splitPath } from '
 import { type TarEntry, TarReader } from './model/tar-reader.ts';
 import type { ImageBounds } from './packed-image.ts';
 
-/** Removes a name of an earlier layer; this one all that earlier layers have in its folder. */
+/**
+ * OCI whiteouts. The prefix deletes one entry of a lower layer; the opaque marker hides all lower
+ * entries in its directory.
+ */
 const whiteout = '.wh.';
 const opaque = '.wh..wh..opq';
-/** So many symbolic links may a path lead through: as in the kernel. */
+/** Maximum number of symbolic links in one path, as in the Linux kernel. */
 const linksMax = 40;
 const textBytesMax = 1 << 20;
-/** Looked at before others have their turn. */
-const namesAtOnce = 256;
+/** Number of directory entries to process before yielding to the event loop. */
+const entriesPerTick = 256;
 
 /**
- * The root folder of an image, which is filled layer by layer. Names in layers may lead anywhere: every
- * folder on the way is looked at, and a link leads to where it would inside the image. Nobody else writes
- * there meanwhile. Everything belongs to the daemon, can be read by everybody and written by nobody else:
- * who runs it has one uid, and shares it with others.
+ * The root directory of an image, built layer by layer. Paths in layers are untrusted, so every
+ * component is checked and symbolic links are resolved relative to the image root. Nothing else may
+ * write to the directory during extraction.
  *
- * Public methods take Unicode paths and encode them as UTF-8. All file access goes through `ImagePath`.
+ * All files are owned by the daemon, world-readable and writable only by their owner, because each
+ * attempt runs under a single uid and shares the image with other attempts.
+ *
+ * Public methods take Unicode paths and encode them as UTF-8. All file access goes through
+ * `ImagePath`.
  */
 export class ImageRoot {
   readonly #root: string;
   readonly #bounds: Pick<ImageBounds, 'count'>;
-  /** Folders on their way out: to delete them takes long, and is done without holding up others. */
+  /**
+   * Removed directories are moved here, so that the slow recursive deletion can run asynchronously.
+   */
   readonly #trash: string;
   #trashCount = 0;
-  /** Folders that were found, by the names that led there. */
-  readonly #found = new Map<string, ImagePath>();
+  /** Cache of resolved directories, keyed by unresolved path. */
+  readonly #resolved = new Map<string, ImagePath>();
 
   constructor(root: string, bounds: Pick<ImageBounds, 'count'>) {
     this.#root = root;
@@ -60,17 +69,17 @@ export class ImageRoot {
     let file: { readonly fd: number; readonly changedAt: number } | null = null;
     const finish = () => {
       if (!file) return;
-      // Python and others compare them with what they have compiled.
+      // Preserve mtimes, which Python and other runtimes use to validate compiled files.
       futimesSync(file.fd, file.changedAt, file.changedAt);
       closeSync(file.fd);
       file = null;
     };
     try {
-      for await (const piece of layer) {
-        for (const part of reader.push(piece)) {
+      for await (const chunk of layer) {
+        for (const part of reader.push(chunk)) {
           if (part instanceof Uint8Array) {
             this.#bounds.count(0, part.length);
-            // Of what is no file, nothing is kept.
+            // Discard the content of entries that are not regular files.
             if (file) writeAll(file.fd, part);
           } else {
             finish();
@@ -87,19 +96,22 @@ export class ImageRoot {
     }
   }
 
-  /** Deletes what has been taken away. */
+  /** Deletes the directories that were moved to the trash. */
   async settle(): Promise<void> {
     await removeTree(this.#trash);
   }
 
-  /** Makes a folder, or an empty file, that is no link and lies behind none. */
-  ensure(path: string, kind: 'folder' | 'file'): void {
-    const parts = partsOf(Buffer.from(path));
+  /**
+   * Ensures that a directory or file exists at `path` and that no component of the path is a
+   * symbolic link.
+   */
+  ensure(path: string, kind: 'directory' | 'file'): void {
+    const components = componentsOf(Buffer.from(path));
     let at = ImagePath.root;
-    for (const [index, name] of parts.entries()) {
+    for (const [index, name] of components.entries()) {
       at = at.child(name);
-      const isDirectory = index < parts.length - 1 || kind === 'folder';
-      const found = this.#look(at);
+      const isDirectory = index < components.length - 1 || kind === 'directory';
+      const found = this.#lstat(at);
       if (isDirectory ? found?.isDirectory() : found?.isFile()) continue;
       if (found) this.#remove(at);
       if (isDirectory) this.#makeDirectory(at);
@@ -107,26 +119,26 @@ export class ImageRoot {
     }
   }
 
-  /** Makes the folder as the image sees it, where it is missing. */
+  /** Creates a directory if it is missing, following symbolic links within the image. */
   enter(path: string): void {
-    this.#enter(partsOf(Buffer.from(path)));
+    this.#resolveDirectory(componentsOf(Buffer.from(path)));
   }
 
-  /** A short file, unless it is a link; '' when it is not there. */
+  /** Reads a small regular file. Returns '' if it is missing, too large or a symbolic link. */
   text(path: string): string {
     const file = this.#target(Buffer.from(path));
-    const found = this.#look(file);
+    const found = this.#lstat(file);
     return found?.isFile() && found.size <= textBytesMax
-      ? readFileSync(this.#at(file), 'utf8')
+      ? readFileSync(this.#hostPath(file), 'utf8')
       : '';
   }
 
-  /** @returns where to write the content; null: it has none */
+  /** @returns The file descriptor to write the content to, or null if the entry has no content. */
   async #add(entry: TarEntry, ofThisLayer: Set<string>): Promise<number | null> {
-    const parts = partsOf(tarBytes(entry.name));
-    const name = parts.pop();
+    const components = componentsOf(tarBytes(entry.name));
+    const name = components.pop();
     if (name === undefined) return null;
-    const directory = this.#enter(parts);
+    const directory = this.#resolveDirectory(components);
     const text = name.toString('latin1');
     if (text.startsWith(whiteout)) {
       if (text === opaque) await this.#clear(directory, ofThisLayer);
@@ -137,20 +149,20 @@ export class ImageRoot {
     for (let at = path; at.key !== '' && !ofThisLayer.has(at.key); at = at.parent) {
       ofThisLayer.add(at.key);
     }
-    return this.#place(entry, path);
+    return this.#createEntry(entry, path);
   }
 
-  #place({ type, link, mode }: TarEntry, path: ImagePath): number | null {
+  #createEntry({ type, link, mode }: TarEntry, path: ImagePath): number | null {
     const target = tarBytes(link);
     checkPathBytes(target);
-    const found = this.#look(path);
-    // Devices and pipes are for who may make them.
+    const found = this.#lstat(path);
+    // Skip device nodes and FIFOs.
     if (['3', '4', '6'].includes(type) || (type === '5' && found?.isDirectory())) return null;
     const source = type === '1' ? this.#target(target) : undefined;
     if (source?.key === path.key) return null;
     if (found) this.#remove(path);
-    if (source !== undefined) linkSync(this.#at(source), this.#at(path));
-    else if (type === '2') symlinkSync(target, this.#at(path));
+    if (source !== undefined) linkSync(this.#hostPath(source), this.#hostPath(path));
+    else if (type === '2') symlinkSync(target, this.#hostPath(path));
     else if (type === '5') this.#makeDirectory(path);
     else return this.#create(path, (mode & 0o111) === 0 ? 0o644 : 0o755);
     return null;
@@ -158,17 +170,17 @@ export class ImageRoot {
 
   /** Resolves symbolic links in all components except the last one. */
   #target(path: Buffer): ImagePath {
-    const parts = partsOf(path);
-    const name = parts.pop() ?? Buffer.alloc(0);
-    return this.#enter(parts).child(name);
+    const components = componentsOf(path);
+    const name = components.pop() ?? Buffer.alloc(0);
+    return this.#resolveDirectory(components).child(name);
   }
 
-  /** Where these names lead inside the image; folders that are missing are made. */
-  #enter(parts: readonly Buffer[]): ImagePath {
-    const key = parts.map((part) => part.toString('latin1')).join('/');
-    const known = this.#found.get(key);
+  /** Resolves path components to a directory inside the image, creating any that are missing. */
+  #resolveDirectory(components: readonly Buffer[]): ImagePath {
+    const key = components.map((part) => part.toString('latin1')).join('/');
+    const known = this.#resolved.get(key);
     if (known !== undefined) return known;
-    const rest = [...parts];
+    const rest = [...components];
     let links = 0;
     let at = ImagePath.root;
     for (let name = rest.shift(); name !== undefined; name = rest.shift()) {
@@ -177,11 +189,11 @@ export class ImageRoot {
         continue;
       }
       const next = at.child(name);
-      const found = this.#look(next);
+      const found = this.#lstat(next);
       if (found?.isSymbolicLink()) {
         links += 1;
-        if (links > linksMax) throw new Error('links of the image lead in a circle');
-        const target = readlinkSync(this.#at(next), { encoding: 'buffer' });
+        if (links > linksMax) throw new Error('the image contains a symbolic link loop');
+        const target = readlinkSync(this.#hostPath(next), { encoding: 'buffer' });
         if (isAbsolutePath(target)) at = ImagePath.root;
         rest.unshift(...splitPath(target));
         continue;
@@ -193,49 +205,49 @@ export class ImageRoot {
       }
       at = next;
     }
-    this.#found.set(key, at);
+    this.#resolved.set(key, at);
     return at;
   }
 
   async #clear(directory: ImagePath, ofThisLayer: ReadonlySet<string>): Promise<void> {
-    const names = await readdir(this.#at(directory), { encoding: 'buffer' });
+    const names = await readdir(this.#hostPath(directory), { encoding: 'buffer' });
     for (const [index, name] of names.entries()) {
-      if (index % namesAtOnce === 0) await new Promise(setImmediate);
+      if (index % entriesPerTick === 0) await new Promise(setImmediate);
       const path = directory.child(Buffer.from(name));
       if (!ofThisLayer.has(path.key)) this.#remove(path);
-      else if (this.#look(path)?.isDirectory()) await this.#clear(path, ofThisLayer);
+      else if (this.#lstat(path)?.isDirectory()) await this.#clear(path, ofThisLayer);
     }
   }
 
   #remove(path: ImagePath): void {
-    // What was found may have led through it.
-    this.#found.clear();
-    const found = this.#look(path);
+    // Cached resolutions may pass through the removed path.
+    this.#resolved.clear();
+    const found = this.#lstat(path);
     if (found === undefined) return;
-    if (!found.isDirectory()) return unlinkSync(this.#at(path));
+    if (!found.isDirectory()) return unlinkSync(this.#hostPath(path));
     mkdirSync(this.#trash, { recursive: true });
     this.#trashCount += 1;
-    renameSync(this.#at(path), `${this.#trash}/${this.#trashCount}`);
+    renameSync(this.#hostPath(path), `${this.#trash}/${this.#trashCount}`);
   }
 
-  /** Whatever the daemon's umask. */
+  /** Sets the mode explicitly, so that it does not depend on the daemon's umask. */
   #makeDirectory(path: ImagePath): void {
-    mkdirSync(this.#at(path));
-    chmodSync(this.#at(path), 0o755);
+    mkdirSync(this.#hostPath(path));
+    chmodSync(this.#hostPath(path), 0o755);
   }
 
   #create(path: ImagePath, mode: number): number {
     const { O_CREAT, O_EXCL, O_NOFOLLOW, O_WRONLY } = constants;
-    const fd = openSync(this.#at(path), O_CREAT | O_EXCL | O_NOFOLLOW | O_WRONLY);
+    const fd = openSync(this.#hostPath(path), O_CREAT | O_EXCL | O_NOFOLLOW | O_WRONLY);
     fchmodSync(fd, mode);
     return fd;
   }
 
-  #look(path: ImagePath) {
-    return lstatSync(this.#at(path), { throwIfNoEntry: false });
+  #lstat(path: ImagePath) {
+    return lstatSync(this.#hostPath(path), { throwIfNoEntry: false });
   }
 
-  #at(path: ImagePath): Buffer {
+  #hostPath(path: ImagePath): Buffer {
     return path.onHost(this.#root);
   }
 }
@@ -245,10 +257,10 @@ function tarBytes(name: string): Buffer {
   return Buffer.from(name, 'latin1');
 }
 
-function partsOf(path: Buffer): Buffer[] {
-  const parts = splitPath(path);
-  if (!parts.some(isDotDot)) return parts;
-  throw new Error('a file of the image leads out of it');
+function componentsOf(path: Buffer): Buffer[] {
+  const components = splitPath(path);
+  if (!components.some(isDotDot)) return components;
+  throw new Error('a path in the image points outside its root');
 }
 
 function writeAll(fd: number, bytes: Uint8Array): void {

@@ -1,3 +1,4 @@
+/** The node's cache of unpacked images for the sandbox driver. */
 import { createHash } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import {
@@ -40,48 +41,54 @@ import { alsoBecause, archiveOf, receiveImage } from './peer-image.ts';
 import { Repository } from './registry.ts';
 import { openRegistryImage } from './registry-image.ts';
 
-/** What no attempt runs, and none has asked for since, is deleted; at once while the disk is nearly full. */
+/**
+ * An image that is not in use is deleted this long after its last use, or sooner if the disk is
+ * nearly full.
+ */
 const unusedMs = 7 * 24 * 3600 * 1000;
 
-/** What a sandbox puts into the root of an image; who has it has made room for that. */
+/** Paths that the sandbox mounts over. They are created in the image's root during extraction. */
 const mountPoints = ['/proc', '/dev', '/sys/fs/cgroup', '/tmp', '/var/tmp', '/run', '/work'];
 export const imageNetworkFiles = ['/etc/hosts', '/etc/resolv.conf'];
 
-/** The image as it came, in files that begin so, and what they are: for other machines of the cluster. */
+/**
+ * Name prefix of the image's original blobs, and the file that indexes them. Both are kept to serve
+ * other nodes.
+ */
 const packedFile = 'packed';
 const partsFile = 'parts.json';
 
 export interface UnpackedImage {
-  /** The root folder, below the folder of all images. */
+  /** The root directory, relative to the image store. */
   readonly root: string;
   readonly config: ImageConfig;
   readonly user: ImageUser;
-  /** Where its command begins; null: it does not say. */
+  /** The image's working directory, or null if it specifies none. */
   readonly directory: string | null;
-  /** Folders that its programs write to. */
+  /** Directories that the image's programs are expected to write to. */
   readonly written: readonly string[];
 }
 
-interface Coming {
+interface Download {
   readonly done: Promise<void>;
   readonly listeners: Set<(progress: string) => void>;
-  /** Aborted when the last of them has gone. */
+  /** Aborted when the last listener has cancelled. */
   readonly stop: AbortController;
 }
 
 /** Where an image comes from. */
 interface Origin {
   readonly id: string;
-  /** Who sends it. */
+  /** Identifies the sender: a repository, a node or the controller. */
   readonly from: string;
-  /** It is not needed after all. */
+  /** Releases the source when the download turns out to be unnecessary. */
   drop?(): void;
   open(parts: {
-    /** File for what has to be on the disk for a while. */
-    readonly place: string;
+    /** Path for temporary files. */
+    readonly tempPath: string;
     readonly bounds: ImageBounds;
-    readonly tell: (progress: string) => void;
-    /** Aborted when nobody waits for it any more. */
+    readonly onProgress: (progress: string) => void;
+    /** Aborted when no attempt is waiting for the image any more. */
     readonly stop: AbortSignal;
   }): Promise<PackedImage>;
 }
@@ -90,21 +97,23 @@ function ofArchive({ sha256, fetch }: NonNullable<ImageSource['archive']>): Orig
   return {
     id: sha256,
     from: 'controller',
-    open: async ({ place, bounds }) => openImageArchive(await fetch(), place, bounds),
+    open: async ({ tempPath, bounds }) => openImageArchive(await fetch(), tempPath, bounds),
   };
 }
 
-/** What another machine sends is kept as it came, so that others can have it from here. */
-function ofMember(image: SentImage): Origin {
+/**
+ * An image from another node. The archive is stored as received, so that this node can pass it on.
+ */
+function ofPeer(image: SentImage): Origin {
   return {
     id: idOf(image.digest),
     from: image.node,
     drop: () => image.body.destroy(),
-    open: async ({ place, ...how }) => {
-      const parts = await receiveImage(image, place, how);
+    open: async ({ tempPath, ...options }) => {
+      const parts = await receiveImage(image, tempPath, options);
       const { config, layers } = parts;
       const open = ({ start, size }: { start: number; size: number }) =>
-        readPacked(place, { start, end: start + size });
+        readPacked(tempPath, { start, end: start + size });
       return {
         config: parseDocument(ImageConfig, config),
         layers: layers.map((layer) => () => open(layer)),
@@ -123,26 +132,29 @@ function ofRegistry(repository: Repository, digest: string): Origin {
 }
 
 /**
- * Images as folders, for sandboxes that have them as their root: each once, whoever runs it, and read-only to
- * all. `ID/root`, `ID/config.json` once it is complete, and in `ID/users` the folders of attempts that
- * run it, so that whoever comes after a killed daemon knows which are needed.
+ * Stores images as directories that sandboxes use as their root. Each image is stored once and
+ * shared read-only by all attempts. The layout is:
+ * - `ID/root`: the file system.
+ * - `ID/config.json`: written last, so it marks the image as complete.
+ * - `ID/users`: the directories of attempts that use the image, so that a restarted daemon knows it
+ *   is needed.
  */
 export class ImageStore {
   readonly #directory: string;
   readonly #clock: Clock;
   /**
-   * Images that are being unpacked, by `keyOf`: who runs one waits for nobody else's registry, which may send
-   * it never, or something else.
+   * Downloads in progress, by `keyOf`. The key includes the source, so that an attempt never
+   * depends on another user's registry, which might stall or send the wrong content.
    */
-  readonly #coming = new Map<string, Coming>();
+  readonly #downloads = new Map<string, Download>();
 
   constructor(directory: string, clock: Clock) {
     this.#directory = directory;
     this.#clock = clock;
   }
 
-  /** Unpacks it, if it is not here, and resolves with its id. */
-  async bring(source: ImageSource, tell: (progress: string) => void): Promise<string> {
+  /** Downloads and unpacks the image unless it is cached, and resolves with its id. */
+  async bring(source: ImageSource, onProgress: (progress: string) => void): Promise<string> {
     const { name, archive, abort } = source;
     try {
       const origin = archive ? ofArchive(archive) : await this.#ofName(source);
@@ -152,28 +164,28 @@ export class ImageStore {
         return id;
       }
       const key = keyOf(origin);
-      let coming = this.#coming.get(key);
-      if (coming) origin.drop?.();
-      if (coming?.stop.signal.aborted) {
-        await coming.done.catch(() => {});
-        return await this.bring(source, tell);
+      let pending = this.#downloads.get(key);
+      if (pending) origin.drop?.();
+      if (pending?.stop.signal.aborted) {
+        await pending.done.catch(() => {});
+        return await this.bring(source, onProgress);
       }
-      if (!coming) {
+      if (!pending) {
         const listeners = new Set<(progress: string) => void>();
-        const tellAll = (progress: string) => {
+        const notifyAll = (progress: string) => {
           for (const listener of listeners) listener(`fetching ${name}: ${progress}`);
         };
         const stop = new AbortController();
-        const done = this.#unpack(origin, tellAll, stop.signal).finally(() =>
-          this.#coming.delete(key),
+        const done = this.#unpack(origin, notifyAll, stop.signal).finally(() =>
+          this.#downloads.delete(key),
         );
-        coming = { done, listeners, stop };
-        this.#coming.set(key, coming);
+        pending = { done, listeners, stop };
+        this.#downloads.set(key, pending);
       }
-      const { listeners, stop, done } = coming;
-      listeners.add(tell);
+      const { listeners, stop, done } = pending;
+      listeners.add(onProgress);
       abort?.addEventListener('abort', () => {
-        listeners.delete(tell);
+        listeners.delete(onProgress);
         if (listeners.size === 0) stop.abort();
       });
       await done;
@@ -188,58 +200,59 @@ export class ImageStore {
   }
 
   /**
-   * A tag may mean another image than last time. Who gets no answer from its registry takes what it meant
-   * then, or what another machine has.
+   * Resolves a name through its registry every time, because tags can move. If that fails, falls
+   * back to the last known digest or to another node.
    */
   async #ofName({ name, abort, fromMember, account = '' }: ImageSource): Promise<Origin> {
     const reference = parseImageName(name);
-    if (!reference) throw new Error('this is no name of an image');
+    if (!reference) throw new Error('invalid image name');
     const repository = new Repository(reference, this.#clock, abort);
-    // What has a digest never changes.
+    // An image pinned by digest is immutable, so a local copy is always current.
     const known = reference.digest ?? '';
     if (this.#has(idOf(known))) return ofRegistry(repository, known);
     try {
       const digest = await repository.digest();
-      await this.#note(reference, digest);
+      await this.#recordDigest(reference, digest);
       return ofRegistry(repository, digest);
     } catch (error) {
-      const digest = await this.#noted(reference);
+      const digest = await this.#recordedDigest(reference);
       if (this.#has(idOf(digest)) && toMusterError(error).code === 'UNAVAILABLE')
         return ofRegistry(repository, digest);
       const image = (await fromMember?.()) ?? '';
       if (typeof image !== 'string') {
-        await this.#note(reference, image.digest, account);
-        return ofMember(image);
+        await this.#recordDigest(reference, image.digest, account);
+        return ofPeer(image);
       }
-      const last = await this.#noted(reference, account);
+      const last = await this.#recordedDigest(reference, account);
       if (this.#has(idOf(last))) return ofRegistry(repository, last);
       throw alsoBecause(error, image);
     }
   }
 
   /**
-   * What a name means is remembered, for the time when nobody says it.
-   * @param account for whom another machine has said it; absent: its registry has, for all
+   * Records the digest that a name resolved to, as a fallback for when it cannot be resolved.
+   * @param account The account for which another node resolved it. Absent: the registry did, so it
+   *   applies to all.
    */
-  async #note(reference: ImageReference, digest: string, account?: string): Promise<void> {
+  async #recordDigest(reference: ImageReference, digest: string, account?: string): Promise<void> {
     await makeDirectory(this.#directory, 0o711);
     await makeDirectory(join(this.#directory, 'names'), 0o700);
-    await writeFile(this.#noteOf(reference, account), digest);
+    await writeFile(this.#recordPath(reference, account), digest);
   }
 
-  /** '': nothing. */
-  async #noted(reference: ImageReference, account?: string): Promise<string> {
-    const text = await readFile(this.#noteOf(reference, account), 'utf8').catch(() => '');
-    // Earlier versions have noted with all others what machines had said for some.
+  /** Returns the recorded digest, or '' if there is none. */
+  async #recordedDigest(reference: ImageReference, account?: string): Promise<string> {
+    const text = await readFile(this.#recordPath(reference, account), 'utf8').catch(() => '');
+    // Ignore entries from earlier versions, which stored per-account results in the shared record.
     return text.includes(' ') ? '' : text;
   }
 
-  #noteOf(reference: ImageReference, account?: string): string {
+  #recordPath(reference: ImageReference, account?: string): string {
     const name = [wholeName(reference), ...(account === undefined ? [] : [account])].join('\n');
     return join(this.#directory, 'names', createHash('sha256').update(name).digest('hex'));
   }
 
-  /** What others can have from here under this name; null: nothing. */
+  /** Returns the image that this node can send to others under this name, or null. */
   async find(name: string): Promise<HeldImage | null> {
     const found = await this.#partsOf(name);
     if (found === null) return null;
@@ -250,7 +263,7 @@ export class ImageStore {
   /** See `Driver.packImage`. */
   async pack(name: string): Promise<Readable> {
     const found = await this.#partsOf(name);
-    if (found === null) throw new MusterError('NOT_FOUND', 'the image is not here any more');
+    if (found === null) throw new MusterError('NOT_FOUND', 'the image is no longer on this node');
     return Readable.from(archiveOf(found.parts, join(this.#directory, idOf(found.digest))));
   }
 
@@ -259,7 +272,7 @@ export class ImageStore {
   ): Promise<{ readonly digest: string; readonly parts: ImageParts } | null> {
     const reference = parseImageName(name);
     if (reference === undefined) return null;
-    const digest = reference.digest ?? (await this.#noted(reference));
+    const digest = reference.digest ?? (await this.#recordedDigest(reference));
     if (!this.#has(idOf(digest))) return null;
     const path = join(this.#directory, idOf(digest), partsFile);
     const text = await readFile(path, 'utf8').catch(() => '');
@@ -267,7 +280,9 @@ export class ImageStore {
     return text === '' ? null : { digest, parts: JSON.parse(text) as ImageParts };
   }
 
-  /** To be run by the attempt with this folder, which keeps it here. */
+  /**
+   * Marks the image as used by the attempt with this directory, which protects it from deletion.
+   */
   async use(id: string, attemptDirectory: string): Promise<UnpackedImage> {
     const directory = join(this.#directory, id);
     const now = new Date(this.#clock.wallNow());
@@ -291,29 +306,29 @@ export class ImageStore {
 
   async #unpack(
     origin: Origin,
-    tell: (progress: string) => void,
+    onProgress: (progress: string) => void,
     stop: AbortSignal,
   ): Promise<void> {
     await makeDirectory(this.#directory, 0o711);
     await this.#sweep();
     const { id, open } = origin;
-    const coming = join(this.#directory, `${keyOf(origin)}.new`);
-    await removeTree(coming);
+    const pending = join(this.#directory, `${keyOf(origin)}.new`);
+    await removeTree(pending);
     try {
-      await makeDirectory(coming, 0o711);
-      await makeDirectory(join(coming, 'root'), 0o755);
-      await makeDirectory(join(coming, 'users'), 0o700);
-      const place = join(coming, packedFile);
-      const bounds = new ImageBounds(coming);
-      const packed = await open({ place, bounds, tell, stop });
-      await write(packed, coming, bounds);
+      await makeDirectory(pending, 0o711);
+      await makeDirectory(join(pending, 'root'), 0o755);
+      await makeDirectory(join(pending, 'users'), 0o700);
+      const tempPath = join(pending, packedFile);
+      const bounds = new ImageBounds(pending);
+      const packed = await open({ tempPath, bounds, onProgress, stop });
+      await write(packed, pending, bounds);
       if (packed.parts && !this.#isFull()) {
-        await writeFile(join(coming, partsFile), JSON.stringify(packed.parts), { mode: 0o600 });
-      } else await removePacked(coming);
-      await rename(coming, join(this.#directory, id));
+        await writeFile(join(pending, partsFile), JSON.stringify(packed.parts), { mode: 0o600 });
+      } else await removePacked(pending);
+      await rename(pending, join(this.#directory, id));
     } catch (error) {
-      await removeTree(coming);
-      // It may have come from somebody else meanwhile.
+      await removeTree(pending);
+      // A download from another source may have completed in the meantime.
       if (!this.#has(id)) throw error;
     }
   }
@@ -322,12 +337,15 @@ export class ImageStore {
     return freeBytes(this.#directory) < 4 * keepFreeBytes;
   }
 
-  /** Deletes what is not needed. */
+  /**
+   * Deletes unused images. If the disk is nearly full, also deletes the original blobs of the
+   * others.
+   */
   async #sweep(): Promise<void> {
     const isFull = this.#isFull();
     const before = this.#clock.wallNow() - (isFull ? 60_000 : unusedMs);
     for (const id of await readdir(this.#directory)) {
-      if (id === 'names' || this.#coming.has(id.replace(/\.new$/, ''))) continue;
+      if (id === 'names' || this.#downloads.has(id.replace(/\.new$/, ''))) continue;
       const directory = join(this.#directory, id);
       const { mtimeMs = 0 } =
         (await stat(join(directory, 'config.json')).catch(() => undefined)) ?? {};
@@ -345,17 +363,17 @@ function idOf(digest: string): string {
   return digest.replace('sha256:', '');
 }
 
-/** What only others would need. */
+/** Deletes the original blobs, which are needed only to serve other nodes. */
 async function removePacked(directory: string): Promise<void> {
   const names = await readdir(directory).catch(() => []);
-  // First what says that the others are there.
+  // Delete the index first, so that it never lists missing blobs.
   await rm(join(directory, partsFile), { force: true });
   for (const name of names) {
     if (name.startsWith(packedFile)) await rm(join(directory, name), { force: true });
   }
 }
 
-/** Whatever the daemon's umask. */
+/** Sets the mode explicitly, so that it does not depend on the daemon's umask. */
 async function makeDirectory(path: string, mode: number): Promise<void> {
   await mkdir(path, { recursive: true });
   await chmod(path, mode);
@@ -378,21 +396,24 @@ async function write(
 ): Promise<void> {
   if (!isForMachine(config, process.arch)) {
     const { os = 'linux', architecture = '' } = config;
-    throw new Error(`it is made for ${os} on ${architecture}, this is linux on ${process.arch}`);
+    throw new Error(`image is for ${os}/${architecture}, but this node is linux/${process.arch}`);
   }
   const root = new ImageRoot(join(target, 'root'), bounds);
   for (const layer of layers) await root.apply(await layer());
-  for (const path of mountPoints) root.ensure(path, 'folder');
+  for (const path of mountPoints) root.ensure(path, 'directory');
   for (const path of imageNetworkFiles) root.ensure(path, 'file');
   root.enter(config.config?.WorkingDir ?? '/');
   await root.settle();
-  await writeFile(join(target, 'passwd'), await withPlainUser(root, join(target, 'root')));
-  // Last: by this it is known to be complete.
+  await writeFile(join(target, 'passwd'), await addDefaultUser(root, join(target, 'root')));
+  // Written last, because this file marks the image as complete.
   await writeFile(join(target, 'config.json'), JSON.stringify(config));
 }
 
-/** Programs that ask who they are get an answer. Returns the accounts of the image. */
-async function withPlainUser(image: ImageRoot, root: string): Promise<string> {
+/**
+ * Adds the default user to the image's /etc/passwd, so that user lookups succeed. Returns the
+ * file's content.
+ */
+async function addDefaultUser(image: ImageRoot, root: string): Promise<string> {
   const passwd = image.text('/etc/passwd');
   const { uid, name } = plainUser;
   if (passwd === '' || new RegExp(`^[^:]*:[^:]*:${uid}:`, 'm').test(passwd)) return passwd;

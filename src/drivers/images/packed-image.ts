@@ -1,3 +1,6 @@
+/**
+ * Types and helpers shared by all image sources: manifest selection, size limits and decompression.
+ */
 import { statfsSync } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
 import { pipeline, Readable, type Transform } from 'node:stream';
@@ -12,21 +15,24 @@ import {
   parseDocument,
 } from './model/documents.ts';
 
-/** An image whose parts can be had. */
+/** An image that is ready to be unpacked. */
 export interface PackedImage {
   readonly config: ImageConfig;
-  /** From the lowest. To be opened one after the other. */
+  /** Lowest layer first. Layers must be opened sequentially. */
   readonly layers: readonly (() => Promise<Readable>)[];
-  /** For other machines of the cluster; absent: they get it from where this one has it. */
+  /** The blobs to keep for other nodes. Absent: they use the same source as this node. */
   readonly parts?: ImageParts;
 }
 
-/** An image in files of this machine, packed as its registry or another node has sent it. */
+/** The local files of an image, in the form in which a registry or another node sent them. */
 export interface ImageParts {
-  /** What leads from its digest to the configuration: an index, a manifest. None: that is the digest. */
+  /**
+   * The index and manifest that link the image's digest to its config. Empty if the digest is that
+   * of the config.
+   */
   readonly documents: readonly string[];
   readonly config: string;
-  /** From the lowest; files stand in one folder. */
+  /** Lowest layer first. All files are in the same directory. */
   readonly layers: readonly {
     readonly file: string;
     readonly start: number;
@@ -34,10 +40,10 @@ export interface ImageParts {
   }[];
 }
 
-/** Indexes may lead to indexes. */
+/** Maximum nesting depth of image indexes. */
 const depthMax = 4;
 
-/** Follows a manifest or an index to the manifest for this machine. */
+/** Resolves a manifest or an index to the manifest for this platform. */
 export async function findManifest(
   first: string,
   read: (digest: string) => Promise<string>,
@@ -47,39 +53,39 @@ export async function findManifest(
     if (!text.includes('"manifests"')) return parseDocument(ImageManifest, text);
     const { manifests } = parseDocument(ImageIndex, text);
     const found = manifests.find(({ platform = {} }) => isForMachine(platform, process.arch));
-    if (!found) throw new Error(`it is not made for linux on ${process.arch}`);
+    if (!found) throw new Error(`the image has no manifest for linux/${process.arch}`);
     text = await read(found.digest);
   }
-  throw new Error('its indexes lead to nothing');
+  throw new Error('the image indexes are nested too deeply');
 }
 
-/** Free space that images leave to tasks. */
+/** Disk space that images must leave free for tasks. */
 export const keepFreeBytes = 512 << 20;
-/** How often the disk is looked at while an image is written. */
-const lookBytes = 64 << 20;
+/** Free disk space is checked each time this many bytes have been written. */
+const diskCheckBytes = 64 << 20;
 
-/** What one image takes of this machine, counted while it is written. */
+/** Counts an image's files and bytes as it is written, and enforces the limits. */
 export class ImageBounds {
   readonly #directory: string;
   #files = 0;
   #bytes = 0;
-  #nextLook = 0;
+  #nextDiskCheck = 0;
 
   constructor(directory: string) {
     this.#directory = directory;
   }
 
-  /** @throws when that is more than an image may have, or than there is room for */
+  /** @throws if the image exceeds the size limits, or STORAGE_FULL if the disk is nearly full */
   count(files: number, bytes: number): void {
     this.#files += files;
     this.#bytes += bytes;
     if (this.#files > limits.imageFilesMax || this.#bytes > limits.imageBytesMax) {
-      throw new Error('it is too large');
+      throw new Error('the image is too large');
     }
-    if (this.#bytes < this.#nextLook) return;
-    this.#nextLook = this.#bytes + lookBytes;
+    if (this.#bytes < this.#nextDiskCheck) return;
+    this.#nextDiskCheck = this.#bytes + diskCheckBytes;
     if (freeBytes(this.#directory) >= keepFreeBytes) return;
-    throw new MusterError('STORAGE_FULL', 'there is no room for the image on this node');
+    throw new MusterError('STORAGE_FULL', 'not enough disk space for the image on this node');
   }
 }
 
@@ -88,7 +94,7 @@ export function freeBytes(directory: string): number {
   return bavail * frsize;
 }
 
-/** A part of a file, taken out of whatever it is packed in. */
+/** Streams a byte range of a file, decompressing it if it is gzip or zstd data. */
 export async function readPacked(
   path: string,
   { start, end }: { readonly start: number; readonly end: number },
@@ -96,11 +102,11 @@ export async function readPacked(
   if (end <= start) return Readable.from([]);
   const file = await open(path);
   try {
-    const unpacker = unpackerOf(await firstBytes(file, start));
+    const decompressor = decompressorOf(await firstBytes(file, start));
     const content = file.createReadStream({ start, end: end - 1, highWaterMark: 256 << 10 });
-    if (!unpacker) return content;
-    // Each hears of the other's end.
-    return pipeline(content, unpacker(), () => undefined);
+    if (!decompressor) return content;
+    // `pipeline` destroys both streams when either one closes.
+    return pipeline(content, decompressor(), () => undefined);
   } catch (error) {
     await file.close();
     throw error;
@@ -109,7 +115,7 @@ export async function readPacked(
 
 export async function isPacked(path: string): Promise<boolean> {
   await using file = await open(path);
-  return unpackerOf(await firstBytes(file, 0)) !== undefined;
+  return decompressorOf(await firstBytes(file, 0)) !== undefined;
 }
 
 async function firstBytes(file: FileHandle, start: number): Promise<string> {
@@ -117,7 +123,7 @@ async function firstBytes(file: FileHandle, start: number): Promise<string> {
   return buffer.toString('hex', 0, bytesRead);
 }
 
-function unpackerOf(beginning: string): (() => Transform) | undefined {
-  if (beginning.startsWith('1f8b')) return createGunzip;
-  return beginning === '28b52ffd' ? createZstdDecompress : undefined;
+function decompressorOf(magic: string): (() => Transform) | undefined {
+  if (magic.startsWith('1f8b')) return createGunzip;
+  return magic === '28b52ffd' ? createZstdDecompress : undefined;
 }

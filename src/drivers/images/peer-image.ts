@@ -1,3 +1,4 @@
+/** Transfers images between nodes: builds the archive to send, and verifies a received one. */
 import { createHash } from 'node:crypto';
 import { createReadStream, createWriteStream } from 'node:fs';
 import { basename, join } from 'node:path';
@@ -12,77 +13,79 @@ import { blobName, type ImageArchive, openArchive } from './image-archive.ts';
 import { ImageLayers, parseDocument } from './model/documents.ts';
 import { findManifest, type ImageBounds, type ImageParts } from './packed-image.ts';
 
-/** How far it is, is told in steps of so many hundredths. */
+/** Progress is reported in steps of this many percentage points. */
 const stepPercent = 5;
 
 /**
- * Writes what another machine sends to a file, and resolves with its parts once all of them are what its
- * digest says: whoever sends it may be anybody's.
+ * Writes an image from another node to a file, and resolves with its parts after verifying them
+ * against the digest. The sender is not trusted.
  *
- * @param deps.tell hears in words how much of it is here
- * @param deps.stop aborted when nobody waits for it any more
+ * @param deps.onProgress Receives human-readable progress messages.
+ * @param deps.stop Aborted when no attempt is waiting for the image any more.
  */
 export async function receiveImage(
   { digest, node, sizeBytes, body }: SentImage,
-  place: string,
+  tempPath: string,
   deps: {
     readonly bounds: ImageBounds;
-    readonly tell: (progress: string) => void;
+    readonly onProgress: (progress: string) => void;
     readonly stop?: AbortSignal | undefined;
   },
 ): Promise<ImageParts> {
-  const { bounds, tell, stop } = deps;
+  const { bounds, onProgress, stop } = deps;
   let length = 0;
-  let told = -stepPercent;
-  const here: { problem?: Error } = {};
+  let reportedPercent = -stepPercent;
+  const local: { problem?: Error } = {};
   const count = (bytes: number) => {
     try {
       bounds.count(0, bytes);
     } catch (error) {
-      here.problem = error instanceof Error ? error : new Error(String(error));
+      local.problem = error instanceof Error ? error : new Error(String(error));
       throw error;
     }
   };
-  async function* counted(pieces: AsyncIterable<Buffer>) {
-    for await (const piece of pieces) {
-      count(piece.length);
-      length += piece.length;
+  async function* counted(chunks: AsyncIterable<Buffer>) {
+    for await (const chunk of chunks) {
+      count(chunk.length);
+      length += chunk.length;
       const percent = Math.min(99, Math.floor((100 * length) / Math.max(1, sizeBytes)));
-      if (percent >= told + stepPercent) {
-        told = percent;
-        tell(`${percent} % of ${formatSize(sizeBytes)} from ${node}`);
+      if (percent >= reportedPercent + stepPercent) {
+        reportedPercent = percent;
+        onProgress(`${percent} % of ${formatSize(sizeBytes)} from ${node}`);
       }
-      yield piece;
+      yield chunk;
     }
   }
   try {
-    const target = createWriteStream(place, { mode: 0o600 });
+    const target = createWriteStream(tempPath, { mode: 0o600 });
     await pipeline(body, counted, target, stop ? { signal: stop } : {});
   } catch (error) {
-    if (here.problem) throw here.problem;
-    // Another attempt asks again, and may be sent it by somebody else.
-    throw new MusterError('UNAVAILABLE', `${node} did not send all of the image`, { cause: error });
+    if (local.problem) throw local.problem;
+    // Retryable: the next attempt may receive the image from a different node.
+    throw new MusterError('UNAVAILABLE', `image transfer from ${node} was incomplete`, {
+      cause: error,
+    });
   }
   try {
-    return await provenParts(place, digest, stop);
+    return await provenParts(tempPath, digest, stop);
   } catch (error) {
-    // That is no fault of the task: another machine may be more honest.
-    throw new MusterError('UNAVAILABLE', `what ${node} sent is not the image ${digest}`, {
+    // Retryable: the task is not at fault, and another node may send the correct image.
+    throw new MusterError('UNAVAILABLE', `the image from ${node} does not match ${digest}`, {
       details: error instanceof Error ? error.message : String(error),
       cause: error,
     });
   }
 }
 
-/** Why an image comes neither from its registry nor from another machine. */
+/** Adds to a registry error the reason why no other node could supply the image. */
 export function alsoBecause(problem: unknown, why: string): MusterError {
   const { details } = toMusterError(problem);
   return reworded(problem, { details: [details, why].filter(Boolean).join('; ') });
 }
 
 /**
- * The parts of an archive, if its digest says that they belong to it.
- * @param stop aborted when nobody waits for it any more: few bytes may take hours to unpack
+ * Verifies an archive against a digest and returns its parts.
+ * @param stop Cancels verification. A small compressed layer can take hours to decompress.
  */
 export async function provenParts(
   path: string,
@@ -94,44 +97,49 @@ export async function provenParts(
   const config = await archive.text(named.config);
   const documents: string[] = [];
   if (digestOf(config) !== digest) {
-    const read = async (wanted: string) => {
-      const text = await archive.text(blobName(wanted));
-      if (digestOf(text) !== wanted) throw new Error(`a part is not ${wanted}`);
+    const read = async (expected: string) => {
+      const text = await archive.text(blobName(expected));
+      if (digestOf(text) !== expected) throw new Error(`digest mismatch for blob ${expected}`);
       documents.push(text);
       return text;
     };
     const manifest = await findManifest(await read(digest), read);
     if (manifest.config.digest !== digestOf(config))
-      throw new Error('it has another configuration');
+      throw new Error('the image config does not match the manifest');
   }
-  const { diff_ids: wanted } = parseDocument(ImageLayers, config).rootfs;
-  if (wanted.length !== named.layers.length) throw new Error('it has other layers');
-  let left = limits.imageBytesMax;
+  const { diff_ids: expected } = parseDocument(ImageLayers, config).rootfs;
+  if (expected.length !== named.layers.length)
+    throw new Error('the layer count does not match the config');
+  let remaining = limits.imageBytesMax;
   const count = (bytes: number) => {
     stop?.throwIfAborted();
-    left -= bytes;
-    if (left < 0) throw new Error('it is too large');
+    remaining -= bytes;
+    if (remaining < 0) throw new Error('the image is too large');
   };
   for (const [index, name] of named.layers.entries()) {
     const found = await digestOfStream(await archive.open(name), count);
-    if (found !== wanted[index]) throw new Error(`layer ${index + 1} is not ${wanted[index]}`);
+    if (found !== expected[index])
+      throw new Error(`layer ${index + 1} does not match ${expected[index]}`);
   }
-  return { documents, config, layers: placesOf(archive, named.layers, path) };
+  return { documents, config, layers: layerRanges(archive, named.layers, path) };
 }
 
-/** The parts of an archive of which nothing has to be proven: who sends it along runs it. */
+/**
+ * Returns the parts of an archive without verification, for an archive that the task's submitter
+ * supplied.
+ */
 export async function partsOf(path: string): Promise<ImageParts> {
   const archive = await openArchive(path);
   const named = await archive.manifest();
   const config = await archive.text(named.config);
-  return { documents: [], config, layers: placesOf(archive, named.layers, path) };
+  return { documents: [], config, layers: layerRanges(archive, named.layers, path) };
 }
 
-function placesOf(archive: ImageArchive, layers: readonly string[], path: string) {
+function layerRanges(archive: ImageArchive, layers: readonly string[], path: string) {
   return layers.map((name) => ({ file: basename(path), ...archive.placeOf(name) }));
 }
 
-/** All of it as one archive, as `docker save` writes it, and nothing that was not proven. */
+/** Builds an archive in `docker save` format that contains only the given parts. */
 export async function* archiveOf(
   { documents, config, layers }: ImageParts,
   directory: string,
@@ -147,12 +155,14 @@ export async function* archiveOf(
     if (size === 0) continue;
     const end = start + size - 1;
     yield* createReadStream(join(directory, file), { start, end, highWaterMark: 64 << 10 });
-    yield fillUp(size);
+    yield padding(size);
   }
   yield tarEnd;
 }
 
-/** What proves an archive that follows them: any archive may have more entries at its beginning. */
+/**
+ * Builds tar entries for the manifests that verify an image. They can be prepended to any archive.
+ */
 export function* entriesOf(documents: readonly string[]): Generator<Uint8Array> {
   for (const text of documents) yield* entryOf(blobName(digestOf(text)), text);
 }
@@ -161,14 +171,14 @@ function* entryOf(name: string, text: string): Generator<Uint8Array> {
   const content = Buffer.from(text);
   yield headerOf(name, content.length);
   yield content;
-  yield fillUp(content.length);
+  yield padding(content.length);
 }
 
 function headerOf(name: string, sizeBytes: number): Uint8Array {
   return tarHeader({ name: Buffer.from(name), sizeBytes, mode: 0o644 });
 }
 
-function fillUp(sizeBytes: number): Uint8Array {
+function padding(sizeBytes: number): Uint8Array {
   return new Uint8Array(paddedBytes(sizeBytes) - sizeBytes);
 }
 
@@ -179,9 +189,9 @@ export function digestOf(content: string | Uint8Array): string {
 async function digestOfStream(content: Readable, count: (bytes: number) => void): Promise<string> {
   const hash = createHash('sha256');
   // A stream without an encoding yields buffers.
-  for await (const piece of content as AsyncIterable<Buffer>) {
-    count(piece.length);
-    hash.update(piece);
+  for await (const chunk of content as AsyncIterable<Buffer>) {
+    count(chunk.length);
+    hash.update(chunk);
   }
   return `sha256:${hash.digest('hex')}`;
 }

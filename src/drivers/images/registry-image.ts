@@ -1,3 +1,4 @@
+/** Downloads an image's manifests, config and layers from a registry. */
 import { createHash } from 'node:crypto';
 import { createWriteStream } from 'node:fs';
 import { basename } from 'node:path';
@@ -11,17 +12,17 @@ import {
 import { findManifest, type ImageBounds, type PackedImage, readPacked } from './packed-image.ts';
 import type { Repository } from './registry.ts';
 
-/** How far it is, is told in steps of so many hundredths. */
+/** Progress is reported in steps of this many percentage points. */
 const stepPercent = 5;
 
-/** The documents that lead from a digest to the configuration of an image, and what they end at. */
+/** Fetches the manifest for this platform, and every document on the path from `digest` to it. */
 export async function manifestsOf(
   repository: Repository,
   digest: string,
 ): Promise<{ readonly documents: readonly string[]; readonly manifest: ImageManifest }> {
   const documents: string[] = [];
-  const read = async (wanted: string) => {
-    const text = await repository.manifest(wanted);
+  const read = async (documentDigest: string) => {
+    const text = await repository.manifest(documentDigest);
     documents.push(text);
     return text;
   };
@@ -29,40 +30,40 @@ export async function manifestsOf(
 }
 
 /**
- * Opens an image of a registry.
+ * Opens an image in a registry. Each layer is downloaded when it is opened.
  *
- * @param place files for its layers begin so
- * @param tell hears in words how much of it is here
+ * @param deps.tempPath Path prefix for the layer files.
+ * @param deps.onProgress Receives human-readable progress messages.
  */
 export async function openRegistryImage(
   repository: Repository,
   digest: string,
   deps: {
-    readonly place: string;
+    readonly tempPath: string;
     readonly bounds: ImageBounds;
-    readonly tell: (progress: string) => void;
+    readonly onProgress: (progress: string) => void;
   },
 ): Promise<PackedImage> {
   const { documents, manifest } = await manifestsOf(repository, digest);
   const config = await repository.document(manifest.config.digest);
   const totalBytes = manifest.layers.reduce((sum, { size }) => sum + size, 0);
   let fetchedBytes = 0;
-  let toldPercent = -stepPercent;
+  let reportedPercent = -stepPercent;
   const fetched = (bytes: number) => {
     deps.bounds.count(0, bytes);
     fetchedBytes += bytes;
     const percent = Math.floor((100 * fetchedBytes) / Math.max(1, totalBytes));
-    if (percent < toldPercent + stepPercent && fetchedBytes < totalBytes) return;
-    toldPercent = percent;
-    deps.tell(`${percent} % of ${Math.ceil(totalBytes / 2 ** 20)} MiB`);
+    if (percent < reportedPercent + stepPercent && fetchedBytes < totalBytes) return;
+    reportedPercent = percent;
+    deps.onProgress(`${percent} % of ${Math.ceil(totalBytes / 2 ** 20)} MiB`);
   };
   const openLayer = async (layer: Descriptor, index: number) => {
-    const place = `${deps.place}.${index}`;
-    await download(repository, layer, place, fetched);
-    return await readPacked(place, { start: 0, end: layer.size });
+    const layerPath = `${deps.tempPath}.${index}`;
+    await download(repository, layer, layerPath, fetched);
+    return await readPacked(layerPath, { start: 0, end: layer.size });
   };
   const files = manifest.layers.map(({ size }, index) => {
-    return { file: basename(`${deps.place}.${index}`), start: 0, size };
+    return { file: basename(`${deps.tempPath}.${index}`), start: 0, size };
   });
   return {
     config: parseDocument(ImageConfig, config),
@@ -71,26 +72,26 @@ export async function openRegistryImage(
   };
 }
 
-/** Nothing is unpacked before all of it is what it should be. */
+/** Downloads a whole layer and verifies its size and digest, before any of it is unpacked. */
 async function download(
   repository: Repository,
   { digest, size }: Descriptor,
-  place: string,
+  layerPath: string,
   fetched: (bytes: number) => void,
 ): Promise<void> {
   const hash = createHash('sha256');
   let length = 0;
-  async function* counted(pieces: AsyncIterable<Uint8Array>) {
-    for await (const piece of pieces) {
-      length += piece.length;
+  async function* counted(chunks: AsyncIterable<Uint8Array>) {
+    for await (const chunk of chunks) {
+      length += chunk.length;
       if (length > size) return;
-      fetched(piece.length);
-      hash.update(piece);
-      yield piece;
+      fetched(chunk.length);
+      hash.update(chunk);
+      yield chunk;
     }
   }
-  const target = createWriteStream(place, { mode: 0o600 });
+  const target = createWriteStream(layerPath, { mode: 0o600 });
   await pipeline(await repository.blob(digest), counted, target);
   if (length === size && `sha256:${hash.digest('hex')}` === digest) return;
-  throw new Error(`what the registry sent is not ${digest}`);
+  throw new Error(`the registry response does not match ${digest}`);
 }

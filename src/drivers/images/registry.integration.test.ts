@@ -1,3 +1,4 @@
+/** Tests for the registry client against malicious registries. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -14,29 +15,29 @@ import { createSystemClock } from '../../lib/system/clock.ts';
 import { parseImageName } from './model/reference.ts';
 import { nameByDigest, Repository } from './registry.ts';
 
-async function listen(t: TestContext, answer: RequestListener): Promise<string> {
-  const server = createServer(answer).listen(0, '127.0.0.1');
+async function listen(t: TestContext, handler: RequestListener): Promise<string> {
+  const server = createServer(handler).listen(0, '127.0.0.1');
   await once(server, 'listening');
   t.after(() => server.close());
-  // It listens on TCP.
+  // A TCP server's address is an AddressInfo.
   return `127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
 
-test('a registry is told nothing of the files of a node, nor what others answer there', async (t) => {
+test('a registry cannot use the token URL to read local files or internal services', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'muster-realm-'));
   t.after(() => rmSync(directory, { recursive: true }));
   const secret = JSON.stringify({ token: 'secret' });
   const file = join(directory, 'secret.json');
   writeFileSync(file, secret);
-  let others = 0;
+  let innerRequests = 0;
   const inner = await listen(t, (_, response) => {
-    others += 1;
+    innerRequests += 1;
     response.end(secret);
   });
-  const told: (string | undefined)[] = [];
+  const authorizations: (string | undefined)[] = [];
   let realm = '';
   const registry = await listen(t, ({ headers }, response) => {
-    told.push(headers.authorization);
+    authorizations.push(headers.authorization);
     response.writeHead(401, { 'www-authenticate': `Bearer realm="${realm}"` }).end();
   });
   const reference = parseImageName(`${registry}/some/image`);
@@ -47,11 +48,11 @@ test('a registry is told nothing of the files of a node, nor what others answer 
       return error.code === 'UNAVAILABLE';
     });
   }
-  assert.deepEqual(new Set(told), new Set([undefined]));
-  assert.equal(others, 0);
+  assert.deepEqual(new Set(authorizations), new Set([undefined]));
+  assert.equal(innerRequests, 0);
 });
 
-test('a registry that never ends its answer keeps no connection', async (t) => {
+test('a registry response that never ends is aborted and its connection is closed', async (t) => {
   let open = 0;
   const registry = await listen(t, ({ method }, response) => {
     if (method === 'HEAD') return void response.end();
@@ -60,9 +61,9 @@ test('a registry that never ends its answer keeps no connection', async (t) => {
     response.writeHead(200, { 'content-length': 1000 }).write(' ');
   });
   const clock = new ManualClock();
-  const asked = nameByDigest(`${registry}/some/image:1`, clock);
-  await until('it answers', () => open > 0);
+  const resolving = nameByDigest(`${registry}/some/image:1`, clock);
+  await until('the response has started', () => open > 0);
   clock.advance(5000);
-  assert.equal(await asked, null);
-  await until('nobody waits for the rest', () => open === 0);
+  assert.equal(await resolving, null);
+  await until('the connection is closed', () => open === 0);
 });

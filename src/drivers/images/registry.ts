@@ -1,3 +1,4 @@
+/** An HTTP client for OCI and Docker image registries. */
 import { createHash } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import { homedir } from 'node:os';
@@ -14,8 +15,8 @@ import {
 } from './model/reference.ts';
 import { busyRegistry, noSuchImage, unreachableRegistry } from './model/registry-errors.ts';
 
-/** A registry that says nothing for so long is not there. */
-const silentMs = 60_000;
+/** A request is aborted if the registry sends nothing for this long. */
+const idleTimeoutMs = 60_000;
 const redirectsMax = 5;
 const manifestTypes = [
   'application/vnd.oci.image.index.v1+json',
@@ -24,18 +25,18 @@ const manifestTypes = [
   'application/vnd.docker.distribution.manifest.v2+json',
 ].join(', ');
 
-interface Answer {
+interface RegistryResponse {
   readonly status: number;
   readonly headers: Headers;
   body(): AsyncGenerator<Uint8Array>;
-  /** Nobody wants to read it. */
+  /** Discards the body and closes the connection. */
   drop(): void;
 }
 
 /**
- * One repository of a registry, asked by the HTTP API of OCI and Docker
- * (https://github.com/opencontainers/distribution-spec), with what `docker login` of this user has
- * written, if anything. On loopback without TLS, as by Docker.
+ * A client for one repository, using the OCI distribution API
+ * (https://github.com/opencontainers/distribution-spec). It uses the current user's `docker login`
+ * credentials, if any. Like Docker, it uses plain HTTP for loopback registries.
  */
 export class Repository {
   readonly #reference: ImageReference;
@@ -43,7 +44,10 @@ export class Repository {
   readonly #stop: AbortSignal | undefined;
   #authorization: string | null = null;
 
-  /** @param stop aborted when nobody waits for what it sends any more, however slowly that comes */
+  /**
+   * @param stop Cancels all requests, including responses that arrive slowly enough to avoid the
+   *   idle timeout.
+   */
   constructor(reference: ImageReference, clock: Clock, stop?: AbortSignal) {
     this.#reference = reference;
     this.#clock = clock;
@@ -55,125 +59,134 @@ export class Repository {
     return `${registry}/${repository}`;
   }
 
-  /** The same, for somebody else who waits. */
+  /** Returns a copy of this client with a different abort signal. */
   until(stop: AbortSignal): Repository {
     const other = new Repository(this.#reference, this.#clock, stop);
     other.#authorization = this.#authorization;
     return other;
   }
 
-  /** The digest that its name has today. Rejects also when the name has one that is not there. */
+  /**
+   * Resolves the reference to its current digest. Also rejects if a pinned digest does not exist.
+   */
   async digest(): Promise<string> {
     const { digest, tag } = this.#reference;
     const path = `manifests/${digest ?? tag}`;
-    const answer = await this.#ask(path, { method: 'HEAD', accept: manifestTypes });
-    answer.drop();
+    const response = await this.#get(path, { method: 'HEAD', accept: manifestTypes });
+    response.drop();
     if (digest !== null) return digest;
-    const told = answer.headers.get('docker-content-digest') ?? '';
-    if (/^sha256:[0-9a-f]{64}$/.test(told)) return told;
+    const advertised = response.headers.get('docker-content-digest') ?? '';
+    if (/^sha256:[0-9a-f]{64}$/.test(advertised)) return advertised;
     return digestOf(await this.#document(`manifests/${tag}`, manifestTypes));
   }
 
-  /** The text of a manifest or an index. */
+  /** Fetches and verifies a manifest or an index. */
   async manifest(digest: string): Promise<string> {
-    return checked(await this.#document(`manifests/${digest}`, manifestTypes), digest);
+    return verified(await this.#document(`manifests/${digest}`, manifestTypes), digest);
   }
 
-  /** A short part: the configuration. */
+  /** Fetches and verifies a small blob, such as the config. */
   async document(digest: string): Promise<string> {
-    return checked(await this.#document(`blobs/${digest}`, '*/*'), digest);
+    return verified(await this.#document(`blobs/${digest}`, '*/*'), digest);
   }
 
-  /** A layer; whoever reads it checks its digest. */
+  /** Streams a layer. The caller must verify its digest. */
   async blob(digest: string): Promise<AsyncIterable<Uint8Array>> {
-    return (await this.#ask(`blobs/${digest}`, { method: 'GET', accept: '*/*' })).body();
+    return (await this.#get(`blobs/${digest}`, { method: 'GET', accept: '*/*' })).body();
   }
 
   async #document(path: string, accept: string): Promise<Buffer> {
-    return await whole(await this.#ask(path, { method: 'GET', accept }));
+    return await readBody(await this.#get(path, { method: 'GET', accept }));
   }
 
-  async #ask(path: string, how: { method: string; accept: string }): Promise<Answer> {
+  async #get(path: string, options: { method: string; accept: string }): Promise<RegistryResponse> {
     const { registry, repository } = this.#reference;
     const scheme = isOnThisMachine(this.#reference) ? 'http' : 'https';
     const url = new URL(`${scheme}://${registry}/v2/${repository}/${path}`);
-    let answer = await this.#send(url, how);
-    if (answer.status === 401) {
-      answer.drop();
-      const challenge = answer.headers.get('www-authenticate') ?? '';
+    let response = await this.#send(url, options);
+    if (response.status === 401) {
+      response.drop();
+      const challenge = response.headers.get('www-authenticate') ?? '';
       this.#authorization = await this.#authorize(challenge, url);
-      answer = await this.#send(url, how);
+      response = await this.#send(url, options);
     }
-    if (answer.status === 200) return answer;
-    answer.drop();
-    throw this.#refusal(answer.status);
+    if (response.status === 200) return response;
+    response.drop();
+    throw this.#errorForStatus(response.status);
   }
 
-  /** Where a registry sends on to is often another host, which is not told who asks. */
-  async #send(from: URL, { method, accept }: { method: string; accept: string }): Promise<Answer> {
+  /** Sends a request and follows redirects. Credentials are not forwarded to other hosts. */
+  async #send(
+    from: URL,
+    { method, accept }: { method: string; accept: string },
+  ): Promise<RegistryResponse> {
     let url = from;
     for (let redirects = 0; redirects <= redirectsMax; redirects++) {
-      const isOwn = url.host === from.host;
+      const isSameHost = url.host === from.host;
       const headers = {
         accept,
-        ...(isOwn && this.#authorization !== null && { authorization: this.#authorization }),
+        ...(isSameHost && this.#authorization !== null && { authorization: this.#authorization }),
       };
-      const answer = await this.#request(url, { method, headers });
-      const next = answer.headers.get('location');
-      if (answer.status < 300 || answer.status > 399 || next === null) return answer;
-      answer.drop();
+      const response = await this.#request(url, { method, headers });
+      const next = response.headers.get('location');
+      if (response.status < 300 || response.status > 399 || next === null) return response;
+      response.drop();
       url = new URL(next, url);
-      const isAlsoHere = url.protocol === from.protocol && isOnThisMachine({ registry: url.host });
-      if (url.protocol !== 'https:' && !isAlsoHere) break;
+      const isLoopback = url.protocol === from.protocol && isOnThisMachine({ registry: url.host });
+      if (url.protocol !== 'https:' && !isLoopback) break;
     }
-    throw new MusterError('UNAVAILABLE', `the registry ${from.host} sends on and on`);
+    throw new MusterError(
+      'UNAVAILABLE',
+      `the registry ${from.host} sent too many or insecure redirects`,
+    );
   }
 
   /**
-   * Anonymous, unless this user has logged in there. The registry is told the token, and says itself where it
-   * is: of this machine's files and of what answers without TLS it would learn what is not for it.
+   * Obtains an Authorization header, anonymously unless the user has signed in to the registry. The
+   * registry chooses the token URL and then receives the token, so the URL must use HTTPS or the
+   * registry's own origin. Otherwise a malicious registry could read local files or internal HTTP
+   * services.
    */
-  async #authorize(challenge: string, asked: URL): Promise<string | null> {
+  async #authorize(challenge: string, requestUrl: URL): Promise<string | null> {
     const login = await loginOf(this.#reference);
     const basic = login === undefined ? null : `Basic ${login}`;
-    const told = parseChallenge(challenge);
-    if (!told) return basic;
-    const { realm = '', ...rest } = told;
+    const advertised = parseChallenge(challenge);
+    if (!advertised) return basic;
+    const { realm = '', ...rest } = advertised;
     const url = URL.canParse(realm) ? new URL(realm) : null;
-    if (url?.protocol !== 'https:' && url?.origin !== asked.origin) {
+    if (url?.protocol !== 'https:' && url?.origin !== requestUrl.origin) {
       throw new MusterError(
         'UNAVAILABLE',
-        `the registry ${asked.host} wants a token from nowhere`,
+        `the registry ${requestUrl.host} sent an invalid token URL`,
         {
-          details: `'${realm.slice(0, 100)}' is no address with https`,
+          details: `'${realm.slice(0, 100)}' is not an HTTPS URL`,
         },
       );
     }
     for (const [key, value] of Object.entries(rest)) url.searchParams.set(key, value);
     const headers = basic === null ? {} : { authorization: basic };
-    const answer = await this.#request(url, { method: 'GET', headers });
-    if (answer.status !== 200) throw this.#refusal(answer.status);
-    // A foreign answer: what is missing is found missing.
-    const { token, access_token: other } = JSON.parse((await whole(answer)).toString()) as Record<
-      string,
-      unknown
-    >;
+    const response = await this.#request(url, { method: 'GET', headers });
+    if (response.status !== 200) throw this.#errorForStatus(response.status);
+    // The response is untrusted, so its fields are typed as unknown.
+    const { token, access_token: other } = JSON.parse(
+      (await readBody(response)).toString(),
+    ) as Record<string, unknown>;
     return `Bearer ${String(token ?? other)}`;
   }
 
-  async #request(url: URL, init: RequestInit): Promise<Answer> {
-    const silence = new AbortController();
-    const wait = () => this.#clock.after(silentMs, () => silence.abort());
+  async #request(url: URL, init: RequestInit): Promise<RegistryResponse> {
+    const idle = new AbortController();
+    const wait = () => this.#clock.after(idleTimeoutMs, () => idle.abort());
     const cancel = wait();
     try {
-      const signal = AbortSignal.any([silence.signal, ...(this.#stop ? [this.#stop] : [])]);
-      const answer = await fetch(url, { ...init, redirect: 'manual', signal });
-      const { status, headers, body } = answer;
+      const signal = AbortSignal.any([idle.signal, ...(this.#stop ? [this.#stop] : [])]);
+      const response = await fetch(url, { ...init, redirect: 'manual', signal });
+      const { status, headers, body } = response;
       return {
         status,
         headers,
-        body: () => lively(body, wait, this.#stop),
-        drop: () => silence.abort(),
+        body: () => withIdleTimeout(body, wait, this.#stop),
+        drop: () => idle.abort(),
       };
     } catch (error) {
       throw unreachable(url, error);
@@ -182,55 +195,65 @@ export class Repository {
     }
   }
 
-  #refusal(status: number): MusterError {
-    const details = `the registry answered with ${status}`;
+  #errorForStatus(status: number): MusterError {
+    const details = `the registry responded with HTTP ${status}`;
     return status === 429 || status >= 500
       ? busyRegistry(this.#reference, details, status === 429)
       : noSuchImage(this.#reference, details);
   }
 }
 
-/** Whoever waits for an answer deploys something, and can do without. */
-const digestMs = 5000;
+/**
+ * Short timeout for resolving a tag, because a deployment is waiting and can proceed without the
+ * digest.
+ */
+const digestTimeoutMs = 5000;
 
-/** `nginx:1` → `nginx@sha256:…`, as it is now; null: there is no image, or nobody says it soon. */
+/**
+ * Pins a name to its current digest: `nginx:1` → `nginx@sha256:…`. Null if there is no such image
+ * or the registry does not respond in time.
+ */
 export async function nameByDigest(name: string | undefined, clock: Clock): Promise<string | null> {
   const reference = parseImageName(name ?? '');
   if (name === undefined || reference === undefined) return null;
   if (reference.digest !== null) return name;
-  // A registry that never ends its answer would keep a connection of those that this process may have.
-  const late = new AbortController();
-  const cancel = clock.after(digestMs, () => late.abort());
-  const digest = await new Repository(reference, clock, late.signal).digest().catch(() => null);
+  // Abort the request, or a response that never ends would hold one of this process's limited
+  // connections.
+  const timeout = new AbortController();
+  const cancel = clock.after(digestTimeoutMs, () => timeout.abort());
+  const digest = await new Repository(reference, clock, timeout.signal).digest().catch(() => null);
   cancel();
-  // Behind the last slash: before it, a colon stands before a port.
+  // The tag follows the last slash. An earlier colon introduces a port.
   return digest && `${name.replace(/:[^:/]+$/, '')}@${digest}`;
 }
 
-async function whole(answer: Answer): Promise<Buffer> {
-  const pieces: Uint8Array[] = [];
+async function readBody(response: RegistryResponse): Promise<Buffer> {
+  const chunks: Uint8Array[] = [];
   let length = 0;
-  for await (const piece of answer.body()) {
-    pieces.push(piece);
-    length += piece.length;
+  for await (const chunk of response.body()) {
+    chunks.push(chunk);
+    length += chunk.length;
     if (length > limits.imageDocumentBytesMax)
-      throw new Error('what the registry says is too long');
+      throw new Error('the registry response is too large');
   }
-  return Buffer.concat(pieces);
+  return Buffer.concat(chunks);
 }
 
-/** Ends when nothing comes for long: a large layer may take hours. */
-async function* lively(
+/**
+ * Streams a body with an idle timeout. There is no total timeout, because a large layer can take
+ * hours.
+ */
+async function* withIdleTimeout(
   body: ReadableStream<Uint8Array> | null,
   wait: () => () => void,
   stop?: AbortSignal,
 ): AsyncGenerator<Uint8Array> {
   let cancel = wait();
   try {
-    for await (const piece of body ?? []) {
+    for await (const chunk of body ?? []) {
       cancel();
       stop?.throwIfAborted();
-      yield piece;
+      yield chunk;
       cancel = wait();
     }
   } finally {
@@ -240,15 +263,15 @@ async function* lively(
 
 function unreachable(url: URL, error: unknown): MusterError {
   const { code, message, details = message } = toMusterError(error);
-  // What has no words of ours has its own, such as that of a certificate.
+  // Unclassified errors, such as certificate errors, keep their original text.
   return unreachableRegistry(url.host, code === 'INTERNAL' ? details : message, error);
 }
 
-/** What `docker login` has kept for this registry: user and password in Base64. */
+/** Returns the Base64 `user:password` that `docker login` stored for this registry. */
 async function loginOf(reference: ImageReference): Promise<string | undefined> {
   const path = join(homedir(), '.docker', 'config.json');
   try {
-    // Written by Docker; what is missing is found missing.
+    // Docker writes this file. All fields are treated as optional.
     const { auths = {} } = JSON.parse(await readFile(path, 'utf8')) as {
       auths?: Record<string, { auth?: string }>;
     };
@@ -263,7 +286,7 @@ function digestOf(content: Uint8Array): string {
   return `sha256:${createHash('sha256').update(content).digest('hex')}`;
 }
 
-function checked(content: Buffer, digest: string): string {
+function verified(content: Buffer, digest: string): string {
   if (digestOf(content) === digest) return content.toString();
-  throw new Error(`what the registry sent is not ${digest}`);
+  throw new Error(`the registry response does not match ${digest}`);
 }

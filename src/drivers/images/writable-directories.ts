@@ -1,53 +1,59 @@
+/**
+ * Gives each sandboxed attempt writable copies of the image directories that programs expect to
+ * write to.
+ */
 import { constants } from 'node:fs';
 import { copyFile, lstat, mkdir, readdir, readlink, symlink, writeFile } from 'node:fs/promises';
 import { join, posix } from 'node:path';
 
-/** In the folder of an attempt. */
+/** The subdirectory of an attempt directory that holds the copies. */
 export const ownDirectory = 'own';
 
-/** What is larger, or has more in it, is shown as it is: programs write beside it. */
+/**
+ * Larger files, and directories with more entries, are mounted read-only instead of being copied.
+ */
 const fileBytesMax = 1 << 20;
 const namesMax = 200;
-/** Of all folders of one attempt together. */
+/** Maximum number of entries copied for one attempt. */
 const copiesMax = 2000;
 
-/** What an attempt has instead of parts of its image, each by its place there. */
+/** The mounts that replace parts of an attempt's image, identified by their paths in the image. */
 export interface OwnDirectories {
-  /** Copies that it may write, in the folder for them. */
+  /** Writable copies, as subdirectory of the target and path in the image. */
   readonly copied: readonly (readonly [directory: string, place: string])[];
-  /** Files and folders in them that are still those of the image. */
+  /** Files and directories within the copies that are still mounted read-only from the image. */
   readonly shown: readonly string[];
 }
 
 /**
- * Programs of images write where nobody has given them a volume: what they keep in /var, at home, and where
- * the image says so. An engine lets them, and forgets it with the container. The files of an image are shared
- * by all who run it, so each attempt gets copies of these folders. They cost next to nothing, being almost
- * empty.
+ * Copies directories from an image for one attempt. Programs in images write to /var, their home
+ * directory and the image's declared volumes even if no volume is mounted there. A container engine
+ * provides a writable layer for this, but a sandbox shares the image's files with other attempts.
+ * The copies are cheap because these directories are usually almost empty.
  *
- * @param root of the image; nobody writes there meanwhile
- * @param target where the copies are made
+ * @param root The image's root directory, which must not change during the copy.
+ * @param target The directory in which to create the copies.
  */
 export async function copyOwnDirectories(
   root: string,
-  places: readonly string[],
+  imagePaths: readonly string[],
   target: string,
 ): Promise<OwnDirectories> {
   const shown: string[] = [];
   const copied: (readonly [string, string])[] = [];
   await mkdir(target, { recursive: true });
   let copies = 0;
-  const copy = async (place: string, to: string): Promise<void> => {
-    const names = await readdir(join(root, place));
+  const copy = async (imagePath: string, to: string): Promise<void> => {
+    const names = await readdir(join(root, imagePath));
     await mkdir(to, { recursive: true });
     const isLarge = names.length > namesMax || copies + names.length > copiesMax;
-    if (isLarge) return void shown.push(place);
+    if (isLarge) return void shown.push(imagePath);
     copies += names.length;
-    // A name that is no text cannot be told to who makes the sandbox.
+    // Skip names that are not valid UTF-8, which cannot be passed to the sandbox as arguments.
     for (const name of names.filter((each) => !each.includes('\ufffd'))) {
-      const from = join(root, place, name);
+      const from = join(root, imagePath, name);
       const at = join(to, name);
-      const within = join(place, name);
+      const within = join(imagePath, name);
       const found = await lstat(from);
       if (found.isDirectory()) await copy(within, at);
       else if (found.isSymbolicLink()) await symlink(await readlink(from), at);
@@ -58,40 +64,46 @@ export async function copyOwnDirectories(
       }
     }
   };
-  for (const [index, place] of places.entries()) {
-    if (!(await isDirectory(root, place))) continue;
-    await copy(place, join(target, String(index)));
-    copied.push([String(index), place]);
+  for (const [index, imagePath] of imagePaths.entries()) {
+    if (!(await isDirectory(root, imagePath))) continue;
+    await copy(imagePath, join(target, String(index)));
+    copied.push([String(index), imagePath]);
   }
   return { copied, shown };
 }
 
-export function isWithin(place: string, outer: string): boolean {
-  return place === outer || place.startsWith(`${outer}/`);
+export function isWithin(imagePath: string, outer: string): boolean {
+  return imagePath === outer || imagePath.startsWith(`${outer}/`);
 }
 
 /**
- * What every sandbox has of its own; and /etc, which nobody may write: a file there would have code of the
- * attempt loaded by what leads into it.
+ * Directories that are never copied. The sandbox provides all of them except /etc, which must stay
+ * read-only because a file there could make the tools that enter the sandbox load the attempt's
+ * code.
  */
-const given = ['/dev', '/etc', '/proc', '/run', '/sys', '/tmp', '/work'];
+const provided = ['/dev', '/etc', '/proc', '/run', '/sys', '/tmp', '/work'];
 
-/** Those of the folders that an attempt has not anyway, or inside another one. */
+/**
+ * Selects the directories to copy, omitting those within a provided directory, a mount or another
+ * copy.
+ */
 export function placesToCopy(written: readonly string[], others: readonly string[]): string[] {
-  const places = [...new Set(written.map((path) => posix.join('/', path, '/').slice(0, -1)))];
-  const taken = [...given, ...others];
-  return places.filter(
-    (place) =>
-      place !== '' &&
-      !taken.some((outer) => isWithin(place, outer)) &&
-      !places.some((outer) => outer !== '' && outer !== place && isWithin(place, outer)),
+  const imagePaths = [...new Set(written.map((path) => posix.join('/', path, '/').slice(0, -1)))];
+  const taken = [...provided, ...others];
+  return imagePaths.filter(
+    (imagePath) =>
+      imagePath !== '' &&
+      !taken.some((outer) => isWithin(imagePath, outer)) &&
+      !imagePaths.some(
+        (outer) => outer !== '' && outer !== imagePath && isWithin(imagePath, outer),
+      ),
   );
 }
 
-/** Also of all folders on the way: a link of an image leads anywhere. */
-async function isDirectory(root: string, place: string): Promise<boolean> {
+/** Checks every component of the path, because a symbolic link in an image can point anywhere. */
+async function isDirectory(root: string, imagePath: string): Promise<boolean> {
   let path = root;
-  for (const part of place.split('/').filter(Boolean)) {
+  for (const part of imagePath.split('/').filter(Boolean)) {
     path = join(path, part);
     const found = await lstat(path).catch(() => undefined);
     if (part === '..' || !found?.isDirectory()) return false;

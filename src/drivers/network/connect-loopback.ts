@@ -1,10 +1,11 @@
+/** TCP connections to local ports. */
 import { connect, Socket } from 'node:net';
 import type { Loopback, PlainStream, StreamHandlers } from '../../lib/ports/network.ts';
 import type { OwnNetworks } from './network-namespaces.ts';
 
 const hostname = '127.0.0.1';
 
-/** To ports of this machine's own network, and of those of its attempts. */
+/** Connects to loopback ports in the host's network namespace or in an attempt's. */
 export class MachineLoopback implements Loopback {
   readonly #networks: OwnNetworks;
 
@@ -29,7 +30,7 @@ export class MachineLoopback implements Loopback {
   }
 }
 
-/** One set for all connections: `data` of a socket says whose it is. */
+/** Handlers shared by all connections. `socket.data` identifies the stream. */
 const events: Bun.SocketHandlers<LoopbackStream> = {
   open(socket) {
     socket.data.opened(socket);
@@ -50,14 +51,14 @@ const events: Bun.SocketHandlers<LoopbackStream> = {
     socket.terminate();
   },
   connectError() {
-    // The promise says so.
+    // The promise from `Bun.connect` reports the error.
   },
 };
 
 class LoopbackStream implements PlainStream {
   readonly handlers: StreamHandlers;
   #socket: Bun.Socket<LoopbackStream> | null = null;
-  /** What the system had no room for. */
+  /** Data that did not fit in the kernel's send buffer. */
   #waiting: Uint8Array[] = [];
 
   constructor(handlers: StreamHandlers) {

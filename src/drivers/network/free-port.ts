@@ -1,3 +1,4 @@
+/** Finds free ports, and reclaims the node's own ports from tasks that have bound them. */
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { readdir, readFile, readlink, stat } from 'node:fs/promises';
@@ -16,7 +17,9 @@ import {
 } from '../../lib/system/process-table.ts';
 import { attemptsOf, processesWith } from './port-owners.ts';
 
-/** A TCP port of that address that nobody listens on; for protocols that have to know theirs first. */
+/**
+ * Returns an unused TCP port on `host`, for protocols that must know their port before they bind.
+ */
 export async function freePort(host: string): Promise<number> {
   const server = createServer();
   server.listen(0, host);
@@ -27,7 +30,7 @@ export async function freePort(host: string): Promise<number> {
   return typeof address === 'object' && address !== null ? address.port : 0;
 }
 
-/** Can these ports be had? Rejects with UNAVAILABLE. */
+/** Checks that these ports can be bound. Rejects with UNAVAILABLE. */
 export async function checkPorts(host: string, ports: readonly number[]): Promise<void> {
   for (const port of ports) {
     const server = createServer();
@@ -42,7 +45,7 @@ export async function checkPorts(host: string, ports: readonly number[]): Promis
   }
 }
 
-/** Does somebody listen on that TCP port already? */
+/** Whether the TCP port is already in use. */
 export async function isPortTaken(host: string, port: number): Promise<boolean> {
   const server = createServer();
   try {
@@ -56,71 +59,78 @@ export async function isPortTaken(host: string, port: number): Promise<boolean> 
   return false;
 }
 
-/** What the kernel takes to free the ports of processes that were killed. */
+/** Limits the wait for the kernel to release the ports of killed processes. */
 const freeTries = 100;
-const freeLookMs = 20;
+const freePollMs = 20;
 
 /**
- * Tasks go on while their node is away, and those that may use its network could take its ports meanwhile: it
- * would never start again. So whoever has one of them is ended.
+ * Kills the attempts that hold any of the node's ports. Tasks keep running while the daemon is
+ * down, and one that shares the host network could bind its ports and prevent it from ever
+ * restarting.
  *
- * @param attemptsDirectory of all attempts
- * @returns the names of those that were ended
+ * @param attemptsDirectory The parent directory of all attempts.
+ * @returns The names of the killed attempts.
  */
 export async function takeBackPorts(
-  { host, ports, attemptsDirectory }: Place,
+  { host, ports, attemptsDirectory }: ReclaimOptions,
   clock: Clock,
 ): Promise<readonly string[]> {
   const directory = join(attemptsDirectory, 'active');
   const sockets = await socketsAt(ports, [...tcpTables, 'udp', 'udp6']);
-  // Who has a port and does not listen stands in no list: then it may be anybody in this network.
+  // /proc/net omits sockets that are bound but not listening, so any attempt on the host network is
+  // suspect.
   const isHidden = sockets.length === 0 && (await areTaken(host, ports));
   if (sockets.length === 0 && !isHidden) return [];
-  const end = process.getuid?.() === 0 ? endByUid : endByMark;
-  const ended = await end(directory, isHidden ? undefined : sockets);
-  for (let tries = 0; ended.length > 0 && tries < freeTries; tries++) {
+  const kill = process.getuid?.() === 0 ? killByUid : killByMarker;
+  const killed = await kill(directory, isHidden ? undefined : sockets);
+  for (let tries = 0; killed.length > 0 && tries < freeTries; tries++) {
     if (!(await areTaken(host, ports))) break;
-    await pause(clock, freeLookMs);
+    await pause(clock, freePollMs);
   }
-  return ended;
+  return killed;
 }
 
-/** @param sockets undefined: any in this network */
-async function endByUid(directory: string, sockets: readonly Socket[] | undefined) {
+/** @param sockets Undefined: kill every attempt on the host network. */
+async function killByUid(directory: string, sockets: readonly Socket[] | undefined) {
   const attempts = await attemptsByUid(directory);
   if (attempts.size === 0) return [];
   const suspects = sockets ? new Set(sockets.map(({ uid }) => uid)) : await uidsInNetwork();
-  const ended = [...attempts].filter(([uid]) => suspects.has(uid));
-  for (const [uid] of ended) await endUid(uid);
-  return ended.map(([, name]) => name);
+  const killed = [...attempts].filter(([uid]) => suspects.has(uid));
+  for (const [uid] of killed) await killUid(uid);
+  return killed.map(([, name]) => name);
 }
 
-/** The same where attempts share the uid of the node. */
-async function endByMark(directory: string, sockets: readonly Socket[] | undefined) {
+/** Like `killByUid`, for nodes whose attempts share the daemon's uid. */
+async function killByMarker(directory: string, sockets: readonly Socket[] | undefined) {
   const names = new Set(await readdir(directory).catch(() => []));
   if (names.size === 0) return [];
   const inodes = sockets && new Set(sockets.map(({ inode }) => inode));
   const holders = await processesWith((inode) => inodes?.has(inode) ?? true);
-  const own = await networkOf('self');
-  const isHere = await Promise.all(holders.map(async (pid) => (await networkOf(pid)) === own));
-  const ended = await attemptsOf(
-    holders.filter((_, index) => isHere[index]),
+  const hostNetwork = await networkOf('self');
+  const isOnHostNetwork = await Promise.all(
+    holders.map(async (pid) => (await networkOf(pid)) === hostNetwork),
+  );
+  const killed = await attemptsOf(
+    holders.filter((_, index) => isOnHostNetwork[index]),
     names,
   );
   const table = await readProcessTable();
-  for (const top of ended.values()) {
+  for (const top of killed.values()) {
     for (const pid of [top, ...descendants(table, top)]) sendSignal(pid, 'SIGKILL');
   }
-  return [...ended.keys()];
+  return [...killed.keys()];
 }
 
-interface Place {
+interface ReclaimOptions {
   readonly host: string;
   readonly ports: readonly number[];
   readonly attemptsDirectory: string;
 }
 
-/** Names of unfinished attempts. A folder belongs to the group of its attempt until that has ended. */
+/**
+ * Maps uids to the names of unfinished attempts. A directory keeps its attempt's gid until the
+ * attempt ends.
+ */
 async function attemptsByUid(directory: string): Promise<ReadonlyMap<number, string>> {
   const names = await readdir(directory).catch(() => []);
   const found = names.map(async (name) => {
@@ -135,17 +145,17 @@ async function areTaken(host: string, ports: readonly number[]): Promise<boolean
 }
 
 const tcpTables = ['tcp', 'tcp6'] as const;
-/** A socket of TCP that listens, and any of UDP. */
+/** Socket states in /proc/net: listening for TCP, and unconnected for UDP. */
 const openStates = ['0A', '07'];
 
 export interface Socket {
-  /** Whose it is. */
+  /** The socket's owner. */
   readonly uid: number;
-  /** Its number, by which it is known among the descriptors of processes. */
+  /** Identifies the socket among the file descriptors of processes. */
   readonly inode: number;
 }
 
-/** Those that listen there, at whatever address: see proc_net_tcp(5). */
+/** Lists the sockets that listen on these ports at any address. See proc_net_tcp(5). */
 export async function socketsAt(
   ports: readonly number[],
   names: readonly string[] = tcpTables,
@@ -156,8 +166,8 @@ export async function socketsAt(
   return lines.flatMap((line) => {
     const [, local = '', , state = '', , , , uid, , inode] = line.trim().split(/\s+/);
     const port = Number.parseInt(local.split(':')[1] ?? '', 16);
-    const isMeant = openStates.includes(state) && ports.includes(port);
-    return isMeant ? [{ uid: Number(uid), inode: Number(inode) }] : [];
+    const isMatch = openStates.includes(state) && ports.includes(port);
+    return isMatch ? [{ uid: Number(uid), inode: Number(inode) }] : [];
   });
 }
 
@@ -166,18 +176,19 @@ async function networkOf(pid: number | 'self'): Promise<string> {
 }
 
 async function uidsInNetwork(): Promise<ReadonlySet<number>> {
-  const own = await networkOf('self');
+  const hostNetwork = await networkOf('self');
   const uids = new Set<number>();
   for (const pid of await listPids()) {
     const uid = processUid(pid);
-    if (uid !== undefined && !uids.has(uid) && (await networkOf(pid)) === own) uids.add(uid);
+    if (uid !== undefined && !uids.has(uid) && (await networkOf(pid)) === hostNetwork)
+      uids.add(uid);
   }
   return uids;
 }
 
-/** All its processes at once, so that none is started meanwhile. */
-async function endUid(uid: number): Promise<void> {
+/** Kills all processes of a uid with one system call, so that none can fork in between. */
+async function killUid(uid: number): Promise<void> {
   const ids = ['--reuid', String(uid), '--regid', String(uid), '--clear-groups', '--'];
-  // It ends itself, too.
+  // The shell kills itself too, so ignore its exit status.
   await promisify(execFile)('setpriv', [...ids, 'sh', '-c', 'kill -s KILL -- -1']).catch(() => {});
 }

@@ -1,3 +1,7 @@
+/**
+ * Creates isolated network namespaces for runners, and gives them outbound access through
+ * slirp4netns.
+ */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
@@ -7,52 +11,59 @@ import { MusterError } from '../../lib/errors.ts';
 import type { ExecHost, Programs } from '../process/host.ts';
 import type { Runner } from '../process/runner.ts';
 
-/** A network with nothing but a loopback device; it is there as long as a process is in it. */
+/** A network namespace with only a loopback device. It exists as long as it contains a process. */
 export interface EmptyNetwork {
-  /** Program and arguments that execute, in it, what follows them. */
+  /** A command prefix that runs the remaining arguments in the namespace. */
   readonly enter: readonly [string, ...string[]];
-  /** Lets go of it: to be called once somebody has entered it, or nobody will. */
+  /**
+   * Ends the placeholder process. Call it once another process has entered the namespace, or none
+   * will.
+   */
   release(): void;
 }
 
-/** Answers there as the resolver of this machine does. */
+/** The address at which slirp4netns forwards DNS queries to the host's resolver. */
 export const wayOutResolver = '10.0.2.3';
 
 /**
- * What keeps it until somebody has entered; ends with its stdin. In there, nobody takes a port of the system
- * away from it, so every program may have one.
+ * A placeholder script that keeps the namespace alive until its stdin closes. It also allows
+ * binding to privileged ports, which cannot conflict with the host's services here.
  */
-const keeper = `{ echo 0 >/proc/sys/net/ipv4/ip_unprivileged_port_start; } 2>/dev/null
+const placeholderScript = `{ echo 0 >/proc/sys/net/ipv4/ip_unprivileged_port_start; } 2>/dev/null
 echo "$$"
 read -r line`;
 
 /**
- * Makes a network for a runner to stay in: one for each attempt would be a fifth of what its sandbox costs.
- * bwrap does it, because it also brings the loopback device up.
+ * Creates a network namespace that a runner reuses for its attempts. Creating one per attempt would
+ * account for a fifth of the sandbox's cost. Uses bwrap because it also brings up the loopback
+ * device.
  *
- * @throws UNAVAILABLE when this process may not, or programs are missing
+ * @throws UNAVAILABLE if this process lacks permission or a required program is missing
  */
 export async function makeEmptyNetwork(programs: Programs): Promise<EmptyNetwork> {
   const { bwrap, nsenter, sh } = programs;
-  const refusal = (details: string) =>
-    new MusterError('UNAVAILABLE', 'no network of its own can be made for a sandbox', { details });
-  if (!bwrap || !nsenter || !sh) throw refusal('bwrap, nsenter or sh is not installed');
-  const command = [sh, '-c', keeper];
+  const unavailable = (details: string) =>
+    new MusterError('UNAVAILABLE', 'cannot create a network namespace for the sandbox', {
+      details,
+    });
+  if (!bwrap || !nsenter || !sh) throw unavailable('bwrap, nsenter or sh is not installed');
+  const command = [sh, '-c', placeholderScript];
   const child = spawn(bwrap, ['--unshare-net', '--dev-bind', '/', '/', '--', ...command], {
     stdio: ['pipe', 'pipe', 'pipe'],
     env: {},
   });
   const problem = text(child.stderr).catch(() => '');
   const ended = once(child, 'exit').then(
-    async ([status]) => `bwrap ended with ${status}: ${(await problem).trim().slice(0, 200)}`,
+    async ([status]) =>
+      `bwrap exited with status ${status}: ${(await problem).trim().slice(0, 200)}`,
     (error: unknown) => String(error),
   );
   child.stdin.on('error', () => undefined);
-  const told = once(createInterface({ input: child.stdout }), 'line').then(([line]) =>
+  const reportedPid = once(createInterface({ input: child.stdout }), 'line').then(([line]) =>
     Number(line),
   );
-  const pid = await Promise.race([told, ended]);
-  if (typeof pid === 'string') throw refusal(pid);
+  const pid = await Promise.race([reportedPid, ended]);
+  if (typeof pid === 'string') throw unavailable(pid);
   child.stderr.destroy();
   return {
     enter: [nsenter, `--net=/proc/${pid}/ns/net`, '--'],
@@ -61,18 +72,21 @@ export async function makeEmptyNetwork(programs: Programs): Promise<EmptyNetwork
 }
 
 /**
- * Gives the empty network of a runner a way out, as long as the runner has an attempt: connections are made
- * anew by a process on this machine, which no route, no address and no firewall of it has to know. What comes
- * in has no way there. The process counts as one of the attempt's uid, and is ended with it.
+ * Gives a runner's network namespace outbound access for the duration of an attempt. slirp4netns
+ * makes the connections from user space on the host, so no routes, addresses or firewall rules are
+ * needed, and inbound connections are impossible. It runs under the attempt's uid and is killed
+ * with the attempt.
  *
- * @throws UNAVAILABLE when that does not work
+ * @throws UNAVAILABLE if slirp4netns cannot be started
  */
 export async function openWayOut({ programs, uidBase = 0 }: ExecHost, runner: Runner) {
   const { slirp4netns, setpriv } = programs;
-  const refusal = (details: string) =>
-    new MusterError('UNAVAILABLE', 'a network of its own has no way out', { details });
-  if (!slirp4netns || !setpriv) throw refusal('slirp4netns or setpriv is not installed');
-  // It begins by ending all others of its uid.
+  const unavailable = (details: string) =>
+    new MusterError('UNAVAILABLE', 'cannot set up outbound network access for the sandbox', {
+      details,
+    });
+  if (!slirp4netns || !setpriv) throw unavailable('slirp4netns or setpriv is not installed');
+  // Wait for the runner, which kills all other processes of its uid when it starts.
   await runner.ready;
   const options = ['--configure', '--mtu=65520', '--disable-host-loopback', '--ready-fd=3'];
   const isolation = ['--enable-sandbox', '--enable-seccomp'];
@@ -85,8 +99,8 @@ export async function openWayOut({ programs, uidBase = 0 }: ExecHost, runner: Ru
   });
   child.unref();
   const { promise, resolve, reject } = Promise.withResolvers<void>();
-  child.once('error', (error) => reject(refusal(String(error))));
-  child.once('exit', (status) => reject(refusal(`slirp4netns ended with ${status}`)));
+  child.once('error', (error) => reject(unavailable(String(error))));
+  child.once('exit', (status) => reject(unavailable(`slirp4netns exited with status ${status}`)));
   child.stdio[3]?.once('data', () => resolve());
   void runner.gone.then(() => child.kill('SIGKILL'));
   try {
@@ -98,8 +112,9 @@ export async function openWayOut({ programs, uidBase = 0 }: ExecHost, runner: Ru
 }
 
 /**
- * Is nothing left in the network of this process, which has no connection itself? A port that somebody used
- * stays taken for a minute; the next attempt would find it so.
+ * Whether the process's network namespace has no TCP sockets left. A socket in TIME_WAIT blocks its
+ * port for a minute, which would affect the next attempt. The process itself must have no
+ * connections.
  */
 export function isNetworkAtRest(pid: number): boolean {
   try {

@@ -1,3 +1,4 @@
+/** Tests for port allocation, port ownership checks and TCP health checks. */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -10,19 +11,19 @@ import { createSystemRandom } from '../../lib/system/random.ts';
 import { LoopbackPorts } from './loopback-ports.ts';
 import { OwnNetworks } from './network-namespaces.ts';
 
-test('a port answers when it takes connections', async () => {
+test('a TCP check passes only while the port accepts connections', async () => {
   const ports = new LoopbackPorts(createSystemRandom(), new OwnNetworks('/nowhere'));
   const server = createServer().listen(0, '127.0.0.1');
   await once(server, 'listening');
-  // It listens on a port, not at a path.
+  // A TCP server's address is an AddressInfo.
   const { port } = server.address() as AddressInfo;
   assert.equal(await ports.ask(port, 60_000), null);
   server.close();
   await once(server, 'close');
-  assert.match((await ports.ask(port, 60_000)) ?? '', /nobody listens/);
+  assert.match((await ports.ask(port, 60_000)) ?? '', /nothing is listening/);
 });
 
-test('who has the port of an attempt, and is somebody else, gets no visitors', {
+test('a listener with another uid on an attempt’s port is detected', {
   skip: process.getuid?.() !== 0 && 'needs root',
 }, async (t) => {
   const ports = new LoopbackPorts(createSystemRandom(), new OwnNetworks('/nowhere'));
@@ -36,12 +37,12 @@ test('who has the port of an attempt, and is somebody else, gets no visitors', {
   const server = createServer().listen(http, '127.0.0.1');
   t.after(() => server.close());
   await once(server, 'listening');
-  assert.match((await ports.strangerAt([http], directory)) ?? '', /somebody else/);
+  assert.match((await ports.strangerAt([http], directory)) ?? '', /another process/);
 });
 
-// As such a user, driver-exec-unprivileged.test.ts runs it.
+// driver-exec-unprivileged.test.ts runs this file as an unprivileged user.
 if (process.getuid?.() !== 0)
-  test('nor does another attempt, where all have the account of the node', async (t) => {
+  test('with a shared uid, another attempt’s listener on the port is detected', async (t) => {
     const ports = new LoopbackPorts(createSystemRandom(), new OwnNetworks('/nowhere'));
     const directory = await mkdtemp(join(tmpdir(), 'muster-port-'));
     t.after(() => rm(directory, { recursive: true }));
@@ -55,11 +56,11 @@ if (process.getuid?.() !== 0)
     const server = spawn('env', ['perl', '-MSocket', '-e', script], { env });
     t.after(() => server.kill('SIGKILL'));
     await once(server.stdout, 'data');
-    for (let look = 0; look < 2; look++) assert.equal(await ports.strangerAt([http], own), null);
-    assert.match((await ports.strangerAt([http], other)) ?? '', /somebody else/);
+    for (let round = 0; round < 2; round++) assert.equal(await ports.strangerAt([http], own), null);
+    assert.match((await ports.strangerAt([http], other)) ?? '', /another process/);
   });
 
-test('whatever is taken on the machine, an attempt with a network of its own gets a port', async (t) => {
+test('an attempt with its own network can get a port that is in use on the host', async (t) => {
   const random = createSystemRandom();
   const ports = new LoopbackPorts({ ...random, uint32: () => 7 }, new OwnNetworks('/nowhere'));
   const server = createServer().listen(20_007, '127.0.0.1');

@@ -1,3 +1,7 @@
+/**
+ * Allocates loopback ports for attempts, verifies who listens on them, and runs TCP and HTTP health
+ * checks.
+ */
 import { once } from 'node:events';
 import { readdir, stat } from 'node:fs/promises';
 import type { Socket as TcpSocket } from 'node:net';
@@ -12,13 +16,16 @@ import { nobodyAt, type OwnNetworks } from './network-namespaces.ts';
 import { attemptsOf, processesWith } from './port-owners.ts';
 
 const host = '127.0.0.1';
-/** Below those that systems take for connections to elsewhere. */
+/** The range lies below the kernel's ephemeral ports. */
 const firstPort = 20_000;
 const portCount = 10_000;
 const triesMax = 50;
-/** So many that were given last are not given again: who has one may not listen yet. */
+/**
+ * This many recently allocated ports are not reused, because their attempts may not be listening
+ * yet.
+ */
 const recentMax = 1000;
-/** What the beginning of an answer may take. */
+/** Maximum number of bytes to read before the HTTP status line. */
 const headBytesMax = 16_384;
 
 export class LoopbackPorts implements OwnPorts {
@@ -26,8 +33,10 @@ export class LoopbackPorts implements OwnPorts {
   readonly #networks: OwnNetworks;
   readonly #loopback: MachineLoopback;
   readonly #recent = new Set<number>();
-  /** Whose sockets were at a port when it was last looked whether they are of its attempt. */
-  readonly #known = new Map<number, string>();
+  /**
+   * For each port, the attempt directory and socket inodes that last passed the ownership check.
+   */
+  readonly #verified = new Map<number, string>();
 
   constructor(random: RandomSource, networks: OwnNetworks) {
     this.#random = random;
@@ -36,20 +45,20 @@ export class LoopbackPorts implements OwnPorts {
   }
 
   async choose(
-    wanted: Parameters<OwnPorts['choose']>[0],
+    requested: Parameters<OwnPorts['choose']>[0],
     others?: ReadonlySet<number>,
   ): Promise<Record<string, number>> {
     const chosen: Record<string, number> = {};
-    for (const [name, { number }] of Object.entries(wanted)) {
+    for (const [name, { number }] of Object.entries(requested)) {
       if (number !== undefined && (await isPortTaken(host, number))) {
-        throw new MusterError('UNAVAILABLE', `port ${number} of this node is taken`);
+        throw new MusterError('UNAVAILABLE', `port ${number} is already in use on this node`);
       }
-      chosen[name] = number ?? (await this.#free(others));
+      chosen[name] = number ?? (await this.#findFree(others));
     }
     return chosen;
   }
 
-  async #free(others?: ReadonlySet<number>): Promise<number> {
+  async #findFree(others?: ReadonlySet<number>): Promise<number> {
     for (let tries = 0; tries < triesMax; tries++) {
       const port = firstPort + (this.#random.uint32() % portCount);
       if (this.#recent.has(port) || this.#networks.has(port)) continue;
@@ -63,27 +72,30 @@ export class LoopbackPorts implements OwnPorts {
   }
 
   /**
-   * In the network of the machine any task that may use it can be faster, and would get the visitors of this
-   * one. Accounts of their own tell them apart: the folder belongs to the group of its attempt.
+   * On the host network, another task could bind an attempt's port first and receive its traffic.
+   * With per-attempt uids, this compares each socket's uid with the gid of the attempt directory.
    */
   async strangerAt(ports: readonly number[], directory: string): Promise<string | null> {
-    const here = ports.filter((port) => !this.#networks.has(port));
-    if (here.length === 0 || directory === '') return null;
+    const hostPorts = ports.filter((port) => !this.#networks.has(port));
+    if (hostPorts.length === 0 || directory === '') return null;
     const isRoot = process.getuid?.() === 0;
     const { gid = 0 } = (isRoot && (await stat(directory).catch(() => undefined))) || {};
     if (isRoot && gid === 0) return null;
-    for (const port of here) {
+    for (const port of hostPorts) {
       const sockets = await socketsAt([port]);
       const isTaken = isRoot
         ? sockets.some(({ uid }) => uid !== gid)
-        : await this.#areOfOthers(port, sockets, directory);
-      if (isTaken) return `port ${port} was taken by somebody else`;
+        : await this.#belongToOthers(port, sockets, directory);
+      if (isTaken) return `port ${port} is in use by another process`;
     }
     return null;
   }
 
-  /** Where all have the same account, it is found out which attempt has the sockets: once for each. */
-  async #areOfOthers(
+  /**
+   * With a shared uid, finds the attempt that holds the sockets. The result is cached, because this
+   * is slow.
+   */
+  async #belongToOthers(
     port: number,
     sockets: readonly Socket[],
     directory: string,
@@ -91,13 +103,13 @@ export class LoopbackPorts implements OwnPorts {
     if (sockets.some(({ uid }) => uid !== process.getuid?.())) return true;
     const inodes = sockets.map(({ inode }) => inode);
     const found = `${directory} ${inodes.join()}`;
-    if (sockets.length === 0 || this.#known.get(port) === found) return false;
+    if (sockets.length === 0 || this.#verified.get(port) === found) return false;
     const names = new Set(await readdir(dirname(directory)).catch(() => []));
     const holders = await attemptsOf(await processesWith((inode) => inodes.includes(inode)), names);
     if ([...holders.keys()].some((name) => name !== basename(directory))) return true;
-    this.#known.set(port, found);
-    const [oldest = port] = this.#known.keys();
-    if (this.#known.size > recentMax) this.#known.delete(oldest);
+    this.#verified.set(port, found);
+    const [oldest = port] = this.#verified.keys();
+    if (this.#verified.size > recentMax) this.#verified.delete(oldest);
     return false;
   }
 
@@ -121,7 +133,7 @@ export class LoopbackPorts implements OwnPorts {
       return toMusterError(error).message;
     }
     socket
-      .setTimeout(timeoutMs, () => resolve(`no answer within ${timeoutMs / 1000} s`))
+      .setTimeout(timeoutMs, () => resolve(`no response within ${timeoutMs / 1000} s`))
       .on('error', ({ message }) =>
         resolve(
           message.includes('ECONNREFUSED') ? nobodyAt(port).message : `port ${port}: ${message}`,
@@ -131,20 +143,20 @@ export class LoopbackPorts implements OwnPorts {
       if (!socket.connecting) resolve(null);
       socket.on('connect', () => resolve(null));
     } else {
-      let said = '';
+      let received = '';
       socket
         .setEncoding('latin1')
         .on('data', (text: string) => {
-          said += text;
-          // Some say first that the answer will come.
+          received += text;
+          // Skip informational (1xx) responses.
           const [, status] =
-            /^(?:HTTP\/1\.\d 1\d\d.*\r?\n\r?\n)*HTTP\/1\.\d (\d{3})/s.exec(said) ?? [];
+            /^(?:HTTP\/1\.\d 1\d\d.*\r?\n\r?\n)*HTTP\/1\.\d (\d{3})/s.exec(received) ?? [];
           if (status !== undefined && !status.startsWith('1'))
-            resolve(Number(status) < 400 ? null : `${path} answered with status ${status}`);
-          else if (said.length > headBytesMax)
-            resolve(`${path} answered with something else than HTTP`);
+            resolve(Number(status) < 400 ? null : `${path} responded with status ${status}`);
+          else if (received.length > headBytesMax)
+            resolve(`${path} sent a response that is not HTTP`);
         })
-        .on('close', () => resolve(`${path} was not answered`))
+        .on('close', () => resolve(`${path} closed the connection without a response`))
         .write(
           `GET ${path} HTTP/1.1\r\nHost: localhost\r\nAccept: */*\r\nConnection: close\r\n\r\n`,
         );

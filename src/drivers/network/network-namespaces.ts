@@ -1,3 +1,6 @@
+/**
+ * Maps node ports to ports in attempts' network namespaces, and opens sockets in those namespaces.
+ */
 import {
   closeSync,
   mkdirSync,
@@ -16,27 +19,29 @@ import { readProcessStat } from '../../lib/system/process-table.ts';
 
 const linksName = /^links-(\d+)$/;
 
-/** Where a port of this node really is: a port in the network in which that process lives. */
-interface Inside {
+/** The target of a node port: a port in the network namespace of a process. */
+interface PortTarget {
   readonly pid: number;
   readonly startTicks: number;
   readonly port: number;
 }
 
 /**
- * Ports of attempts that have a network of their own, by the number that this node calls them. Nobody listens
- * there in the machine's own network. They are kept as links `NUMBER → PID:START:PORT`, which daemon and
- * gateway read anew for each connection: either goes on without the other.
+ * Port mappings for attempts that have their own network namespace. Nothing listens on these node
+ * ports in the host network. Each mapping is a symbolic link `NUMBER → PID:START:PORT`, which the
+ * daemon and the gateway read for every connection, so that either can run without the other.
  */
 export class OwnNetworks implements LinkedNetworks {
   readonly #directory: string;
 
-  /** @param home of Muster */
+  /** @param home The data directory. */
   constructor(home: string) {
     this.#directory = join(home, 'ports');
   }
 
-  /** Leads the number there, as long as the process lives. */
+  /**
+   * Maps node port `number` to `port` in the process's namespace, for the lifetime of the process.
+   */
   lead(number: number, pid: number, port: number): void {
     const startTicks = readProcessStat(pid)?.startTicks ?? 0;
     this.#write(String(number), `${pid}:${startTicks}:${port}`);
@@ -46,11 +51,11 @@ export class OwnNetworks implements LinkedNetworks {
     return this.#find(number) !== undefined;
   }
 
-  /** Forgets those whose process is gone. */
+  /** Removes the mappings of processes that have exited. */
   clean(): void {
     for (const name of this.#names()) {
-      const isThere = linksName.test(name) ? this.#linked(name) : this.has(Number(name));
-      if (!isThere) rmSync(join(this.#directory, name), { force: true });
+      const isLive = linksName.test(name) ? this.#linked(name) : this.has(Number(name));
+      if (!isLive) rmSync(join(this.#directory, name), { force: true });
     }
   }
 
@@ -58,19 +63,19 @@ export class OwnNetworks implements LinkedNetworks {
     try {
       return readdirSync(this.#directory);
     } catch {
-      // There never was one.
+      // The directory has not been created yet.
       return [];
     }
   }
 
-  /** The gateway is to open these services in the network of that process, each at this port. */
+  /** Requests that the gateway expose these services (name → port) in the process's namespace. */
   link(pid: number, links: Readonly<Record<string, number>>): void {
     const startTicks = readProcessStat(pid)?.startTicks ?? 0;
     const hosts = hostsOf(links).map(([name, address]) => `${name}:${address}:${links[name]}`);
     this.#write(`links-${pid}`, [startTicks, ...hosts].join(' '));
   }
 
-  /** Are all that it links to open there? */
+  /** Whether all linked services accept connections in the process's namespace. */
   areOpen(pid: number): boolean {
     const linked = this.#linked(`links-${pid}`);
     if (linked === undefined) return true;
@@ -114,7 +119,7 @@ export class OwnNetworks implements LinkedNetworks {
     symlinkSync(text, link);
   }
 
-  /** '': there is none. */
+  /** Returns the link's target, or '' if there is no link. */
   #read(name: string): string {
     try {
       return readlinkSync(join(this.#directory, name));
@@ -124,22 +129,23 @@ export class OwnNetworks implements LinkedNetworks {
   }
 
   /**
-   * A socket that is connected with it, or about to be; undefined: it is in the machine's own network.
+   * Returns the descriptor of a connected or connecting socket. Undefined if the port is not
+   * mapped, and so belongs to the host network.
    *
-   * @throws UNAVAILABLE when nobody listens there
+   * @throws UNAVAILABLE if nothing is listening on the port
    */
   connect(number: number): number | undefined {
-    const inside = this.#find(number);
-    if (inside === undefined) return undefined;
-    const { pid, startTicks, port } = inside;
-    // It may listen on either loopback address, or on all.
+    const target = this.#find(number);
+    if (target === undefined) return undefined;
+    const { pid, startTicks, port } = target;
+    // The program may listen on IPv4 or IPv6 loopback, or on all addresses.
     const reach = () => socketTo(ipv4(port, '127.0.0.1')) ?? socketTo(ipv6(port));
     const socket = within(pid, startTicks, reach);
     if (socket === undefined) throw nobodyAt(port);
     return socket;
   }
 
-  #find(number: number): Inside | undefined {
+  #find(number: number): PortTarget | undefined {
     const [pid = 0, startTicks = 0, port = 0] = this.#read(String(number)).split(':').map(Number);
     const stat = readProcessStat(pid);
     return stat?.startTicks === startTicks && !stat.isZombie
@@ -148,13 +154,13 @@ export class OwnNetworks implements LinkedNetworks {
   }
 }
 
-/** Where a program finds each of the services: an address of its own loopback device. */
+/** Assigns each linked service a loopback address in the attempt's namespace. */
 export function hostsOf(links: Readonly<Record<string, number>>): readonly [string, string][] {
   return Object.keys(links).map((name, index) => [name, `127.0.77.${index + 1}`]);
 }
 
 export function nobodyAt(port: number): MusterError {
-  return new MusterError('UNAVAILABLE', `nobody listens at port ${port}`);
+  return new MusterError('UNAVAILABLE', `nothing is listening on port ${port}`);
 }
 
 const newNetwork = 0x4000_0000;
@@ -163,73 +169,77 @@ const streamType = 1 | 0o4000 | 0o2000000;
 const pollWritable = 4;
 const pollFailed = 8 | 16;
 
-/** System calls only, with constant sizes: nothing of it can take the process with it. */
-const openSystem = () =>
+/**
+ * Only plain system calls with fixed-size arguments, so these FFI calls cannot crash the process.
+ */
+const openLibc = () =>
   openCLibrary({
     setns: { args: ['int', 'int'], returns: 'int' },
     socket: { args: ['int', 'int', 'int'], returns: 'int' },
     connect: { args: ['int', 'ptr', 'int'], returns: 'int' },
     poll: { args: ['ptr', 'u64', 'int'], returns: 'int' },
   });
-let system: ReturnType<typeof openSystem> | undefined;
-let ownNetwork: number | undefined;
+let libc: ReturnType<typeof openLibc> | undefined;
+let hostNetwork: number | undefined;
 
 /**
- * Does something in the network of that process. A socket belongs to the network in which it was made,
- * whoever uses it: so this thread is elsewhere only for a moment, in which nothing else runs on it.
+ * Runs `work` in a process's network namespace. A socket stays in the namespace where it was
+ * created, so the thread switches only for this synchronous call. Undefined if the process has
+ * exited.
  */
 function within<Result>(pid: number, startTicks: number, work: () => Result): Result | undefined {
   let network: number;
   try {
     network = openSync(`/proc/${pid}/ns/net`, 'r');
   } catch {
-    // It has just ended.
+    // The process has just exited.
     return undefined;
   }
-  system ??= openSystem();
-  ownNetwork ??= openSync('/proc/self/ns/net', 'r');
+  libc ??= openLibc();
+  hostNetwork ??= openSync('/proc/self/ns/net', 'r');
   try {
-    // By now another process may have its number.
+    // The pid may have been reused.
     if (readProcessStat(pid)?.startTicks !== startTicks) return undefined;
-    if (system.setns(network, newNetwork) !== 0) {
-      throw new MusterError('UNAVAILABLE', 'the network of a service cannot be entered');
+    if (libc.setns(network, newNetwork) !== 0) {
+      throw new MusterError('UNAVAILABLE', 'cannot enter the network namespace of the service');
     }
     try {
       return work();
     } finally {
-      // Anything else that this process did would happen there.
-      if (system.setns(ownNetwork, newNetwork) !== 0) process.abort();
+      // Abort if the switch back fails, or the whole process would keep using the attempt's
+      // network.
+      if (libc.setns(hostNetwork, newNetwork) !== 0) process.abort();
     }
   } finally {
     closeSync(network);
   }
 }
 
-/** Undefined: nobody listens there. */
+/** Connects without blocking. Undefined if nothing is listening. */
 function socketTo(address: Uint8Array): number | undefined {
-  system ??= openSystem();
-  const { socket, connect, poll } = system;
-  const made = socket(address[0] ?? 0, streamType, 0);
-  if (made < 0) return undefined;
-  connect(made, address, address.length);
-  // On a loopback device that is decided at once, unless the program is overrun.
-  const asked = new Int16Array(4);
-  new Int32Array(asked.buffer)[0] = made;
-  asked[2] = pollWritable;
-  poll(asked, 1, 0);
-  if (((asked[3] ?? 0) & pollFailed) === 0) return made;
-  closeSync(made);
+  libc ??= openLibc();
+  const { socket, connect, poll } = libc;
+  const fd = socket(address[0] ?? 0, streamType, 0);
+  if (fd < 0) return undefined;
+  connect(fd, address, address.length);
+  // A loopback connection succeeds or fails immediately, unless the listen backlog is full.
+  const pollFd = new Int16Array(4);
+  new Int32Array(pollFd.buffer)[0] = fd;
+  pollFd[2] = pollWritable;
+  poll(pollFd, 1, 0);
+  if (((pollFd[3] ?? 0) & pollFailed) === 0) return fd;
+  closeSync(fd);
   return undefined;
 }
 
-/** As `struct sockaddr_in`. */
+/** Encodes a `struct sockaddr_in`. */
 function ipv4(port: number, host: string): Uint8Array {
   const address = new Uint8Array(16);
   address.set([2, 0, port >> 8, port & 255, ...host.split('.').map(Number)]);
   return address;
 }
 
-/** ::1, as `struct sockaddr_in6`. */
+/** Encodes a `struct sockaddr_in6` for ::1. */
 function ipv6(port: number): Uint8Array {
   const address = new Uint8Array(28);
   address.set([10, 0, port >> 8, port & 255]);

@@ -1,3 +1,4 @@
+/** Finds the processes and attempts that hold given sockets, by scanning /proc. */
 import { readlinkSync } from 'node:fs';
 import { readdir } from 'node:fs/promises';
 import { nextTurn } from '../../lib/system/clock.ts';
@@ -8,23 +9,26 @@ import {
   readProcessStat,
 } from '../../lib/system/process-table.ts';
 
-/** Descriptors read per turn of the event loop: about half a millisecond. */
-const readsPerTurn = 200;
+/** Descriptors to read before yielding to the event loop. They take about half a millisecond. */
+const readsPerTick = 200;
 
-/** Is it this socket? By the number that also /proc/net/tcp gives it. */
-type IsMeant = (inode: number) => boolean;
+/** Selects sockets by inode number, as listed in /proc/net/tcp. */
+type SocketFilter = (inode: number) => boolean;
 
-/** Processes of this user that have such a socket. Those of others keep theirs to themselves. */
-export async function processesWith(isMeant: IsMeant): Promise<readonly number[]> {
+/**
+ * Returns this user's processes that hold a matching socket. Other users' descriptors are not
+ * readable.
+ */
+export async function processesWith(isMatch: SocketFilter): Promise<readonly number[]> {
   const found: number[] = [];
   let reads = 0;
   for (const pid of await listPids()) {
     const directory = `/proc/${pid}/fd`;
     for (const name of await readdir(directory).catch(() => [])) {
       reads += 1;
-      if (reads % readsPerTurn === 0) await nextTurn();
+      if (reads % readsPerTick === 0) await nextTurn();
       const inode = socketAt(`${directory}/${name}`);
-      if (inode === undefined || !isMeant(inode)) continue;
+      if (inode === undefined || !isMatch(inode)) continue;
       found.push(pid);
       break;
     }
@@ -37,16 +41,17 @@ function socketAt(path: string): number | undefined {
     const [, inode] = /^socket:\[(\d+)\]$/.exec(readlinkSync(path)) ?? [];
     return inode === undefined ? undefined : Number(inode);
   } catch {
-    // It was closed meanwhile.
+    // The descriptor has been closed in the meantime.
     return undefined;
   }
 }
 
 /**
- * The attempts to which these processes belong where no uid tells, each with its outermost process. That one
- * bears the mark which it was started with; those further in can bear what they like.
+ * Finds the attempts that these processes belong to when they share a uid, and the outermost
+ * process of each. Only the outermost process's `attemptVariable` is trusted, because its
+ * descendants can set any value.
  *
- * @param names of all attempts
+ * @param names The names of all attempts.
  */
 export async function attemptsOf(
   pids: readonly number[],
@@ -56,8 +61,8 @@ export async function attemptsOf(
   for (const pid of pids) {
     let outermost: readonly [string, number] | undefined;
     for (let at = pid; at > 1; at = readProcessStat(at)?.parentPid ?? 0) {
-      const mark = (await environmentValues([at], attemptVariable)).get(at);
-      if (mark !== undefined && names.has(mark)) outermost = [mark, at];
+      const marker = (await environmentValues([at], attemptVariable)).get(at);
+      if (marker !== undefined && names.has(marker)) outermost = [marker, at];
     }
     if (outermost) found.set(...outermost);
   }

@@ -1,3 +1,4 @@
+/** Signals, pauses and cleans up the processes of attempts that the exec driver runs. */
 import { execFile } from 'node:child_process';
 import { readFileSync, readlinkSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
@@ -32,7 +33,7 @@ import { isCache, type VolumeDirectories } from './volumes.ts';
 const run = promisify(execFile);
 
 export type AttemptSignal = Parameters<Driver['signal']>[1];
-/** Also what an image names for its end. */
+/** Includes the stop signals that an image can specify. */
 type AnySignal = AttemptSignal | StopSignal;
 
 /** A sandbox that is still being set up has no process to signal yet. */
@@ -55,8 +56,8 @@ export async function signalAttempt(
 }
 
 /**
- * Kills the command itself: its runner then ends the rest and reports. In a sandbox the command is
- * bwrap, which takes everything inside with it.
+ * Kills the main process. The runner then kills the remaining processes and reports the exit. In a
+ * sandbox the main process is bwrap, whose death kills everything inside.
  */
 async function killAttempt(attempt: Attempt, supervisor: number): Promise<void> {
   // The command could have stopped its runner, if they share a uid.
@@ -68,7 +69,9 @@ async function killAttempt(attempt: Attempt, supervisor: number): Promise<void> 
   }
 }
 
-/** To all but the two outer processes of bwrap, whose end would be the end of everything inside. */
+/**
+ * Signals every process except the two bwrap processes, whose death would kill the whole sandbox.
+ */
 async function signalSandbox(
   clock: Clock,
   attempt: Attempt,
@@ -83,7 +86,10 @@ async function signalSandbox(
   }
 }
 
-/** Below the supervisor stand bwrap, its init inside the sandbox, and then the command and its children. */
+/**
+ * Returns the command's processes. The tree is: supervisor → bwrap → bwrap's init → command →
+ * children.
+ */
 function insideSandbox(
   table: readonly ProcessStat[],
   supervisor: number,
@@ -96,11 +102,14 @@ function insideSandbox(
   return [...inits, ...entered].flatMap((top) => descendants(table, top));
 }
 
-/** Those through which others came into the sandbox: what is on a terminal there has no ancestor in it. */
+/**
+ * Returns the processes that entered the sandbox from outside, such as terminals. They have no
+ * ancestor in it.
+ */
 function enteredBeside(table: readonly ProcessStat[], init: number): number[] {
-  const place = pidNamespace(init);
+  const namespace = pidNamespace(init);
   const inside = new Set(
-    table.filter(({ pid }) => pidNamespace(pid) === place).map((it) => it.pid),
+    table.filter(({ pid }) => pidNamespace(pid) === namespace).map((it) => it.pid),
   );
   const tops = table.filter(({ pid, parentPid }) => inside.has(pid) && !inside.has(parentPid));
   return tops.map(({ pid }) => pid).filter((pid) => pid !== init);
@@ -114,17 +123,22 @@ function pidNamespace(pid: number): string | undefined {
   }
 }
 
-/** The kernel delivers to every process of a uid at once; the runner itself has handlers. */
+/**
+ * Signals all processes of a uid atomically. The runner survives because it traps these signals.
+ */
 async function signalUid(host: ExecHost, uid: number, signal: AnySignal): Promise<void> {
   const { setpriv, sh } = host.programs;
   if (setpriv === undefined || sh === undefined) return;
   const ids = ['--reuid', String(uid), '--regid', String(uid), '--clear-groups'];
   const command = [sh, '-c', `kill -s ${signal.slice(3)} -- -1`];
-  // It fails when there is no process left.
+  // `kill` fails if no process is left.
   await run(setpriv, [...ids, '--', ...command]).catch(() => undefined);
 }
 
-/** Descendants of its runner, and what has left them but carries its mark. */
+/**
+ * Returns the runner's descendants, plus detached processes that carry the attempt's
+ * `attemptVariable`.
+ */
 async function sharedUidProcesses(attempt: Attempt, supervisor: number): Promise<Set<number>> {
   const table = await readProcessTable();
   const below = descendants(table, supervisor);
@@ -134,8 +148,8 @@ async function sharedUidProcesses(attempt: Attempt, supervisor: number): Promise
 }
 
 /**
- * The attempt a process belongs to: by its uid where attempts have uids of their own, else by the mark in
- * its environment. Undefined: to none.
+ * Finds the attempt that a process belongs to, if any: by uid if attempts have their own uids,
+ * otherwise by `attemptVariable` in its environment.
  */
 export async function ownerOf(
   attempts: Iterable<Attempt>,
@@ -147,12 +161,12 @@ export async function ownerOf(
   if (byUid) return byUid.facts.key;
   const shared = all.filter(({ facts }) => facts.uid === undefined);
   if (shared.length === 0) return undefined;
-  const mark = (await environmentValues([pid], attemptVariable)).get(pid);
-  return shared.find(({ name }) => name === mark)?.facts.key;
+  const marker = (await environmentValues([pid], attemptVariable)).get(pid);
+  return shared.find(({ name }) => name === marker)?.facts.key;
 }
 
-/** What a shell says of a command that was ended by a signal is more than this. */
-const ownStatusMax = 128;
+/** A shell reports a status above this value for a command that was killed by a signal. */
+const exitStatusMax = 128;
 
 export interface AttemptEndingDeps {
   readonly host: ExecHost;
@@ -162,13 +176,13 @@ export interface AttemptEndingDeps {
   readonly outputs: OutputPipes | undefined;
   readonly volumes: VolumeDirectories;
   readonly sweep: SharedUidSweep;
-  /** Takes what need not be waited for, but by the driver's stop. */
+  /** Registers background work, which only the driver's `stop` waits for. */
   inBackground(work: Promise<void>): void;
 }
 
 /**
- * Brings an attempt to its end: makes sure that its processes are gone, takes its folder out of reach
- * of its uid, gives its runner back, removes its control group, and tells how it ended. Never rejects.
+ * Finalises an attempt: ensures that its processes are gone, revokes its uid's access to the
+ * directory, releases its runner, removes its cgroup, and returns the exit report. Never rejects.
  */
 export async function endAttempt(
   deps: AttemptEndingDeps,
@@ -177,7 +191,7 @@ export async function endAttempt(
 ): Promise<DriverExit> {
   const { clock, log } = deps;
   const { begun, stdin, group } = attempt.facts;
-  const problem = (message: string) => (error: unknown) => {
+  const logFailure = (message: string) => (error: unknown) => {
     log.error(message, { attempt: attempt.name, problem: String(error) });
   };
   begun.resolve();
@@ -187,61 +201,63 @@ export async function endAttempt(
     await stdin?.close();
     await clear(deps, attempt, end);
     const { pipes } = attempt.facts.record;
-    // Only now has everybody who could print something gone.
+    // The output can be finalised only now that all writers have exited.
     if (pipes !== undefined) await deps.outputs?.finish(pipes);
     const metered = readMeter(deps, attempt);
     return await settleAttempt(attempt, end.report, endedAt, metered, unreadBytes);
   } catch (error) {
-    problem('an attempt could not be cleared up')(error);
-    return unsettled(attempt, { ...end, endedAt });
+    logFailure('attempt cleanup failed')(error);
+    return fallbackExit(attempt, { ...end, endedAt });
   } finally {
     const { slot, runner } = attempt.facts;
     deps.host.cpuPins.release(attempt.name);
     await deps.volumes
       .close(Object.values(attempt.facts.record.volumes ?? {}), attempt.name)
-      .catch(problem('volumes could not be closed'));
+      .catch(logFailure('failed to release volumes'));
     if (Object.values(attempt.facts.record.volumes ?? {}).some(isCache)) {
-      const notTidied = problem('caches could not be tidied up');
+      const notTidied = logFailure('cache eviction failed');
       deps.inBackground(deps.volumes.tidyCaches(clock.wallNow()).catch(notTidied));
     }
     await removeSecrets(attempt.facts.record.secretsFolder).catch(
-      problem('secrets could not be removed'),
+      logFailure('failed to remove secrets'),
     );
-    const givenBack = slot === undefined ? undefined : deps.pool.giveBack(slot, runner);
+    const released = slot === undefined ? undefined : deps.pool.giveBack(slot, runner);
     if (group) {
-      const notRemoved = problem('a control group could not be removed');
+      const notRemoved = logFailure('failed to remove cgroup');
       deps.inBackground(group.remove().catch(notRemoved));
     }
-    await givenBack;
+    await released;
   }
 }
 
 async function clear(deps: AttemptEndingDeps, attempt: Attempt, { report }: FoundEnd) {
   const { uid, slot, directory, record, group } = attempt.facts;
-  // Without a report of its runner, or with one that its guard left.
+  // There is no report, or it came from the lease guard instead of the runner.
   const isOrphaned = report?.childrenCpuMs === undefined;
   if (uid !== undefined && slot !== undefined) {
     try {
-      if (isOrphaned || (await mayBeFeigned(attempt))) await deps.pool.clean(slot);
+      if (isOrphaned || (await mayBeForged(attempt))) await deps.pool.clean(slot);
     } finally {
       await closeDirectory(directory);
     }
     return;
   }
-  // An earlier daemon has cleared up; or it was a sandbox, which has taken everything with it. One that was
-  // ended may have been about to begin: what it had started then waits for it for ever.
-  const isWhole = record.isolationLevel >= 2 && (report?.status ?? 0) <= ownStatusMax;
-  const isClear = deps.host.uidBase !== undefined || isWhole;
+  // No sweep is needed if an earlier daemon cleaned up, or if a sandbox exited normally and took
+  // its processes with it. A sandbox that was killed during setup can leave a child that waits for
+  // it forever.
+  const isCleanSandboxExit = record.isolationLevel >= 2 && (report?.status ?? 0) <= exitStatusMax;
+  const isClear = deps.host.uidBase !== undefined || isCleanSandboxExit;
   if (isClear && !isOrphaned) return;
   await group?.kill();
   await deps.sweep.sweep(attempt);
 }
 
 /**
- * Outside a sandbox a command has the uid of its runner: it can report its end in the runner's name, and go
- * on. A runner that is really done has no children; one of an earlier daemon is not asked.
+ * Whether the exit report may be forged. An unsandboxed command shares its runner's uid, so it can
+ * report an exit in the runner's name and keep running. A runner that has really finished has no
+ * children. An adopted runner is never trusted.
  */
-async function mayBeFeigned({ facts: { record, runner } }: Attempt): Promise<boolean> {
+async function mayBeForged({ facts: { record, runner } }: Attempt): Promise<boolean> {
   if (record.isolationLevel >= 2) return false;
   if (!runner) return true;
   if (runner.isGone || !hasChildren(runner.pid)) return false;
@@ -257,7 +273,7 @@ function hasChildren(pid: number): boolean {
   }
 }
 
-/** What the attempt alone has used, where its uid is metered. */
+/** Returns the attempt's own usage, if its uid is metered. */
 function readMeter({ host }: AttemptEndingDeps, attempt: Attempt): UidMeter | undefined {
   const { uid, record, runner } = attempt.facts;
   const before = record.meteredBefore;
@@ -268,12 +284,12 @@ function readMeter({ host }: AttemptEndingDeps, attempt: Attempt): UidMeter | un
   return { cpuMs: total.cpuMs - before.cpuMs, oomKills: total.oomKills - before.oomKills };
 }
 
-/** As much as is known when the folder cannot be looked at. */
-function unsettled(attempt: Attempt, { report, endedAt }: FoundEnd): DriverExit {
+/** The fallback exit report for when the attempt directory cannot be read. */
+function fallbackExit(attempt: Attempt, { report, endedAt }: FoundEnd): DriverExit {
   return exitReport({
     record: attempt.facts.record,
     report,
-    ...(report ? {} : { interruptedBecause: 'its end could not be found out' }),
+    ...(report ? {} : { interruptedBecause: 'its exit status could not be determined' }),
     isUnwritten: false,
     oomKills: 0,
     forksRefused: 0,
@@ -283,37 +299,37 @@ function unsettled(attempt: Attempt, { report, endedAt }: FoundEnd): DriverExit 
   });
 }
 
-/** What is started while the rest is being stopped is found in the next round. */
+/** Pausing takes several rounds, because processes can fork while others are being stopped. */
 const roundsMax = 20;
-/** How often, and how many times, it is looked whether there is anything to stop. */
-const beginLookMs = 50;
-const looksMax = 200;
+/** Interval and maximum number of polls while waiting for a process to stop. */
+const startPollMs = 50;
+const pollsMax = 200;
 
 /**
- * Stops every process of the attempt. SIGSTOP and not a control group's freezer, because it works on every
- * machine, and because SIGKILL still ends what is stopped.
+ * Stops every process of the attempt. Uses SIGSTOP instead of the cgroup freezer, because it works
+ * on every machine and SIGKILL still kills a stopped process.
  */
 export async function pauseAttempt(host: ExecHost, clock: Clock, attempt: Attempt): Promise<void> {
-  for (let round = 0, looks = 0; round < roundsMax && looks < looksMax && !attempt.hasEnded; ) {
+  for (let round = 0, polls = 0; round < roundsMax && polls < pollsMax && !attempt.hasEnded; ) {
     const all = await commandProcesses(host, attempt);
     const running = all.filter(({ isStopped }) => !isStopped);
     for (const { pid } of running) sendSignal(pid, 'SIGSTOP');
     if (running.length > 0) round += 1;
     else if (all.length > 0) return;
     else {
-      // Its command is about to begin, or has just ended.
-      looks += 1;
-      await pause(clock, beginLookMs);
+      // The command is about to start or has just exited.
+      polls += 1;
+      await pause(clock, startPollMs);
     }
   }
 }
 
-/** The opposite. Nothing new can have been started meanwhile. */
+/** Resumes a paused attempt. One round is enough, because stopped processes cannot fork. */
 export async function resumeAttempt(host: ExecHost, attempt: Attempt): Promise<void> {
   for (const { pid } of await commandProcesses(host, attempt)) sendSignal(pid, 'SIGCONT');
 }
 
-/** The processes of its command: not its supervisor, nor the guard that ends it with its lease. */
+/** Returns the command's processes, excluding the supervisor and the lease guard. */
 async function commandProcesses(host: ExecHost, attempt: Attempt) {
   const supervisor = supervisorPid(attempt, host.bootId);
   if (supervisor === undefined) return [];
@@ -327,11 +343,11 @@ async function commandProcesses(host: ExecHost, attempt: Attempt) {
     uid === undefined
       ? await sharedUidProcesses(attempt, supervisor)
       : new Set(table.map(({ pid }) => pid).filter((pid) => processUid(pid) === uid));
-  // The guard is a copy of the supervisor, and has only `sleep` below it.
+  // The guard is a fork of the supervisor, and its only child is `sleep`.
   const children = table.filter(({ parentPid }) => parentPid === supervisor);
-  const own = await commandLine(supervisor);
+  const supervisorCommand = await commandLine(supervisor);
   for (const { pid } of children) {
-    if ((await commandLine(pid)) !== own) continue;
+    if ((await commandLine(pid)) !== supervisorCommand) continue;
     for (const guard of [pid, ...descendants(table, pid)]) all.delete(guard);
   }
   return table.filter(({ pid }) => pid !== supervisor && all.has(pid));
@@ -341,19 +357,21 @@ async function commandLine(pid: number): Promise<string> {
   return readFile(`/proc/${pid}/cmdline`, 'latin1').catch(() => '');
 }
 
-/** How often it is looked whether they are done. */
-const savingLookMs = 50;
+/** Interval between checks of whether the signalled processes have exited. */
+const shutdownPollMs = 50;
 
-/** The signals that ask for an end. */
+/** Signals that request termination. */
 export type EndSignal = 'SIGTERM' | 'SIGINT' | 'SIGHUP';
 
 /**
- * An attempt ends with its command, and a shell ends at once when it is asked to: who saves work below it
- * would be cut off. So programs that have a handler are told first, while the shells above them are stopped,
- * lest they begin the next command. A command with a handler of its own is left in charge.
+ * Lets processes below a shell shut down gracefully. An attempt ends when its command exits, and a
+ * shell exits as soon as it is signalled, which would kill children that are still saving their
+ * work. So processes with a signal handler are signalled first, while the shells above them are
+ * stopped to keep them from starting the next command. If the command has its own handler, this
+ * step is skipped.
  *
- * Resolves when all others may be told, with those that are stopped and have to go on for that; with
- * undefined when it has ended meanwhile.
+ * Resolves when the remaining processes can be signalled, with the stopped ones that must be
+ * resumed for that. Resolves with undefined if the attempt has ended in the meantime.
  */
 export async function letSave(
   host: ExecHost,
@@ -370,25 +388,25 @@ export async function letSave(
   if (!command || savers.length === 0 || savers.includes(command)) return stopped;
   const waiting = table.filter((one) => !savers.includes(one) && isAbove(one.pid));
   for (const { pid } of waiting) sendSignal(pid, 'SIGSTOP');
-  const told = savers.flatMap(({ pid }) => [pid, ...descendants(table, pid)]);
-  for (const pid of new Set(told)) sendSignal(pid, signal);
-  while (!attempt.hasEnded && savers.some(isThere)) await pause(clock, savingLookMs);
-  return attempt.hasEnded ? undefined : [...waiting, ...stopped].filter(isThere);
+  const targets = savers.flatMap(({ pid }) => [pid, ...descendants(table, pid)]);
+  for (const pid of new Set(targets)) sendSignal(pid, signal);
+  while (!attempt.hasEnded && savers.some(isRunning)) await pause(clock, shutdownPollMs);
+  return attempt.hasEnded ? undefined : [...waiting, ...stopped].filter(isRunning);
 }
 
-function isThere({ pid, startTicks }: ProcessStat): boolean {
+function isRunning({ pid, startTicks }: ProcessStat): boolean {
   const now = readProcessStat(pid);
   return now?.startTicks === startTicks && !now.isZombie;
 }
 
-/** Does it do something of its own with the signal? */
+/** Whether the process has installed a handler for the signal. */
 function hasHandler(pid: number, signal: EndSignal): boolean {
   try {
     const status = readFileSync(`/proc/${pid}/status`, 'latin1');
     const caught = BigInt(`0x${/^SigCgt:\s*([\da-f]+)$/m.exec(status)?.[1] ?? '0'}`);
     const has = (number: number) => (caught & (1n << BigInt(number - 1))) !== 0n;
-    // Shells always have one for SIGINT, and with a trap for EXIT bash has one for every signal: they end at
-    // once with it. Only who has one for SIGTERM alone was told what to do.
+    // Shells always catch SIGINT, and bash with an EXIT trap catches every signal, yet both exit at
+    // once. Only a shell that catches SIGTERM but not SIGILL has an explicit trap.
     const isShell = /^Name:\s*(ba|da|a|k|z)?sh$/m.test(status);
     if (isShell) return has(constants.signals.SIGTERM) && !has(constants.signals.SIGILL);
     return has(constants.signals[signal]);
@@ -397,10 +415,13 @@ function hasHandler(pid: number, signal: EndSignal): boolean {
   }
 }
 
-/** Rounds of killing what an attempt left behind, each of which finds what the last one missed. */
+/**
+ * Maximum rounds of killing leftover processes. Each round catches those forked during the previous
+ * one.
+ */
 const sweepRoundsMax = 50;
 const pauseMs = 2;
-/** Within this time after the start the pids of a machine have not gone once round. */
+/** Pids are assumed not to complete a full cycle within this time of an attempt's start. */
 const pidsUniqueMs = 3000;
 
 interface Request {
@@ -411,8 +432,8 @@ interface Request {
 }
 
 /**
- * Kills what ended attempts left behind on a uid that they share with others, found by environment
- * and session. Attempts that end at the same time share the look at the machine's processes.
+ * Kills the leftover processes of ended attempts that share a uid, identified by environment and
+ * session. Attempts that end at the same time share one scan of the process table.
  */
 export class SharedUidSweep {
   readonly #clock: Clock;
@@ -423,7 +444,7 @@ export class SharedUidSweep {
     this.#clock = clock;
   }
 
-  /** Resolves when nothing of the attempt is left. */
+  /** Resolves when none of the attempt's processes remain. */
   async sweep(attempt: Attempt): Promise<void> {
     const { promise, resolve: done, reject: fail } = Promise.withResolvers<void>();
     this.#requests.push({ attempt, done, fail, rounds: 0 });
@@ -431,7 +452,7 @@ export class SharedUidSweep {
     await promise;
   }
 
-  /** Never rejects: each request hears of what went wrong. */
+  /** Never rejects. Errors are passed to the individual requests. */
   async #sweepAll(): Promise<void> {
     this.#isSweeping = true;
     while (this.#requests.length > 0) {
@@ -464,7 +485,10 @@ export class SharedUidSweep {
     });
   }
 
-  /** The pids given out since the attempts' first processes, which spares reading all the others. */
+  /**
+   * Returns only the pids allocated since the attempts started, if possible, to avoid reading all
+   * the others.
+   */
   async #candidates(requests: readonly Request[]): Promise<number[]> {
     const pids = await listPids();
     const load = await readFile('/proc/loadavg', 'latin1').catch(() => '');

@@ -1,3 +1,4 @@
+/** Polls running attempts for resource usage, limit violations and the exit of adopted attempts. */
 import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -13,13 +14,16 @@ import type { Attempt } from './attempt.ts';
 import { supervisorPid } from './attempt.ts';
 import type { DiskUse } from './disk-usage.ts';
 
-/** How often attempts are looked at; those that end sooner never are. */
-const lookMs = 1000;
-/** After this age an attempt's memory is sampled less often: the kernel keeps each process's peak. */
+/** Poll interval. Attempts that end sooner than this are never polled. */
+const pollMs = 1000;
+/**
+ * Older attempts are sampled less often, which is safe because the kernel tracks each process's
+ * peak memory.
+ */
 const youngMs = 10_000;
 const oldSampleEvery = 5;
-/** How often adopted attempts are looked at, of whose end no pipe tells. */
-const adoptedLookMs = 250;
+/** Poll interval for adopted attempts, which have no pipe to report their exit. */
+const adoptedPollMs = 250;
 
 interface AttemptWatchDeps {
   readonly clock: Clock;
@@ -27,58 +31,58 @@ interface AttemptWatchDeps {
   readonly attempts: ReadonlyMap<string, Attempt>;
   readonly disk: DiskUse;
   wakeHelpers(): void;
-  /** The attempt wrote more than it may. */
+  /** Called when an attempt exceeds its output limit. */
   outputExceeded(attempt: Attempt): Promise<void>;
-  /** Has an adopted attempt ended? Then it deals with that. */
+  /** Checks whether an adopted attempt has ended, and finalises it if so. */
   lookAfterAdopted(attempt: Attempt): Promise<void>;
-  /** A look failed for a reason that should not exist. */
+  /** Called when a poll fails unexpectedly. */
   failed(error: unknown): void;
 }
 
-/** Looks at running attempts from time to time; has no timer while there are none. */
+/** Polls running attempts periodically. No timer is active while there are none. */
 export class AttemptWatch {
   readonly #deps: AttemptWatchDeps;
-  #cancelLook: (() => void) | null = null;
+  #cancelPoll: (() => void) | null = null;
   #cancelAdopted: (() => void) | null = null;
   #isStopped = false;
-  #looks = 0;
+  #polls = 0;
 
   constructor(deps: AttemptWatchDeps) {
     this.#deps = deps;
   }
 
-  /** To be called when an attempt was launched. */
+  /** Call this after an attempt is launched. */
   wake(): void {
-    if (this.#isStopped || this.#cancelLook || this.#deps.attempts.size === 0) return;
-    this.#cancelLook = this.#deps.clock.after(lookMs, () => void this.#look());
+    if (this.#isStopped || this.#cancelPoll || this.#deps.attempts.size === 0) return;
+    this.#cancelPoll = this.#deps.clock.after(pollMs, () => void this.#poll());
   }
 
-  /** To be called when an attempt was adopted. */
+  /** Call this after an attempt is adopted. */
   wakeForAdopted(): void {
     this.wake();
     if (this.#isStopped || this.#cancelAdopted) return;
-    const look = () => void this.#lookAfterAdopted();
-    this.#cancelAdopted = this.#deps.clock.after(adoptedLookMs, look);
+    const poll = () => void this.#pollAdopted();
+    this.#cancelAdopted = this.#deps.clock.after(adoptedPollMs, poll);
   }
 
   stop(): void {
     this.#isStopped = true;
-    this.#cancelLook?.();
+    this.#cancelPoll?.();
     this.#cancelAdopted?.();
   }
 
   /** Never rejects. */
-  async #look(): Promise<void> {
+  async #poll(): Promise<void> {
     const { clock, attempts } = this.#deps;
-    this.#looks += 1;
+    this.#polls += 1;
     this.#deps.wakeHelpers();
     const now = clock.now();
-    const grown = [...attempts.values()].filter(({ startedMs }) => now - startedMs >= lookMs);
+    const mature = [...attempts.values()].filter(({ startedMs }) => now - startedMs >= pollMs);
     const failed = (error: unknown) => this.#deps.failed(error);
-    void this.#deps.disk.look(grown).catch(failed);
+    void this.#deps.disk.look(mature).catch(failed);
     try {
-      const isSampled = this.#looks % oldSampleEvery === 0;
-      const sampled = grown.filter(({ startedMs }) => isSampled || now - startedMs < youngMs);
+      const isSampled = this.#polls % oldSampleEvery === 0;
+      const sampled = mature.filter(({ startedMs }) => isSampled || now - startedMs < youngMs);
       if (sampled.length > 0) {
         const table = await readProcessTable();
         for (const attempt of sampled) {
@@ -86,19 +90,19 @@ export class AttemptWatch {
           if (supervisor !== undefined) sampleProcesses(attempt, supervisor, table);
         }
       }
-      for (const attempt of grown) {
+      for (const attempt of mature) {
         const sizeBytes = await outputSizeBytes(attempt.facts.directory);
         if (sizeBytes > attempt.facts.record.outputBytes) await this.#deps.outputExceeded(attempt);
       }
     } catch (error) {
       failed(error);
     }
-    this.#cancelLook = null;
+    this.#cancelPoll = null;
     this.wake();
   }
 
   /** Never rejects. */
-  async #lookAfterAdopted(): Promise<void> {
+  async #pollAdopted(): Promise<void> {
     const adopted = [...this.#deps.attempts.values()].filter(({ facts }) => !facts.runner);
     try {
       await Promise.all(adopted.map((attempt) => this.#deps.lookAfterAdopted(attempt)));
@@ -110,7 +114,7 @@ export class AttemptWatch {
   }
 }
 
-/** Bytes of the larger of stdout and stderr. */
+/** Returns the size of stdout or stderr, whichever is larger. */
 async function outputSizeBytes(directory: string): Promise<number> {
   const sizes = await Promise.all(
     ['stdout', 'stderr'].map(async (stream) => {
@@ -122,9 +126,9 @@ async function outputSizeBytes(directory: string): Promise<number> {
 }
 
 /**
- * Looks at the memory and CPU time of what runs below the attempt's supervisor. The peak is the
- * largest sum seen, or the peak of one process alone, which the kernel keeps; shared pages count in
- * each process.
+ * Samples the memory and CPU time of the supervisor's descendants. Peak memory is the largest sum
+ * seen, or the kernel's peak for any single process if that is higher. Shared pages count once per
+ * process.
  */
 function sampleProcesses(
   attempt: Attempt,
@@ -148,7 +152,7 @@ function sampleProcesses(
   attempt.sampledCpuMs = Math.max(attempt.sampledCpuMs ?? 0, cpuMs);
 }
 
-/** What is known now: counted by the control group, else as sampled. */
+/** Cumulative usage so far, from the cgroup if there is one and otherwise from samples. */
 export function currentUsage(attempt: Attempt): Usage {
   const group = attempt.facts.group?.usage();
   const cpuMs = group?.cpuMs ?? attempt.sampledCpuMs;
@@ -159,7 +163,7 @@ export function currentUsage(attempt: Attempt): Usage {
   };
 }
 
-/** What it uses at this moment: counted by the control group, else as sampled last. */
+/** Current usage, from the cgroup if there is one and otherwise from the latest sample. */
 export function currentLoad(attempt: Attempt): DriverLoad {
   const group = attempt.facts.group?.usage();
   const cpuMs = group?.cpuMs ?? attempt.sampledCpuMs;

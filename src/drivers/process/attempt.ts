@@ -1,3 +1,7 @@
+/**
+ * The exec driver's state for one attempt, and how that state is recovered from the attempt
+ * directory.
+ */
 import { existsSync } from 'node:fs';
 import { readFile, stat, unlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -18,45 +22,45 @@ import {
 } from './runner.ts';
 import { type StdinStream, stdinCompleteFile } from './stdin-stream.ts';
 
-/** What is known of an attempt from its launch or adoption on. */
+/** The properties of an attempt that are fixed at launch or adoption. */
 export interface AttemptFacts {
   readonly key: AttemptKey;
   readonly directory: string;
-  /** Who hears of it. */
+  /** Receives the attempt's events. */
   readonly events: DriverEvents;
   readonly record: LaunchRecord;
-  /** Its runner's place; undefined when adopted and uids are shared. */
+  /** The runner's slot in the pool. Undefined for an adopted attempt with a shared uid. */
   readonly slot: number | undefined;
-  /** With own uids, the attempt's. */
+  /** The attempt's uid, if attempts have their own. */
   readonly uid: number | undefined;
-  /** Our runner; undefined when adopted. */
+  /** The runner that this daemon started. Undefined for an adopted attempt. */
   readonly runner: Runner | undefined;
-  /** The runner's process, when it is not ours. */
+  /** The runner process of an adopted attempt. */
   readonly adoptedFrom: ProcessIdentity | undefined;
   readonly group: AttemptGroup | undefined;
   readonly stdin: StdinStream | undefined;
-  /** Resolves when its command is about to be executed, or when it ended before. */
+  /** Resolves when the command is about to be executed, or when the attempt ends before that. */
   readonly begun: PromiseWithResolvers<void>;
-  /** CPU time of the runner's children before it. */
+  /** CPU time of the runner's children before this attempt. */
   readonly cpuMsBefore: number;
-  /** Wall-clock ms, for people. */
+  /** Wall-clock start time in ms, for display. */
   readonly startedAt: number;
-  /** The same on the monotonic clock of this daemon: how old it is, this alone tells. */
+  /** Start time on this daemon's monotonic clock. Use only this to compute the attempt's age. */
   readonly startedMs: number;
 }
 
-/** An attempt that has not ended, with what happened to it since. */
+/** A running attempt and its mutable state. */
 export class Attempt {
   readonly facts: AttemptFacts;
   startedAt: number;
   startedMs: number;
   mainPid: number | undefined;
   hasEnded = false;
-  /** Set when the driver ends it: a limit was broken. */
+  /** Set when the driver kills the attempt for exceeding a limit. */
   endedBecause: string | undefined;
-  /** Set when its end will not be known, whatever its runner says. */
+  /** Set when the attempt must be reported as interrupted, regardless of the runner's report. */
   interruptedBecause: string | undefined;
-  /** One renewal of its lease after the other. */
+  /** Serialises lease renewals. */
   renewing: Promise<void> = Promise.resolve();
   /** Highest memory and latest CPU time seen in samples; undefined before the first. */
   sampledMemoryPeakBytes: number | undefined;
@@ -70,13 +74,16 @@ export class Attempt {
     this.startedMs = facts.startedMs;
   }
 
-  /** The command is about to be executed: now. */
+  /** Records the current time as the start of the command. */
   begin(clock: Clock): void {
     this.startedAt = clock.wallNow();
     this.startedMs = clock.now();
   }
 
-  /** Wall-clock ms by the clock as it was at its start, so that no change of the clock makes it older. */
+  /**
+   * The current wall-clock time, derived from the start time so that clock changes do not affect
+   * the duration.
+   */
   wallNow(clock: Clock): number {
     return Math.round(this.startedAt + clock.now() - this.startedMs);
   }
@@ -87,12 +94,13 @@ export class Attempt {
   }
 }
 
-/** The process that supervises the attempt; undefined when it is gone. */
+/** Returns the pid of the attempt's supervisor, or undefined if it has exited. */
 export function supervisorPid(attempt: Attempt, bootId: string): number | undefined {
   const { runner, adoptedFrom, uid } = attempt.facts;
   if (runner) return runner.isGone ? undefined : runner.pid;
   if (!adoptedFrom || !isAlive(adoptedFrom, bootId)) return undefined;
-  // The command may share the uid of the runner that named its pid, and could have named any.
+  // Verify the uid, because a command that shares its runner's uid could have written any pid to
+  // the claim.
   if (uid !== undefined && processUid(adoptedFrom.pid) !== uid) return undefined;
   return adoptedFrom.pid;
 }
@@ -101,27 +109,34 @@ export function attemptName({ taskId, attempt }: AttemptKey): string {
   return `${taskId}.${attempt}`;
 }
 
-/** In place of a runner's claim: nothing was started, and no runner may start it any more. */
+/**
+ * Written in place of a runner's claim, to record that the attempt never started and no runner may
+ * start it.
+ */
 const revoked = 'revoked\n';
-/** A runner writes its claim in one go right after it made the file. */
+/** A runner writes its claim in a single write, immediately after creating the file. */
 const claimTries = 50;
 const claimRetryMs = 20;
 
-/** What an earlier daemon left of an attempt. */
+/** The state of an attempt that an earlier daemon launched. */
 export interface FoundAttempt {
   readonly record: LaunchRecord;
   readonly claim: RunnerClaim;
   /** Wall-clock ms. */
   readonly claimedAt: number;
-  /** Was its stdin handed over completely, or is there none? */
+  /** True if stdin was delivered completely, or if the attempt has none. */
   readonly hasAllStdin: boolean;
-  /** Group of its folder: with own uids, the attempt's uid; 0 once it was settled. */
+  /**
+   * The directory's gid. With per-attempt uids it equals the attempt's uid, and is 0 once the
+   * attempt is finalised.
+   */
   readonly directoryGid: number;
 }
 
 /**
- * Finds out whether a runner has taken up the attempt. If none has, none ever will: the claim is a
- * file that can be created only once, and then this function has created it. Resolves to undefined.
+ * Checks whether a runner has claimed the attempt. If none has, this function creates the claim
+ * file itself and resolves with undefined. The file can be created only once, so no runner can
+ * start the attempt afterwards.
  */
 export async function findAttempt(
   directory: string,
@@ -131,7 +146,8 @@ export async function findAttempt(
   for (let tries = 0; tries < claimTries; tries++) {
     const found = await readRunnerFile(directory, 'claim');
     if (!found) {
-      // A runner that was faster is seen with the next look. What is not, is no claim of a runner.
+      // If a runner won the race, the next iteration reads its claim. A file that is still
+      // unreadable is not a claim.
       if ((await revoke(claimFile)) || tries > 0) return undefined;
       continue;
     }
@@ -143,11 +159,12 @@ export async function findAttempt(
       const { gid: directoryGid } = await stat(directory);
       return { record, claim, claimedAt: found.changedAt, hasAllStdin, directoryGid };
     }
-    // Written long ago, it will not be completed: a start must not wait for each of a thousand of them.
+    // An old incomplete claim will never be completed. Do not wait, because startup may adopt
+    // thousands.
     if (clock.wallNow() - found.changedAt > claimTries * claimRetryMs) return undefined;
     await pause(clock, claimRetryMs);
   }
-  // Claimed but never completed: the runner died in that very moment, before it started anything.
+  // The runner died while writing its claim, before it started anything.
   return undefined;
 }
 
@@ -155,10 +172,13 @@ export async function readLaunchRecord(directory: string): Promise<LaunchRecord 
   return parseLaunchRecord(await readFile(join(directory, 'start'), 'utf8').catch(() => ''));
 }
 
-/** May the attempt in this folder be launched? True also when an earlier launch was revoked. */
+/**
+ * Whether the attempt in this directory may be launched. Also true if an earlier launch was
+ * revoked.
+ */
 export async function isUnclaimed(directory: string): Promise<boolean> {
   const claimFile = join(directory, runnerDirectory, 'claim');
-  // No disk is asked: the folder was made a moment ago.
+  // The synchronous call is cheap, because the directory was just created and is cached.
   if (!existsSync(claimFile)) return true;
   const found = await readRunnerFile(directory, 'claim');
   if (found?.text !== revoked) return false;
@@ -166,7 +186,7 @@ export async function isUnclaimed(directory: string): Promise<boolean> {
   return true;
 }
 
-/** False when a runner was faster. A folder that is gone counts as revoked. */
+/** Returns false if a runner claimed the attempt first. A missing directory counts as revoked. */
 async function revoke(claimFile: string): Promise<boolean> {
   try {
     await writeFile(claimFile, revoked, { flag: 'wx', mode: 0o600 });
@@ -176,7 +196,7 @@ async function revoke(claimFile: string): Promise<boolean> {
   }
 }
 
-/** How an attempt ended, as far as its folder tells. */
+/** How an attempt ended, according to the files in its directory. */
 export interface FoundEnd {
   /** Undefined when its runner was killed before it could write one. */
   readonly report: RunnerReport | undefined;
@@ -184,13 +204,13 @@ export interface FoundEnd {
   readonly endedAt: number;
 }
 
-/** The end of an attempt whose runner is gone. */
+/** Determines how an attempt ended after its runner has exited. */
 export async function findEnd(directory: string, now: number): Promise<FoundEnd> {
   const reported = await findReport(directory);
   if (reported) return reported;
   const expired = await readRunnerFile(directory, 'expired');
   if (!expired) return { report: undefined, endedAt: now };
-  // The guard has killed everything on the uid, the runner included.
+  // The lease guard killed all processes of the uid, including the runner.
   const killed = {
     status: 137,
     failed: false,
@@ -201,7 +221,7 @@ export async function findEnd(directory: string, now: number): Promise<FoundEnd>
   return { report: killed, endedAt: expired.changedAt };
 }
 
-/** What the runner reported; undefined before. */
+/** Reads the runner's exit report. Undefined if it has not been written yet. */
 export async function findReport(directory: string): Promise<FoundEnd | undefined> {
   const status = await readRunnerFile(directory, 'status');
   const report = status && parseRunnerReport(status.text);

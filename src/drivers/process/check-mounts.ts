@@ -7,7 +7,7 @@ import type { Launch } from '../ports.ts';
 
 /**
  * Call this before caches are merged into `launch.volumes`. Symbolic links in an image are checked
- * separately, by `makePlace` in prepare-folder.ts.
+ * separately, by `ensureMountPoint` in prepare-directory.ts.
  *
  * @throws INVALID_ARGUMENT if a mount point is reserved, nested or reached through a symbolic link
  */

@@ -1,3 +1,8 @@
+/**
+ * The output copier, a helper process that `output-pipes.ts` starts. One process copies the output
+ * of all attempts from pipes to files. It outlives the daemon as long as any attempt is running,
+ * and removes its pipes before it exits.
+ */
 import { execFile } from 'node:child_process';
 import {
   appendFile,
@@ -26,18 +31,24 @@ import {
 const run = promisify(execFile);
 const append = promisify(appendFile);
 
-/** How often it looks at attempts that are over while somebody holds their pipes: only who hides does. */
-const heldLookMs = 500;
-/** After so many looks at which nothing has come, nothing of the attempt is left. */
-const heldLooksMax = 4;
-/** The same after so many bytes: more have no place in a pipe, unless root says so. */
+/**
+ * Poll interval for an ended attempt whose pipes are still open, which means that a process evaded
+ * cleanup.
+ */
+const heldPollMs = 500;
+/** After this many polls without new data, the attempt's output is considered complete. */
+const heldPollsMax = 4;
+/**
+ * The most that a pipe can buffer unless root raises the limit. Further data was written after the
+ * attempt ended.
+ */
 const pipeBytesMax = 1 << 20;
-/** Without a daemon: how often it looks whether the runners still live. */
-const runnerLookMs = 1000;
+/** Interval between checks that the runners are alive, once the daemon has disconnected. */
+const runnerPollMs = 1000;
 
-/** For reading, whether somebody writes or not. */
+/** Opens a FIFO for reading without waiting for a writer. */
 const readFlags = constants.O_NONBLOCK;
-/** What an attempt may have put in its place neither leads elsewhere nor holds anybody up. */
+/** An attempt could replace the file, so do not follow a symbolic link or block on a FIFO. */
 const appendFlags =
   constants.O_CREAT |
   constants.O_WRONLY |
@@ -45,7 +56,7 @@ const appendFlags =
   constants.O_NOFOLLOW |
   constants.O_NONBLOCK;
 
-interface Copying {
+interface CopyJob {
   readonly runnerPid: number;
   readonly streams: readonly CopiedStream[];
   endLooks: NodeJS.Timeout | undefined;
@@ -60,19 +71,16 @@ interface CopiedStream {
   isWriting: boolean;
 }
 
-/**
- * The process that `output-pipes.ts` starts, one for all attempts: it copies what they print from pipes to
- * files. It outlives its daemon as long as one of them runs, and takes its pipes with it.
- */
-const copyings = new Map<string, Copying>();
+/** Active copy jobs, keyed by the path prefix of their pipes. */
+const jobs = new Map<string, CopyJob>();
 let pipeLibrary: { mkfifo(path: Buffer, mode: number): number } | undefined;
-/** Pipes that nobody holds. */
+/** Pipes that are available for reuse. */
 const free = new Set<string>();
 let hasDaemon = true;
 
-// With the machine, everybody is asked to end; what attempts say to that is still to be copied.
+// At system shutdown every process gets SIGTERM. Keep running to copy the attempts' final output.
 process.on('SIGTERM', () => {});
-// Only the daemon that started this process speaks here.
+// Messages come only from the daemon that started this process.
 process.on('message', (message: ToCopier) => {
   if (message.kind === 'finish') finish(message.pipes);
   else void serve(message);
@@ -80,13 +88,13 @@ process.on('message', (message: ToCopier) => {
 process.on('disconnect', () => {
   hasDaemon = false;
   for (const pipes of free) remove(pipes);
-  const look = () => {
-    for (const [pipes, { runnerPid }] of copyings) if (!isThere(runnerPid)) finish(pipes);
+  const poll = () => {
+    for (const [pipes, { runnerPid }] of jobs) if (!isRunning(runnerPid)) finish(pipes);
   };
-  setInterval(look, runnerLookMs).unref();
+  setInterval(poll, runnerPollMs).unref();
 });
 
-function tell(message: FromCopier): void {
+function sendToDaemon(message: FromCopier): void {
   if (process.connected) process.send?.(message);
 }
 
@@ -94,53 +102,59 @@ function tell(message: FromCopier): void {
 async function serve(request: OutputRequest): Promise<void> {
   const { pipes, directory, runnerPid } = request;
   try {
-    await provide(request);
+    await preparePipes(request);
     const files = [join(directory, 'stdout'), join(directory, 'stderr')];
     const [out = 0, err = 0, stdout = 0, stderr = 0] = openAll([
       ...endsOf(pipes).map((path) => ({ path, flags: readFlags })),
       ...files.map((path) => ({ path, flags: appendFlags })),
     ]);
     const streams = [startReading(out, stdout), startReading(err, stderr)];
-    copyings.set(pipes, { runnerPid, streams, endLooks: undefined, isHeld: false });
-    tell({ kind: 'ready', pipes });
-    const areWhole = await Promise.all(streams.map(copy));
-    // An empty file finds a place on a full disk, too.
-    if (areWhole.includes(false)) await writeFile(join(directory, unwrittenFile), '');
+    jobs.set(pipes, { runnerPid, streams, endLooks: undefined, isHeld: false });
+    sendToDaemon({ kind: 'ready', pipes });
+    const areComplete = await Promise.all(streams.map(copy));
+    // An empty marker file can be created even on a full disk.
+    if (areComplete.includes(false)) await writeFile(join(directory, unwrittenFile), '');
     release(pipes);
-    tell({ kind: 'finished', pipes });
+    sendToDaemon({ kind: 'finished', pipes });
   } catch (error) {
     release(pipes);
-    tell({ kind: 'failed', pipes, problem: String(error) });
+    sendToDaemon({ kind: 'failed', pipes, problem: String(error) });
   }
 }
 
-/** Makes pipes, or takes those of an earlier attempt. They become the attempt's: some change their mode. */
-async function provide({ pipes, mkfifo, uid, isUnderWay }: OutputRequest): Promise<void> {
+/**
+ * Creates pipes or reuses an earlier attempt's. The attempt must own them, because some programs
+ * change their mode.
+ */
+async function preparePipes({ pipes, mkfifo, uid, isUnderWay }: OutputRequest): Promise<void> {
   const ends = endsOf(pipes);
   if (!free.delete(pipes) && !isUnderWay) {
     mkdirSync(dirname(pipes), { recursive: true });
     chmodSync(dirname(pipes), 0o711);
     for (const path of ends) {
       rmSync(path, { force: true });
-      // Where this fails, the program says why.
+      // Fall back to the mkfifo program, which also reports why it fails.
       if (!makePipe(path)) await run(mkfifo, ['-m', '600', path]);
     }
   }
   if (uid !== undefined) for (const path of ends) lchownSync(path, uid, uid);
 }
 
-/** Returns whether it is there now. To start a program for it takes a hundred times as long. */
+/**
+ * Creates a FIFO through libc, about 100 times faster than spawning mkfifo. Returns whether it
+ * succeeded.
+ */
 function makePipe(path: string): boolean {
   try {
     pipeLibrary ??= openCLibrary({ mkfifo: { args: ['ptr', 'int'], returns: 'int' } });
     return pipeLibrary.mkfifo(Buffer.from(`${path}\0`), 0o600) === 0;
   } catch {
-    // Not every system has one that we know.
+    // The C library cannot be loaded on every system.
     return false;
   }
 }
 
-/** All or none. */
+/** Opens all the files, or closes those already opened and throws. */
 function openAll(files: readonly { path: string; flags: number }[]): readonly number[] {
   const fds: number[] = [];
   try {
@@ -152,13 +166,13 @@ function openAll(files: readonly { path: string; flags: number }[]): readonly nu
   }
 }
 
-/** The end of a pipe is that of its last writer; before there is a first one, it waits. */
+/** The stream waits for the first writer, and ends when the last writer closes the pipe. */
 function startReading(pipe: number, file: number): CopiedStream {
   const reader = Bun.file(pipe).stream().getReader();
   return { pipe, file, reader, readBytes: 0, isWriting: false };
 }
 
-/** Resolves to whether every byte has found its place. */
+/** Resolves with whether every byte was written to the file. */
 async function copy(stream: CopiedStream): Promise<boolean> {
   const { pipe, file, reader } = stream;
   try {
@@ -171,7 +185,7 @@ async function copy(stream: CopiedStream): Promise<boolean> {
       stream.isWriting = false;
     }
   } catch {
-    // Whoever writes more is ended by SIGPIPE.
+    // Closing the pipe makes further writes fail with SIGPIPE.
     await reader.cancel().catch(() => undefined);
     return false;
   } finally {
@@ -181,38 +195,38 @@ async function copy(stream: CopiedStream): Promise<boolean> {
   }
 }
 
-/** The attempt is over: what is in its pipes now is all. */
+/** Drains the pipes of an attempt that has ended. */
 function finish(pipes: string): void {
-  const copying = copyings.get(pipes);
-  if (!copying || copying.endLooks) return;
-  // If it never came to open them, this is their first writer, and their last.
+  const job = jobs.get(pipes);
+  if (!job || job.endLooks) return;
+  // Open and close each pipe, so that the reader sees EOF even if the attempt never opened it.
   for (const path of endsOf(pipes)) {
     try {
       closeSync(openSync(path, constants.O_WRONLY | constants.O_NONBLOCK));
     } catch {
-      // It is copied already.
+      // The reader has already finished.
     }
   }
-  const read = () => copying.streams.reduce((sum, { readBytes }) => sum + readBytes, 0);
+  const read = () => job.streams.reduce((sum, { readBytes }) => sum + readBytes, 0);
   const readBefore = read();
   let readLast = readBefore;
-  let idleLooks = 0;
-  copying.endLooks = setInterval(() => {
-    const isIdle = read() === readLast && !copying.streams.some(({ isWriting }) => isWriting);
+  let idlePolls = 0;
+  job.endLooks = setInterval(() => {
+    const isIdle = read() === readLast && !job.streams.some(({ isWriting }) => isWriting);
     readLast = read();
-    idleLooks = isIdle ? idleLooks + 1 : 0;
-    if (idleLooks < heldLooksMax && readLast - readBefore <= 2 * pipeBytesMax) return;
-    copying.isHeld = true;
-    for (const { reader } of copying.streams) void reader.cancel().catch(() => undefined);
-  }, heldLookMs);
+    idlePolls = isIdle ? idlePolls + 1 : 0;
+    if (idlePolls < heldPollsMax && readLast - readBefore <= 2 * pipeBytesMax) return;
+    job.isHeld = true;
+    for (const { reader } of job.streams) void reader.cancel().catch(() => undefined);
+  }, heldPollMs);
 }
 
-/** They are taken back for the next attempt, unless somebody may still hold them. */
+/** Keeps the pipes for reuse, unless a process may still have them open. */
 function release(pipes: string): void {
-  const copying = copyings.get(pipes);
-  copyings.delete(pipes);
-  clearInterval(copying?.endLooks);
-  if (!hasDaemon || !copying || copying.isHeld) return remove(pipes);
+  const job = jobs.get(pipes);
+  jobs.delete(pipes);
+  clearInterval(job?.endLooks);
+  if (!hasDaemon || !job || job.isHeld) return remove(pipes);
   for (const path of endsOf(pipes)) {
     if (process.getuid?.() === 0) lchownSync(path, 0, 0);
     chmodSync(path, 0o600);
@@ -225,11 +239,11 @@ function remove(pipes: string): void {
   try {
     rmdirSync(dirname(pipes));
   } catch {
-    // There are others.
+    // The directory still contains other pipes.
   }
 }
 
-function isThere(pid: number): boolean {
+function isRunning(pid: number): boolean {
   try {
     return process.kill(pid, 0);
   } catch {

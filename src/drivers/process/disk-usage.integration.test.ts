@@ -1,3 +1,4 @@
+/** Tests for the scheduling of disk usage scans. */
 import assert from 'node:assert/strict';
 import { appendFileSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -35,25 +36,25 @@ function attemptIn(directory: string): Attempt {
   });
 }
 
-test('a look that had to wait for the machine keeps no other from coming soon', async (t) => {
+test('a scan that was slow because of system load does not suppress later scans', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'muster-disk-'));
   t.after(() => rmSync(directory, { recursive: true }));
   let nowMs = 0;
-  const told: string[] = [];
+  const reasons: string[] = [];
   const clock = { now: () => nowMs, wallNow: () => 0, after: () => () => {} };
-  const exceeded = (_attempt: Attempt, reason: string) => void told.push(reason);
-  const use = new DiskUse({ clock, du: 'du', exceeded });
+  const exceeded = (_attempt: Attempt, reason: string) => void reasons.push(reason);
+  const monitor = new DiskUse({ clock, du: 'du', exceeded });
   const attempts = [attemptIn(directory)];
-  const look = use.look(attempts);
+  const scan = monitor.look(attempts);
   nowMs += 10_000;
-  await look;
-  assert.deepEqual(told, []);
-  // What is free of the disk has to change, and others may give some back just now.
-  await until('it is noticed that it takes too much', async () => {
+  await scan;
+  assert.deepEqual(reasons, []);
+  // Keep writing, because free space must change and other processes may be freeing some.
+  await until('the exceeded disk limit is detected', async () => {
     nowMs = 20_000;
     appendFileSync(join(directory, 'large'), Buffer.alloc(5 << 20, 1), { flush: true });
-    await use.look(attempts);
-    return told.length > 0;
+    await monitor.look(attempts);
+    return reasons.length > 0;
   });
-  assert.deepEqual(told, ['disk limit of 4194304 bytes exceeded']);
+  assert.deepEqual(reasons, ['disk limit of 4194304 bytes exceeded']);
 });

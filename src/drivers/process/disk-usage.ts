@@ -1,3 +1,4 @@
+/** Enforces the disk limits of running attempts by measuring their directories with `du`. */
 import { statfsSync } from 'node:fs';
 import { text } from 'node:stream/consumers';
 import { limits } from '../../lib/limits.ts';
@@ -5,32 +6,38 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import type { Attempt } from './attempt.ts';
 import { isCache } from './volumes.ts';
 
-/** Looks take at most this share of one CPU, and half of the time: a disk can be slow, too … */
+/**
+ * Scans use at most this share of one CPU. They also run at most half of the time, because disks
+ * can be slow.
+ */
 const cpuShareMax = 1 / 20;
-/** … and come only when the free space of the disk has changed by so much. */
+/** A scan runs only if the disk's free space has changed by at least this much. */
 const changeBytesMin = 1 << 20;
-/** … or has room for so many files less or more. Most file systems have room for a fixed number. */
+/**
+ * A change of this many free inodes also triggers a scan. Most file systems have a fixed number of
+ * inodes.
+ */
 const changeFilesMin = 5000;
-/** Who has made so many files that a look takes longer is looked at last the next time. */
-const lookMsMax = 30_000;
+/** Timeout for a scan. Attempts that it did not cover are scanned last the next time. */
+const scanTimeoutMs = 30_000;
 
-/** What an attempt may take of the disk when its task does not say: half of what is free. */
+/** The default disk limit of an attempt: half of the free space. */
 export function diskBytesDefault(directory: string): number | undefined {
   const { blocks, bavail, frsize } = statfsSync(directory);
-  // Some file systems have no size.
+  // Some file systems report no size.
   if (blocks === 0) return undefined;
   return Math.max(limits.diskFreeBytesMin, Math.floor((bavail * frsize) / 2));
 }
 
 export interface DiskUseDeps {
   readonly clock: Clock;
-  /** Path of the program; undefined: this machine has none, and nothing is measured. */
+  /** Path of the `du` executable. If undefined, nothing is measured. */
   readonly du: string | undefined;
-  /** The attempt takes more of the disk than it may; the reason is for people. */
+  /** Called with a human-readable reason when an attempt exceeds a disk limit. */
   exceeded(attempt: Attempt, reason: string): void;
 }
 
-/** Measures from time to time what running attempts take of the disk, their output included. */
+/** Periodically measures the disk usage of running attempts, including their output. */
 export class DiskUse {
   readonly #deps: DiskUseDeps;
   #freeBytes = Number.NaN;
@@ -42,7 +49,7 @@ export class DiskUse {
     this.#deps = deps;
   }
 
-  /** To be called often; does nothing while it need not. */
+  /** Cheap to call often. Does nothing unless a scan is due. */
   async look(attempts: readonly Attempt[]): Promise<void> {
     const { clock, du, exceeded } = this.#deps;
     const [first] = attempts;
@@ -64,43 +71,49 @@ export class DiskUse {
       : nothingUsed;
     this.#slow = new Set(order.filter(({ facts }) => !used.has(facts.directory)));
     const nowMs = clock.now();
-    // While others work, a look waits for most of its time.
+    // Budget by CPU time, because on a busy machine a scan spends most of its time waiting.
     this.#dueMs = nowMs + Math.max((cpuMs + filesCpuMs) / cpuShareMax, nowMs - startedMs);
     const isFull = bavail * frsize < limits.cachesFreeBytesMin;
     for (const attempt of order) {
       const { directory, record } = attempt.facts;
       if (isFull && Object.values(record.volumes ?? {}).some(isCache)) {
-        exceeded(attempt, 'the disk is full, and it fills a cache');
+        exceeded(attempt, 'the disk is full and the attempt is writing to a cache');
       }
       const { diskBytes = Infinity } = record;
       const count = files.get(directory) ?? 0;
       if ((used.get(directory) ?? 0) * 1024 > diskBytes) {
         exceeded(attempt, `disk limit of ${diskBytes} bytes exceeded`);
       } else if (count > Math.max(limits.diskFilesMin, ffree)) {
-        exceeded(attempt, `it made ${count} files, and the disk has room for ${ffree} more`);
+        exceeded(
+          attempt,
+          `too many files: the attempt created ${count}, and the disk has ${ffree} inodes free`,
+        );
       }
     }
   }
 }
 
 interface Used {
-  /** By folder; one that could not be measured in time, or not in this way, is missing. */
+  /** Keyed by directory. A directory is missing if measuring it timed out or failed. */
   readonly amounts: ReadonlyMap<string, number>;
   readonly cpuMs: number;
 }
 
 const nothingUsed: Used = { amounts: new Map(), cpuMs: 0 };
 
-/** What `du` says of each folder, and what that took; nothing where no process can be started now. */
+/**
+ * Runs `du` on the directories and reports its CPU time. The result is empty if it cannot be
+ * spawned.
+ */
 async function usedBy(directories: readonly string[], du: readonly string[]): Promise<Used> {
-  const options = { stdout: 'pipe', stderr: 'ignore', timeout: lookMsMax } as const;
+  const options = { stdout: 'pipe', stderr: 'ignore', timeout: scanTimeoutMs } as const;
   try {
-    const look = Bun.spawn([...du, '--', ...directories], options);
-    const lines = (await text(look.stdout)).split('\n').map((line) => line.split('\t'));
-    // Its status tells of files that went meanwhile, which there always are.
-    await look.exited;
+    const scan = Bun.spawn([...du, '--', ...directories], options);
+    const lines = (await text(scan.stdout)).split('\n').map((line) => line.split('\t'));
+    // Ignore the exit status, which is non-zero whenever a file disappears during the scan.
+    await scan.exited;
     const amounts = new Map(lines.map(([amount, directory = '']) => [directory, Number(amount)]));
-    return { amounts, cpuMs: Number(look.resourceUsage()?.cpuTime.total ?? 0) / 1000 };
+    return { amounts, cpuMs: Number(scan.resourceUsage()?.cpuTime.total ?? 0) / 1000 };
   } catch {
     return nothingUsed;
   }

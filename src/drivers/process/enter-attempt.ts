@@ -1,3 +1,4 @@
+/** Builds the command line that runs a command inside a running attempt, like `docker exec`. */
 import { readFile, readlink } from 'node:fs/promises';
 import { join } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
@@ -15,25 +16,28 @@ import { directoryName } from './launch-attempt.ts';
 import { commandBeside, type Rlimits, renderUlimits, shellVariable } from './launch-script.ts';
 import { attemptOomScore, shellQuote } from './runner.ts';
 
-/** Looked in for the programs that lead into the attempt; what runs there has the attempt's own PATH. */
+/** PATH for the programs that enter the attempt. The command itself gets the attempt's PATH. */
 const programPath = '/usr/local/bin:/usr/bin:/bin:/usr/local/sbin:/usr/sbin:/sbin';
 const environmentBytesMax = 1 << 20;
-/** A command that has just been started may still be on its way into its sandbox. */
+/** A command that was just launched may still be setting up its sandbox. */
 const setUpTries = 250;
 const setUpRetryMs = 20;
-/** For a moment of its start a command looks as if it had no environment; some really have none. */
-const emptyLooksMax = 10;
-/** What people get who name no command. */
+/**
+ * A process's environment briefly appears empty during exec. After this many polls it is assumed to
+ * be really empty.
+ */
+const emptyPollsMax = 10;
+/** The script that runs when no command is given. */
 const defaultShell = '[ -x /bin/bash ] && exec /bin/bash -i\nexec sh -i';
 
 /**
- * How to run a command beside the processes of an attempt: as its user, in its control group, with its
- * limits and environment, and with a sandbox in its namespaces, without capabilities and behind its filter
- * of system calls. `wayIntoSandbox` describes how a sandbox is entered safely.
+ * Returns how to run a command with an attempt's user, cgroup, limits and environment. For a
+ * sandboxed attempt, the command also joins its namespaces, has no capabilities and is subject to
+ * its seccomp filter. `sandboxEntryCommand` describes how a sandbox is entered safely.
  *
- * @param command empty: a shell, or what the attempt is for
- * @throws NOT_FOUND when the attempt's command does not run, UNSATISFIABLE when a program is missing or
- *   the task is root in its sandbox
+ * @param command If empty, a shell, or the attempt's own command (see `Launch.terminal`).
+ * @throws NOT_FOUND if the attempt's command is not running, or UNSATISFIABLE if a program is
+ *   missing or the task is root in its sandbox
  */
 export async function enterAttempt(
   host: ExecHost,
@@ -43,9 +47,13 @@ export async function enterAttempt(
 ): Promise<TerminalCommand> {
   const pid = await runningCommand(host, attempt, clock);
   const isSandboxed = attempt.facts.record.isolationLevel >= 2;
-  // Where a sandbox is counted anew its bound holds for all who enter it, and out here it would be too low.
-  const isCountedAnew = isSandboxed && host.sandbox?.countedAnew !== undefined;
-  const rlimits = { ...(await rlimitsOf(pid)), ...(isCountedAnew && { processes: undefined }) };
+  // A sandbox with its own process count limits everything that enters it. On the host, that limit
+  // would be too low.
+  const hasOwnProcessCount = isSandboxed && host.sandbox?.countedAnew !== undefined;
+  const rlimits = {
+    ...(await rlimitsOf(pid)),
+    ...(hasOwnProcessCount && { processes: undefined }),
+  };
   const joinFiles = attempt.facts.group?.joinFiles ?? [];
   const outside = [
     ...joinFiles.map((path) => `echo 0 >${shellQuote(path)} || exit`),
@@ -58,17 +66,20 @@ export async function enterAttempt(
   const isWhole = command.length === 0 && attempt.facts.record.terminal === true;
   const env = await environmentOf(pid);
   const inside = renderInside({
-    // Also of a command that has written over its own, so that what is started here ends with the attempt.
+    // Always set the marker, even if the command overwrote its own, so that this process ends with
+    // the attempt.
     env: [...env, [attemptVariable, attempt.name]],
-    // An image may begin elsewhere.
+    // An image may specify a different working directory.
     directory: isSandboxed ? (new Map(env).get('PWD') ?? '/work') : work,
     command: isWhole ? await commandBeside(pid) : command,
     isSandboxed,
   });
-  const way = isSandboxed ? await wayIntoSandbox(host, attempt, pid) : wayToUser(host, attempt);
+  const entryCommand = isSandboxed
+    ? await sandboxEntryCommand(host, attempt, pid)
+    : userEntryCommand(host, attempt);
   const text = { kind: 'text', text: inside } as const;
   return {
-    argv: [sh, '-c', outside, 'sh', ...way, '/bin/sh', '-c', 'eval "$(cat <&3)"'],
+    argv: [sh, '-c', outside, 'sh', ...entryCommand, '/bin/sh', '-c', 'eval "$(cat <&3)"'],
     env: { PATH: programPath },
     directory: '/',
     ...(isSandboxed && { within: { pid, uid: attempt.facts.uid ?? process.getuid?.() ?? 0 } }),
@@ -83,20 +94,23 @@ export async function enterAttempt(
   };
 }
 
-/** The process of the command itself, in its sandbox if it has one; waits while it is being set up. */
+/**
+ * Returns the pid of the command itself, inside its sandbox if it has one. Waits for setup to
+ * finish.
+ */
 async function runningCommand(host: ExecHost, attempt: Attempt, clock: Clock): Promise<number> {
-  let emptyLooks = 0;
+  let emptyPolls = 0;
   for (let tries = 0; tries < setUpTries && !attempt.hasEnded; tries++) {
     const supervisor = supervisorPid(attempt, host.bootId);
     if (supervisor === undefined) break;
     const found = await commandProcess(attempt, supervisor);
     if (found !== undefined) {
-      if ((await readEnvironment(found)) !== '' || emptyLooks === emptyLooksMax) return found;
-      emptyLooks += 1;
+      if ((await readEnvironment(found)) !== '' || emptyPolls === emptyPollsMax) return found;
+      emptyPolls += 1;
     }
     await pause(clock, setUpRetryMs);
   }
-  throw new MusterError('NOT_FOUND', 'the attempt does not run any more', {
+  throw new MusterError('NOT_FOUND', 'the attempt is no longer running', {
     suggestion: `see: muster tasks show ${attempt.facts.key.taskId}`,
   });
 }
@@ -105,7 +119,8 @@ async function commandProcess(attempt: Attempt, supervisor: number): Promise<num
   const table = await readProcessTable();
   const childrenOf = (parent: number | undefined) =>
     table.filter((it) => it.parentPid === parent && !it.isZombie).map(({ pid }) => pid);
-  // The guard of a lease stands beside the command, and stays a copy of the supervisor.
+  // Skip the lease guard, a sibling of the command that is forked from the supervisor and never
+  // calls exec.
   const outermost = await firstThatExecuted(childrenOf(supervisor), supervisor);
   if (attempt.facts.record.isolationLevel < 2 || outermost === undefined) return outermost;
   const [init] = childrenOf(outermost);
@@ -116,17 +131,17 @@ async function firstThatExecuted(
   children: readonly number[],
   parent: number,
 ): Promise<number | undefined> {
-  for (const child of children) if (!(await isStillCopy(child, parent))) return child;
+  for (const child of children) if (!(await isUnexecutedFork(child, parent))) return child;
   return undefined;
 }
 
 /**
- * Has the process been forked from the other one, and executed nothing since? While it gives up its rights
- * nobody but root may look at it.
+ * Whether the process is a fork of `parent` that has not called exec yet. Also true if it cannot be
+ * inspected, which only root can do while it is dropping privileges.
  */
-async function isStillCopy(pid: number, parent: number): Promise<boolean> {
-  const [its, parents] = await Promise.all([pid, parent].map(programAndEnvironment));
-  return its === undefined || its === parents;
+async function isUnexecutedFork(pid: number, parent: number): Promise<boolean> {
+  const [theirs, parents] = await Promise.all([pid, parent].map(programAndEnvironment));
+  return theirs === undefined || theirs === parents;
 }
 
 async function programAndEnvironment(pid: number): Promise<string | undefined> {
@@ -153,15 +168,19 @@ async function programAndEnvironment(pid: number): Promise<string | undefined> {
  *
  * Do not add a step after the last nsenter: it would be loaded from the task's file system.
  */
-async function wayIntoSandbox(host: ExecHost, attempt: Attempt, pid: number): Promise<string[]> {
+async function sandboxEntryCommand(
+  host: ExecHost,
+  attempt: Attempt,
+  pid: number,
+): Promise<string[]> {
   await rejectRootTask(pid);
   const nsenter = programOf(host, 'nsenter');
   const sh = programOf(host, 'sh');
   const others = await otherNamespaces(pid);
-  // A network that its runner lives in belongs to root, and is entered before anything is given up.
-  const isRoots = attempt.facts.uid !== undefined && others.includes('net');
-  const network = isRoots ? [nsenter, '--target', String(pid), '--net', '--'] : [];
-  const namespaces = others.filter((name) => name !== 'net' || !isRoots);
+  // The runner's network namespace is owned by root, so join it before dropping privileges.
+  const isRootOwned = attempt.facts.uid !== undefined && others.includes('net');
+  const network = isRootOwned ? [nsenter, '--target', String(pid), '--net', '--'] : [];
+  const namespaces = others.filter((name) => name !== 'net' || !isRootOwned);
   return [
     ...network,
     ...asUser(host, attempt),
@@ -186,11 +205,12 @@ async function rejectRootTask(pid: number): Promise<void> {
 }
 
 /**
- * Without a sandbox: its user, where the attempts' folder is seen. Not where the attempt is itself: there it
- * may have mounted its own programs over those that still run with the rights of the daemon. Descriptor 3:
- * script.
+ * The programs that enter an unsandboxed attempt. They switch to its user, in a view where the
+ * attempts directory is visible, and expect the script on descriptor 3. They must not join the
+ * attempt's own mount namespace, where it could have mounted its programs over those that run with
+ * the daemon's privileges.
  */
-function wayToUser(host: ExecHost, attempt: Attempt): string[] {
+function userEntryCommand(host: ExecHost, attempt: Attempt): string[] {
   return [...(attempt.facts.uid === undefined ? [] : host.showAttempts), ...asUser(host, attempt)];
 }
 
@@ -204,7 +224,7 @@ function asUser(host: ExecHost, { facts: { uid } }: Attempt): string[] {
 function programOf({ programs }: ExecHost, name: keyof ExecHost['programs']): string {
   const program = programs[name];
   if (program !== undefined) return program;
-  throw new MusterError('UNSATISFIABLE', `attempts cannot be entered: ${name} is not installed`, {
+  throw new MusterError('UNSATISFIABLE', `cannot enter the attempt: ${name} is not installed`, {
     suggestion: `install it on that machine: apt install ${name === 'bwrap' ? 'bubblewrap' : 'util-linux'}`,
   });
 }
@@ -217,19 +237,24 @@ const namespaceFiles = {
   net: 'net',
 };
 
-/** The kinds of namespaces in which the process is elsewhere than this one, by nsenter's names. */
+/**
+ * Returns the namespaces, by nsenter option name, that the process does not share with this one.
+ */
 async function otherNamespaces(pid: number): Promise<string[]> {
   const others: string[] = [];
   for (const [name, file] of Object.entries(namespaceFiles)) {
-    const [its, ours] = await Promise.all(
-      [pid, 'self'].map((whose) => readlink(`/proc/${whose}/ns/${file}`).catch(() => '')),
+    const [theirs, ours] = await Promise.all(
+      [pid, 'self'].map((owner) => readlink(`/proc/${owner}/ns/${file}`).catch(() => '')),
     );
-    if (its !== ours) others.push(name);
+    if (theirs !== ours) others.push(name);
   }
   return others;
 }
 
-/** The variables that the command was started with, or has put in their place: only it is concerned. */
+/**
+ * Reads the command's environment. The command may have overwritten it, but that affects only its
+ * own attempt.
+ */
 async function environmentOf(pid: number): Promise<readonly (readonly [string, string])[]> {
   return ((await readEnvironment(pid)) ?? '')
     .slice(0, environmentBytesMax)
@@ -241,7 +266,7 @@ async function environmentOf(pid: number): Promise<readonly (readonly [string, s
     .filter(([name]) => /^[A-Za-z_]\w*$/.test(name) && !shellVariable.test(name));
 }
 
-/** What the process is limited to, so that a command beside it is, too. */
+/** Reads a process's soft rlimits, so that they can be applied to the entering command. */
 async function rlimitsOf(pid: number): Promise<Rlimits> {
   const text = await readFile(`/proc/${pid}/limits`, 'latin1').catch(() => '');
   const soft = (name: string) => {
@@ -256,7 +281,10 @@ async function rlimitsOf(pid: number): Promise<Rlimits> {
   };
 }
 
-/** What a shell inside is told: to let go of what led it there, and to become the command. */
+/**
+ * Renders the script for the inner shell, which closes the script's descriptor and executes the
+ * command.
+ */
 function renderInside(settings: {
   readonly env: readonly (readonly [string, string])[];
   readonly directory: string;
@@ -276,16 +304,18 @@ function renderInside(settings: {
 }
 
 /**
- * Ctrl-C is for the foreground. bwrap would end by it, and take the command along: so a shell gives that a
- * group of its own. That shell cannot give the terminal back to who is outside, and fails at it as it ends:
- * so another one is told how the command ended. With Ctrl-Z there is nowhere to go back to.
+ * Ctrl-C signals the foreground process group, which would kill bwrap and the command with it. In a
+ * sandbox, a shell therefore runs the command in its own process group. That shell fails on exit
+ * because it cannot return the terminal to a process outside the sandbox, so it passes the exit
+ * status to an outer shell. A command suspended with Ctrl-Z is resumed, because there is no prompt
+ * to return to.
  */
 function commandLines(command: string, isSandboxed: boolean): readonly string[] {
   if (command === '') return [defaultShell];
   if (!isSandboxed) return [`exec ${command}`];
   const ownGroup = [
     'exec 7>&1 >&8 8>&-',
-    waitOn,
+    surviveSignals,
     'set -m',
     `${command} 7>&-`,
     'status=$?',
@@ -294,10 +324,13 @@ function commandLines(command: string, isSandboxed: boolean): readonly string[] 
     'echo $status >&7',
     'exec 2>/dev/null',
   ].join('\n');
-  // Whatever the command calls a shell.
-  const told = `status=$(/bin/sh -c ${shellQuote(ownGroup)})`;
-  return [waitOn, 'exec 8>&1', told, 'exit ${status:-137}'];
+  // Use an absolute path, which does not depend on the attempt's PATH.
+  const captureStatus = `status=$(/bin/sh -c ${shellQuote(ownGroup)})`;
+  return [surviveSignals, 'exec 8>&1', captureStatus, 'exit ${status:-137}'];
 }
 
-/** A signal for the attempt comes to all that is in the sandbox: these have to tell how the command ends. */
-const waitOn = 'trap : TERM INT HUP';
+/**
+ * Signals for the attempt reach every process in the sandbox. The shells must survive to report the
+ * exit status.
+ */
+const surviveSignals = 'trap : TERM INT HUP';

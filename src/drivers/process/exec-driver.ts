@@ -1,3 +1,4 @@
+/** The exec driver, which runs attempts as host processes at isolation levels 0 to 2. */
 import { stat } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import type { Readable, Writable } from 'node:stream';
@@ -65,59 +66,62 @@ import { selfTest } from './self-test.ts';
 import { outputReason } from './settle-attempt.ts';
 import { VolumeDirectories } from './volumes.ts';
 
-/** How long an attempt waits for the services that it is to reach. */
+/** How long an attempt waits for its linked services to become reachable. */
 const linkMsMax = 5000;
-const linkLookMs = 10;
+const linkPollMs = 10;
 
 export interface ExecDriverOptions {
   /**
-   * Folder of all attempts: every `Launch.folder` lies below it. The driver makes it if needed, lets
-   * other users go through it (0711) and keeps its own files in `.exec` in it.
+   * The parent of every `Launch.directory`. The driver creates it if necessary, makes it
+   * traversable by other users (0711), and keeps its own files in its `.exec` subdirectory.
    */
   readonly attemptsDirectory: string;
-  /** Shared with who else shows them to programs; default: its own. */
+  /** Volume storage shared with other drivers. By default the driver creates its own. */
   readonly volumes?: VolumeDirectories;
   readonly clock: Clock;
   readonly log: Log;
-  /** The highest isolation level the owner allows; default 2. */
+  /** The highest isolation level that the node's owner allows. Defaults to 2. */
   readonly levelMax?: number;
   /**
-   * As root: attempts run as the uids from here on, `uidsPerDaemon` of them. They must
-   * belong to nobody else, because everything on them is killed. Default: a range of its own.
+   * When running as root, the first of the `uidsPerDaemon` uids for attempts. Nothing else may use
+   * them, because all their processes are killed. By default the driver claims a range.
    */
   readonly uidBase?: number;
-  /** Folders that a sandboxed attempt must not see, wherever they are; e.g. MUSTER_HOME. */
+  /**
+   * Directories to hide from sandboxed attempts wherever they are located, such as the data
+   * directory.
+   */
   readonly hiddenDirectories?: readonly string[];
-  /** Knows where attempts listen that have a network of their own; absent: none has. */
+  /** Port mappings for attempts with their own network. Absent: no attempt gets one. */
   readonly networks?: OwnNetworks;
-  /** Where programs are looked for; default: the usual folders of a Linux. */
+  /** Directories to search for programs. Defaults to the standard Linux locations. */
   readonly programDirectories?: readonly string[];
 }
 
-/** What it has on this machine once it is started. */
-interface Bench {
+/** The components that exist once the driver has started. */
+interface Runtime {
   readonly host: ExecHost;
   readonly events: DriverEvents;
   readonly pool: RunnerPool;
   readonly watch: AttemptWatch;
-  /** Absent where no pipes can be made. */
+  /** Undefined if FIFOs cannot be created. */
   readonly outputs: OutputPipes | undefined;
   readonly ending: AttemptEndingDeps;
 }
 
 /**
- * Runs commands as processes of this machine: without isolation (level 0), with limits (1), or in a
- * bubblewrap sandbox (2). Attempts outlive the daemon, see `runner.sh`.
+ * Runs commands as host processes: without isolation (level 0), with resource limits (1), or in a
+ * bubblewrap sandbox (2). Attempts outlive the daemon; see `runner.sh`.
  *
- * The environment of a command is exactly `Launch.env`, plus HOME, PATH, USER, LOGNAME and TMPDIR unless
- * given, PWD, and MUSTER_ATTEMPT.
+ * A command's environment is exactly `Launch.env`, plus PWD, MUSTER_ATTEMPT, and defaults for HOME,
+ * PATH, USER, LOGNAME and TMPDIR.
  *
- * With uids of their own, concurrent attempts cannot reach each other's files. But a hostile command
- * outside a sandbox has the uid of its runner, could take it over with a debugger, and meet the next
- * attempt there: levels 0 and 1 are for commands that are trusted not to do that.
+ * With per-attempt uids, concurrent attempts cannot access each other's files. However, a malicious
+ * unsandboxed command shares its runner's uid, so it could take over the runner with a debugger and
+ * attack the next attempt. Levels 0 and 1 are only for commands that are trusted not to do that.
  *
- * stdout and stderr are cut to `outputBytes`; they are looked at about once a second
- * and at the end, so a fast writer can use more disk for a moment.
+ * stdout and stderr are truncated to `outputBytes`. Their size is checked about once a second and
+ * at exit, so a fast writer can briefly use more disk space.
  */
 export class ExecDriver implements Driver {
   readonly name = 'exec';
@@ -127,12 +131,12 @@ export class ExecDriver implements Driver {
   readonly #volumes: VolumeDirectories;
   readonly #attempts = new Map<string, Attempt>();
   /** Names of attempts that are being launched or adopted. */
-  readonly #coming = new Set<string>();
-  /** What is still under way for attempts that ended. */
+  readonly #starting = new Set<string>();
+  /** Cleanup that is still in progress for ended attempts. */
   readonly #ending = new Set<Promise<void>>();
-  #bench: Bench | null = null;
+  #runtimeOrNull: Runtime | null = null;
   #levels: readonly number[] = [];
-  /** Absent where they do not work. */
+  /** Undefined if cgroups do not work on this machine. */
   #cgroups: Cgroups | undefined;
   #isStopped = true;
 
@@ -158,20 +162,23 @@ export class ExecDriver implements Driver {
     } catch (error) {
       return this.#incapable(toMusterError(error));
     }
-    this.#bench = this.#benchOn(host, events);
+    this.#runtimeOrNull = this.#createRuntime(host, events);
     this.#cgroups = host.cgroups;
     this.#isStopped = false;
-    await this.#keepOffOthers();
-    const seen = await selfTest(this, host, this.#options.levelMax ?? 2, clock);
-    if (seen.limits === 'rlimit') this.#cgroups = undefined;
-    this.#levels = seen.isolationLevels;
+    await this.#recoverHostState();
+    const tested = await selfTest(this, host, this.#options.levelMax ?? 2, clock);
+    if (tested.limits === 'rlimit') this.#cgroups = undefined;
+    this.#levels = tested.isolationLevels;
     const ownUid = host.uidBase !== undefined;
     const hasOwnNetworks = networks !== undefined && host.sandbox?.hasEmptyNetworks === true;
     const ownNetworks = host.programs.slirp4netns === undefined ? 'offline' : 'all';
-    return { driver: this.name, ownUid, ...(hasOwnNetworks && { ownNetworks }), ...seen };
+    return { driver: this.name, ownUid, ...(hasOwnNetworks && { ownNetworks }), ...tested };
   }
 
-  /** Without what it needs most, a node runs nothing by this driver, and says why. */
+  /**
+   * The capabilities to report when a prerequisite is missing: no isolation levels, and a note with
+   * the reason.
+   */
   #incapable({ message, details, suggestion }: MusterError): DriverCapabilities {
     const note = [message, details, suggestion].filter(Boolean).join('; ');
     return {
@@ -183,7 +190,7 @@ export class ExecDriver implements Driver {
     };
   }
 
-  #benchOn(host: ExecHost, events: DriverEvents): Bench {
+  #createRuntime(host: ExecHost, events: DriverEvents): Runtime {
     const clock = this.#clock;
     const log = this.#log;
     const leftovers = new LeftoverWatch(clock);
@@ -207,12 +214,12 @@ export class ExecDriver implements Driver {
       disk: new DiskUse({
         clock,
         du,
-        exceeded: (attempt, reason) => this.#endFor(attempt, reason),
+        exceeded: (attempt, reason) => this.#killForLimit(attempt, reason),
       }),
       wakeHelpers: () => this.#wakeHelpers(),
-      outputExceeded: (attempt) => this.#boundOutput(attempt),
-      lookAfterAdopted: (attempt) => this.#lookAfterAdopted(attempt),
-      failed: (error) => log.error('attempts could not be looked at', { problem: String(error) }),
+      outputExceeded: (attempt) => this.#enforceOutputLimit(attempt),
+      lookAfterAdopted: (attempt) => this.#pollAdopted(attempt),
+      failed: (error) => log.error('attempt polling failed', { problem: String(error) }),
     });
     const ending = {
       host,
@@ -227,46 +234,49 @@ export class ExecDriver implements Driver {
     return { host, events, pool, watch, outputs, ending };
   }
 
-  get #here(): Bench {
-    if (this.#bench !== null) return this.#bench;
+  get #runtime(): Runtime {
+    if (this.#runtimeOrNull !== null) return this.#runtimeOrNull;
     throw notStarted();
   }
 
-  /** Whoever has stopped a supervisor, or who copies output, has forgotten it: attempts would never end. */
+  /**
+   * Resumes supervisors and the output copier in case something stopped them, or attempts would
+   * never end.
+   */
   #wakeHelpers(): void {
-    this.#here.outputs?.wake();
+    this.#runtime.outputs?.wake();
     for (const attempt of this.#attempts.values()) {
-      const supervisor = supervisorPid(attempt, this.#here.host.bootId);
+      const supervisor = supervisorPid(attempt, this.#runtime.host.bootId);
       if (supervisor !== undefined) sendSignal(supervisor, 'SIGCONT');
     }
   }
 
-  /** Keeps off the uids on which attempts of an earlier daemon run. */
-  async #keepOffOthers(): Promise<void> {
-    await this.#here.outputs?.clean();
+  /** Cleans up after an earlier daemon, and reserves the uids that its attempts are still using. */
+  async #recoverHostState(): Promise<void> {
+    await this.#runtime.outputs?.clean();
     await removeForgottenSecrets();
     this.#options.networks?.clean();
-    const { uidBase } = this.#here.host;
+    const { uidBase } = this.#runtime.host;
     if (uidBase === undefined) return;
     for (const uid of (await threadsByUid()).keys()) {
       const slot = uid - uidBase;
-      if (slot >= 0 && slot < uidsPerDaemon) this.#here.pool.reserve(slot);
+      if (slot >= 0 && slot < uidsPerDaemon) this.#runtime.pool.reserve(slot);
     }
-    const leavers = await findLeavers(uidBase, uidsPerDaemon);
-    void this.#here.pool.tidy([...leavers].map((uid) => uid - uidBase));
+    const leftoverOwners = await findLeavers(uidBase, uidsPerDaemon);
+    void this.#runtime.pool.tidy([...leftoverOwners].map((uid) => uid - uidBase));
   }
 
   async #cleanGroups(): Promise<void> {
-    await this.#here.host.cgroups?.clean().catch((error: unknown) => {
-      this.#log.warn('empty control groups could not be removed', { problem: String(error) });
+    await this.#runtime.host.cgroups?.clean().catch((error: unknown) => {
+      this.#log.warn('failed to remove empty cgroups', { problem: String(error) });
     });
   }
 
   async stop(): Promise<void> {
     if (this.#isStopped) return;
     this.#isStopped = true;
-    this.#here.watch.stop();
-    const closed = this.#here.pool.close();
+    this.#runtime.watch.stop();
+    const closed = this.#runtime.pool.close();
     for (const attempt of this.#attempts.values()) {
       const { runner, stdin, begun } = attempt.facts;
       runner?.retire();
@@ -275,29 +285,33 @@ export class ExecDriver implements Driver {
     }
     await closed;
     while (this.#ending.size > 0) await Promise.allSettled(this.#ending);
-    await this.#here.outputs?.stop();
+    await this.#runtime.outputs?.stop();
     this.#attempts.clear();
     await this.#cleanGroups();
   }
 
-  /** Needs no runner: an attempt that waits for its image keeps nobody away. */
+  /** Does not use a runner, so an attempt that waits for its image does not block others. */
   async bring(...image: Parameters<Driver['bring']>): Promise<string> {
-    return await this.#here.host.images.bring(...image);
+    return await this.#runtime.host.images.bring(...image);
   }
 
   async findImage(name: string): Promise<HeldImage | null> {
-    return await this.#here.host.images.find(name);
+    return await this.#runtime.host.images.find(name);
   }
 
   async packImage(name: string): Promise<Readable> {
-    return await this.#here.host.images.pack(name);
+    return await this.#runtime.host.images.pack(name);
   }
 
   async launch(launch: Launch): Promise<void> {
     if (!this.#levels.includes(launch.isolationLevel)) {
-      throw new MusterError('UNSATISFIABLE', 'this node does not have that isolation level', {
-        details: `asked for ${launch.isolationLevel}, has ${this.#levels.join(', ') || 'none'}`,
-      });
+      throw new MusterError(
+        'UNSATISFIABLE',
+        'this node does not support the requested isolation level',
+        {
+          details: `requested ${launch.isolationLevel}, available: ${this.#levels.join(', ') || 'none'}`,
+        },
+      );
     }
     await this.launchUnchecked(launch).catch((error: unknown) => {
       throw toMusterError(error);
@@ -305,68 +319,81 @@ export class ExecDriver implements Driver {
   }
 
   /**
-   * Launches it at any level, so that it can be seen which of them work.
-   * @param events who hears of it; default: who hears of all
+   * Launches without checking the isolation level, so that the self-test can find out which levels
+   * work.
+   * @param events Receives this attempt's events. Defaults to the handler passed to `start`.
    */
-  async launchUnchecked(launch: Launch, events: DriverEvents = this.#here.events): Promise<void> {
-    checkLaunch(this.#here.host, launch);
+  async launchUnchecked(
+    launch: Launch,
+    events: DriverEvents = this.#runtime.events,
+  ): Promise<void> {
+    checkLaunch(this.#runtime.host, launch);
     const name = attemptName(launch.key);
     await this.#exclusively(name, async () => {
       const user = { isSandboxed: launch.isolationLevel >= 2, account: launch.account };
-      const runner = await this.#here.pool.acquire(networkOf(this.#here.host, launch), user);
+      const runner = await this.#runtime.pool.acquire(networkOf(this.#runtime.host, launch), user);
       try {
         const attempt = await this.#prepare(launch, runner, events);
         this.#attempts.set(name, attempt);
         for (const { host, container } of launch.ports ?? [])
           this.#options.networks?.lead(host, runner.pid, container);
         if (launch.links) await this.#link(runner, launch.links);
-        this.#here.watch.wake();
+        this.#runtime.watch.wake();
         this.#execute(attempt, runner);
       } catch (error) {
-        this.#here.pool.release(runner);
+        this.#runtime.pool.release(runner);
         throw error;
       }
     });
   }
 
-  /** The gateway opens the services there. Where it does not, their names lead nowhere. */
+  /**
+   * Waits for the gateway to expose the linked services. On timeout the attempt starts without
+   * them.
+   */
   async #link(runner: Runner, links: NonNullable<Launch['links']>): Promise<void> {
     await runner.ready;
     this.#options.networks?.link(runner.pid, links);
     const deadline = this.#clock.now() + linkMsMax;
     while (this.#options.networks?.areOpen(runner.pid) === false && this.#clock.now() < deadline) {
-      await pause(this.#clock, linkLookMs);
+      await pause(this.#clock, linkPollMs);
     }
   }
 
-  /** Launching and adopting one attempt exclude each other and themselves. */
+  /** Prevents concurrent or repeated launch and adoption of the same attempt. */
   async #exclusively<Result>(name: string, work: () => Promise<Result>): Promise<Result> {
     if (this.#isStopped) throw notStarted();
-    if (this.#attempts.has(name) || this.#coming.has(name)) {
-      throw new MusterError('CONFLICT', 'this attempt is already here', { details: name });
+    if (this.#attempts.has(name) || this.#starting.has(name)) {
+      throw new MusterError('CONFLICT', 'this attempt already exists on this node', {
+        details: name,
+      });
     }
-    this.#coming.add(name);
+    this.#starting.add(name);
     try {
       return await work();
     } finally {
-      this.#coming.delete(name);
+      this.#starting.delete(name);
     }
   }
 
-  async #prepare(wanted: Launch, runner: Runner, events: DriverEvents): Promise<Attempt> {
-    await checkMounts(wanted);
+  async #prepare(requested: Launch, runner: Runner, events: DriverEvents): Promise<Attempt> {
+    await checkMounts(requested);
     const begun = Promise.withResolvers<void>();
-    const name = attemptName(wanted.key);
-    const caches = this.#volumes.claimCaches(wanted.caches, name);
-    const launch = wanted.caches
-      ? { ...wanted, volumes: { ...wanted.volumes, ...caches } }
-      : wanted;
+    const name = attemptName(requested.key);
+    const caches = this.#volumes.claimCaches(requested.caches, name);
+    const launch = requested.caches
+      ? { ...requested, volumes: { ...requested.volumes, ...caches } }
+      : requested;
     const volumes = Object.values(launch.volumes ?? {});
     let prepared: PreparedAttempt;
     try {
       await this.#volumes.open(volumes, name, this.#uidOf(runner.slot));
-      const own = { host: this.#here.host, cgroups: this.#cgroups, outputs: this.#here.outputs };
-      prepared = await prepareAttempt(own, launch, runner, begun.promise);
+      const deps = {
+        host: this.#runtime.host,
+        cgroups: this.#cgroups,
+        outputs: this.#runtime.outputs,
+      };
+      prepared = await prepareAttempt(deps, launch, runner, begun.promise);
     } catch (error) {
       await this.#volumes.close(volumes, name);
       throw error;
@@ -394,7 +421,7 @@ export class ExecDriver implements Driver {
   #execute(attempt: Attempt, runner: Runner): void {
     const { key, directory, record, events, begun } = attempt.facts;
     const flags = record.leased ? 'l' : '-';
-    runner.execute(directoryName(this.#here.host, directory), flags, attempt.name, {
+    runner.execute(directoryName(this.#runtime.host, directory), flags, attempt.name, {
       started: (mainPid) => {
         attempt.mainPid = mainPid;
         attempt.begin(this.#clock);
@@ -406,7 +433,7 @@ export class ExecDriver implements Driver {
         this.#end(attempt, { report, endedAt: attempt.wallNow(this.#clock) });
       },
       refused: () => {
-        attempt.interruptedBecause = 'it was taken up by another supervisor, or the disk is full';
+        attempt.interruptedBecause = 'it was claimed by another supervisor, or the disk is full';
         this.#end(attempt, { report: undefined, endedAt: attempt.wallNow(this.#clock) });
       },
       died: () => this.#endOfSupervisor(attempt),
@@ -423,41 +450,44 @@ export class ExecDriver implements Driver {
       }
       const attempt = await this.#adoptFound(key, directory, found);
       this.#attempts.set(name, attempt);
-      this.#here.watch.wakeForAdopted();
-      // The caller learns first that it was found.
+      this.#runtime.watch.wakeForAdopted();
+      // Deliver events only after `adopt` has resolved.
       setImmediate(() => this.#takeOver(attempt, found));
       return 'running';
     });
   }
 
-  /** A command without a sandbox could have removed its runner's claim: then it ends here. */
+  /**
+   * Cleans up an attempt without a claim. Also kills its processes, because an unsandboxed command
+   * can delete the claim.
+   */
   async #clearUnknown(directory: string): Promise<void> {
     await removeSecrets((await readLaunchRecord(directory))?.secretsFolder);
     const slot = await this.#slotOfDirectory(directory);
     if (slot === undefined) return;
-    await this.#here.pool.clean(slot);
+    await this.#runtime.pool.clean(slot);
     await closeDirectory(directory);
   }
 
   async #adoptFound(key: AttemptKey, directory: string, found: FoundAttempt): Promise<Attempt> {
     const { record, claim } = found;
     const slot = await this.#slotOfDirectory(directory);
-    if (slot !== undefined) this.#here.pool.reserve(slot);
+    if (slot !== undefined) this.#runtime.pool.reserve(slot);
     const uid = slot === undefined ? undefined : this.#uidOf(slot);
-    if (record.cpuIds) this.#here.host.cpuPins.keep(attemptName(key), record.cpuIds);
+    if (record.cpuIds) this.#runtime.host.cpuPins.keep(attemptName(key), record.cpuIds);
     this.#volumes.adopt(Object.values(record.volumes ?? {}), attemptName(key));
     const begun = Promise.withResolvers<void>();
     begun.resolve();
     return new Attempt({
       key,
       directory,
-      events: this.#here.events,
+      events: this.#runtime.events,
       record,
       slot,
       uid,
       runner: undefined,
       adoptedFrom: claim.identity,
-      group: record.grouped ? this.#here.host.cgroups?.open(attemptName(key), uid) : undefined,
+      group: record.grouped ? this.#runtime.host.cgroups?.open(attemptName(key), uid) : undefined,
       stdin: undefined,
       begun,
       cpuMsBefore: claim.childrenCpuMs,
@@ -466,10 +496,13 @@ export class ExecDriver implements Driver {
     });
   }
 
-  /** By the time since boot. Of one of another boot nothing runs, and what is left is the wall clock. */
+  /**
+   * Computes the age from the system uptime. Falls back to the wall clock for an attempt from an
+   * earlier boot.
+   */
   #ageMs({ claim, claimedAt, record }: FoundAttempt): number {
     const uptimeMs = readUptimeMs();
-    const isOfThisBoot = claim.identity.bootId === this.#here.host.bootId;
+    const isOfThisBoot = claim.identity.bootId === this.#runtime.host.bootId;
     if (isOfThisBoot && uptimeMs !== undefined && record.uptimeMs !== undefined) {
       return Math.max(0, uptimeMs - record.uptimeMs);
     }
@@ -480,24 +513,28 @@ export class ExecDriver implements Driver {
     if (this.#isStopped) return;
     const ageMs = this.#clock.now() - attempt.startedMs;
     attempt.facts.events.started(attempt.facts.key, attempt.startedAt, ageMs);
-    if (hasAllStdin) return void this.#lookAfterAdopted(attempt);
-    attempt.interruptedBecause = 'its standard input was cut off by a restart';
-    const supervisor = supervisorPid(attempt, this.#here.host.bootId);
+    if (hasAllStdin) return void this.#pollAdopted(attempt);
+    attempt.interruptedBecause = 'its standard input was disconnected by a restart';
+    const supervisor = supervisorPid(attempt, this.#runtime.host.bootId);
     if (supervisor !== undefined) sendSignal(supervisor, 'SIGKILL');
     this.#end(attempt, { report: undefined, endedAt: attempt.wallNow(this.#clock) });
   }
 
   /** Never rejects. */
-  async #lookAfterAdopted(attempt: Attempt): Promise<void> {
-    // In this order: a runner that ends between the two looks has written its report before.
-    const isAlive = supervisorPid(attempt, this.#here.host.bootId) !== undefined;
-    // What cannot be read is not there: its end is then not known.
+  async #pollAdopted(attempt: Attempt): Promise<void> {
+    // Check liveness first. A runner that exits between the two checks has already written its
+    // report.
+    const isAlive = supervisorPid(attempt, this.#runtime.host.bootId) !== undefined;
+    // Treat an unreadable report as missing, which leaves the exit status unknown.
     const reported = await findReport(attempt.facts.directory).catch(() => undefined);
     if (reported) return this.#end(attempt, reported);
     if (!isAlive) this.#endOfSupervisor(attempt);
   }
 
-  /** The runner is gone. It may have reported before, or its guard may have ended it. */
+  /**
+   * Handles the death of a runner. It may have written a report, or its lease guard may have killed
+   * it.
+   */
   #endOfSupervisor(attempt: Attempt): void {
     const endedAt = attempt.wallNow(this.#clock);
     void findEnd(attempt.facts.directory, endedAt)
@@ -513,54 +550,54 @@ export class ExecDriver implements Driver {
   }
 
   #isOfOtherBoot({ facts: { adoptedFrom } }: Attempt): boolean {
-    return adoptedFrom !== undefined && adoptedFrom.bootId !== this.#here.host.bootId;
+    return adoptedFrom !== undefined && adoptedFrom.bootId !== this.#runtime.host.bootId;
   }
 
-  async #boundOutput(attempt: Attempt): Promise<void> {
+  async #enforceOutputLimit(attempt: Attempt): Promise<void> {
     const { directory, record } = attempt.facts;
     const isBounded = record.losesOldest && (await forgetOldest(directory, record.outputBytes));
-    if (!isBounded) this.#endFor(attempt, outputReason(record.outputBytes));
+    if (!isBounded) this.#killForLimit(attempt, outputReason(record.outputBytes));
   }
 
-  /** It broke a limit that no kernel enforces. */
-  #endFor(attempt: Attempt, reason: string): void {
+  /** Kills an attempt for exceeding a limit that the kernel does not enforce. */
+  #killForLimit(attempt: Attempt, reason: string): void {
     attempt.endedBecause ??= reason;
     this.signal(attempt.facts.key, 'SIGKILL').catch((error: unknown) => {
-      this.#log.error('an attempt could not be ended', {
+      this.#log.error('failed to kill attempt', {
         attempt: attempt.name,
         problem: String(error),
       });
     });
   }
 
-  /** Once per attempt. */
+  /** Finalises an attempt. Only the first call has an effect. */
   #end(attempt: Attempt, end: FoundEnd): void {
     if (attempt.hasEnded || this.#isStopped) return;
     attempt.hasEnded = true;
     if (end.report?.terminated && this.#isOfOtherBoot(attempt)) {
       attempt.interruptedBecause ??= 'the machine was shut down';
     }
-    const told = endAttempt(this.#here.ending, attempt, end).then((exit) => {
+    const effective = endAttempt(this.#runtime.ending, attempt, end).then((exit) => {
       this.#attempts.delete(attempt.name);
-      // A later daemon finds the same end, and tells it then.
+      // If the driver has stopped, the next daemon finds the same exit and reports it.
       if (!this.#isStopped) attempt.facts.events.exited(attempt.facts.key, exit);
     });
-    this.#track(told);
+    this.#track(effective);
   }
 
   #track(work: Promise<void>): void {
     this.#ending.add(work);
-    const problem = (error: unknown) => {
-      this.#log.error('an attempt is in trouble', { problem: String(error) });
+    const logFailure = (error: unknown) => {
+      this.#log.error('attempt finalisation failed', { problem: String(error) });
     };
-    void work.catch(problem).finally(() => this.#ending.delete(work));
+    void work.catch(logFailure).finally(() => this.#ending.delete(work));
   }
 
-  /** @throws NOT_FOUND, or CONFLICT when its stdin is no stream of this daemon. */
+  /** @throws NOT_FOUND, or CONFLICT if this daemon has no stdin stream for the attempt */
   async stdin(key: AttemptKey): Promise<Writable> {
     const attempt = this.#attempts.get(attemptName(key));
     if (!attempt) {
-      throw new MusterError('NOT_FOUND', 'there is no such attempt', { details: attemptName(key) });
+      throw new MusterError('NOT_FOUND', 'attempt not found', { details: attemptName(key) });
     }
     const stream = attempt.facts.stdin?.stream;
     if (stream) return stream;
@@ -576,12 +613,14 @@ export class ExecDriver implements Driver {
     if (!attempt || attempt.hasEnded || this.#isStopped) return;
     const isEnd = signal === 'SIGTERM' || signal === 'SIGINT' || signal === 'SIGHUP';
     const { stopSignal = 'SIGTERM' } = attempt.facts.record;
-    const told = signal === 'SIGTERM' ? stopSignal : signal;
-    const isOwn = told !== signal;
+    const effective = signal === 'SIGTERM' ? stopSignal : signal;
+    const isImageSignal = effective !== signal;
     const stopped =
-      isEnd && !isOwn ? await letSave(this.#here.host, this.#clock, attempt, signal) : [];
+      isEnd && !isImageSignal
+        ? await letSave(this.#runtime.host, this.#clock, attempt, signal)
+        : [];
     if (!stopped) return;
-    await signalAttempt(this.#here.host, this.#clock, attempt, told);
+    await signalAttempt(this.#runtime.host, this.#clock, attempt, effective);
     for (const { pid } of stopped) sendSignal(pid, 'SIGCONT');
   }
 
@@ -590,7 +629,7 @@ export class ExecDriver implements Driver {
     const attempt = this.#attempts.get(attemptName(key));
     await attempt?.facts.begun.promise;
     if (!attempt || attempt.hasEnded || this.#isStopped) return;
-    const { host } = this.#here;
+    const { host } = this.#runtime;
     if (isPaused) await pauseAttempt(host, this.#clock, attempt);
     else await resumeAttempt(host, attempt);
   }
@@ -617,14 +656,14 @@ export class ExecDriver implements Driver {
   /** @throws NOT_FOUND, UNSATISFIABLE */
   async enter(key: AttemptKey, command: readonly string[]): Promise<TerminalCommand> {
     const attempt = this.#attempts.get(attemptName(key));
-    if (attempt) return await enterAttempt(this.#here.host, attempt, command, this.#clock);
-    throw new MusterError('NOT_FOUND', 'this attempt does not run here', {
+    if (attempt) return await enterAttempt(this.#runtime.host, attempt, command, this.#clock);
+    throw new MusterError('NOT_FOUND', 'this attempt is not running on this node', {
       details: attemptName(key),
     });
   }
 
-  async check(...asked: Parameters<Driver['check']>): Promise<string | null> {
-    const [key, command, timeoutMs] = asked;
+  async check(...args: Parameters<Driver['check']>): Promise<string | null> {
+    const [key, command, timeoutMs] = args;
     try {
       return await runCommand(await this.enter(key, command), timeoutMs);
     } catch (error) {
@@ -644,9 +683,12 @@ export class ExecDriver implements Driver {
     return await ownerOf(this.#attempts.values(), pid);
   }
 
-  /** With own uids: the slot whose uid may enter the folder, undefined once it was closed. */
+  /**
+   * With per-attempt uids, returns the slot whose uid can access the directory. Undefined once
+   * access is revoked.
+   */
   async #slotOfDirectory(directory: string): Promise<number | undefined> {
-    const { uidBase } = this.#here.host;
+    const { uidBase } = this.#runtime.host;
     const found = await stat(directory).catch(() => undefined);
     if (uidBase === undefined || !found) return undefined;
     const slot = found.gid - uidBase;
@@ -654,7 +696,7 @@ export class ExecDriver implements Driver {
   }
 
   #uidOf(slot: number): number | undefined {
-    const { uidBase } = this.#here.host;
+    const { uidBase } = this.#runtime.host;
     return uidBase === undefined ? undefined : uidBase + slot;
   }
 }

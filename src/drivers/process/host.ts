@@ -1,3 +1,7 @@
+/**
+ * Inspects and prepares the host for the exec driver: programs, uid ranges, cgroups, CPU pinning
+ * and sandbox support.
+ */
 import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
@@ -30,79 +34,94 @@ import { prepareSystemView, type SystemView } from '../sandbox/system-view.ts';
 import { renderUlimits } from './launch-script.ts';
 import runnerScript from './runner.sh' with { type: 'text' };
 
-/** The driver's own files, in the folder of all attempts so that runners can reach them. */
+/**
+ * The driver's own directory. It is inside the attempts directory so that runners can access it.
+ */
 export const ownDirectoryName = '.exec';
 
-/** The seccomp filter for commands that enter a sandbox, relative to the folder of all attempts. */
+/** The seccomp filter for commands that enter a sandbox, relative to the attempts directory. */
 export const enterFilterFile = `${ownDirectoryName}/seccomp-enter`;
 
-/** Root folders for sandboxes. */
+/** The image store, relative to the attempts directory. */
 export const imagesDirectory = `${ownDirectoryName}/images`;
 
-/** Where runners see the attempts when a folder above them is closed to other users. */
+/**
+ * Where the attempts directory is mounted for runners if other users cannot traverse one of its
+ * parents.
+ */
 const mountPoint = '/run/muster-attempts';
 
 export interface SandboxHost {
   readonly bwrap: string;
   readonly system: SystemView;
-  /** As the runners see it. */
+  /** The path as runners see it. */
   readonly seccompFile: string;
-  /** For who has a network of its own, with a way out: as the runners see it. */
+  /** resolv.conf for attempts with their own network and outbound access, as runners see it. */
   readonly resolverFile: string;
   readonly hiddenDirectories: readonly string[];
-  /** Can runners live in an empty network? Else each sandbox makes one, which takes longer. */
+  /**
+   * Whether runners can stay in an empty network namespace. Otherwise each sandbox creates one,
+   * which is slower.
+   */
   readonly hasEmptyNetworks: boolean;
   /**
-   * Executes a shell script where the processes of the daemon's user are counted anew: with RLIMIT_NPROC set
-   * there, that bounds the sandbox alone. Undefined: attempts have uids of their own, or it cannot be.
+   * A command prefix that runs a shell script in a new user namespace with its own process count,
+   * so that RLIMIT_NPROC limits only the sandbox. Undefined if attempts have their own uids or the
+   * host does not support it.
    */
   readonly countedAnew: readonly string[] | undefined;
-  /** Can files in memory be bounded? */
+  /** Whether bwrap can limit the size of a tmpfs. */
   readonly hasSizes: boolean;
 }
 
-/** This machine as the driver uses it. What works of it is for the self-test to show. */
+/** The host's facilities as the driver uses them. The self-test determines which of them work. */
 export interface ExecHost {
   readonly attemptsDirectory: string;
-  /** The same folder as the runners see it. */
+  /** The attempts directory as runners see it. */
   readonly visibleDirectory: string;
-  /** Program and arguments that show it there to another program; empty: everybody sees it. */
+  /**
+   * A command prefix that mounts it at `visibleDirectory`. Empty if all users can already access
+   * it.
+   */
   readonly showAttempts: readonly string[];
   /** First uid of the attempts, or undefined when they run as the daemon's user. */
   readonly uidBase: number | undefined;
-  /** First slot for runners of this start; `limits.attemptsPerNodeMax` of them. */
+  /** The first of the `limits.attemptsPerNodeMax` runner slots for this run of the daemon. */
   readonly firstSlot: number;
   readonly bootId: string;
   readonly programs: Programs;
-  /** Program and arguments that start a runner in a slot. */
+  /** Returns the command that starts a runner in a slot. */
   runnerCommand(slot: number): readonly [string, ...string[]];
   readonly cgroups: Cgroups | undefined;
   readonly cpuPins: CpuPins;
   readonly images: ImageStore;
   readonly sandbox: SandboxHost | undefined;
-  /** What is missing, and what to do about it. */
+  /** Descriptions of missing features and how to enable them. */
   readonly notes: readonly string[];
 }
 
 interface HostSettings {
-  /** Absolute. */
+  /** An absolute path. */
   readonly attemptsDirectory: string;
   readonly uidBase: number | undefined;
   readonly hiddenDirectories: readonly string[];
-  /** Where programs are looked for; undefined: in the usual folders. */
+  /** Directories to search for programs. Undefined: the standard locations. */
   readonly programDirectories: readonly string[] | undefined;
   readonly clock: Clock;
 }
 
-/** The control groups of the daemon with that folder; undefined where it may make none. */
+/**
+ * Returns the cgroups of the daemon with this attempts directory, or undefined if it cannot create
+ * any.
+ */
 export function groupsOf(attemptsDirectory: string, clock: Clock): Promise<Cgroups | undefined> {
   return findCgroups(`muster-${directoryDigest(attemptsDirectory).toString('hex', 0, 6)}`, clock);
 }
 
 /**
- * Looks at the machine and puts the driver's files in place.
+ * Inspects the host and installs the driver's files.
  *
- * @throws UNAVAILABLE when attempts cannot run here at all, e.g. without a shell.
+ * @throws UNAVAILABLE if attempts cannot run at all, for example because there is no shell
  */
 export async function prepareHost(settings: HostSettings): Promise<ExecHost> {
   const { attemptsDirectory } = settings;
@@ -110,12 +129,12 @@ export async function prepareHost(settings: HostSettings): Promise<ExecHost> {
   const programs = await findPrograms(settings.programDirectories);
   const sh = required(programs.sh, 'sh', 'install a POSIX shell');
   await makeDirectory(attemptsDirectory);
-  const ownDirectory = join(attemptsDirectory, ownDirectoryName);
-  await makeDirectory(ownDirectory);
-  await replaceFile(join(ownDirectory, 'runner.sh'), runnerScript);
+  const driverDirectory = join(attemptsDirectory, ownDirectoryName);
+  await makeDirectory(driverDirectory);
+  await replaceFile(join(driverDirectory, 'runner.sh'), runnerScript);
   const common = {
     attemptsDirectory,
-    firstSlot: await nextFirstSlot(join(ownDirectory, 'generation')),
+    firstSlot: await nextFirstSlot(join(driverDirectory, 'generation')),
     bootId: await readBootId(),
     programs,
     images: new ImageStore(join(attemptsDirectory, imagesDirectory), settings.clock),
@@ -139,7 +158,7 @@ export async function prepareHost(settings: HostSettings): Promise<ExecHost> {
   const visibleDirectory = isClosed ? mountPoint : attemptsDirectory;
   if (isClosed) await makeDirectory(mountPoint);
   const uidBase = settings.uidBase ?? (await claimUidRange(attemptsDirectory));
-  const showAttempts = isClosed ? wayToAttempts({ programs, sh, attemptsDirectory }) : [];
+  const showAttempts = isClosed ? mountAttemptsCommand({ programs, sh, attemptsDirectory }) : [];
   const runnerCommand = uidRunnerCommand({ programs, sh, uidBase, showAttempts });
   const { sandbox, notes } = await prepareSandbox(settings, programs, visibleDirectory);
   return { ...common, visibleDirectory, showAttempts, uidBase, runnerCommand, sandbox, notes };
@@ -152,20 +171,22 @@ function required(program: string | undefined, name: string, suggestion: string)
   });
 }
 
-/** Other users may go through it and see nothing, whatever the daemon's umask. */
+/**
+ * Creates a directory that other users can traverse but not list, regardless of the daemon's umask.
+ */
 async function makeDirectory(path: string): Promise<void> {
   await mkdir(path, { recursive: true });
   await chmod(path, 0o711);
 }
 
-/** A new file under an old name: what runs the old one keeps it. */
+/** Replaces a file with a new inode, so that running processes keep the old content. */
 async function replaceFile(path: string, content: string | Uint8Array): Promise<void> {
   await rm(path, { force: true });
   await writeFile(path, content);
   await chmod(path, 0o644);
 }
 
-/** Is there a folder on the way to this one that other users may not enter? */
+/** Whether any ancestor of the directory cannot be traversed by other users. */
 async function hasClosedParent(directory: string): Promise<boolean> {
   for (let path = dirname(directory); ; path = dirname(path)) {
     const { mode } = await lstat(path);
@@ -176,14 +197,23 @@ async function hasClosedParent(directory: string): Promise<boolean> {
 
 type RunnerSettings = Pick<ExecHost, 'programs' | 'attemptsDirectory'> & { readonly sh: string };
 
-/** A mount namespace in which other users see the attempts, too. */
-function wayToAttempts({ programs, sh, attemptsDirectory }: RunnerSettings): readonly string[] {
+/**
+ * A command prefix that creates a mount namespace in which other users can access the attempts
+ * directory.
+ */
+function mountAttemptsCommand({
+  programs,
+  sh,
+  attemptsDirectory,
+}: RunnerSettings): readonly string[] {
   const unshare = required(programs.unshare, 'unshare', 'apt install util-linux');
   const enter = 'mount --bind "$1" "$2" && cd "$2" && shift 2 && exec "$@"';
   return [unshare, '--mount', '--', sh, '-c', enter, 'sh', attemptsDirectory, mountPoint];
 }
 
-/** Starts a runner as its own uid, where it sees the attempts. */
+/**
+ * Builds the command that starts a runner under its own uid, with access to the attempts directory.
+ */
 function uidRunnerCommand({
   programs,
   sh,
@@ -216,14 +246,14 @@ async function prepareSandbox(
   if (!isSeccompArchitecture(process.arch)) {
     return none(`sandbox: there is no system call filter for ${process.arch}`);
   }
-  const ownDirectory = join(attemptsDirectory, ownDirectoryName);
-  await replaceFile(join(ownDirectory, 'seccomp'), seccompFilter(process.arch, release()));
+  const driverDirectory = join(attemptsDirectory, ownDirectoryName);
+  await replaceFile(join(driverDirectory, 'seccomp'), seccompFilter(process.arch, release()));
   const enterFilter = seccompFilter(process.arch, release(), { allowSetns: true });
   await replaceFile(join(attemptsDirectory, enterFilterFile), enterFilter);
-  await replaceFile(join(ownDirectory, 'resolv.conf'), `nameserver ${wayOutResolver}\n`);
-  const system = await prepareSystemView(join(ownDirectory, 'etc'));
-  const visibleOwn = join(visibleDirectory, ownDirectoryName);
-  const countedAnew = await findCountedAnew(programs);
+  await replaceFile(join(driverDirectory, 'resolv.conf'), `nameserver ${wayOutResolver}\n`);
+  const system = await prepareSystemView(join(driverDirectory, 'etc'));
+  const visibleDriverDirectory = join(visibleDirectory, ownDirectoryName);
+  const countedAnew = await findProcessCountWrapper(programs);
   const hasSizes = await run(bwrap, ['--help']).then(
     ({ stdout }) => stdout.includes('--size '),
     () => false,
@@ -232,30 +262,34 @@ async function prepareSandbox(
   return {
     sandbox: {
       bwrap,
-      system: { ...system, etcDirectory: join(visibleOwn, 'etc') },
-      seccompFile: join(visibleOwn, 'seccomp'),
-      resolverFile: join(visibleOwn, 'resolv.conf'),
+      system: { ...system, etcDirectory: join(visibleDriverDirectory, 'etc') },
+      seccompFile: join(visibleDriverDirectory, 'seccomp'),
+      resolverFile: join(visibleDriverDirectory, 'resolv.conf'),
       hiddenDirectories: [...hiddenDirectories, attemptsDirectory],
       hasEmptyNetworks: await canMakeNetworks(programs),
       countedAnew,
       hasSizes,
     },
     notes: [
-      ...(isUncounted ? [`limits: ${uncounted}`] : []),
+      ...(isUncounted ? [`limits: ${noProcessLimitNote}`] : []),
       ...(hasSizes ? [] : ['limits: before bubblewrap 0.7, /dev/shm may take half of the memory']),
     ],
   };
 }
 
 const run = promisify(execFile);
-const uncounted =
-  'before Linux 5.14 and util-linux 2.36, a sandbox has as many processes as it likes unless its task says less';
+const noProcessLimitNote =
+  'without Linux 5.14 and util-linux 2.36, sandboxes have no process limit unless the task sets one';
 
 /**
- * Since Linux 5.14 each user namespace has its own count for RLIMIT_NPROC, also of namespaces made inside.
- * With room for two, a shell there can fork only if this daemon and its threads do not count.
+ * Tests for per-namespace process counts. Since Linux 5.14 each user namespace has its own
+ * RLIMIT_NPROC count, which includes nested namespaces. With a limit of 2, the test shell can fork
+ * only if the daemon and its threads are not counted.
  */
-async function findCountedAnew({ unshare, sh }: Programs): Promise<readonly string[] | undefined> {
+async function findProcessCountWrapper({
+  unshare,
+  sh,
+}: Programs): Promise<readonly string[] | undefined> {
   if (process.getuid?.() === 0 || !unshare || !sh) return undefined;
   const counted = [unshare, '--user', '--map-current-user', '--', sh, '-c'] as const;
   const [program, ...options] = counted;
@@ -278,10 +312,10 @@ async function canMakeNetworks(programs: Programs): Promise<boolean> {
 }
 
 /**
- * The control groups that this daemon may make: version 2 where it has the controllers, else
- * version 1, else none (undefined). That they work is for a self-test to show.
+ * Finds the cgroups that this daemon may create: v2 if it has the required controllers, otherwise
+ * v1, otherwise undefined. The self-test checks that they work.
  *
- * @param name of this daemon's folder, unique on the machine.
+ * @param name The name of this daemon's cgroup, which must be unique on the machine.
  */
 export async function findCgroups(name: string, clock: Clock): Promise<Cgroups | undefined> {
   const read = (path: string) => readFile(path, 'utf8').catch(() => '');
@@ -296,8 +330,8 @@ export async function findCgroups(name: string, clock: Clock): Promise<Cgroups |
 }
 
 /**
- * Which processors attempts run on that have reserved whole ones. Programs start as many threads as they
- * may use processors, and a limit of time alone does not tell them.
+ * Pins attempts that reserve whole CPUs to specific processors. Programs size their thread pools by
+ * the number of usable processors, which a CPU quota alone does not change.
  */
 export class CpuPins {
   readonly #usable: readonly number[];
@@ -307,7 +341,9 @@ export class CpuPins {
     this.#usable = usable;
   }
 
-  /** Those that fewest others have. Undefined: not whole ones, or no fewer than there are. */
+  /**
+   * Assigns the least-used processors. Undefined if `cpus` is fractional or covers all processors.
+   */
   take(attempt: string, cpus: number | undefined): readonly number[] | undefined {
     if (cpus === undefined || !Number.isInteger(cpus) || cpus >= this.#usable.length) {
       return undefined;
@@ -323,7 +359,7 @@ export class CpuPins {
     return ids;
   }
 
-  /** An attempt of an earlier daemon has these. */
+  /** Records an assignment, such as that of an adopted attempt. */
   keep(attempt: string, ids: readonly number[]): void {
     this.#taken.set(attempt, ids);
   }
@@ -333,7 +369,7 @@ export class CpuPins {
   }
 }
 
-/** The processors that this process may use; none where the system does not tell. */
+/** Returns the processors that this process may use, or an empty list if that is unknown. */
 function usableCpus(): readonly number[] {
   try {
     const status = readFileSync('/proc/self/status', 'latin1');
@@ -353,37 +389,41 @@ export function parseCpuList(list: string): readonly number[] {
   });
 }
 
-/** First uid that Muster may use for attempts. Above what systemd and container engines hand out. */
+/** The first uid for attempts, above the ranges that systemd and container engines allocate. */
 const firstUid = 2_000_000_000;
-/** Uids from 2^31 on are negative numbers to some programs. */
+/** Some programs treat uids of 2^31 and above as negative. */
 const lastUid = 2 ** 31 - 1;
 
 /**
- * Each start of a daemon uses the next of so many groups of uids: a runner that its predecessor was
- * just starting must not meet an attempt of this one.
+ * The daemon rotates through this many uid groups, one per start, so that a runner that the
+ * previous daemon was still starting cannot share a uid with a new attempt.
  */
 const generations = 2;
 /**
- * Where the uids for commands below the sandbox begin, behind all others. Such a command can leave a program
- * that gives its uid to whoever on this machine starts it: what runs in a sandbox never has one of these.
+ * The first slot for unsandboxed commands, after all sandbox slots. An unsandboxed command can
+ * leave a setuid program that gives its uid to any local user, so sandboxed attempts never use
+ * these uids.
  */
 export const openSlots = generations * limits.attemptsPerNodeMax;
-/** How many uids belong to one daemon. */
+/** The size of one daemon's uid range. */
 export const uidsPerDaemon = 2 * openSlots;
 const rangeCount = Math.floor((lastUid - firstUid) / uidsPerDaemon);
 
-/** Several daemons on one machine must not share uids: each claims its range here. Gone after a reboot. */
+/**
+ * Daemons on the same machine must not share uids, so each claims its range here. A reboot clears
+ * the claims.
+ */
 const claimsDirectory = '/run/muster-uids';
 
-/** A short name for this daemon's attempts on this machine, the same after every restart. */
+/** Identifies this daemon on the machine. Stable across restarts. */
 function directoryDigest(attemptsDirectory: string): Buffer {
   return createHash('sha256').update(attemptsDirectory).digest();
 }
 
 /**
- * The first of `uidsPerDaemon` uids for the attempts in this folder. Chosen by the
- * folder's path, so that a restarted daemon gets the same; the next range when another daemon of this
- * machine has that one.
+ * Claims a range of `uidsPerDaemon` uids and returns the first. The range is derived from the
+ * directory's path, so a restarted daemon gets the same one. If another daemon has claimed it, the
+ * next free range is used.
  */
 export async function claimUidRange(
   attemptsDirectory: string,
@@ -393,7 +433,7 @@ export async function claimUidRange(
   const baseOf = (range: number) => firstUid + (range % rangeCount) * uidsPerDaemon;
   const canClaim = await succeeds(mkdir(directory, { recursive: true, mode: 0o700 }));
   if (!canClaim) return baseOf(preferred);
-  await dropClaimsOfGone(directory);
+  await removeStaleClaims(directory);
   for (let range = preferred; range < preferred + rangeCount; range++) {
     const base = baseOf(range);
     if (await claim(join(directory, String(base)), attemptsDirectory)) return base;
@@ -401,8 +441,8 @@ export async function claimUidRange(
   return baseOf(preferred);
 }
 
-/** A daemon whose folder was deleted has no attempts any more. */
-async function dropClaimsOfGone(directory: string): Promise<void> {
+/** Removes the claims of daemons whose attempts directory has been deleted. */
+async function removeStaleClaims(directory: string): Promise<void> {
   for (const name of await readdir(directory)) {
     const owner = await readFile(join(directory, name), 'utf8').catch(() => undefined);
     if (owner === undefined) continue;
@@ -419,7 +459,10 @@ async function claim(file: string, attemptsDirectory: string): Promise<boolean> 
   }
 }
 
-/** The first slot for the runners of this start, counted on in a file. */
+/**
+ * Advances the generation counter in `file` and returns the first runner slot of the new
+ * generation.
+ */
 async function nextFirstSlot(file: string): Promise<number> {
   const last = Number.parseInt(await readFile(file, 'latin1').catch(() => '0'), 10);
   const generation = ((Number.isInteger(last) ? last : 0) + 1) % generations;
@@ -427,7 +470,7 @@ async function nextFirstSlot(file: string): Promise<number> {
   return generation * limits.attemptsPerNodeMax;
 }
 
-/** Where system programs are on a Linux, on an Android with Termux, and on NixOS. */
+/** The locations of system programs on standard Linux, Termux on Android, and NixOS. */
 export const usualDirectories = [
   '/usr/local/bin',
   '/usr/bin',
@@ -454,20 +497,20 @@ const names = [
   'slirp4netns',
 ] as const;
 
-/** The programs that the driver uses; undefined where the machine lacks one. */
+/** Paths of the programs that the driver uses. Undefined for those that are not installed. */
 export type Programs = Readonly<Record<(typeof names)[number], string | undefined>>;
 
-/** Looks for them in these folders, in this order. */
+/** Searches the directories in order. */
 async function findPrograms(directories: readonly string[] = usualDirectories): Promise<Programs> {
   const find = async (name: string) => {
     for (const directory of directories) {
       const candidate = join(directory, name);
-      const isThere = await succeeds(access(candidate, constants.X_OK));
-      if (isThere) return candidate;
+      const isExecutable = await succeeds(access(candidate, constants.X_OK));
+      if (isExecutable) return candidate;
     }
     return undefined;
   };
   const found = await Promise.all(names.map(async (name) => [name, await find(name)]));
-  // One pair for each name.
+  // `found` has one entry for each name.
   return Object.fromEntries(found) as Programs;
 }

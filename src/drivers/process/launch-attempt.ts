@@ -1,3 +1,4 @@
+/** Validates a launch and prepares the attempt's directory, cgroup and limits for a runner. */
 import { basename, isAbsolute, relative } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
@@ -16,10 +17,10 @@ import { leaseEnd, type Runner, type RunnerNetwork, writeLease } from './runner.
 import { removeSecrets, writeSecrets } from './secret-files.ts';
 import { StdinStream } from './stdin-stream.ts';
 
-/** The lease of a leased attempt until the first `renewLease`, when the launch names none. */
+/** The initial lease of a leased attempt, if the launch does not specify one. */
 const firstLeaseMs = 30_000;
 
-/** An attempt that a runner can be told to execute. */
+/** An attempt that is ready for a runner to execute. */
 export interface PreparedAttempt {
   readonly record: LaunchRecord;
   readonly group: AttemptGroup | undefined;
@@ -33,11 +34,11 @@ export interface PrepareDeps {
 }
 
 /**
- * Fills the attempt's folder and makes its control group.
+ * Populates the attempt directory and creates the cgroup. Cleans up on failure.
  *
- * @param runner who is going to execute it
- * @param begun resolves when the command has opened its stdin
- * @throws the system's error, or CONFLICT when the folder was launched before; nothing is left behind.
+ * @param runner The runner that will execute the attempt.
+ * @param begun Resolves when the command has opened its stdin.
+ * @throws A system error, or CONFLICT if the directory has already been launched.
  */
 export async function prepareAttempt(
   { host, cgroups, outputs }: PrepareDeps,
@@ -48,9 +49,9 @@ export async function prepareAttempt(
   const uid = host.uidBase === undefined ? undefined : host.uidBase + runner.slot;
   const { directory } = launch;
   if (!(await isUnclaimed(directory))) {
-    throw new MusterError('CONFLICT', 'this attempt was started before', {
+    throw new MusterError('CONFLICT', 'this attempt has already been started', {
       details: directory,
-      suggestion: 'adopt it, or use a new folder',
+      suggestion: 'adopt it, or use a new directory',
     });
   }
   let group: AttemptGroup | undefined;
@@ -58,8 +59,8 @@ export async function prepareAttempt(
   let secretsFolder: string | undefined;
   let output: ReturnType<OutputPipes['open']> | undefined;
   try {
-    const wanted = cgroups && groupLimits(launch);
-    if (wanted) group = cgroups.create(attemptName(launch.key), wanted, uid);
+    const cgroupLimits = cgroups && groupLimits(launch);
+    if (cgroupLimits) group = cgroups.create(attemptName(launch.key), cgroupLimits, uid);
     await openDirectory(directory, uid, outputs !== undefined);
     output = outputs?.open(directory, runner, uid);
     if (launch.secrets) secretsFolder = await writeSecrets(launch, uid);
@@ -87,15 +88,21 @@ export async function prepareAttempt(
   }
 }
 
-/** Where its runner has to be: a sandbox without network starts in an empty one, where that can be made. */
+/**
+ * Selects the runner's network. A sandbox without network access uses an empty namespace if the
+ * host supports it.
+ */
 export function networkOf({ sandbox }: ExecHost, launch: Launch): RunnerNetwork {
   if (launch.isolationLevel < 2 || !sandbox?.hasEmptyNetworks) return 'host';
-  const isOwn = launch.ports !== undefined || launch.links !== undefined;
-  if (isOwn) return launch.network ? 'online' : 'own';
+  const needsOwnNetwork = launch.ports !== undefined || launch.links !== undefined;
+  if (needsOwnNetwork) return launch.network ? 'online' : 'own';
   return launch.network ? 'host' : 'empty';
 }
 
-/** What an attempt used is what the meter of its uid shows afterwards, less this. */
+/**
+ * Reads the baseline of the uid's meter, which is subtracted from the final reading to get the
+ * attempt's usage.
+ */
 function readMeter({ uidBase, cgroups }: ExecHost, { slot, metered }: Runner) {
   return uidBase === undefined ? undefined : (metered ?? cgroups?.meterOfUid(uidBase + slot));
 }
@@ -140,76 +147,81 @@ async function ofImage({ images }: ExecHost, { image, directory }: Launch) {
   return { stopSignal: stopSignalOf(config.config?.StopSignal) };
 }
 
-/** The attempt's folder below the folder of all attempts. */
+/** Returns an attempt directory's path relative to the attempts directory. */
 export function directoryName({ attemptsDirectory }: ExecHost, directory: string): string {
   return relative(attemptsDirectory, directory);
 }
 
 /**
- * Refuses what a runner or a process could not be told exactly.
+ * Rejects values that cannot be passed to a runner or a process unchanged.
  *
  * @throws INVALID_ARGUMENT
  */
 export function checkLaunch(host: ExecHost, launch: Launch): void {
-  const refuse = (message: string, details: string) => {
+  const reject = (message: string, details: string) => {
     throw new MusterError('INVALID_ARGUMENT', message, { details });
   };
   const name = directoryName(host, launch.directory);
   if (isAbsolute(name) || !/^[\w.-]+(\/[\w.-]+)*$/.test(name) || name.split('/').includes('..')) {
-    refuse('an attempt needs a folder below the folder of all attempts', launch.directory);
+    reject('the attempt directory must be inside the attempts directory', launch.directory);
   }
   const key = attemptName(launch.key);
-  if (!/^[\w.-]+$/.test(key)) refuse('a task id consists of letters, digits, _, - and .', key);
-  if (launch.command.length === 0 && !launch.image) refuse('there is no command', launch.directory);
+  if (!/^[\w.-]+$/.test(key)) reject('a task id may contain only letters, digits, _, - and .', key);
+  if (launch.command.length === 0 && !launch.image)
+    reject('no command specified', launch.directory);
   if (launch.image !== undefined && launch.isolationLevel < 2) {
-    refuse('an image needs a sandbox', `isolation level ${launch.isolationLevel}`);
+    reject('an image needs a sandbox', `isolation level ${launch.isolationLevel}`);
   }
-  if (launch.command.some((word) => word.includes('\0'))) {
-    refuse('a command cannot contain a NUL byte', JSON.stringify(launch.command).slice(0, 200));
+  if (launch.command.some((arg) => arg.includes('\0'))) {
+    reject('a command cannot contain a NUL byte', JSON.stringify(launch.command).slice(0, 200));
   }
-  for (const [place, value] of Object.entries(launch.secrets ?? {})) {
-    const isFile = place.startsWith('/');
-    if (isFile && launch.isolationLevel < 2) refuse('only a sandbox has secrets as files', place);
-    if (!(isFile ? /^\/run\/secrets\/\w[\w.-]*$/ : /^[A-Za-z_]\w*$/).test(place)) {
-      refuse('a secret is a variable, or a file below /run/secrets', place);
+  for (const [target, value] of Object.entries(launch.secrets ?? {})) {
+    const isFile = target.startsWith('/');
+    if (isFile && launch.isolationLevel < 2) reject('secret files require a sandbox', target);
+    if (!(isFile ? /^\/run\/secrets\/\w[\w.-]*$/ : /^[A-Za-z_]\w*$/).test(target)) {
+      reject('a secret must be a variable or a file in /run/secrets', target);
     }
-    if (value.includes('\0')) refuse('a secret cannot contain a NUL byte', place);
+    if (value.includes('\0')) reject('a secret cannot contain a NUL byte', target);
   }
-  for (const [place, volume] of Object.entries(launch.volumes ?? {})) {
-    if (launch.isolationLevel < 2) refuse('only a sandbox has volumes', volume);
-    if (!/^\w[\w.-]*$/.test(volume)) refuse('this is no name of a volume', volume);
-    if (!place.startsWith('/') || place.includes('\0')) refuse('a volume needs a path', place);
+  for (const [target, volume] of Object.entries(launch.volumes ?? {})) {
+    if (launch.isolationLevel < 2) reject('volumes require a sandbox', volume);
+    if (!/^\w[\w.-]*$/.test(volume)) reject('invalid volume name', volume);
+    if (!target.startsWith('/') || target.includes('\0')) reject('invalid volume path', target);
   }
   for (const [variable, value] of Object.entries(launch.env)) {
-    if (!/^[A-Za-z_]\w*$/.test(variable)) refuse('this is not a variable name', variable);
-    if (value.includes('\0')) refuse('a variable cannot contain a NUL byte', variable);
+    if (!/^[A-Za-z_]\w*$/.test(variable)) reject('invalid environment variable name', variable);
+    if (value.includes('\0')) reject('a variable cannot contain a NUL byte', variable);
   }
 }
 
 /** bwrap's two own processes. */
 const sandboxProcesses = 2;
-/** The runner, and for a leased attempt its guard and the guard's sleep. */
+/** The runner, plus the lease guard and its `sleep` for a leased attempt. */
 const runnerProcesses = 1;
 const guardProcesses = 2;
 
-/** What a control group is to enforce; undefined when none is needed. */
+/** Returns the limits for the attempt's cgroup, or undefined if it needs none. */
 function groupLimits(launch: Launch): GroupLimits | undefined {
   const { memoryBytes, cpus, pids, isolationLevel } = launch;
   if (memoryBytes === undefined && cpus === undefined && pids === undefined) return undefined;
-  const own = isolationLevel >= 2 ? sandboxProcesses : 0;
+  const overhead = isolationLevel >= 2 ? sandboxProcesses : 0;
   return {
     ...(memoryBytes === undefined ? {} : { memoryBytes }),
     ...(cpus === undefined ? {} : { cpus }),
-    ...(pids === undefined ? {} : { pids: pids + own }),
+    ...(pids === undefined ? {} : { pids: pids + overhead }),
   };
 }
 
 /**
- * What rlimits are to enforce: the file size always, memory (of each process) and processes only where
- * no control group does. RLIMIT_NPROC counts everything of the uid: with a uid of its own that is the
- * attempt and its supervisors; in a sandbox that is counted anew, what is in there; else what runs there
- * now is added. An attempt that names no number of processes has the usual one, but for the last case: to
- * count those of others takes too long.
+ * Computes the rlimits. File size is always an rlimit; memory (per process) and process count only
+ * if no cgroup enforces them. RLIMIT_NPROC counts all processes of the uid, so its value depends on
+ * the case:
+ * - With a per-attempt uid, the supervisors are added.
+ * - In a sandbox with its own process count, only the sandbox counts.
+ * - Otherwise the uid's current processes are added.
+ *
+ * An attempt without a process limit gets the default, except in the last case, where counting is
+ * too slow.
  */
 async function processLimits(
   { sandbox }: ExecHost,
@@ -220,12 +232,12 @@ async function processLimits(
   const { memoryBytes, pids, fileSizeBytes, leased, isolationLevel } = launch;
   const size = fileSizeBytes === undefined ? {} : { fileSizeBytes };
   const memory = hasGroup || memoryBytes === undefined ? {} : { dataBytes: memoryBytes };
-  const isCountedAnew = isolationLevel >= 2 && sandbox?.countedAnew !== undefined;
-  const isCounted = pids === undefined ? ownUid !== undefined || isCountedAnew : !hasGroup;
+  const hasOwnProcessCount = isolationLevel >= 2 && sandbox?.countedAnew !== undefined;
+  const isCounted = pids === undefined ? ownUid !== undefined || hasOwnProcessCount : !hasGroup;
   if (!isCounted) return { ...size, ...memory };
-  const own = isolationLevel >= 2 ? sandboxProcesses : 0;
-  const inside = own + (pids ?? limits.processesDefault);
-  if (isCountedAnew) return { ...size, ...memory, processes: inside };
+  const overhead = isolationLevel >= 2 ? sandboxProcesses : 0;
+  const inside = overhead + (pids ?? limits.processesDefault);
+  if (hasOwnProcessCount) return { ...size, ...memory, processes: inside };
   const supervisors = runnerProcesses + (leased ? guardProcesses : 0);
   const others =
     ownUid === undefined ? ((await threadsByUid()).get(process.getuid?.() ?? 0) ?? 0) : supervisors;

@@ -1,3 +1,4 @@
+/** Tests that run the start script in each supported shell. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -12,8 +13,8 @@ import { shellQuote } from './runner.ts';
 const text = fc
   .string({ unit: 'binary', maxLength: 30 })
   .map((value) => value.replaceAll('\0', ''));
-/** What UTF-8 can carry: a lone surrogate cannot be written to a file. */
-const sayable = text.map((value) => value.toWellFormed());
+/** Strings that are valid in UTF-8. A lone surrogate cannot be written to a file. */
+const wellFormed = text.map((value) => value.toWellFormed());
 
 function makeDirectory(t: TestContext): string {
   const directory = mkdtempSync(join(tmpdir(), "muster-it's-"));
@@ -38,44 +39,44 @@ function settingsOf(directory: string, extra: Partial<LaunchSettings>): LaunchSe
   };
 }
 
-/** Sources the script as a runner does, and gives what the command wrote. */
+/** Sources the script as a runner does, and returns the output of the shell and of the command. */
 function source(shell: TestShell, directory: string, settings: LaunchSettings) {
   writeFileSync(join(directory, 'start'), renderLaunchScript(settings));
   writeFileSync(join(directory, 'stdout'), '');
   const command = '(. "$1/start"); echo "status $?"';
-  const words = [...shell.options, '-c', command, 'sh', directory];
-  const { stdout: said } = spawnSync(shell.program, words, {
+  const args = [...shell.options, '-c', command, 'sh', directory];
+  const { stdout: shellOutput } = spawnSync(shell.program, args, {
     argv0: shell.argv0,
     env: { PATH: process.env['PATH'] ?? '' },
     encoding: 'utf8',
   });
-  return { said, stdout: readFileSync(join(directory, 'stdout'), 'utf8') };
+  return { shellOutput, stdout: readFileSync(join(directory, 'stdout'), 'utf8') };
 }
 
 for (const shell of testShells) {
   const { name, skip } = shell;
 
-  test(`in ${name}, any argument arrives as it is`, { skip }, (t) => {
+  test(`in ${name}, any argument is passed unchanged`, { skip }, (t) => {
     const directory = makeDirectory(t);
     fc.assert(
-      fc.property(fc.array(sayable, { minLength: 1, maxLength: 20 }), (words) => {
-        const settings = settingsOf(directory, { command: ['printf', '%s\\0', ...words] });
-        assert.deepEqual(source(shell, directory, settings).stdout.split('\0').slice(0, -1), words);
+      fc.property(fc.array(wellFormed, { minLength: 1, maxLength: 20 }), (args) => {
+        const settings = settingsOf(directory, { command: ['printf', '%s\\0', ...args] });
+        assert.deepEqual(source(shell, directory, settings).stdout.split('\0').slice(0, -1), args);
       }),
       { numRuns: 40 },
     );
   });
 
-  test(`in ${name}, any variable arrives as it is`, { skip }, (t) => {
+  test(`in ${name}, any environment variable is passed unchanged`, { skip }, (t) => {
     const directory = makeDirectory(t);
-    const variables = fc.dictionary(fc.stringMatching(/^[A-Z][a-z_0-9]{0,8}$/), sayable, {
+    const variables = fc.dictionary(fc.stringMatching(/^[A-Z][a-z_0-9]{0,8}$/), wellFormed, {
       maxKeys: 20,
     });
     fc.assert(
       fc.property(variables, (env) => {
         const settings = settingsOf(directory, { command: ['/usr/bin/env', '-0'], env });
         const lines = source(shell, directory, settings).stdout.split('\0').slice(0, -1);
-        // PATH is exported by this test's shell already.
+        // The test's shell already exports PATH.
         const seen = lines.filter((line) => !/^(MUSTER_ATTEMPT|PATH)=/.test(line)).sort();
         assert.deepEqual(
           seen,
@@ -88,7 +89,9 @@ for (const shell of testShells) {
     );
   });
 
-  test(`in ${name}, what fails before the command leaves its mark`, { skip }, (t) => {
+  test(`in ${name}, a failure before the command starts creates the failure marker`, {
+    skip,
+  }, (t) => {
     const attempts: Partial<LaunchSettings>[] = [
       { command: ['no-such-program'] },
       { command: ['/etc/services'] },
@@ -99,17 +102,17 @@ for (const shell of testShells) {
       const directory = makeDirectory(t);
       const settings = settingsOf(directory, extra);
       writeFileSync(join(directory, 'stdout'), '');
-      const { said } = source(shell, directory, settings);
-      assert.doesNotMatch(said, /status 0/);
+      const { shellOutput } = source(shell, directory, settings);
+      assert.doesNotMatch(shellOutput, /status 0/);
       if (extra.directory) continue;
       const isMarked = existsSync(join(directory, 'runner', 'failed'));
-      const complaint = readFileSync(join(directory, 'stderr'), 'utf8');
-      // bash names its script but leaves no mark when a program may not be executed.
-      assert.ok(isMarked || (name === 'bash' && /^\S+\/start: line/.test(complaint)), complaint);
+      const stderr = readFileSync(join(directory, 'stderr'), 'utf8');
+      // For a program that is not executable, bash prints the script name but creates no marker.
+      assert.ok(isMarked || (name === 'bash' && /^\S+\/start: line/.test(stderr)), stderr);
     }
   });
 
-  test(`in ${name}, limits are set and told in the units of the shell`, { skip }, (t) => {
+  test(`in ${name}, limits are converted to the shell’s units and applied`, { skip }, (t) => {
     const directory = makeDirectory(t);
     const rlimits = { fileSizeBytes: 1_000_000, dataBytes: 64 << 20, processes: 5000 };
     const command = [
@@ -129,7 +132,7 @@ for (const shell of testShells) {
   });
 }
 
-test('the first line tells a later daemon what it must know', () => {
+test('the launch record can be parsed from the script’s first line', () => {
   const record = {
     isolationLevel: 2,
     stdin: true,
@@ -145,7 +148,7 @@ test('the first line tells a later daemon what it must know', () => {
   assert.equal(parseLaunchRecord(''), undefined);
 });
 
-test('a sandboxed command has its variables in no command line', () => {
+test('a sandboxed command’s variables appear on no command line', () => {
   const script = renderLaunchScript(
     settingsOf('/x', {
       env: { TOKEN: 'secret' },
@@ -158,7 +161,7 @@ test('a sandboxed command has its variables in no command line', () => {
   assert.ok(script.includes(`${execute} 7>'/x/runner/sandbox' 8<'/s' 9<'/x/sandbox-options'\n`));
 });
 
-test('a quoted text is one word', () => {
+test('shellQuote produces a single word', () => {
   assert.equal(shellQuote("a'b"), "'a'\\''b'");
   assert.equal(shellQuote(''), "''");
 });

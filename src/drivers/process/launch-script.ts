@@ -1,3 +1,6 @@
+/**
+ * Renders the shell script that starts an attempt, and the launch record that is embedded in it.
+ */
 import { readFile } from 'node:fs/promises';
 import { MusterError } from '../../lib/errors.ts';
 import type { UidMeter } from '../../lib/linux/cgroups.ts';
@@ -7,28 +10,28 @@ import type { SandboxHost } from './host.ts';
 import { runnerDirectory, shellQuote } from './runner.ts';
 import { secretFiles } from './secret-files.ts';
 
-/** Everything the start script of one attempt says. Paths as the runner sees them. */
+/** The inputs for an attempt's start script. Paths are as the runner sees them. */
 export interface LaunchSettings {
   readonly record: LaunchRecord;
   readonly directory: string;
   /** Files or pipes for stdout and stderr. */
   readonly outputs: readonly [string, string];
   readonly command: readonly string[];
-  /** Environment of the command, complete. In a sandbox it comes from bwrap's options instead. */
+  /** The command's complete environment. In a sandbox, bwrap's options set it instead. */
   readonly env: Readonly<Record<string, string>>;
   /** Value of `attemptVariable`. */
   readonly marker: string;
   /** `cgroup.procs` files of the attempt's control group. */
   readonly joinFiles: readonly string[];
   readonly rlimits: Rlimits;
-  /** Path of the program that keeps it on `record.cpuIds`. */
+  /** Path of `taskset`, which pins the attempt to `record.cpuIds`. */
   readonly taskset?: string | undefined;
-  /** Programs and options that the command is executed through, e.g. setsid. */
+  /** A command prefix through which the command is executed, such as setsid. */
   readonly wrapper: readonly string[];
   readonly sandbox?: Pick<SandboxHost, 'bwrap' | 'seccompFile' | 'countedAnew'>;
 }
 
-/** Limits of one process, for what no control group enforces. */
+/** Per-process limits, for resources that no cgroup limits. */
 export interface Rlimits {
   readonly fileSizeBytes?: number;
   /** Writable private memory. Not the address space: V8 and others reserve far more than they use. */
@@ -40,39 +43,53 @@ export interface Rlimits {
 /** Descriptors on which bwrap reads its options and filter, and reports that the command runs. */
 export const sandboxFds = { secrets: 5, status: 7, seccomp: 8, options: 9 } as const;
 
-/** bwrap takes 9000 words and no more. A longer command is told to a shell inside, on this descriptor. */
+/**
+ * bwrap accepts at most 9000 arguments. A longer command is passed to an inner shell on this
+ * descriptor.
+ */
 const commandFd = 6;
-const sandboxWordsMax = 8000;
+const sandboxArgsMax = 8000;
 
-/** What that shell reads from the file `command`; undefined when the command is no longer than others. */
+/**
+ * Renders the `command` file for that shell. Undefined if the command is short enough to pass
+ * directly.
+ */
 export function renderLongCommand(command: readonly string[]): string | undefined {
-  if (command.length <= sandboxWordsMax) return undefined;
+  if (command.length <= sandboxArgsMax) return undefined;
   return `exec ${commandFd}<&-\nexec ${command.map(shellQuote).join(' ')}\n`;
 }
 
-/** Variables that one shell or another computes, checks or refuses to set: never set by the script. */
+/**
+ * Variables that some shells compute, validate or treat as read-only. The script never sets them.
+ */
 export const shellVariable =
   /^(_|LINENO|OPTIND|PPID|UID|EUID|GROUPS|SHLVL|OLDPWD|RANDOM|SRANDOM|SECONDS|EPOCH\w*|SHELLOPTS|BASH\w*|FUNCNAME|DIRSTACK|HISTCMD|COMP_\w*)$/;
 
-/** Without a writer the open would wait; if the daemon has just died there is none, but for this one. */
+/**
+ * Opens a FIFO as stdin. A temporary write descriptor keeps the open from blocking if the daemon
+ * has just died.
+ */
 function openFifo(path: string): string[] {
   return [`exec 4<>${path}`, `exec <${path}`, 'exec 4>&-'];
 }
 
-/** The guard looks at the lease, too, but beside the command: it could begin and be ended at once. */
+/**
+ * Checks the lease before starting. The guard runs concurrently, so it could only kill a command
+ * that had already begun.
+ */
 function checkLease(file: (name: string) => string): string[] {
   return [
     `read -r lease <${file('lease')}`,
     'read -r uptime idle </proc/uptime',
-    // As in the guard: a lease that cannot be read has ended.
+    // As in the guard, an unreadable lease counts as expired.
     `[ $((\${lease:-0} - \${uptime%.*}\${uptime#*.})) -gt 0 ] || { echo lease >${file(`${runnerDirectory}/expired`)}; exit 1; }`,
   ];
 }
 
 /**
- * Tells the daemon the process, which `$$` does not know in a forked shell; `read` would take a system
- * call for each byte of a file. If the daemon is dead that fails, and makes no difference: neither by a
- * signal, nor by a complaint, as stderr is still the runner's.
+ * Reports the pid to the daemon. `$$` is wrong in a subshell, and `read` would make one system call
+ * per byte, so the pid comes from /proc/self. If the daemon is dead the write fails harmlessly,
+ * because SIGPIPE is ignored and stderr is still the runner's.
  */
 const announcement = [
   'cd -P /proc/self',
@@ -82,9 +99,9 @@ const announcement = [
 ];
 
 /**
- * The script that a runner sources in a forked shell: it opens the standard streams, enters the
- * control group, sets limits and environment, and becomes the command. Whatever fails before that
- * leaves the file `failed`, so that it is not taken for the command's own exit status.
+ * Renders the script that a runner sources in a subshell. It opens the standard streams, joins the
+ * cgroup, sets limits and environment, and executes the command. A failure before the exec creates
+ * the file `failed`, so that it is not mistaken for the command's exit status.
  */
 export function renderLaunchScript(settings: LaunchSettings): string {
   const { directory, record, sandbox, outputs, rlimits } = settings;
@@ -114,15 +131,19 @@ export function renderLaunchScript(settings: LaunchSettings): string {
   ].join('\n');
 }
 
-/** In the folder that the announcement has entered. Where it fails, the attempt may use all processors. */
+/**
+ * Pins the CPUs, taking the pid from the directory that `announcement` entered. On failure, all
+ * CPUs stay usable.
+ */
 function pinned({ record: { cpuIds }, taskset }: LaunchSettings): string[] {
   if (cpuIds === undefined || taskset === undefined) return [];
   return [`${shellQuote(taskset)} -cp ${cpuIds.join()} "\${PWD#/proc/}" >/dev/null`];
 }
 
 /**
- * Units of POSIX sh: 512-byte blocks for -f, KiB for -d. Processes are -u in bash, -p in dash. Where a
- * stricter limit is already in force, it stays and the shell's complaint goes nowhere.
+ * Renders `ulimit` commands. The units are 512-byte blocks for -f and KiB for -d. The process limit
+ * is -u in bash and -p in dash. If a stricter limit is already in force, it stays and the error is
+ * discarded.
  */
 export function renderUlimits({ fileSizeBytes, dataBytes, processes }: Rlimits): string[] {
   const lines = ['ulimit -c 0'];
@@ -133,7 +154,10 @@ export function renderUlimits({ fileSizeBytes, dataBytes, processes }: Rlimits):
   return lines;
 }
 
-/** The file that sets them, for the shell; none when there are no secrets. */
+/**
+ * Returns the quoted path of the file that sets secret variables, or an empty list if there are no
+ * secrets.
+ */
 function secretVariables({ secretsFolder }: LaunchRecord): string[] {
   return secretsFolder === undefined
     ? []
@@ -141,7 +165,7 @@ function secretVariables({ secretsFolder }: LaunchRecord): string[] {
 }
 
 function executed({ sandbox, command, wrapper, record, rlimits }: LaunchSettings): string[] {
-  const isLong = command.length > sandboxWordsMax;
+  const isLong = command.length > sandboxArgsMax;
   const inside = isLong ? ['/bin/sh', '-c', `. /proc/self/fd/${commandFd}`] : command;
   const secrets = record.secretsFolder === undefined ? [] : [sandboxFds.secrets];
   const options = [sandboxFds.options, ...secrets].flatMap((fd) => ['--args', String(fd)]);
@@ -162,18 +186,21 @@ function sandboxRedirects(
   const { status, seccomp, options } = sandboxFds;
   const secrets = secretVariables(record).map((path) => ` ${sandboxFds.secrets}<${path}`);
   const path = (name: string) => shellQuote(`${directory}/${name}`);
-  const long = command.length > sandboxWordsMax ? ` ${commandFd}<${path('command')}` : '';
+  const long = command.length > sandboxArgsMax ? ` ${commandFd}<${path('command')}` : '';
   return `${long}${secrets.join('')} ${status}>${path(`${runnerDirectory}/sandbox`)} ${seccomp}<${shellQuote(seccompFile)} ${options}<${path('sandbox-options')}`;
 }
 
-/** What a later daemon must know of an attempt; the first line of its start script, as a comment. */
+/**
+ * The state that a later daemon needs to adopt an attempt. Stored as a comment on the start
+ * script's first line.
+ */
 export interface LaunchRecord {
   readonly isolationLevel: number;
   readonly stdin: boolean;
   readonly leased: boolean;
   readonly outputBytes: number;
   readonly losesOldest?: boolean;
-  /** What its folder may take of the disk; absent: there is no bound. */
+  /** Disk usage limit for the attempt directory. Absent: unlimited. */
   readonly diskBytes?: number;
   readonly memoryBytes?: number;
   readonly pids?: number;
@@ -182,21 +209,24 @@ export interface LaunchRecord {
   readonly wrapper?: string;
   /** See `Launch.terminal`. */
   readonly terminal?: boolean;
-  /** What its image wants to be asked to end with. */
+  /** The stop signal that the image specifies. */
   readonly stopSignal?: StopSignal;
-  /** Its `OutputPipes`, below the folder of all attempts; absent: it writes to its files itself. */
+  /**
+   * Name of the attempt's `OutputPipes`, relative to the attempts directory. Absent: it writes
+   * directly to files.
+   */
   readonly pipes?: string;
-  /** Where its secrets lie until it has ended; absent: it has none. */
+  /** The directory that holds the attempt's secrets until it ends. Absent: it has none. */
   readonly secretsFolder?: string;
-  /** Names of its volumes, by where it finds them. */
+  /** Mount path → volume name. */
   readonly volumes?: Readonly<Record<string, string>>;
-  /** The processors it runs on; absent: all. */
+  /** The processors that the attempt is pinned to. Absent: not pinned. */
   readonly cpuIds?: readonly number[];
-  /** Was a control group made for it? */
+  /** Whether a cgroup was created for the attempt. */
   readonly grouped: boolean;
-  /** When it was launched, in ms since boot; absent where that cannot be known. */
+  /** Launch time in ms since boot, if available. */
   readonly uptimeMs?: number;
-  /** What had been counted for its uid before, where that is metered. */
+  /** The uid's meter reading before the launch, if the uid is metered. */
   readonly meteredBefore?: UidMeter;
 }
 
@@ -206,7 +236,7 @@ function renderLaunchRecord(record: LaunchRecord): string {
   return `${prefix}${JSON.stringify(record)}\n`;
 }
 
-/** Reads it back from the start script; undefined if that is cut off or not ours. */
+/** Parses the record from a start script. Undefined if it is truncated or missing. */
 export function parseLaunchRecord(script: string): LaunchRecord | undefined {
   const end = script.indexOf('\n');
   if (end < 0 || !script.startsWith(prefix)) return undefined;
@@ -219,8 +249,8 @@ export function parseLaunchRecord(script: string): LaunchRecord | undefined {
 }
 
 /**
- * A signal for the attempt is for the command on the terminal, once that has begun: this one goes on until
- * it hears how the other has ended.
+ * Once the terminal command has started, this script ignores signals, which are meant for that
+ * command, and waits to be sent its exit status.
  */
 const script = [
   'read -r begun',
@@ -229,19 +259,23 @@ const script = [
   'exit "${status:-129}"',
 ].join('; ');
 
-/** What an attempt executes whose own command runs on a terminal beside it. See `Launch.terminal`. */
+/**
+ * Returns the placeholder process for an attempt whose command runs on a terminal. See
+ * `Launch.terminal`.
+ */
 export function waitBeside(command: readonly string[]): readonly string[] {
   return ['sh', '-c', script, 'sh', ...command];
 }
 
 /**
- * The command for which the process waits. Words may still stand before it, of a program that leads there.
+ * Recovers the real command from a placeholder's command line, which may start with a wrapper's
+ * arguments.
  *
- * @throws NOT_FOUND when this process does not wait
+ * @throws NOT_FOUND if the process is not a placeholder
  */
 export async function commandBeside(pid: number): Promise<readonly string[]> {
-  const words = (await readFile(`/proc/${pid}/cmdline`, 'utf8')).split('\0');
-  const at = words.indexOf(script);
-  if (at < 0) throw new MusterError('NOT_FOUND', 'this attempt waits for nobody at a terminal');
-  return words.slice(at + 2, -1);
+  const args = (await readFile(`/proc/${pid}/cmdline`, 'utf8')).split('\0');
+  const at = args.indexOf(script);
+  if (at < 0) throw new MusterError('NOT_FOUND', 'this attempt is not waiting for a terminal');
+  return args.slice(at + 2, -1);
 }

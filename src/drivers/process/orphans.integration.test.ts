@@ -1,3 +1,4 @@
+/** Tests for detecting files that an attempt's uid left behind. */
 import assert from 'node:assert/strict';
 import { chmod, chown, mkdir, mkdtemp, rm, utimes, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -6,9 +7,11 @@ import { test } from 'node:test';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { LeftoverWatch } from './orphans.ts';
 
-const needsRoot = process.getuid?.() === 0 ? false : 'files of others need root';
+const needsRoot = process.getuid?.() === 0 ? false : 'needs root to create files for other users';
 
-test('what a uid has left is seen, however short ago it was', { skip: needsRoot }, async (t) => {
+test('a uid’s leftover files are detected, however recently they were created', {
+  skip: needsRoot,
+}, async (t) => {
   const root = await mkdtemp(join(tmpdir(), 'muster-open-'));
   t.after(() => rm(root, { recursive: true }));
   const [own, open, closed] = ['own', 'open', 'closed'].map((name) => join(root, name));
@@ -31,7 +34,7 @@ test('what a uid has left is seen, however short ago it was', { skip: needsRoot 
   assert.equal(watch.mayHaveLeft(uid), true);
   await rm(open, { recursive: true });
   assert.equal(watch.mayHaveLeft(uid), false);
-  // Nobody could have left anything there.
+  // An attempt could not have written to this directory.
   await leave(join(closed, 'own'));
   assert.equal(watch.mayHaveLeft(uid), false);
   for (let name = 0; name < 5000; name++) await writeFile(join(root, `many-${name}`), '');

@@ -1,3 +1,6 @@
+/**
+ * Finds and deletes the files and IPC objects that attempts leave outside their own directories.
+ */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { lstatSync, readdirSync, readFileSync, statSync } from 'node:fs';
@@ -5,17 +8,20 @@ import { lstat, readdir } from 'node:fs/promises';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { type ExecHost, usualDirectories } from './host.ts';
 
-/** Where everybody may write: temporary files, memory that is shared by name, queues, locks. */
-const openDirectories = ['/tmp', '/var/tmp', '/dev/shm', '/dev/mqueue', '/run/lock'];
+/**
+ * World-writable directories, for temporary files, POSIX shared memory, message queues and locks.
+ */
+const worldWritableDirectories = ['/tmp', '/var/tmp', '/dev/shm', '/dev/mqueue', '/run/lock'];
 
 /**
- * Where no uid is given to two attempts without this, the second would find what the first has left. It runs
- * as that uid, whose rights end at what is its own: whatever a hostile command has put there, be it a link or
- * a folder that somebody exchanges meanwhile, leads no further. First everything of the uid ends, so that
- * nothing is added. What belongs to others in its folders stays, and so do those folders.
+ * The cleanup script. It runs before a uid is reused, so that the next attempt cannot see what the
+ * previous one left. It runs under that uid, so symbolic links or directories swapped by a
+ * malicious command cannot make it delete other users' files. It first kills all processes of the
+ * uid, so that nothing new appears. Other users' files in the uid's directories remain, and so do
+ * those directories.
  *
- * Of the folders of others only those are looked into that everybody may write in, and no deeper: what /tmp
- * holds is not walked for each attempt. So it also keeps off the folders of attempts, should they be there.
+ * It descends into other users' directories only if they are world-writable, and only by one level.
+ * This avoids walking all of /tmp for each attempt, and skips any attempt directories there.
  */
 const script = `
 uid=$0
@@ -34,20 +40,20 @@ exec find -H "$@" -xdev -mindepth 1 -maxdepth 2 -uid "$uid" -prune '(' \\
 `;
 
 /**
- * Deletes what the attempts of a uid have left outside their folders, as far as it can be deleted. To be
- * called when its attempt is over: all its processes are ended. Resolves to false when the machine can start
- * no process now; never rejects.
+ * Deletes, as far as possible, what a uid's attempts left outside their directories. Call it only
+ * after the attempt has ended, because it kills all of the uid's processes. Resolves with false if
+ * the cleanup process cannot be spawned. Never rejects.
  */
 export async function removeLeftovers({ programs }: ExecHost, uid: number): Promise<boolean> {
   const { setpriv = 'setpriv', sh = 'sh' } = programs;
   const ids = ['--reuid', `${uid}`, '--regid', `${uid}`, '--clear-groups', '--no-new-privs'];
-  const command = [sh, '-c', script, `${uid}`, ...openDirectories];
+  const command = [sh, '-c', script, `${uid}`, ...worldWritableDirectories];
   try {
     const child = spawn(setpriv, [...ids, '--', ...command], {
       cwd: '/',
       env: { PATH: usualDirectories.join(':') },
       stdio: 'ignore',
-      // Millions of files take their time, also when the daemon has ended.
+      // Deleting millions of files is slow, and must continue if the daemon exits.
       detached: true,
     });
     child.unref();
@@ -58,47 +64,53 @@ export async function removeLeftovers({ programs }: ExecHost, uid: number): Prom
   }
 }
 
-/** A folder of this many bytes has a thousand names or more, whatever the file system. */
+/** A directory of this size has at least a thousand entries on any file system. */
 const directoryBytesMax = 64 << 10;
-/** What changed so short ago may change again, and show the same time: clocks of files go in steps. */
+/**
+ * File timestamps are coarse, so a directory modified this recently could change again with the
+ * same mtime.
+ */
 const settledMs = 50;
 
 interface SeenDirectory {
   readonly changedMs: number;
-  /** Whose files are in it; null: nobody has looked at all of them. */
+  /** The owners of the directory's entries. Null if not all entries were examined. */
   readonly uids: ReadonlySet<number> | null;
-  /** Those in it where everybody may write. */
+  /** The world-writable subdirectories. */
   readonly open: readonly string[];
 }
 
 /**
- * Looks whether a uid has left anything, without a process: most leave nothing. It looks where
- * `removeLeftovers` does, and reads no folder again that has not changed.
+ * Checks whether a uid has left anything behind without spawning a process, because most attempts
+ * leave nothing. It examines the same locations as `removeLeftovers`, and caches unchanged
+ * directories.
  */
 export class LeftoverWatch {
   readonly #clock: Clock;
   readonly #directories: readonly string[];
   readonly #seen = new Map<string, SeenDirectory>();
 
-  constructor(clock: Clock, directories = openDirectories) {
+  constructor(clock: Clock, directories = worldWritableDirectories) {
     this.#clock = clock;
     this.#directories = directories;
   }
 
-  /** False: nothing of it is there. True: there is, or there is too much to be looked at. */
+  /**
+   * False if the uid has left nothing. True if it has, or if there are too many entries to check.
+   */
   mayHaveLeft(uid: number): boolean {
     const kinds = ['shm', 'sem', 'msg'];
-    return kinds.some((kind) => hasShared(kind, uid)) || this.#isAt(this.#directories, uid);
+    return kinds.some((kind) => hasShared(kind, uid)) || this.#ownsEntryIn(this.#directories, uid);
   }
 
-  #isAt(directories: readonly string[], uid: number, isInside = false): boolean {
+  #ownsEntryIn(directories: readonly string[], uid: number, isInside = false): boolean {
     return directories.some((path) => {
-      const { uids, open } = this.#look(path);
-      return uids === null || uids.has(uid) || (!isInside && this.#isAt(open, uid, true));
+      const { uids, open } = this.#scan(path);
+      return uids === null || uids.has(uid) || (!isInside && this.#ownsEntryIn(open, uid, true));
     });
   }
 
-  #look(path: string): SeenDirectory {
+  #scan(path: string): SeenDirectory {
     const { mtimeMs: changedMs = 0, size = 0 } = statSync(path, { throwIfNoEntry: false }) ?? {};
     const known = this.#seen.get(path);
     if (known?.changedMs === changedMs) return known;
@@ -107,7 +119,7 @@ export class LeftoverWatch {
     const seen = { changedMs, uids: size > directoryBytesMax ? null : uids, open };
     for (const name of seen.uids === null ? [] : namesIn(path)) {
       const entry = lstatSync(`${path}/${name}`, { throwIfNoEntry: false });
-      // It is gone, or its name is no text.
+      // The entry has been removed, or its name is not valid UTF-8.
       if (!entry) return { ...seen, uids: null };
       uids.add(entry.uid);
       if (entry.isDirectory() && (entry.mode & 0o002) !== 0) open.push(`${path}/${name}`);
@@ -126,21 +138,27 @@ function namesIn(path: string): readonly string[] {
   }
 }
 
-/** Shared memory, semaphores and message queues of System V. */
+/**
+ * Whether the uid owns a System V IPC object of this kind: shared memory, semaphores or message
+ * queues.
+ */
 function hasShared(kind: string, uid: number): boolean {
   try {
     const [, ...lines] = readFileSync(`/proc/sysvipc/${kind}`, 'latin1').split('\n');
     return lines.some((line) => line.split(/\s+/).includes(`${uid}`));
   } catch {
-    // This kernel has none.
+    // The kernel has no System V IPC support.
     return false;
   }
 }
 
-/** The uids among these that have left something there, e.g. because the daemon did not see them end. */
+/**
+ * Returns the uids in this range that have left files, for example because their attempts ended
+ * while the daemon was down.
+ */
 export async function findLeavers(firstUid: number, count: number): Promise<ReadonlySet<number>> {
   const uids = new Set<number>();
-  for (const directory of openDirectories) {
+  for (const directory of worldWritableDirectories) {
     for (const name of await readdir(directory, { encoding: 'buffer' }).catch(() => [])) {
       const path = Buffer.concat([Buffer.from(`${directory}/`), name]);
       const { uid = -1 } = (await lstat(path).catch(() => undefined)) ?? {};

@@ -1,3 +1,6 @@
+/**
+ * The daemon's side of output capture: starts the output copier and allocates pipes for attempts.
+ */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, constants, existsSync, openSync } from 'node:fs';
 import { readdir, rm } from 'node:fs/promises';
@@ -12,41 +15,45 @@ import { type ExecHost, ownDirectoryName } from './host.ts';
 import { endsOf, type FromCopier, type OutputRequest, type ToCopier } from './output-protocol.ts';
 import type { Runner } from './runner.ts';
 
-/** Each copying process has a folder for its pipes, named after its pid and start. */
+/** Each copier has a directory for its pipes, named after its pid and start time. */
 const directoryPattern = /^pipes-(\d+)-(\d+)$/;
-/** How long the copying process of an earlier daemon may take for the last bytes. */
+/** How long to wait for an earlier daemon's copier to write the last bytes. */
 const lastBytesMsMax = 5000;
-const lookMs = 10;
-/** How long it may take to end when it has nothing to do. */
+const pollMs = 10;
+/** How long to wait for an idle copier to exit. */
 const closeMsMax = 1000;
 
-interface Use {
+interface PipePair {
   readonly request: OutputRequest;
   readonly ready: PromiseWithResolvers<void>;
   readonly finished: PromiseWithResolvers<void>;
-  state: 'asked' | 'ready' | 'finishing' | 'finished';
-  /** Descriptors that keep its pipes open until somebody reads them again. */
+  state: 'requested' | 'ready' | 'finishing' | 'finished';
+  /** Read descriptors that keep the pipes open until a replacement copier takes over. */
   readonly readers: number[];
 }
 
 interface Copier {
   readonly child: ChildProcess;
-  /** Of its pipes, below the folder of all attempts. */
+  /** The directory of its pipes, relative to the attempts directory. */
   readonly directory: string;
   hasServed: boolean;
 }
 
 /**
- * Pipes for what attempts print. Into a file it could go without help, but who opens /dev/stdout to write
- * empties a file. One process copies for all attempts, and goes on without this one: see `copy-output.ts`.
+ * Pipes for the output of attempts. Redirecting straight to a file would need no helper, but a
+ * program that opens /dev/stdout for writing would truncate that file. A single copier process
+ * serves all attempts and outlives the daemon; see `copy-output.ts`.
+ *
+ * A pair of pipes goes through the states requested → ready → finishing → finished. It skips to
+ * `finished` when all writers close it or the copier fails.
  */
 export class OutputPipes {
   readonly #host: ExecHost;
   readonly #mkfifo: string;
   readonly #clock: Clock;
   readonly #log: Log;
-  /** By `OutputRequest.pipes`. */
-  readonly #uses = new Map<string, Use>();
+  /** Keyed by `OutputRequest.pipes`. */
+  readonly #pairs = new Map<string, PipePair>();
   #copier: Copier | undefined;
 
   constructor(host: ExecHost, mkfifo: string, clock: Clock, log: Log) {
@@ -56,28 +63,29 @@ export class OutputPipes {
     this.#log = log;
   }
 
-  /** Removes the pipes of copying processes that were killed. */
+  /** Removes the pipes of copiers that were killed. */
   async clean(): Promise<void> {
-    const ownDirectory = join(this.#host.attemptsDirectory, ownDirectoryName);
-    for (const name of await readdir(ownDirectory)) {
+    const driverDirectory = join(this.#host.attemptsDirectory, ownDirectoryName);
+    for (const name of await readdir(driverDirectory)) {
       if (!directoryPattern.test(name) || isCopierAlive(name)) continue;
-      await rm(join(ownDirectory, name), { recursive: true, force: true });
+      await rm(join(driverDirectory, name), { recursive: true, force: true });
     }
   }
 
   /**
-   * Pipes for an attempt that this runner is going to execute.
+   * Allocates pipes for an attempt that this runner will execute.
    *
-   * @returns their name below the folder of all attempts; `ready` resolves when they can be opened
+   * @returns Their name relative to the attempts directory, and `ready`, which resolves when they
+   *   can be opened.
    */
   open(directory: string, runner: Runner, uid: number | undefined) {
     this.#copier ??= this.#start();
     const { directory: pipesDirectory } = this.#copier;
-    // Those of attempts that have ended are used again.
+    // Reuse the pipes of ended attempts.
     let number = 0;
-    while (this.#uses.has(this.#pathOf(join(pipesDirectory, String(number))))) number += 1;
+    while (this.#pairs.has(this.#pathOf(join(pipesDirectory, String(number))))) number += 1;
     const name = join(pipesDirectory, String(number));
-    const use: Use = {
+    const pair: PipePair = {
       request: {
         kind: 'serve',
         pipes: this.#pathOf(name),
@@ -89,66 +97,71 @@ export class OutputPipes {
       },
       ready: Promise.withResolvers(),
       finished: Promise.withResolvers(),
-      state: 'asked',
+      state: 'requested',
       readers: [],
     };
-    // Who prepares the attempt may fail before it waits for this.
-    use.ready.promise.catch(() => undefined);
-    this.#uses.set(use.request.pipes, use);
-    this.#tell(use.request);
-    return { name, ready: use.ready.promise };
+    // The caller may fail before it awaits this promise.
+    pair.ready.promise.catch(() => undefined);
+    this.#pairs.set(pair.request.pipes, pair);
+    this.#send(pair.request);
+    return { name, ready: pair.ready.promise };
   }
 
-  /** Resolves when all that the attempt has printed is in its files. Its processes must be gone. */
+  /**
+   * Resolves when all of the attempt's output is in its files. The attempt's processes must have
+   * exited.
+   */
   async finish(name: string): Promise<void> {
     const pipes = this.#pathOf(name);
-    const use = this.#uses.get(pipes);
-    if (!use) return this.#untilGone(pipes);
-    await use.ready.promise.catch(() => undefined);
-    if (use.state !== 'finished') {
-      use.state = 'finishing';
-      this.#tell({ kind: 'finish', pipes });
-      await use.finished.promise;
+    const pair = this.#pairs.get(pipes);
+    if (!pair) return this.#untilGone(pipes);
+    await pair.ready.promise.catch(() => undefined);
+    if (pair.state !== 'finished') {
+      pair.state = 'finishing';
+      this.#send({ kind: 'finish', pipes });
+      await pair.finished.promise;
     }
-    this.#uses.delete(pipes);
+    this.#pairs.delete(pipes);
   }
 
-  /** What an earlier daemon has started removes the pipes when it has copied everything. */
+  /**
+   * Waits for an earlier daemon's copier, which removes the pipes when it has copied everything.
+   */
   async #untilGone(pipes: string): Promise<void> {
     const deadlineMs = this.#clock.now() + lastBytesMsMax;
     const [path] = endsOf(pipes);
     const [, pid] = directoryPattern.exec(basename(dirname(path))) ?? [];
     if (isCopierAlive(dirname(path))) sendSignal(Number(pid), 'SIGCONT');
     while (existsSync(path) && isCopierAlive(dirname(path)) && this.#clock.now() < deadlineMs) {
-      await pause(this.#clock, lookMs);
+      await pause(this.#clock, pollMs);
     }
   }
 
-  /** Lets it go on if somebody has stopped it: all attempts here would wait for it. */
+  /** Resumes the copier in case it was stopped, which would block every attempt on this node. */
   wake(): void {
     this.#copier?.child.kill('SIGCONT');
   }
 
-  /** Lets the copying process go: it ends with the last attempt. */
+  /** Disconnects from the copier, which exits after the last attempt ends. */
   async stop(): Promise<void> {
     const child = this.#copier?.child;
     this.#copier = undefined;
     if (!child?.connected) return;
     const gone = new Promise<void>((resolve) => child.once('exit', () => resolve()));
     child.disconnect();
-    if (this.#uses.size === 0) await Promise.race([gone, pause(this.#clock, closeMsMax)]);
+    if (this.#pairs.size === 0) await Promise.race([gone, pause(this.#clock, closeMsMax)]);
   }
 
   #start(): Copier {
     const child = spawn(process.execPath, subprocessArguments('__output', import.meta.url), {
       cwd: '/',
-      // Nothing of the daemon's environment concerns it.
+      // The copier needs none of the daemon's environment.
       env: longRunningEnvironment,
-      // Signals for the daemon's group are not for it.
+      // Keep it out of the daemon's process group, so that it does not receive the group's signals.
       detached: true,
       stdio: ['ignore', 'ignore', 'ignore', 'ipc'],
     });
-    // It must not keep this process, which may end before it.
+    // The daemon may exit before the copier does.
     child.unref();
     const { pid = 0 } = child;
     const startTicks = readProcessStat(pid)?.startTicks ?? 0;
@@ -158,67 +171,71 @@ export class OutputPipes {
       if (this.#copier === copier) this.#replace(copier);
     };
     child.on('exit', gone).on('error', gone);
-    // Our own process wrote it.
-    child.on('message', (message) => this.#heard(copier, message as FromCopier));
+    // The message comes from our own child process.
+    child.on('message', (message) => this.#onMessage(copier, message as FromCopier));
     return copier;
   }
 
-  #tell(message: ToCopier): void {
-    // Whoever has just died is replaced, and its successor told.
+  #send(message: ToCopier): void {
+    // If the copier has just died, `#replace` resends the request to its replacement.
     if (!this.#copier?.child.connected) return;
     this.#copier.child.send(message, () => {});
     this.wake();
   }
 
-  #heard(copier: Copier, message: FromCopier): void {
-    const use = this.#uses.get(message.pipes);
-    if (!use) return;
-    for (const reader of use.readers.splice(0)) closeSync(reader);
-    if (message.kind === 'failed') return this.#fail(use, message.problem);
+  #onMessage(copier: Copier, message: FromCopier): void {
+    const pair = this.#pairs.get(message.pipes);
+    if (!pair) return;
+    for (const reader of pair.readers.splice(0)) closeSync(reader);
+    if (message.kind === 'failed') return this.#fail(pair, message.problem);
     if (message.kind === 'ready') {
       copier.hasServed = true;
-      if (use.state === 'asked') use.state = 'ready';
-      return use.ready.resolve();
+      if (pair.state === 'requested') pair.state = 'ready';
+      return pair.ready.resolve();
     }
-    use.state = 'finished';
-    use.finished.resolve();
+    pair.state = 'finished';
+    pair.finished.resolve();
   }
 
-  #fail(use: Use, problem: string): void {
-    this.#log.error('some of what an attempt has printed may be missing', {
-      directory: use.request.directory,
+  #fail(pair: PipePair, problem: string): void {
+    this.#log.error('attempt output may be incomplete', {
+      directory: pair.request.directory,
       problem,
     });
-    use.ready.reject(
+    pair.ready.reject(
       new MusterError(
         problem.includes('ENOSPC') ? 'STORAGE_FULL' : 'UNAVAILABLE',
-        'nobody can take what the attempt prints',
+        'cannot capture the output of the attempt',
         {
           details: problem,
-          suggestion: 'is this node short of disk space, memory, processes or open files?',
+          suggestion:
+            'check the disk space, memory, process limit and open file limit on this node',
         },
       ),
     );
-    use.state = 'finished';
-    use.finished.resolve();
+    pair.state = 'finished';
+    pair.finished.resolve();
   }
 
-  /** Somebody has killed it, and what it was just copying is lost; the rest waits in the pipes. */
+  /**
+   * Replaces a copier that was killed. Data that it was copying is lost, and the rest remains in
+   * the pipes.
+   */
   #replace({ hasServed }: Copier): void {
     this.#copier = undefined;
-    const left = [...this.#uses.values()].filter(({ state }) => state !== 'finished');
-    if (left.length === 0) return;
-    const problem = 'the process that copies it was killed';
-    // One that dies before it serves anybody would do so again.
-    if (!hasServed) return left.forEach((use) => this.#fail(use, problem));
-    this.#log.error('some of what attempts have printed may be missing', { problem });
+    const unfinished = [...this.#pairs.values()].filter(({ state }) => state !== 'finished');
+    if (unfinished.length === 0) return;
+    const problem = 'the output copier was killed';
+    // Do not restart a copier that died before serving any request, because it would die again.
+    if (!hasServed) return unfinished.forEach((pair) => this.#fail(pair, problem));
+    this.#log.error('attempt output may be incomplete', { problem });
     this.#copier = this.#start();
-    for (const { request, state, readers } of left) {
-      const isUnderWay = state !== 'asked';
-      // Without a reader, whoever writes is ended by SIGPIPE.
+    for (const { request, state, readers } of unfinished) {
+      const isUnderWay = state !== 'requested';
+      // Without a reader, writers would be killed by SIGPIPE.
       if (isUnderWay) readers.push(...endsOf(request.pipes).flatMap(openReader));
-      this.#tell({ ...request, isUnderWay });
-      if (state === 'finishing') this.#tell({ kind: 'finish', pipes: request.pipes });
+      this.#send({ ...request, isUnderWay });
+      if (state === 'finishing') this.#send({ kind: 'finish', pipes: request.pipes });
     }
   }
 
@@ -231,12 +248,12 @@ function openReader(pipe: string): number[] {
   try {
     return [openSync(pipe, constants.O_NONBLOCK)];
   } catch {
-    // Then what happens to its writers cannot be helped.
+    // The pipe cannot be opened, so its writers cannot be protected.
     return [];
   }
 }
 
-/** @param directory of its pipes */
+/** @param directory The directory of the copier's pipes. */
 function isCopierAlive(directory: string): boolean {
   const [, pid, startTicks] = directoryPattern.exec(basename(directory)) ?? [];
   const stat = readProcessStat(Number(pid));

@@ -1,31 +1,33 @@
-/** Asks for pipes whose readers copy what an attempt prints to its files `stdout` and `stderr`. */
+/** IPC messages between the daemon and the output copier. */
+
+/** Requests pipes whose data is copied to an attempt's `stdout` and `stderr` files. */
 export interface OutputRequest {
   readonly kind: 'serve';
-  /** Absolute path of the pipes, without their endings: they are asked for and told of by it. */
+  /** Absolute path of the pipes, without their extensions. Also identifies them in all messages. */
   readonly pipes: string;
-  /** The attempt's, with both files in it. */
+  /** The attempt directory, which contains both files. */
   readonly directory: string;
-  /** Of the attempt, if it has one of its own. */
+  /** The attempt's uid, if it has its own. */
   readonly uid: number | undefined;
   readonly runnerPid: number;
-  /** The program. */
+  /** Path of the mkfifo executable. */
   readonly mkfifo: string;
-  /** Has somebody copied a part of it, and died? */
+  /** Whether the pipes are taken over from a copier that died. */
   readonly isUnderWay: boolean;
 }
 
-/** `finish`: the attempt is over, who still writes is none of it. */
+/** `finish`: the attempt has ended, and any remaining writer is not part of it. */
 export type ToCopier = OutputRequest | { readonly kind: 'finish'; readonly pipes: string };
 
-/** `finished`: every byte is in its file, or `unwrittenFile` is there. */
+/** `finished`: all output is in the files, or `unwrittenFile` exists. */
 export type FromCopier =
   | { readonly kind: 'ready' | 'finished'; readonly pipes: string }
   | { readonly kind: 'failed'; readonly pipes: string; readonly problem: string };
 
-/** Is in the folder of an attempt if a part of its output found no room on the disk. */
+/** A marker in the attempt directory, created if some output could not be written to disk. */
 export const unwrittenFile = 'unwritten';
 
-/** Where stdout and stderr are written to. */
+/** Returns the paths of the stdout and stderr pipes. */
 export function endsOf(pipes: string): readonly [string, string] {
   return [`${pipes}.out`, `${pipes}.err`];
 }

@@ -1,3 +1,6 @@
+/**
+ * Sets up an attempt directory: its permissions, start script, sandbox options and image mounts.
+ */
 import { execFile } from 'node:child_process';
 import { constants, lstatSync, readdirSync } from 'node:fs';
 import { chmod, chown, lchown, lstat, mkdir, open, stat, writeFile } from 'node:fs/promises';
@@ -37,67 +40,68 @@ import { volumeFiles } from './volumes.ts';
 
 const outputFlags = constants.O_WRONLY | constants.O_CREAT | constants.O_NOFOLLOW;
 
-/** Looked in for programs when the task names no PATH. */
+/** The PATH for tasks that do not set one. */
 const defaultPath = '/usr/local/bin:/usr/bin:/bin';
 
 export interface DirectorySettings {
   readonly host: ExecHost;
   readonly launch: Launch;
-  /** Of its runner. */
+  /** The network of the attempt's runner. */
   readonly network: RunnerNetwork;
   readonly record: LaunchRecord;
-  /** The folder's path below the folder of all attempts. */
+  /** The directory's path relative to the attempts directory. */
   readonly name: string;
   readonly group: AttemptGroup | undefined;
   readonly rlimits: Rlimits;
 }
 
 /**
- * Makes what the attempt and its runner write: folders for temporary files and the runner's notes, and the
- * output, unless it goes through pipes. The attempt's uid may then read in the folder by its group, but
- * neither add, replace nor remove anything there: the daemon goes by these names, with more rights than the
- * attempt has.
+ * Creates the paths that the attempt and its runner write to: the temporary directory, the runner's
+ * state directory, and the output files unless pipes are used. The attempt's uid gets read access
+ * to the attempt directory through its group. It cannot add, replace or remove entries, because the
+ * more privileged daemon relies on their names.
  *
- * @param uid undefined: it has none of its own
+ * @param uid Undefined if the attempt shares the daemon's uid.
  */
 export async function openDirectory(
   directory: string,
   uid: number | undefined,
   hasPipes: boolean,
 ): Promise<void> {
-  const notes = join(directory, runnerDirectory);
+  const runnerState = join(directory, runnerDirectory);
   const outputs = hasPipes ? [] : ['stdout', 'stderr'].map((stream) => join(directory, stream));
   const made = outputs.map(async (path) => (await open(path, outputFlags, 0o600)).close());
   const temporary = join(directory, 'tmp');
-  const directories = [notes, temporary];
+  const directories = [runnerState, temporary];
   const makeDirectory = (path: string) => mkdir(path, { recursive: true, mode: 0o700 });
   await Promise.all([...directories.map(makeDirectory), ...made]);
   if (uid === undefined) return;
   await Promise.all([
     ...[...directories, ...outputs].map((path) => lchown(path, uid, uid)),
-    giveAway(join(directory, 'work'), uid),
+    chownRecursive(join(directory, 'work'), uid),
   ]);
   await chown(directory, 0, uid);
-  // What the daemon adds belongs to the group, too.
+  // The setgid bit gives the same group to files that the daemon adds later.
   await chmod(directory, 0o2750);
 }
 
-/** Takes the folder back: a later attempt on the same uid must not get in. */
+/** Revokes access to the directory, so that a later attempt with the same uid cannot enter it. */
 export async function closeDirectory(directory: string): Promise<void> {
   await chown(directory, 0, 0);
 }
 
-async function giveAway(path: string | Buffer, uid: number): Promise<void> {
+async function chownRecursive(path: string | Buffer, uid: number): Promise<void> {
   await lchown(path, uid, uid);
-  // No disk is asked: the few inputs there may be were placed a moment ago. Their names need not be UTF-8.
+  // Synchronous calls are cheap here, because the inputs were just written. Names may not be valid
+  // UTF-8.
   for (const name of readdirSync(path, { encoding: 'buffer' })) {
     const inner = Buffer.concat([Buffer.from(path), Buffer.from('/'), name]);
-    if (lstatSync(inner).isDirectory()) await giveAway(inner, uid);
+    if (lstatSync(inner).isDirectory()) await chownRecursive(inner, uid);
     else await lchown(inner, uid, uid);
   }
 }
 
-/** Writes what the runner and bwrap read. The folder must be open to the attempt's uid already. */
+/** Writes the files that the runner and bwrap read. Call `openDirectory` first. */
 export async function writeStartFiles(settings: DirectorySettings): Promise<void> {
   const { host, launch, record, name, group, rlimits } = settings;
   const sandbox = record.isolationLevel >= 2 ? host.sandbox : undefined;
@@ -107,7 +111,7 @@ export async function writeStartFiles(settings: DirectorySettings): Promise<void
   const work = sandbox
     ? (launch.workdir ?? image?.directory ?? '/work')
     : join(visibleDirectory, 'work');
-  // Without an account, programs that ask who they are go by these.
+  // Programs fall back to USER and LOGNAME when the uid has no passwd entry.
   const account = host.uidBase === undefined && !sandbox ? ownAccount().username : sandboxUser;
   const user = image?.user.name ?? account;
   const env = {
@@ -153,7 +157,7 @@ export async function writeStartFiles(settings: DirectorySettings): Promise<void
       newNetwork: !launch.network && settings.network === 'host',
       devices: await openDevices(settings, visibleDirectory),
       shown: shownDirectories(record),
-      ...placedDirectories(settings),
+      ...sandboxMounts(settings),
       hasSizes: sandbox.hasSizes,
       memoryBytes: launch.memoryBytes,
       workdir: work,
@@ -161,7 +165,7 @@ export async function writeStartFiles(settings: DirectorySettings): Promise<void
       seccompFd: sandboxFds.seccomp,
       statusFd: sandboxFds.status,
     });
-    texts.set('sandbox-options', listOf(options));
+    texts.set('sandbox-options', encodeOptions(options));
     const longCommand = renderLongCommand(command);
     if (longCommand !== undefined) texts.set('command', longCommand);
   }
@@ -175,12 +179,15 @@ function throwRedacted(error: unknown): never {
   throw redactHostPaths(error);
 }
 
-/** As bwrap reads them. What an image says of itself must not become an option of its own. */
-function listOf(options: readonly string[]): string {
-  const odd = options.find((option) => option.includes('\0'));
-  if (odd === undefined) return options.map((option) => `${option}\0`).join('');
-  throw new MusterError('INVALID_ARGUMENT', 'a sandbox cannot be told a text with a NUL byte', {
-    details: JSON.stringify(odd.slice(0, 200)),
+/**
+ * Encodes options for `bwrap --args`. Rejects NUL bytes, with which an image's config could inject
+ * options.
+ */
+function encodeOptions(options: readonly string[]): string {
+  const invalid = options.find((option) => option.includes('\0'));
+  if (invalid === undefined) return options.map((option) => `${option}\0`).join('');
+  throw new MusterError('INVALID_ARGUMENT', 'a sandbox option cannot contain a NUL byte', {
+    details: JSON.stringify(invalid.slice(0, 200)),
   });
 }
 
@@ -191,8 +198,9 @@ function executed({ command, terminal }: Launch, ofImage = command): readonly st
 const run = promisify(execFile);
 
 /**
- * The device files of the attempt, by where it finds them. Those of GPUs are often open to a group only, and
- * attempts are not in it: with a uid of its own one gets files of its own for the same devices.
+ * Returns the attempt's devices as pairs of source and sandbox path. GPU devices are often
+ * restricted to a group that attempts are not in, so an attempt with its own uid gets private
+ * device nodes for them.
  */
 async function openDevices(
   { host, launch, record }: DirectorySettings,
@@ -213,14 +221,14 @@ async function openDevices(
       await lchown(own, uid, uid);
       return [join(visibleDirectory, name), path];
     } catch {
-      // A container may make no devices: then it depends on the group.
+      // mknod may be forbidden in a container. Access then depends on the device's group.
       return [path, path];
     }
   });
   return Promise.all(opened);
 }
 
-/** As makedev(3) puts them together. */
+/** Splits a device number into major and minor, as the inverse of makedev(3). */
 function numbersOf(device: number): { readonly major: number; readonly minor: number } {
   const high = Math.floor(device / 2 ** 32);
   const low = device % 2 ** 32;
@@ -232,69 +240,80 @@ function numbersOf(device: number): { readonly major: number; readonly minor: nu
   };
 }
 
-/** Folders that have a place in the sandbox, to write and to read. */
-function placedDirectories({ host, launch, record }: DirectorySettings) {
+/** Returns the sandbox's writable volumes and read-only mounts. */
+function sandboxMounts({ host, launch, record }: DirectorySettings) {
   const { volumes = {} } = record;
   const filesOf = (volume: string) => join(host.visibleDirectory, volumeFiles(volume));
   return {
-    volumes: Object.entries(volumes).map(([place, name]) => [filesOf(name), place] as const),
+    volumes: Object.entries(volumes).map(
+      ([mountPath, name]) => [filesOf(name), mountPath] as const,
+    ),
     mounts: Object.entries(launch.mounts ?? {}).map(
-      ([place, directory]) => [directory, place] as const,
+      ([mountPath, directory]) => [directory, mountPath] as const,
     ),
   };
 }
 
-/** What a sandbox shows besides the system and the attempt's own folder, by where. */
+/** Returns additional directories to expose in the sandbox, keyed by sandbox path. */
 function shownDirectories({ secretsFolder }: LaunchRecord): Readonly<Record<string, string>> {
   if (secretsFolder === undefined) return {};
   return { [secretsPlace]: join(secretsFolder, secretFiles.files) };
 }
 
-/** Folders that all programs look through: nothing is added there for others who run the image. */
-const ofSystem = /^\/(?:bin|etc|lib\w*|opt|sbin|usr)\//;
+/**
+ * Directories that programs search. Mount points are never created there, because other attempts
+ * share the image.
+ */
+const systemDirectory = /^\/(?:bin|etc|lib\w*|opt|sbin|usr)\//;
 
-/** Where a volume is put has to be there: the files of an image cannot be written in the sandbox. */
-async function makePlace(root: string, place: string): Promise<void> {
+/**
+ * Ensures that a mount point exists in the image, because the image is read-only inside the
+ * sandbox.
+ */
+async function ensureMountPoint(root: string, mountPath: string): Promise<void> {
   let path = root;
-  for (const part of place.split('/').filter(Boolean)) {
+  for (const part of mountPath.split('/').filter(Boolean)) {
     path = join(path, part);
     const found = await lstat(path).catch(() => undefined);
-    const isMade = found === undefined && !ofSystem.test(place);
+    const isMade = found === undefined && !systemDirectory.test(mountPath);
     if (isMade) await mkdir(path, { mode: 0o755 });
     else if (!found?.isDirectory()) {
-      throw new MusterError('INVALID_ARGUMENT', `the image has no folder at ${place}`, {
-        details: `${path.slice(root.length)} is ${found ? 'a file or a link' : 'not'} there`,
-        suggestion: 'put the volume elsewhere',
+      throw new MusterError('INVALID_ARGUMENT', `the image has no directory at ${mountPath}`, {
+        details: `${path.slice(root.length)} ${found ? 'is a file or a symbolic link' : 'does not exist'}`,
+        suggestion: 'mount the volume at another path',
       });
     }
   }
 }
 
-/** A new volume has what the image has there, as by Docker. */
+/** Initialises an empty volume with the image's files at the mount path, as Docker does. */
 async function fillVolume(source: string, files: string, uid: number | undefined): Promise<void> {
   if (readdirSync(files).length > 0 || readdirSync(source).length === 0) return;
   await run('cp', ['-a', `${source}/.`, files]);
-  if (uid !== undefined) await giveAway(files, uid);
+  if (uid !== undefined) await chownRecursive(files, uid);
 }
 
-/** The root folder of its sandbox, with what its image says of the command. */
+/**
+ * Prepares the image for the sandbox, and returns its root directory and the command settings from
+ * its config.
+ */
 async function imageOf(host: ExecHost, launch: Launch, visibleDirectory: string) {
   const { image, directory, command, entrypoint, volumes, mounts } = launch;
   if (image === undefined) return undefined;
   const used = await host.images.use(image, directory);
-  const { root, config, user, directory: begins, written } = used;
+  const { root, config, user, directory: imageWorkdir, written } = used;
   const imageRoot = join(host.attemptsDirectory, imagesDirectory, root);
-  const given = Object.keys({ ...volumes, ...mounts });
-  for (const place of given) {
-    // The work folder is the attempt's own.
-    if (place.startsWith('/work/')) continue;
-    await makePlace(imageRoot, place);
+  const mountPaths = Object.keys({ ...volumes, ...mounts });
+  for (const mountPath of mountPaths) {
+    // /work belongs to the attempt, not to the image.
+    if (mountPath.startsWith('/work/')) continue;
+    await ensureMountPoint(imageRoot, mountPath);
   }
   const uid = host.uidBase === undefined ? undefined : (await stat(directory)).gid;
-  for (const [place, volume] of Object.entries(volumes ?? {})) {
-    if (place.startsWith('/work/')) continue;
+  for (const [mountPath, volume] of Object.entries(volumes ?? {})) {
+    if (mountPath.startsWith('/work/')) continue;
     await fillVolume(
-      join(imageRoot, place),
+      join(imageRoot, mountPath),
       join(host.attemptsDirectory, volumeFiles(volume)),
       uid,
     );
@@ -302,51 +321,55 @@ async function imageOf(host: ExecHost, launch: Launch, visibleDirectory: string)
   const copies = join(directory, ownDirectory);
   const { copied, shown } = await copyOwnDirectories(
     imageRoot,
-    placesToCopy(written, given),
+    placesToCopy(written, mountPaths),
     copies,
   );
-  if (uid !== undefined) await giveAway(copies, uid);
+  if (uid !== undefined) await chownRecursive(copies, uid);
   const own = copied.map(
-    ([name, place]) => [join(visibleDirectory, ownDirectory, name), place] as const,
+    ([name, mountPath]) => [join(visibleDirectory, ownDirectory, name), mountPath] as const,
   );
-  const isHome = [...copied.map(([, place]) => place), ...given].some((place) =>
-    isWithin(user.home, place),
+  const isHome = [...copied.map(([, mountPath]) => mountPath), ...mountPaths].some((mountPath) =>
+    isWithin(user.home, mountPath),
   );
-  const words = commandOf(config, command, entrypoint);
-  if (words.length === 0) {
-    throw new MusterError('INVALID_ARGUMENT', 'the image has no command of its own', {
-      suggestion: 'say what to run: muster run --image IMAGE -- COMMAND',
+  const args = commandOf(config, command, entrypoint);
+  if (args.length === 0) {
+    throw new MusterError('INVALID_ARGUMENT', 'the image has no default command', {
+      suggestion: 'specify a command: muster run --image IMAGE -- COMMAND',
     });
   }
   return {
     root: join(host.visibleDirectory, imagesDirectory, root),
     user,
     own: { copied: own, shown },
-    // Where images look for files of root, an attempt has its own.
+    // Use the image's home directory if the attempt can write to it.
     ...(isHome && { home: user.home }),
-    directory: begins ?? '/work',
-    command: words,
+    directory: imageWorkdir ?? '/work',
+    command: args,
     env: environmentOf(config),
   };
 }
 
-/** Whoever it is in the sandbox looks there for names. */
+/** Writes the sandbox's /etc/hosts, which must be readable by any user. */
 async function writeHosts(path: string, links: NonNullable<Launch['links']>): Promise<void> {
   const hosts = hostsOf(links).map(([name, address]) => `${address} ${name} ${name}.local\n`);
   await writeFile(path, `127.0.0.1 localhost\n::1 localhost\n${hosts.join('')}`);
   await chmod(path, 0o644);
 }
 
-/** Readable by the attempt's group, and no one else, whatever the daemon's umask. */
+/**
+ * Writes a file that only the daemon and the attempt's group can read, regardless of the daemon's
+ * umask.
+ */
 async function writeForGroup(path: string, text: string): Promise<void> {
   await writeFile(path, text, { mode: 0o600 });
   await chmod(path, 0o640);
 }
 
 /**
- * Programs that execute each other and at last the command: without a sandbox, a session of its own
- * where the runner does not end everything of the uid anyway, for a leased attempt the kernel's
- * promise to end it with its runner, and the variables that the shell would not set as asked.
+ * Returns the chain of wrappers that execute an unsandboxed command:
+ * - `setsid`, to create a session, unless the runner kills all processes of the uid anyway.
+ * - `setpriv --pdeathsig`, so that the kernel kills a leased attempt if its runner dies.
+ * - `env`, for variables that the shell would not set as requested.
  */
 export function wrappersOf({ uidBase, programs }: ExecHost, launch: Launch): string[][] {
   const { setsid, setpriv, env = 'env' } = programs;

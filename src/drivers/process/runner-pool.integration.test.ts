@@ -1,3 +1,4 @@
+/** Tests for slot allocation and runner reuse. */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { join } from 'node:path';
@@ -6,12 +7,12 @@ import { createSystemClock } from '../../lib/system/clock.ts';
 import { Runner } from './runner.ts';
 import { RunnerPool } from './runner-pool.ts';
 
-/** A pool of real runners without uids of their own. */
+/** Creates a pool of real runners that share the test's uid. */
 function makePool(
   t: TestContext,
   openSlots = 0,
   removeLeftovers: (slot: number) => Promise<boolean> = async () => true,
-  littered: ReadonlySet<number> = new Set(),
+  dirty: ReadonlySet<number> = new Set(),
 ): RunnerPool {
   const started: Runner[] = [];
   t.after(async () => {
@@ -22,7 +23,7 @@ function makePool(
     clock: createSystemClock(),
     firstSlot: 0,
     openSlots,
-    mayHaveLeft: (slot) => littered.has(slot),
+    mayHaveLeft: (slot) => dirty.has(slot),
     removeLeftovers,
     start: async (slot, network, onGone) => {
       const command = [join(import.meta.dirname, 'runner.sh'), ''];
@@ -38,7 +39,7 @@ function kill({ pid, isGone }: Runner): void {
   if (!isGone) process.kill(pid, 'SIGKILL');
 }
 
-test('the slot of a killed runner is given out once, also when its successor is busy already', async (t) => {
+test('a killed runner’s slot is not reassigned while its replacement is busy', async (t) => {
   const pool = makePool(t);
   const killed = await pool.acquire('host');
   kill(killed);
@@ -51,7 +52,7 @@ test('the slot of a killed runner is given out once, also when its successor is 
   assert.notEqual(other.slot, successor.slot);
 });
 
-test('a runner at work is not replaced by one that cleans up after an earlier daemon', async (t) => {
+test('cleanup for an earlier daemon’s attempt does not replace a busy runner', async (t) => {
   const pool = makePool(t);
   const busy = await pool.acquire('host');
   pool.reserve(busy.slot);
@@ -61,7 +62,7 @@ test('a runner at work is not replaced by one that cleans up after an earlier da
   assert.notEqual(other.slot, busy.slot);
 });
 
-test('the slot of an earlier daemon is free once its attempt is over', async (t) => {
+test('an earlier daemon’s slot becomes free when its attempt ends', async (t) => {
   const pool = makePool(t);
   pool.reserve(0);
   const first = await pool.acquire('host');
@@ -71,15 +72,15 @@ test('the slot of an earlier daemon is free once its attempt is over', async (t)
   assert.equal((await pool.acquire('host')).slot, 0);
 });
 
-test('who had a uid below the sandbox gets nothing of who comes next', async (t) => {
+test('an unsandboxed attempt’s uid and runner give no access to later attempts', async (t) => {
   const pool = makePool(t, 5000);
   const open = await pool.acquire('host');
   const sandboxed = await pool.acquire('host', { isSandboxed: true });
   assert.deepEqual([open.slot, sandboxed.slot], [5000, 0]);
   await pool.giveBack(open.slot, open);
-  // Whoever had it may have left a program there that gives its uid to others.
+  // The unsandboxed command may have left a setuid program for that uid.
   assert.equal((await pool.acquire('host', { isSandboxed: true })).slot, 1);
-  // Nor is that one entrusted with a command of somebody else: a new one ends whatever is left of it.
+  // Its runner is not reused either. A new runner kills whatever remains in the slot.
   const next = await pool.acquire('host');
   assert.notEqual(next, open);
   assert.equal(next.slot, open.slot);
@@ -89,9 +90,9 @@ test('who had a uid below the sandbox gets nothing of who comes next', async (t)
   assert.equal((await pool.acquire('host', { isSandboxed: true })).slot, 2);
 });
 
-test('below the sandbox a runner serves its account again, unless that has left something', async (t) => {
-  const littered = new Set<number>();
-  const pool = makePool(t, 5000, undefined, littered);
+test('an unsandboxed runner is reused for the same account unless there are leftovers', async (t) => {
+  const dirty = new Set<number>();
+  const pool = makePool(t, 5000, undefined, dirty);
   const ada = { account: 'ada' };
   const ben = { account: 'ben' };
   const first = await pool.acquire('host', ada);
@@ -100,20 +101,20 @@ test('below the sandbox a runner serves its account again, unless that has left 
   assert.notEqual(other.slot, first.slot);
   assert.notEqual(await pool.acquire('host'), first);
   assert.equal(await pool.acquire('host', ada), first);
-  littered.add(first.slot);
+  dirty.add(first.slot);
   await pool.giveBack(first.slot, first);
   assert.notEqual(await pool.acquire('host', ada), first);
-  // A sandboxed one could have been taken over by nobody.
+  // A sandboxed command cannot take over its runner, so any account may reuse it.
   const boxed = await pool.acquire('host', { ...ada, isSandboxed: true });
   await pool.giveBack(boxed.slot, boxed);
   assert.equal(await pool.acquire('host', { ...ben, isSandboxed: true }), boxed);
 });
 
-test('nobody gets a uid below the sandbox while files of its last attempt are there', async (t) => {
+test('an unsandboxed uid is not reused until its leftover files are deleted', async (t) => {
   const removed = Promise.withResolvers<void>();
-  const asked: number[] = [];
+  const cleaned: number[] = [];
   const pool = makePool(t, 5000, async (slot) => {
-    asked.push(slot);
+    cleaned.push(slot);
     await removed.promise;
     return true;
   });
@@ -123,16 +124,16 @@ test('nobody gets a uid below the sandbox while files of its last attempt are th
   removed.resolve();
   await end;
   assert.equal((await pool.acquire('host')).slot, 5000);
-  assert.deepEqual(asked, [5000]);
+  assert.deepEqual(cleaned, [5000]);
 });
 
-test('files that an earlier daemon did not delete go before their uid is given away', async (t) => {
-  const asked: number[] = [];
-  const pool = makePool(t, 5000, async (slot) => asked.push(slot) > 0);
+test('leftovers from an earlier daemon are deleted before their uid is reused', async (t) => {
+  const cleaned: number[] = [];
+  const pool = makePool(t, 5000, async (slot) => cleaned.push(slot) > 0);
   const taken = await pool.acquire('host');
   const tidied = pool.tidy([5000, 5001, 5002]);
   const next = await pool.acquire('host');
   await tidied;
   assert.notEqual(next.slot, taken.slot);
-  assert.deepEqual(asked.toSorted(), [5001, 5002]);
+  assert.deepEqual(cleaned.toSorted(), [5001, 5002]);
 });

@@ -1,3 +1,10 @@
+/**
+ * A pool of runners, each in a numbered slot that determines its uid.
+ *
+ * A slot is free or has exactly one holder: a runner, `starting`, `earlier` (an earlier daemon's
+ * attempt) or `leftovers` (cleanup in progress). Sandboxed and unsandboxed attempts use separate
+ * slot ranges when attempts have their own uids.
+ */
 import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -5,47 +12,53 @@ import { nextTurn } from '../../lib/system/clock.ts';
 import { isNetworkAtRest } from '../network/isolated-network.ts';
 import type { Runner, RunnerNetwork } from './runner.ts';
 
-/** Idle runners that stay for good, so that a single task now and then starts at once. */
+/** Number of idle runners to keep indefinitely, so that an occasional task starts immediately. */
 const warmRunners = 2;
-/** How long the others stay idle. */
+/** Idle timeout for the other runners. */
 const idleMs = 10_000;
-/** How long a new runner may take to clear its uid of an attempt whose runner was killed. */
+/** How long a new runner may take to kill the processes of an attempt whose runner was killed. */
 const cleanMsMax = 10_000;
 
-/** How long idle runners may take to go. */
+/** How long to wait for idle runners to exit. */
 const closeMsMax = 1000;
-/** How long the end of an attempt waits for its leftovers to go. Millions of files go on going. */
+/**
+ * How long an ending attempt waits for its leftovers to be deleted. Longer deletions continue in
+ * the background.
+ */
 const leaveMsMax = 1000;
 
 export interface RunnerPoolDeps {
-  /** Starts a runner; `onGone` is its constructor's. */
+  /** Starts a runner, passing `onGone` to its constructor. */
   start(slot: number, network: RunnerNetwork, onGone: (runner: Runner) => void): Promise<Runner>;
   readonly clock: Clock;
-  /** Runners are started in the `limits.attemptsPerNodeMax` slots from here on. */
+  /** The first of the `limits.attemptsPerNodeMax` slots for new runners. */
   readonly firstSlot: number;
   /**
-   * Those for commands below the sandbox are so much further on. Such a command may take its runner over with
-   * a debugger, or leave others a way to its uid. 0: uids are all the same.
+   * Offset of the slots for unsandboxed commands. They are separate because such a command can take
+   * over its runner with a debugger, or give other users access to its uid. 0 if all attempts share
+   * a uid.
    */
   readonly openSlots: number;
-  /** May there be something of it? Asked often. */
+  /**
+   * Whether the slot's uid may have left files or IPC objects. Called often, so it must be cheap.
+   */
   mayHaveLeft(slot: number): boolean;
   /**
-   * Ends what runs in such a slot, and deletes what is left of it outside the folders of its attempts.
-   * Resolves to false when that has to be tried again; never rejects.
+   * Kills the slot's processes and deletes what they left outside their attempt directories.
+   * Resolves with false if it must be retried. Never rejects.
    */
   removeLeftovers(slot: number): Promise<boolean>;
 }
 
 /**
- * Who has a slot: a runner of ours, dead or alive, one that starts, an earlier daemon's attempt, or what an
- * attempt has left.
+ * What occupies a slot: one of this daemon's runners (dead or alive), a runner that is starting, an
+ * earlier daemon's attempt, or leftovers that are being deleted.
  */
 type Holder = Runner | 'starting' | 'earlier' | 'leftovers';
 
-/** Who an attempt is of. */
+/** The properties of an attempt that determine which runners it may use. */
 interface RunnerUser {
-  /** Its uid is one that no command below the sandbox has ever had. */
+  /** A sandboxed attempt gets a uid that no unsandboxed command has ever used. */
   readonly isSandboxed?: boolean;
   readonly account?: string | undefined;
 }
@@ -53,22 +66,25 @@ interface RunnerUser {
 interface IdleRunner {
   readonly runner: Runner;
   readonly since: number;
-  /** Whose command could have taken it over, below the sandbox: it serves nobody else. */
+  /**
+   * The account whose unsandboxed command could have compromised the runner. It is not reused for
+   * other accounts.
+   */
   readonly account: string | undefined;
 }
 
-/** The runners of a daemon: started when needed, reused, and let go when idle. */
+/** Starts runners on demand, reuses them, and retires them when they are idle. */
 export class RunnerPool {
   readonly #deps: RunnerPoolDeps;
   /** Longest idle first. */
   #idle: IdleRunner[] = [];
   readonly #accounts = new WeakMap<Runner, string>();
-  /** Two runners in one slot would share a uid, and each new one ends everything on it. */
+  /** A slot has only one holder, because a new runner kills all other processes of its uid. */
   readonly #holders = new Map<number, Holder>();
   /** Slots whose leftovers are being deleted. */
-  readonly #leaving = new Map<number, Promise<void>>();
-  /** Free ones in which some may be left, e.g. by an earlier daemon. */
-  readonly #littered = new Set<number>();
+  readonly #cleanups = new Map<number, Promise<void>>();
+  /** Free slots that may have leftovers, for example from an earlier daemon. */
+  readonly #dirty = new Set<number>();
   #starting: Promise<void> = Promise.resolve();
   #cancelTimer: (() => void) | null = null;
   #isClosed = false;
@@ -77,35 +93,41 @@ export class RunnerPool {
     this.#deps = deps;
   }
 
-  /** Keeps a slot free of runners: an earlier daemon's attempt runs on it. */
+  /** Reserves a slot in which an earlier daemon's attempt is running. */
   reserve(slot: number): void {
     if (!this.#holders.has(slot)) this.#holders.set(slot, 'earlier');
   }
 
-  /** An earlier daemon did not see the end of what ran in these slots. Resolves when they are tidy. */
+  /**
+   * Deletes the leftovers in slots whose attempts ended without a daemon. Resolves when they are
+   * clean.
+   */
   async tidy(slots: Iterable<number>): Promise<void> {
-    for (const slot of slots) if (!this.#holders.has(slot)) this.#littered.add(slot);
-    // One after the other, and never in the way: who takes such a slot meanwhile has it tidied first.
-    for (const slot of [...this.#littered]) {
+    for (const slot of slots) if (!this.#holders.has(slot)) this.#dirty.add(slot);
+    // Clean one slot at a time without blocking launches. `#start` cleans a slot that is taken in
+    // the meantime.
+    for (const slot of [...this.#dirty]) {
       if (this.#isClosed) return;
-      if (this.#holders.has(slot) || !this.#littered.delete(slot)) continue;
+      if (this.#holders.has(slot) || !this.#dirty.delete(slot)) continue;
       await this.#removeLeftovers(slot);
     }
   }
 
   /**
-   * The attempt in that slot is over. Resolves when nothing is left of it, or that takes long.
-   * @param runner its runner; undefined when that was an earlier daemon's
+   * Releases the slot of an ended attempt. Resolves when its leftovers are deleted, or after
+   * `leaveMsMax`.
+   * @param runner The attempt's runner, or undefined if an earlier daemon started it.
    */
   async giveBack(slot: number, runner: Runner | undefined): Promise<void> {
     if (runner && !runner.isGone) this.release(runner);
-    // Whoever cleaned up behind a dead runner has the slot now, and may be busy again.
+    // A replacement runner that cleaned up after the dead one may hold the slot now, and may
+    // already be busy.
     else this.#vacate(slot, runner ?? 'earlier');
-    const leaving = this.#leaving.get(slot);
-    if (!leaving) return;
-    const late = Promise.withResolvers<void>();
-    const cancel = this.#deps.clock.after(leaveMsMax, late.resolve);
-    await Promise.race([late.promise, leaving]);
+    const cleanup = this.#cleanups.get(slot);
+    if (!cleanup) return;
+    const timeout = Promise.withResolvers<void>();
+    const cancel = this.#deps.clock.after(leaveMsMax, timeout.resolve);
+    await Promise.race([timeout.promise, cleanup]);
     cancel();
   }
 
@@ -116,22 +138,25 @@ export class RunnerPool {
     else this.#holders.delete(slot);
   }
 
-  /** Until they are gone, nobody gets the slot: they would be the next one's, too. Never rejects. */
+  /**
+   * Holds the slot during the deletion, so that the next attempt cannot inherit the leftovers.
+   * Never rejects.
+   */
   async #removeLeftovers(slot: number): Promise<void> {
     this.#holders.set(slot, 'leftovers');
-    const leaving = this.#deps.removeLeftovers(slot).then((isDone) => {
-      if (!isDone) this.#littered.add(slot);
+    const cleanup = this.#deps.removeLeftovers(slot).then((isDone) => {
+      if (!isDone) this.#dirty.add(slot);
     });
-    this.#leaving.set(slot, leaving);
-    await leaving;
-    this.#leaving.delete(slot);
+    this.#cleanups.set(slot, cleanup);
+    await cleanup;
+    this.#cleanups.delete(slot);
     this.#holders.delete(slot);
   }
 
   /**
-   * A runner without an attempt, in that network.
+   * Returns an idle or new runner in the given network.
    *
-   * @throws RESOURCE_EXHAUSTED when the node runs all the attempts it may.
+   * @throws RESOURCE_EXHAUSTED if the node is at its attempt limit
    */
   async acquire(network: RunnerNetwork, user: RunnerUser = {}): Promise<Runner> {
     const runner = await this.#take(network, user);
@@ -141,27 +166,31 @@ export class RunnerPool {
 
   async #take(network: RunnerNetwork, { isSandboxed, account }: RunnerUser): Promise<Runner> {
     const first = this.#deps.firstSlot + (isSandboxed ? 0 : this.#deps.openSlots);
-    const isMeant = ({ runner }: IdleRunner) => isAmong(runner.slot, first);
+    const isInRange = ({ runner }: IdleRunner) => isAmong(runner.slot, first);
     const at = this.#idle.findLastIndex(
       (idle) =>
         idle.runner.network === network &&
-        isMeant(idle) &&
+        isInRange(idle) &&
         (idle.account === undefined || idle.account === account),
     );
     const [idle] = at < 0 ? [] : this.#idle.splice(at, 1);
     if (idle) return idle.runner;
     let slot = this.#freeSlot(first);
     if (!isAmong(slot, first)) {
-      // Those that are idle in the other network, or of others, keep nobody waiting.
-      const other = this.#idle.findIndex(isMeant);
-      if (other >= 0) this.#letGo(this.#idle.splice(other, 1)[0]?.runner);
+      // Retire an idle runner of another network or account to free its slot.
+      const other = this.#idle.findIndex(isInRange);
+      if (other >= 0) this.#retire(this.#idle.splice(other, 1)[0]?.runner);
       slot = this.#freeSlot(first);
     }
     if (!isAmong(slot, first)) {
-      throw new MusterError('RESOURCE_EXHAUSTED', 'this node runs as many attempts as it may', {
-        details: `${limits.attemptsPerNodeMax} at once`,
-        suggestion: 'try again when one has ended',
-      });
+      throw new MusterError(
+        'RESOURCE_EXHAUSTED',
+        'this node has reached its limit of concurrent attempts',
+        {
+          details: `${limits.attemptsPerNodeMax} at once`,
+          suggestion: 'retry after an attempt has ended',
+        },
+      );
     }
     return this.#start(slot, network);
   }
@@ -172,14 +201,14 @@ export class RunnerPool {
     return slot;
   }
 
-  /** An idle runner that nobody needs: its slot is free for a new one, which cleans it first. */
-  #letGo(runner: Runner | undefined): void {
+  /** Retires an idle runner and frees its slot. The next runner in the slot cleans it first. */
+  #retire(runner: Runner | undefined): void {
     if (!runner) return;
     runner.retire();
     this.#vacate(runner.slot, runner);
   }
 
-  /** The runner has no attempt, or none any more. */
+  /** Returns a runner that has no attempt to the pool. */
   release(runner: Runner): void {
     if (runner.isGone) return this.#vacate(runner.slot, runner);
     if (this.#isClosed) return runner.retire();
@@ -187,32 +216,33 @@ export class RunnerPool {
     const { firstSlot, openSlots } = this.#deps;
     const isExposed = openSlots > 0 && isAmong(runner.slot, firstSlot + openSlots);
     const account = isExposed ? this.#accounts.get(runner) : undefined;
-    const isAtRest = network === 'host' || (network === 'empty' && isNetworkAtRest(pid));
-    // What it has left goes at once, and the runner with it.
+    const isNetworkClean = network === 'host' || (network === 'empty' && isNetworkAtRest(pid));
+    // If the attempt may have left something behind, retire the runner so that the slot is cleaned
+    // now.
     const isSpent = isExposed && (account === undefined || this.#deps.mayHaveLeft(runner.slot));
-    if (isSpent || !isAtRest) return this.#letGo(runner);
+    if (isSpent || !isNetworkClean) return this.#retire(runner);
     this.#idle.push({ runner, since: this.#deps.clock.now(), account });
     this.#arm();
   }
 
   /**
-   * Resolves when no process is left on the slot: a new runner there has killed them. For a slot whose
-   * runner was killed in the middle of an attempt. One that is free, or has a runner at work, is clean.
+   * Kills the processes in a slot whose runner died during an attempt, by starting a new runner
+   * there. Does nothing if the slot is free or has a live runner.
    */
   async clean(slot: number): Promise<void> {
     const holder = this.#holders.get(slot);
     if (holder !== 'earlier' && (typeof holder !== 'object' || !holder.isGone)) return;
     const runner = await this.#start(slot, 'host');
-    const { promise: tooLate, reject } = Promise.withResolvers<never>();
+    const { promise: timedOut, reject } = Promise.withResolvers<never>();
     const cancel = this.#deps.clock.after(cleanMsMax, () => {
-      reject(new MusterError('TIMEOUT', 'processes of a killed attempt could not be ended'));
+      reject(new MusterError('TIMEOUT', 'timed out killing the remaining processes of an attempt'));
     });
     try {
-      await Promise.race([runner.ready, tooLate]);
+      await Promise.race([runner.ready, timedOut]);
       if (this.#isOurs(slot)) this.release(runner);
-      else this.#letGo(runner);
+      else this.#retire(runner);
     } catch (error) {
-      this.#letGo(runner);
+      this.#retire(runner);
       throw error;
     } finally {
       cancel();
@@ -220,8 +250,8 @@ export class RunnerPool {
   }
 
   /**
-   * Lets go of the runners: of the busy ones when they are released, of the idle ones now. Resolves
-   * when those are gone, or have had the time to go.
+   * Retires idle runners now, and busy ones when they are released. Resolves when the idle ones
+   * have exited, or after a timeout.
    */
   async close(): Promise<void> {
     this.#isClosed = true;
@@ -229,40 +259,46 @@ export class RunnerPool {
     this.#cancelTimer = null;
     const idle = this.#idle.splice(0).map(({ runner }) => runner);
     for (const runner of idle) runner.retire();
-    const late = Promise.withResolvers<void>();
-    const cancel = this.#deps.clock.after(closeMsMax, late.resolve);
-    await Promise.race([late.promise, Promise.all(idle.map(({ gone }) => gone))]);
+    const timeout = Promise.withResolvers<void>();
+    const cancel = this.#deps.clock.after(closeMsMax, timeout.resolve);
+    await Promise.race([timeout.promise, Promise.all(idle.map(({ gone }) => gone))]);
     cancel();
   }
 
-  /** The slots of earlier daemons are used for nothing new. */
+  /** Whether the slot belongs to this run of the daemon. Slots of earlier runs are not reused. */
   #isOurs(slot: number): boolean {
     const { firstSlot, openSlots } = this.#deps;
     return isAmong(slot, firstSlot) || isAmong(slot, firstSlot + openSlots);
   }
 
-  /** One start per turn of the event loop: each blocks it for about a millisecond. */
+  /**
+   * Starts at most one runner per event loop iteration, because each spawn blocks for about a
+   * millisecond.
+   */
   async #start(slot: number, network: RunnerNetwork): Promise<Runner> {
     this.#holders.set(slot, 'starting');
     const before = this.#starting;
-    const turn = Promise.withResolvers<void>();
-    this.#starting = turn.promise;
+    const started = Promise.withResolvers<void>();
+    this.#starting = started.promise;
     await before;
     try {
-      if (this.#littered.delete(slot)) await this.#deps.removeLeftovers(slot);
-      const runner = await this.#deps.start(slot, network, (gone) => this.#gone(gone));
+      if (this.#dirty.delete(slot)) await this.#deps.removeLeftovers(slot);
+      const runner = await this.#deps.start(slot, network, (gone) => this.#onRunnerGone(gone));
       this.#holders.set(slot, runner);
       return runner;
     } catch (error) {
       this.#vacate(slot, 'starting');
       throw error;
     } finally {
-      void nextTurn().then(turn.resolve);
+      void nextTurn().then(started.resolve);
     }
   }
 
-  /** An idle runner gives its slot back; that of a busy one may still hold processes. */
-  #gone(runner: Runner): void {
+  /**
+   * Frees the slot of a dead runner only if it was idle. A busy runner's slot may still have
+   * processes.
+   */
+  #onRunnerGone(runner: Runner): void {
     const at = this.#idle.findIndex((entry) => entry.runner === runner);
     if (at < 0) return;
     this.#idle.splice(at, 1);
@@ -275,14 +311,14 @@ export class RunnerPool {
       this.#cancelTimer = null;
       const old = this.#deps.clock.now() - idleMs;
       while (this.#idle.length > warmRunners && (this.#idle[0]?.since ?? Infinity) <= old) {
-        this.#letGo(this.#idle.shift()?.runner);
+        this.#retire(this.#idle.shift()?.runner);
       }
       this.#arm();
     });
   }
 }
 
-/** Is it one of the slots that begin there? */
+/** Whether the slot is in the range that starts at `first`. */
 function isAmong(slot: number, first: number): boolean {
   return slot >= first && slot < first + limits.attemptsPerNodeMax;
 }

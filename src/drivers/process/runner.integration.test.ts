@@ -1,3 +1,4 @@
+/** Tests for `runner.sh` in each supported shell, and for parsing its output. */
 import assert from 'node:assert/strict';
 import { type ChildProcessByStdio, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -19,7 +20,7 @@ import {
 } from './runner.ts';
 
 const script = join(import.meta.dirname, 'runner.sh');
-/** A runner on its own, driven by hand. */
+/** A runner process that the test drives directly, without a daemon. */
 class BareRunner {
   readonly root: string;
   readonly child: ChildProcessByStdio<Writable, Readable, null>;
@@ -41,7 +42,7 @@ class BareRunner {
     return (await this.#lines.next()).value;
   }
 
-  /** Makes the attempt's folder with this start script. */
+  /** Creates an attempt directory with this start script. */
   async prepare(name: string, start: string): Promise<string> {
     const directory = join(this.root, name);
     await mkdir(join(directory, 'runner'), { recursive: true });
@@ -69,34 +70,34 @@ async function makeRunner(t: TestContext, shell: TestShell): Promise<BareRunner>
 for (const shell of testShells) {
   const { name, skip, program, options } = shell;
 
-  test(`in ${name}, it executes one attempt after the other and reports each twice`, {
+  test(`in ${name}, the runner executes attempts in turn and reports to stdout and a file`, {
     skip,
   }, async (t) => {
     const runner = await makeRunner(t, shell);
     for (const status of [0, 7, 255]) {
       const directory = await runner.prepare(`a${status}`, `exec sh -c 'exit ${status}'\n`);
       runner.child.stdin.write(`a${status} - mark\n`);
-      const told = parseRunnerReport(await runner.report());
-      assert.equal(told?.status, status);
-      const kept = parseRunnerReport(await readFile(join(directory, 'runner', 'status'), 'utf8'));
-      // The CPU time is taken once for each of the two, and goes on between them.
-      assert.deepEqual(kept && { ...kept, childrenCpuMs: told?.childrenCpuMs }, told);
+      const reported = parseRunnerReport(await runner.report());
+      assert.equal(reported?.status, status);
+      const stored = parseRunnerReport(await readFile(join(directory, 'runner', 'status'), 'utf8'));
+      // CPU time is measured separately for the two reports, so it may differ.
+      assert.deepEqual(stored && { ...stored, childrenCpuMs: reported?.childrenCpuMs }, reported);
       const claim = parseRunnerClaim(await readFile(join(directory, 'runner', 'claim'), 'utf8'));
       assert.equal(claim?.identity.pid, runner.child.pid);
     }
   });
 
-  test(`in ${name}, it has the room for a status before the command runs`, { skip }, async (t) => {
+  test(`in ${name}, status file space is reserved before the command runs`, { skip }, async (t) => {
     const runner = await makeRunner(t, shell);
     const directory = await runner.prepare('a', 'exec cp a/runner/status a/room\n');
     runner.child.stdin.write('a - mark\n');
     await runner.report();
-    const room = await stat(join(directory, 'room'));
-    assert.ok(room.size > 100);
-    assert.equal((await stat(join(directory, 'runner', 'status'))).size, room.size);
+    const reserved = await stat(join(directory, 'room'));
+    assert.ok(reserved.size > 100);
+    assert.equal((await stat(join(directory, 'runner', 'status'))).size, reserved.size);
   });
 
-  test(`in ${name}, it refuses what was claimed before, and goes on`, { skip }, async (t) => {
+  test(`in ${name}, the runner refuses a claimed attempt and continues`, { skip }, async (t) => {
     const runner = await makeRunner(t, shell);
     const directory = await runner.prepare('a', 'echo ran >ran\n');
     await writeFile(join(directory, 'runner', 'claim'), 'revoked\n');
@@ -109,7 +110,9 @@ for (const shell of testShells) {
     assert.equal(parseRunnerReport(await runner.report())?.status, 3);
   });
 
-  test(`in ${name}, it ends its attempt although nobody listens any more`, { skip }, async (t) => {
+  test(`in ${name}, the runner finishes its attempt after the daemon is gone`, {
+    skip,
+  }, async (t) => {
     const runner = await makeRunner(t, shell);
     const directory = await runner.prepare('a', 'until [ -e a/go ]; do sleep 0.01; done; exit 4\n');
     runner.child.stdin.write('a - mark\n');
@@ -125,7 +128,7 @@ for (const shell of testShells) {
     );
   });
 
-  test(`in ${name}, a signal to it neither ends it nor changes a status`, { skip }, async (t) => {
+  test(`in ${name}, signals neither kill the runner nor change the status`, { skip }, async (t) => {
     const runner = await makeRunner(t, shell);
     await runner.prepare('a', 'echo at work; until [ -e a/go ]; do sleep 0.01; done; exit 143\n');
     runner.child.stdin.write('a - mark\n');
@@ -136,15 +139,15 @@ for (const shell of testShells) {
     assert.equal(parseRunnerReport(await runner.report())?.status, 143);
   });
 
-  test(`in ${name}, it does not start under a uid that it was not told`, { skip }, async () => {
+  test(`in ${name}, the runner exits if it does not have the expected uid`, { skip }, async () => {
     const child = spawn(program, [...options, script, '2000000000'], { stdio: 'ignore' });
     assert.deepEqual(await once(child, 'exit'), [1, null]);
   });
 }
 
-test('a command that speaks in the name of its runner neither fills this process nor starts twice', async () => {
-  const said = 'echo started 1; echo started 2; exec seq 2000000';
-  const child = spawn('sh', ['-c', said], { stdio: ['pipe', 'pipe', 'ignore'] });
+test('forged runner output can neither exhaust memory nor report a second start', async () => {
+  const forgery = 'echo started 1; echo started 2; exec seq 2000000';
+  const child = spawn('sh', ['-c', forgery], { stdio: ['pipe', 'pipe', 'ignore'] });
   const runner = new Runner(child, { slot: 0, network: 'host' }, () => {});
   const started: number[] = [];
   const other = () => {};
@@ -160,7 +163,7 @@ test('a command that speaks in the name of its runner neither fills this process
 
 const times = '0m0.010000s 0m0.020000s\n1m1.500000s 0m0.25s\n';
 
-test('a report tells status, words and the CPU time of children', () => {
+test('a report contains the status, flags and CPU time of children', () => {
   assert.deepEqual(parseRunnerReport(`${times}exit 137 failed lease terminated\n`), {
     status: 137,
     failed: true,
@@ -173,7 +176,7 @@ test('a report tells status, words and the CPU time of children', () => {
   assert.deepEqual([status, failed, leaseEnded, terminated], [0, false, false, false]);
 });
 
-test('a report or claim that is cut off anywhere is none', () => {
+test('a truncated report or claim is rejected', () => {
   const report = `${times}exit 13\n`;
   const claim = `12 34567 abc-def\n${times}`;
   assert.equal(parseRunnerClaim(claim)?.identity.startTicks, 34_567);
@@ -185,7 +188,7 @@ test('a report or claim that is cut off anywhere is none', () => {
   }
 });
 
-test('any text is either understood or refused', () => {
+test('arbitrary text is rejected without throwing', () => {
   fc.assert(
     fc.property(fc.string({ unit: 'binary', maxLength: 200 }), (text) => {
       assert.equal(parseRunnerReport(text), undefined);

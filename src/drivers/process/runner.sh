@@ -1,43 +1,43 @@
-# The runner: executes one attempt after the other and keeps their exit statuses. It belongs to no
-# daemon: when the daemon dies, the running attempt goes on and its status is written all the same.
+# The runner executes attempts one at a time and records their exit statuses. It does not depend on the
+# daemon: if the daemon dies, the current attempt continues and its status is still written.
 #
-#   sh runner.sh UID     every process of this UID belongs to its attempts, and ends with them
-#   sh runner.sh ''      attempts share the daemon's uid; who else runs there is none of its business
+#   sh runner.sh UID     all processes of this UID belong to its attempts and are killed when they end
+#   sh runner.sh ''      attempts share the daemon's uid, so other processes of that uid are left alone
 #
-# In an attempt's folder it may read, and write only where the daemon has made room for that: `runner/`.
+# The runner can read an attempt's directory, but can write only to its `runner/` subdirectory.
 #
-# It stands in the folder of all attempts. stdin: one line per attempt, `FOLDER FLAGS MARKER`; a flag
-# `l` means that a lease ends it, `-` is no flag. stdout:
+# Its working directory is the attempts directory. stdin has one line per attempt:
+# `DIRECTORY FLAGS MARKER`. FLAGS is `l` for a leased attempt and `-` otherwise. stdout:
 #   ready                  no process of an earlier attempt is left on this uid
-#   refused                somebody else has claimed that attempt, or the disk is full
+#   refused                another runner has claimed the attempt, or the disk is full
 #   started PID            (printed by the start script) the command is about to be executed
-#   exit STATUS WORDS      behind two lines of `times`: the attempt is over and its processes are gone
+#   exit STATUS WORDS      follows two lines from `times`: the attempt and all its processes have ended
 #
-# Only builtins on this path: a process more per attempt would cost a third of the rate.
+# Use only builtins on the per-attempt path. One extra process per attempt cuts throughput by a third.
 
 uid=$1
 umask 022
-# Handlers, not "ignore": an ignored signal would stay ignored in every command.
+# Use handlers instead of ignoring the signals, because commands would inherit ignored signals.
 trap : HUP INT QUIT USR1 USR2 PIPE ALRM
-# A machine that shuts down asks every process to end: what the attempt makes of that is not its result.
+# At system shutdown every process gets SIGTERM, and the attempt's exit status is then not its result.
 trap terminated=1 TERM
 
-# Kills what is left on this uid. Once is enough: the kernel lets no fork slip through, and it says
-# "done" in any case, so asking again would not tell whether somebody is left.
+# Kills all other processes of this uid. One call is enough, because no fork can race with it. It always
+# reports success, so repeating it would not show whether any process remains.
 end_leftovers() {
   [ "$uid" ] && kill -s KILL -- -1
 }
 
-# Kills the attempt's processes by their marker, where no uid tells them from others.
+# Kills the attempt's processes by their marker, for attempts that share a uid.
 end_marked() {
   rounds=0
   clean=
   while [ $rounds -lt 20 ]; do
     rounds=$((rounds + 1))
-    # Its status tells of files that could not be read, which there always are.
+# Ignore grep's exit status, because some files are always unreadable.
     marked=$(grep -lszxF "MUSTER_ATTEMPT=$1" /proc/[0-9]*/environ)
     if [ ! "$marked" ]; then
-      # Who executes a program just then shows no mark.
+# A process shows no marker during exec, so require two empty scans in a row.
       [ "$clean" ] && return
       clean=1
       continue
@@ -50,8 +50,8 @@ end_marked() {
   done
 }
 
-# Ends the attempt when its lease is over, or when the runner is gone. `lease` holds the end in
-# hundredths of a second since boot, as in /proc/uptime, which also counts while the machine sleeps.
+# Kills the attempt when its lease expires or the runner dies. `lease` holds the expiry time in hundredths
+# of a second since boot, as in /proc/uptime, which keeps counting while the machine is suspended.
 guard_lease() {
   trap : HUP INT QUIT TERM USR1 USR2 PIPE ALRM
   deadline=
@@ -75,8 +75,8 @@ guard_lease() {
   end_marked "$2"
 }
 
-# Whoever creates the file `claim` owns the attempt: noclobber opens it with O_EXCL. The room for
-# `status` is taken at once: if the disk is full at the end, that must be known all the same.
+# The process that creates `claim` owns the attempt, because noclobber opens it with O_EXCL. Space for
+# `status` is reserved now, so that the exit status can be recorded even if the disk fills up.
 claim() {
   set -C
   { echo "$identity" && times; } >"$1/runner/claim" && echo "$blank" >"$1/runner/status"
@@ -97,26 +97,26 @@ execute() {
     ;;
   esac
   terminated=
-  # In the foreground, because background commands would have SIGINT ignored.
+# Run in the foreground, because the shell ignores SIGINT in background commands.
   (. "./$1/start")
   words=$?
   if [ "$guard" ]; then
     kill -s KILL "$guard"
     wait "$guard"
-    # The guard may have been about to end them, and there may be no daemon to do it.
+# The guard may have been about to kill the processes, and there may be no daemon to do it.
     [ "$uid" ] || end_marked "$3"
   fi
   end_leftovers
   [ -e "$1/runner/failed" ] && words="$words failed"
   [ -e "$1/runner/expired" ] && words="$words lease"
   [ "$terminated" ] && words="$words terminated"
-  # In place, as the file of a full disk could not be written again once it was emptied.
+# Overwrite in place. On a full disk, a truncated file could not be written again.
   { times && echo "exit $words"; } 1<>"$1/runner/status"
   times
   echo "exit $words"
 }
 
-# The uid must really be what the daemon meant, before anything is killed on it.
+# Verify that this process really has the expected uid before killing anything.
 if [ "$uid" ]; then
   while read -r name real effective saved filesystem; do
     [ "$name" = Uid: ] && break
@@ -124,14 +124,14 @@ if [ "$uid" ]; then
   [ "$real $effective $saved $filesystem" = "$uid $uid $uid $uid" ] && [ "$uid" -gt 0 ] || exit 1
   end_leftovers
 fi
-# Field 22 of stat is the start time; fields are counted behind the name, which may hold anything.
+# Field 22 of stat is the start time. Count from the end of the name, which may contain any character.
 read -r stat </proc/self/stat
 set -- ${stat##*) }
 start_ticks=${20}
 boot=-
 read -r boot </proc/sys/kernel/random/boot_id
 identity="$$ $start_ticks ${boot:--}"
-# As long as the longest status: two lines of `times` and all words.
+# Padding as long as the longest status: two lines from `times` and all the words.
 blank='          '
 blank=$blank$blank$blank$blank
 blank=$blank$blank$blank$blank

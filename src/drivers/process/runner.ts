@@ -1,3 +1,4 @@
+/** Starts and communicates with `runner.sh` processes, and reads the files that they write. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { chmod, rename, writeFile } from 'node:fs/promises';
@@ -11,43 +12,51 @@ import { openUntrusted } from '../../tasks/files/open-untrusted.ts';
 import { makeEmptyNetwork, openWayOut } from '../network/isolated-network.ts';
 import type { ExecHost } from './host.ts';
 
-/** What a runner tells of the attempt it executes. */
+/** Receives a runner's events for the attempt that it is executing. */
 interface RunnerListener {
-  /** The command is about to be executed, as this process. */
+  /** The command is about to be executed with this pid. */
   started(mainPid: number): void;
-  /** The attempt is over. */
+  /** The attempt has ended. */
   ended(report: RunnerReport): void;
-  /** An earlier daemon's runner has the attempt already, or may never have it. */
+  /**
+   * The runner could not claim the attempt, for example because an earlier daemon's runner has it.
+   */
   refused(): void;
-  /** The runner is gone, and with it the news of the attempt. */
+  /** The runner exited without reporting the attempt's result. */
   died(): void;
 }
 
 /**
- * What the attempts of a runner reach: the machine's network, or an empty one that is theirs alone. One of
- * its own is made for a single attempt, which others reach by it; `online` has a way out.
+ * The network of a runner's attempts:
+ * - `host`: the host network.
+ * - `empty`: a private namespace with only loopback, reused between attempts.
+ * - `own`: a namespace for a single attempt, with port mappings or links.
+ * - `online`: like `own`, with outbound access.
  */
 export type RunnerNetwork = 'host' | 'empty' | 'own' | 'online';
 
 /**
- * What a runner says of one attempt is never longer. More is not from `runner.sh`, but from a command
- * without a sandbox, which can speak in its name.
+ * Upper bound on a runner's output for one attempt. Anything more comes from an unsandboxed
+ * command, which can write to the runner's stdout.
  */
-const saidBytesMax = 4096;
+const outputBytesMax = 4096;
 
 /** One `runner.sh` process. Executes one attempt at a time, and outlives the daemon. */
 export class Runner {
-  /** Its place among the runners of this daemon; its uid is the slot's, where runners have their own. */
+  /** The runner's slot in the pool, which determines its uid if runners have their own. */
   readonly slot: number;
   readonly network: RunnerNetwork;
   readonly pid: number;
-  /** Resolves when no process of an earlier attempt is left on its uid; rejects if it dies before. */
+  /**
+   * Resolves when no process of an earlier attempt remains on its uid. Rejects if the runner dies
+   * first.
+   */
   readonly ready: Promise<void>;
-  /** Resolves when its process is gone. */
+  /** Resolves when the process has exited. */
   readonly gone: Promise<void>;
   /** CPU time of all its children when its last attempt ended. */
   childrenCpuMs = 0;
-  /** What a control group had counted for its uid then; undefined when it was not read. */
+  /** The cgroup meter reading for its uid at that time. Undefined if it was not read. */
   metered: UidMeter | undefined;
   readonly #stdin: Writable;
   readonly #stdout: Readable;
@@ -60,7 +69,7 @@ export class Runner {
   #pending = '';
   #reportLines = '';
 
-  /** @param onGone is told when the process is gone, busy or idle. */
+  /** @param onGone Called when the process exits, whether busy or idle. */
   constructor(
     child: ChildProcess,
     { slot, network }: Pick<Runner, 'slot' | 'network'>,
@@ -73,19 +82,19 @@ export class Runner {
     this.pid = child.pid ?? 0;
     this.ready = this.#ready.promise;
     this.gone = this.#gone.promise;
-    // Most callers do not wait for it, and hear of a death through their attempt.
+    // Most callers do not await `ready`, and learn of a failure through their attempt.
     this.ready.catch(() => undefined);
     this.#stdin = stdin;
     this.#stdout = stdout;
     this.#child = child;
-    // Writing to a runner that just died is no news: `exit` follows.
+    // Ignore write errors from a dead runner, because the `exit` event follows.
     stdin.on('error', () => undefined);
     stdout.on('error', () => undefined);
     stdout.setEncoding('latin1').on('data', (text: string) => this.#read(text));
     const gone = () => {
       if (this.#isGone) return;
       this.#isGone = true;
-      // A command may hold the other end, and go on.
+      // A surviving command may still hold the other end of the pipe.
       stdout.destroy();
       this.#ready.reject(new Error('the runner died'));
       this.#gone.resolve();
@@ -101,7 +110,7 @@ export class Runner {
     return this.#isGone;
   }
 
-  /** Executes the attempt in `folder` (relative to the folder of all attempts). */
+  /** Executes the attempt in `directory`, which is relative to the attempts directory. */
   execute(directory: string, flags: string, marker: string, listener: RunnerListener): void {
     if (this.#isGone) return listener.died();
     this.#listener = listener;
@@ -110,13 +119,16 @@ export class Runner {
     this.#stdin.write(`${directory} ${flags} ${marker}\n`);
   }
 
-  /** Ends it, whatever it does. */
+  /** Kills the runner, even if it is busy. */
   async kill(): Promise<void> {
     this.#child.kill('SIGKILL');
     await this.gone;
   }
 
-  /** Lets it go: it finishes its attempt if it has one, and exits. Nothing is heard of it any more. */
+  /**
+   * Detaches from the runner, which finishes any current attempt and exits. No further attempt
+   * events are delivered.
+   */
   retire(): void {
     this.#listener = null;
     this.#stdin.destroy();
@@ -133,8 +145,8 @@ export class Runner {
       this.#pending = this.#pending.slice(end + 1);
       this.#handle(line);
     }
-    const said = this.#pending.length + this.#reportLines.length;
-    if (said > saidBytesMax) this.#child.kill('SIGKILL');
+    const bufferedBytes = this.#pending.length + this.#reportLines.length;
+    if (bufferedBytes > outputBytesMax) this.#child.kill('SIGKILL');
   }
 
   #handle(line: string): void {
@@ -157,32 +169,34 @@ export class Runner {
   }
 }
 
-/** The end of an attempt in the words of its runner. */
+/** A runner's report of how an attempt ended. */
 export interface RunnerReport {
-  /** As a shell gives it: 0–255, 128 + n after signal n. */
+  /** The shell's exit status: 0–255, or 128 + n after signal n. */
   readonly status: number;
   /** The command was never executed. */
   readonly failed: boolean;
-  /** The guard ended it, because its lease was over. */
+  /** The guard killed the attempt because its lease expired. */
   readonly leaseEnded: boolean;
-  /** The runner itself was asked to end (SIGTERM) meanwhile. */
+  /** The runner itself received SIGTERM during the attempt. */
   readonly terminated: boolean;
-  /** CPU time of all children of the runner so far, in ms; undefined when it was killed itself. */
+  /**
+   * Cumulative CPU time of the runner's children, in ms. Undefined if the runner itself was killed.
+   */
   readonly childrenCpuMs: number | undefined;
 }
 
-/** A runner's claim on an attempt, written before anything of it was started. */
+/** A runner's claim on an attempt, written before the attempt starts. */
 export interface RunnerClaim {
   readonly identity: ProcessIdentity;
   readonly childrenCpuMs: number;
 }
 
-/** Longest file of a runner that is read: they are three short lines. */
+/** Size limit for reading a runner's files, which normally have three short lines. */
 const fileBytesMax = 4096;
 
 /**
- * Parses the two `times` lines and the `exit` line, as they stand in `status`, with blanks behind them, and
- * come on the runner's stdout. Undefined while the last line is not complete.
+ * Parses the two `times` lines and the `exit` line, from the runner's stdout or from the
+ * space-padded `status` file. Undefined if the last line is incomplete.
  */
 export function parseRunnerReport(text: string): RunnerReport | undefined {
   const match = /^(\d+m[\d.]+s .*\n)(\d+m[\d.]+s .*\n)exit (\d{1,3})((?: \w+)*)\n *\n?$/.exec(text);
@@ -197,7 +211,7 @@ export function parseRunnerReport(text: string): RunnerReport | undefined {
   };
 }
 
-/** Parses the claim; undefined while it is not complete. */
+/** Parses a claim. Undefined if it is incomplete. */
 export function parseRunnerClaim(text: string): RunnerClaim | undefined {
   const match = /^(\d+) (\d+) (\S+)\n\d+m[\d.]+s .*\n(\d+m[\d.]+s .*)\n$/.exec(text);
   if (!match) return undefined;
@@ -208,7 +222,7 @@ export function parseRunnerClaim(text: string): RunnerClaim | undefined {
   };
 }
 
-/** `0m1.25s 0m0.50s` (user and system time) in ms. */
+/** Converts `0m1.25s 0m0.50s` (user and system time) to a total in ms. */
 function parseTimes(line: string): number {
   let ms = 0;
   for (const [, minutes, seconds] of line.matchAll(/(\d+)m([\d.]+)s/g)) {
@@ -219,16 +233,16 @@ function parseTimes(line: string): number {
 
 interface RunnerFile {
   readonly text: string;
-  /** Wall-clock ms of its last change. */
+  /** Modification time, in wall-clock ms. */
   readonly changedAt: number;
 }
 
-/** What a runner writes about an attempt; a command without a sandbox can write there, too. */
+/** The subdirectory for the runner's files. An unsandboxed command can also write there. */
 export const runnerDirectory = 'runner';
 
 /**
- * Reads a file of a runner by its name in `runnerFolder`. The attempt could have put anything in its place,
- * so nothing but a small regular file is read. Undefined when there is none.
+ * Reads a file in `runnerDirectory`. The attempt could have replaced it with anything, so only a
+ * small regular file is accepted. Undefined otherwise.
  */
 export async function readRunnerFile(
   directory: string,
@@ -242,15 +256,18 @@ export async function readRunnerFile(
   return { text: buffer.toString('latin1', 0, bytesRead), changedAt: Math.floor(stat.mtimeMs) };
 }
 
-/** When a lease ends that has this much left: hundredths of a second since boot, as in /proc/uptime. */
+/**
+ * Converts a lease's remaining time to an expiry time in hundredths of a second since boot, as in
+ * /proc/uptime.
+ */
 export function leaseEnd(remainingMs: number): number {
   const uptimeMs = readUptimeMs() ?? uptime() * 1000;
   return Math.max(0, Math.floor((uptimeMs + remainingMs) / 10));
 }
 
 /**
- * Sets the end of the attempt's lease, which `runner.sh` and the start script read. The file is replaced, so
- * that they never read half; one writer at a time.
+ * Writes the lease expiry time that `runner.sh` and the start script read. The file is replaced
+ * atomically. Callers must not write concurrently.
  */
 export async function writeLease(directory: string, endsAt: number): Promise<void> {
   const next = join(directory, 'lease.next');
@@ -259,38 +276,42 @@ export async function writeLease(directory: string, endsAt: number): Promise<voi
   await rename(next, join(directory, 'lease'));
 }
 
-/** The text as one word of a POSIX shell, whatever it contains but NUL. */
+/** Quotes text as a single POSIX shell word. The text may contain anything except NUL. */
 export function shellQuote(text: string): string {
   return `'${text.replaceAll("'", "'\\''")}'`;
 }
 
-/** How much sooner than others the kernel ends attempts: as if they used half of the memory more. */
+/**
+ * The `oom_score_adj` of attempts. The OOM killer treats them as using an extra half of the
+ * machine's memory.
+ */
 export const attemptOomScore = '500';
 
-/** Starts the runner of a slot, as a session of its own that outlives this process. */
+/** Starts the runner for a slot, in a new session that outlives this process. */
 export async function startRunner(
   host: ExecHost,
   slot: number,
   network: RunnerNetwork,
   onGone: (runner: Runner) => void,
 ): Promise<Runner> {
-  const own = network === 'host' ? undefined : await makeEmptyNetwork(host.programs);
-  const release = () => own?.release();
+  const namespace = network === 'host' ? undefined : await makeEmptyNetwork(host.programs);
+  const release = () => namespace?.release();
   const command = host.runnerCommand(slot);
   let runner: Runner;
   try {
-    const child = startShell(host, own ? [...own.enter, ...command] : command);
+    const child = startShell(host, namespace ? [...namespace.enter, ...command] : command);
     runner = new Runner(child, { slot, network }, onGone);
   } catch (error) {
-    // What keeps the network would keep this process, too.
+    // The namespace's placeholder process would otherwise keep this process alive.
     release();
     throw error;
   }
   runner.ready.then(release, release);
-  giveUpFirst(runner.pid);
+  raiseOomScore(runner.pid);
   if (host.uidBase !== undefined && host.cgroups && runner.pid > 0) {
     const uid = host.uidBase + slot;
-    // Without this the runner still works; what then does not, the self-test finds out.
+    // The runner works without the cgroup, and the self-test detects which features are then
+    // missing.
     try {
       host.cgroups.admitRunner(runner.pid, uid);
     } catch {
@@ -302,22 +323,23 @@ export async function startRunner(
 }
 
 /**
- * When the machine has no memory left, the kernel is to take what attempts run, and no daemon. Set from here
- * and not by the runner itself, because what root has set an attempt cannot take back.
+ * Makes the OOM killer prefer attempts over the daemon. The daemon sets the score instead of the
+ * runner, because an attempt cannot lower a value that root has set.
  */
-function giveUpFirst(pid: number): void {
+function raiseOomScore(pid: number): void {
   try {
     writeFileSync(`/proc/${pid}/oom_score_adj`, attemptOomScore);
   } catch {
-    // It is gone already, or this system has no such thing.
+    // The process has already exited, or the system has no oom_score_adj.
   }
 }
 
-/** Throws when the process has too few file descriptors. */
+/** Throws if this process has run out of file descriptors. */
 function startShell(host: ExecHost, [program, ...args]: readonly [string, ...string[]]) {
   return spawn(program, args, {
     cwd: host.attemptsDirectory,
-    // Nothing of the daemon's environment may reach an attempt. Of its descriptors none is passed on.
+    // Attempts must not inherit the daemon's environment. None of its descriptors are passed on
+    // either.
     env: {},
     detached: true,
     stdio: ['pipe', 'pipe', 'ignore'],

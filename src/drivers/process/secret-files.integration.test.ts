@@ -1,3 +1,4 @@
+/** Tests for removing orphaned secrets. */
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -6,12 +7,18 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { removeForgottenSecrets, removeSecrets, writeSecrets } from './secret-files.ts';
 
-test('secrets go with the data folder of their attempt, and not before', async () => {
+test('secrets are removed only after their attempt directory is deleted', async () => {
   const attempt = await mkdtemp(join(tmpdir(), 'secrets-'));
   const key = { taskId: 't', attempt: 1 };
   const launch = { key, directory: attempt, command: ['x'], env: {}, secrets: { A: 'b' } };
-  const more = { stdin: false, isolationLevel: 2, network: false, outputBytes: 1, leased: false };
-  const directory = await writeSecrets({ ...launch, ...more }, undefined);
+  const defaults = {
+    stdin: false,
+    isolationLevel: 2,
+    network: false,
+    outputBytes: 1,
+    leased: false,
+  };
+  const directory = await writeSecrets({ ...launch, ...defaults }, undefined);
   try {
     await removeForgottenSecrets();
     assert.ok(existsSync(directory));

@@ -1,3 +1,4 @@
+/** Stores an attempt's secrets in private files for as long as it runs. */
 import { existsSync } from 'node:fs';
 import {
   chmod,
@@ -16,25 +17,31 @@ import { join } from 'node:path';
 import type { Launch } from '../ports.ts';
 import { shellQuote } from './runner.ts';
 
-/** In memory, on every Linux. Elsewhere secrets lie in the attempt's folder while it runs. */
+/**
+ * A tmpfs on standard Linux systems. If it is missing, secrets are stored in the attempt directory.
+ */
 const memoryDirectory = '/dev/shm';
 const prefix = 'muster-secrets-';
 
-/** Names the folder of the attempt. */
+/** A file that holds the path of the attempt directory. */
 const attemptFile = 'attempt';
 
-/** Where programs find those of their secrets that are files. */
+/** Where programs find their secret files. */
 export const secretsPlace = '/run/secrets';
 
-/** Names in the folder: what sets the variables, and the files. */
+/**
+ * Entries of a secrets directory: the file that sets the variables, and the directory of secret
+ * files.
+ */
 export const secretFiles = { variables: 'variables', files: 'files' } as const;
 
 /**
- * Writes what an attempt is told in secret where only it can read it. In a container anybody may: who they
- * are, its image says, and nobody else gets through the folder.
+ * Writes an attempt's secrets to a directory that only the attempt can read. For a container the
+ * files are world-readable, because the image chooses the user. The private parent directory keeps
+ * host users out.
  *
- * @param uid undefined: it has none of its own
- * @returns the folder
+ * @param uid Undefined if the attempt has no uid of its own.
+ * @returns The secrets directory.
  */
 export async function writeSecrets(
   { secrets = {}, directory: attempt, isolationLevel }: Launch,
@@ -47,16 +54,16 @@ export async function writeSecrets(
   const files = join(directory, secretFiles.files);
   const isContainer = isolationLevel > 2;
   await mkdir(files, { mode: 0o750 });
-  const places = Object.entries(secrets);
-  const variables = places.filter(([place]) => !place.startsWith('/'));
+  const entries = Object.entries(secrets);
+  const variables = entries.filter(([target]) => !target.startsWith('/'));
   await writeOnce(
     join(directory, secretFiles.variables),
     isolationLevel === 2 ? optionsOf(variables) : exportsOf(variables),
     uid,
   );
-  for (const [place, value] of places) {
-    if (place.startsWith('/'))
-      await writeOnce(join(files, place.slice(secretsPlace.length)), value, uid);
+  for (const [target, value] of entries) {
+    if (target.startsWith('/'))
+      await writeOnce(join(files, target.slice(secretsPlace.length)), value, uid);
   }
   if (isContainer) {
     await chmod(files, 0o755);
@@ -71,13 +78,16 @@ export async function writeSecrets(
   return directory;
 }
 
-/** Removes what is left of attempts whose daemon is gone for good, with its data folder. */
+/**
+ * Removes the secrets of attempts whose directory no longer exists, as when a data directory was
+ * deleted.
+ */
 export async function removeForgottenSecrets(): Promise<void> {
   for (const name of await readdir(memoryDirectory).catch(() => [])) {
     const directory = join(memoryDirectory, name);
     if (!name.startsWith(prefix)) continue;
     const found = await lstat(directory).catch(() => undefined);
-    // Anybody may put something there under such a name.
+    // Any user can create an entry with this prefix.
     if (!found?.isDirectory() || found.uid !== process.getuid?.()) continue;
     const attempt = await readFile(join(directory, attemptFile), 'utf8').catch(() => undefined);
     if (attempt && !existsSync(attempt)) await removeSecrets(directory);
@@ -89,11 +99,11 @@ export async function removeSecrets(directory: string | undefined): Promise<void
   if (directory?.includes(`/${prefix}`)) await rm(directory, { recursive: true, force: true });
 }
 
-/** For `bwrap --args`. */
+/** Formats variables for `bwrap --args`. */
 const optionsOf = (variables: readonly (readonly [string, string])[]) =>
   variables.map(([name, value]) => `--setenv\0${name}\0${value}\0`).join('');
 
-/** For the shell that becomes the command. */
+/** Formats variables for the shell that executes the command. */
 const exportsOf = (variables: readonly (readonly [string, string])[]) =>
   variables.map(([name, value]) => `export ${name}=${shellQuote(value)}\n`).join('');
 

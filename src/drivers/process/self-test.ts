@@ -1,3 +1,7 @@
+/**
+ * The exec driver's startup self-test, which determines the isolation levels that work on this
+ * machine.
+ */
 import { randomUUID } from 'node:crypto';
 import { mkdir, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -7,24 +11,25 @@ import type { ExecDriver } from './exec-driver.ts';
 import { type ExecHost, ownDirectoryName } from './host.ts';
 
 /**
- * How long one probe may take. A few ms do, but a small board that has just booted needs many seconds, and
- * what has not worked by then is off until the next start.
+ * Timeout for one probe. A probe normally takes a few ms, but can take many seconds on a small
+ * board just after boot, and a feature that times out stays disabled until the next start.
  */
 const probeMsMax = 60_000;
-/** Several times what a shell needs, and no more: a small board takes long to fill it. */
+/** Several times what a shell needs. Kept small because a small board fills memory slowly. */
 const probeMemoryBytes = 4 << 20;
 
 /**
- * Fills twice the limit, which must end it; if none does, it ends well. In small pieces, which dd itself puts
- * together: older kernels end nobody for memory that a system call fills. A shell takes ten times as long.
+ * A script that fills twice the memory limit, and exits with 0 if nothing enforces it. dd reads
+ * small blocks and assembles them itself, because older kernels do not OOM-kill for memory that a
+ * system call fills. The shell fallback is ten times slower.
  */
 const memoryEater = `
 whole=${2 * probeMemoryBytes}
 command -v dd && exec dd if=/dev/zero of=/dev/null ibs=4096 obs=$whole count=$((whole / 4096))
 x=0123456789abcdef; while [ \${#x} -lt $whole ]; do x=$x$x; done`;
 /**
- * Tells what a sandbox must have changed: filter and privileges, network devices, the pid, and
- * whether the path $1 of the host can be seen.
+ * A script that prints what a sandbox must change: the seccomp mode, no_new_privs, the network
+ * devices, the pid, and whether the host path $1 is visible.
  */
 const sandboxProbe = `
 while read -r name value; do
@@ -33,7 +38,7 @@ done </proc/self/status
 while read -r name rest; do case $name in *:) echo "device $name" ;; esac; done </proc/net/dev
 [ -e "$1" ] && echo "sees $1"
 echo "pid $$"`;
-const sandboxAnswer = 'NoNewPrivs:1\nSeccomp:2\ndevice lo:\npid 2\n';
+const expectedSandboxOutput = 'NoNewPrivs:1\nSeccomp:2\ndevice lo:\npid 2\n';
 
 interface Probe {
   readonly exit: DriverExit;
@@ -43,7 +48,7 @@ interface Probe {
 
 type SelfTestResult = Pick<DriverCapabilities, 'isolationLevels' | 'limits' | 'notes'>;
 
-/** Really runs a command at each level, and declares what it has just seen working. */
+/** Runs a real command at each isolation level and reports the levels that work. */
 export async function selfTest(
   driver: ExecDriver,
   host: ExecHost,
@@ -73,7 +78,7 @@ export async function selfTest(
     isolationLevels: [0, ...(limitResult?.isEnforced ? [1] : []), ...(hasSandbox ? [2] : [])],
     limits: limitResult?.limits ?? 'rlimit',
     notes: [
-      ...(levelMax < 2 ? [`levels above ${levelMax} are switched off by the owner`] : host.notes),
+      ...(levelMax < 2 ? [`levels above ${levelMax} are disabled by the owner`] : host.notes),
       ...(limitResult?.notes ?? []),
       ...(sandboxProblem === null ? [] : [sandboxProblem]),
     ],
@@ -93,24 +98,25 @@ async function testLimits(run: Run, host: ExecHost): Promise<LimitResult> {
   if (host.cgroups && exit.reason?.startsWith('OOM killed')) {
     return { isEnforced: true, limits: host.cgroups.kind, notes: [] };
   }
-  // Without a control group, the shell cannot allocate any more, and fails or crashes.
+  // Without a cgroup, the rlimit makes allocation fail, so the probe exits with an error or
+  // crashes.
   const isEnforced = exit.exitCode !== 0 && exit.reason === undefined && !exit.interrupted;
-  const why = host.cgroups
-    ? `control groups do not work (${explain(exit, stderr)})`
-    : 'this daemon may not make control groups';
-  const what = isEnforced
-    ? 'memory is limited for each process only, CPU not at all'
-    : 'nothing enforces them';
-  return { isEnforced, limits: 'rlimit', notes: [`limits: ${why}; ${what}`] };
+  const cause = host.cgroups
+    ? `cgroups do not work (${explain(exit, stderr)})`
+    : 'this daemon is not permitted to create cgroups';
+  const effect = isEnforced
+    ? 'memory is limited per process only, and CPU is not limited'
+    : 'limits are not enforced';
+  return { isEnforced, limits: 'rlimit', notes: [`limits: ${cause}; ${effect}`] };
 }
 
 async function testSandbox(run: Run, host: ExecHost): Promise<string | null> {
   const hostFile = join(host.attemptsDirectory, ownDirectoryName, 'runner.sh');
   const { exit, stdout, stderr } = await run(2, ['sh', '-c', sandboxProbe, 'sh', hostFile], false);
-  if (exit.exitCode === 0 && stdout === sandboxAnswer) return null;
+  if (exit.exitCode === 0 && stdout === expectedSandboxOutput) return null;
   if (exit.exitCode !== 0)
     return `sandbox: bubblewrap does not work here: ${explain(exit, stderr)}`;
-  return `sandbox: it does not isolate: ${JSON.stringify(stdout)}`;
+  return `sandbox: isolation check failed: ${JSON.stringify(stdout)}`;
 }
 
 function explain({ exitCode, signal, reason }: DriverExit, stderr: string): string {
@@ -140,7 +146,7 @@ async function runProbe(
   };
   const exited = Promise.withResolvers<DriverExit>();
   const cancelDeadline = clock.after(probeMsMax, () => {
-    exited.resolve(notStarted(level, `no answer within ${probeMsMax} ms`));
+    exited.resolve(notStarted(level, `timed out after ${probeMsMax} ms`));
     driver.signal(key, 'SIGKILL').catch(() => undefined);
   });
   try {
@@ -156,7 +162,8 @@ async function runProbe(
     return { exit: notStarted(level, String(error)), stdout: '', stderr: '' };
   } finally {
     cancelDeadline();
-    // After the deadline the probe may still be writing there: no reason for a node not to start.
+    // After a timeout the probe may still be writing here. A failed removal must not prevent
+    // startup.
     await rm(directory, { recursive: true, force: true }).catch(() => undefined);
   }
 }

@@ -1,3 +1,4 @@
+/** Builds an attempt's exit report from its runner's report, its files and its cgroup. */
 import { existsSync, lstatSync } from 'node:fs';
 import { chmod, rm, truncate, writeFile } from 'node:fs/promises';
 import { constants } from 'node:os';
@@ -14,18 +15,22 @@ import type { LaunchRecord } from './launch-script.ts';
 import { unwrittenFile } from './output-protocol.ts';
 import { type RunnerReport, runnerDirectory } from './runner.ts';
 
-/** Longest complaint of a shell or bwrap that goes into a reason. */
-const complaintBytesMax = 500;
-/** The shell names its script and line before it complains. */
+/** Maximum length of a shell or bwrap error message that is included in a reason. */
+const errorBytesMax = 500;
+/** The script name and line number that the shell prepends to its errors. */
 const scriptPosition = /^\S*(\/start|runner\.sh): (exec: )?(line )?\d+: (exec: )?/;
 
-/** What a machine lacks. Too little memory and too few processes may be limits of the task itself. */
+/**
+ * Errors that are the node's fault. Excludes memory and process exhaustion, which the task's own
+ * limits can cause.
+ */
 const machineProblem =
   /No space left|quota exceeded|Read-only file system|Input\/output error|open files in system/i;
 
 /**
- * Puts together how an attempt ended. Its processes must be gone, and its folder must be out of reach
- * of its uid: what is found in the folder may have been placed there by a hostile command.
+ * Determines how an attempt ended. Its processes must have exited and its uid must no longer have
+ * access to the directory. The directory's contents are untrusted, because a malicious command may
+ * have written them.
  */
 export async function settleAttempt(
   attempt: Attempt,
@@ -36,20 +41,23 @@ export async function settleAttempt(
 ): Promise<DriverExit> {
   const { directory, record, group: limited } = attempt.facts;
   const group = limited?.usage();
-  // The shell's own count does for the others. It misses a sandbox: bwrap does not wait for its init.
+  // Lower levels use the shell's CPU accounting. It misses a sandbox, because bwrap does not wait
+  // for its init.
   const cpuMs = record.isolationLevel >= 2 ? metered?.cpuMs : undefined;
   const isUnwritten = existsSync(join(directory, unwrittenFile));
   const oomKills = Math.max(group?.oomKills ?? 0, metered?.oomKills ?? 0);
   const [isExceeded, problem] = await Promise.all([
-    boundOutputs(directory, record.losesOldest ? Number.POSITIVE_INFINITY : record.outputBytes),
+    truncateOutputs(directory, record.losesOldest ? Number.POSITIVE_INFINITY : record.outputBytes),
     report && startProblem(attempt, report, isUnwritten),
   ]);
-  // It belongs to the command, which has written nothing. The reason says the same in words.
+  // The command never ran, so its stderr should be empty. The error is reported in the reason
+  // instead.
   if (problem !== undefined) await truncate(join(directory, 'stderr'), 0);
   const endedBecause =
     attempt.endedBecause ?? (isExceeded ? outputReason(record.outputBytes) : undefined);
   const interruptedBecause =
-    attempt.interruptedBecause ?? (problem === undefined ? undefined : cutShort(attempt, problem));
+    attempt.interruptedBecause ??
+    (problem === undefined ? undefined : startInterruption(attempt, problem));
   return exitReport({
     record,
     report: problem === undefined ? report : report && { ...report, failed: true },
@@ -70,12 +78,15 @@ export async function settleAttempt(
 }
 
 /**
- * Of an attempt that could not be started: why that is not the command's fault, if so. Its daemon may have
- * stopped while it was being started, and have removed its control group, which was still empty.
+ * Explains a start failure that is not the command's fault, or returns undefined. For example, the
+ * daemon may have stopped during the launch and removed the cgroup, which was still empty.
  */
-function cutShort({ facts: { adoptedFrom } }: Attempt, problem: string): string | undefined {
+function startInterruption(
+  { facts: { adoptedFrom } }: Attempt,
+  problem: string,
+): string | undefined {
   if (adoptedFrom) return 'its daemon stopped while it was being started';
-  // Who had no room for the complaint either says nothing.
+  // An empty message means that the disk was too full to write it.
   if (problem !== '' && !machineProblem.test(problem)) return undefined;
   return `this machine could not start it: ${problem || 'its files could not be written'}`;
 }
@@ -84,7 +95,10 @@ export function outputReason(outputBytes: number): string {
   return `output limit of ${outputBytes} bytes exceeded`;
 }
 
-/** CPU time by the count of the runner's shell, to 10 ms; not of a sandbox, whose init it misses. */
+/**
+ * CPU time from the runner's `times`, at 10 ms resolution. Sandboxes use samples, because `times`
+ * misses their init.
+ */
 function countedCpuMs(attempt: Attempt, report: RunnerReport | undefined): number | undefined {
   const total = report?.childrenCpuMs;
   if (total === undefined || attempt.facts.record.isolationLevel >= 2) return attempt.sampledCpuMs;
@@ -103,54 +117,56 @@ function finalUsage(
   };
 }
 
-/** Why the command was never executed, or undefined if it was. */
+/** Returns why the command was never executed, or undefined if it was. */
 async function startProblem(
   { facts: { directory, record } }: Attempt,
   report: RunnerReport,
   isUnwritten: boolean,
 ): Promise<string | undefined> {
-  const complaint = async () => (await readHead(join(directory, 'stderr'))).trim();
-  if (report.failed) return (await complaint()).replace(scriptPosition, '');
-  // Who executes a command for the shell fails with a status that the command itself may have, too.
+  const errorText = async () => (await readHead(join(directory, 'stderr'))).trim();
+  if (report.failed) return (await errorText()).replace(scriptPosition, '');
+  // A wrapper fails with a status that the command could also return, so check for other evidence.
   if (record.isolationLevel >= 2 && (report.status === 1 || isUnwritten)) {
-    const told = await readHead(join(directory, runnerDirectory, 'sandbox'));
-    if (commandRan(told)) return undefined;
-    const text = await complaint();
-    // A command that has filled the disk leaves no room for the end of what bwrap tells.
-    return told !== '' && !text.startsWith('bwrap: ') ? undefined : text;
+    const sandboxStatus = await readHead(join(directory, runnerDirectory, 'sandbox'));
+    if (commandRan(sandboxStatus)) return undefined;
+    const text = await errorText();
+    // If the command filled the disk, bwrap could not write the rest of its status.
+    return sandboxStatus !== '' && !text.startsWith('bwrap: ') ? undefined : text;
   }
   if (report.status < 126 || report.status > 127) return undefined;
-  const text = await complaint();
-  // bash forgets its trap when a program is there but may not be executed.
+  const text = await errorText();
+  // bash skips its EXIT trap when a program exists but is not executable.
   if (scriptPosition.test(text)) return text.replace(scriptPosition, '');
-  const isWrappers = text.startsWith(`${record.wrapper}: `) && !text.includes('\n');
-  return isWrappers ? text : undefined;
+  const isWrapperError = text.startsWith(`${record.wrapper}: `) && !text.includes('\n');
+  return isWrapperError ? text : undefined;
 }
 
-/** The first bytes of a regular file; nothing when there is none. */
+/** Reads the first bytes of a regular file. Returns '' if there is no such file. */
 async function readHead(path: string): Promise<string> {
   await using file = await openUntrusted(path);
   if (!file) return '';
-  const { buffer, bytesRead } = await file.read(Buffer.alloc(complaintBytesMax));
+  const { buffer, bytesRead } = await file.read(Buffer.alloc(errorBytesMax));
   return buffer.toString('utf8', 0, bytesRead);
 }
 
 /**
- * Cuts stdout and stderr to their bound and makes sure that they are files that can be read: a command of
- * the daemon's own user could have put a link in their place. Resolves to whether one was too long.
+ * Truncates stdout and stderr to the limit and ensures that they are readable regular files,
+ * because a command with the daemon's uid could have replaced them with links. Resolves with
+ * whether either exceeded the limit.
  */
-async function boundOutputs(directory: string, outputBytes: number): Promise<boolean> {
+async function truncateOutputs(directory: string, outputBytes: number): Promise<boolean> {
   const exceeded = await Promise.all(
     ['stdout', 'stderr'].map(async (stream) => {
       const path = join(directory, stream);
-      // No disk is asked: it was written a moment ago. A trip through the thread pool costs 30 times as much.
+      // The inode is cached, and an asynchronous call through the thread pool would cost 30 times
+      // as much.
       const found = lstatSync(path, { throwIfNoEntry: false });
       if (!found?.isFile()) {
         await rm(path, { recursive: true, force: true });
         await writeFile(path, '', { flag: 'wx', mode: 0o600 });
         return false;
       }
-      // A command may have closed its own output to everybody.
+      // The command may have removed the permissions of its own output.
       if ((found.mode & 0o600) !== 0o600) await chmod(path, 0o600);
       if (found.size <= outputBytes) return false;
       await truncate(path, outputBytes);
@@ -160,20 +176,20 @@ async function boundOutputs(directory: string, outputBytes: number): Promise<boo
   return exceeded.includes(true);
 }
 
-/** What was found when an attempt was over. */
+/** Everything that is known about an attempt after it has ended. */
 export interface AttemptFindings {
   readonly record: LaunchRecord;
   /** Undefined when the runner died before it could write one. */
   readonly report: RunnerReport | undefined;
-  /** Why the driver itself ended it, e.g. `output limit of 5 bytes exceeded`. */
+  /** Why the driver killed the attempt, e.g. `output limit of 5 bytes exceeded`. */
   readonly endedBecause?: string;
-  /** Why the true end is not known, e.g. `its supervisor was killed`. */
+  /** Why the real exit status is unknown, e.g. `its supervisor was killed`. */
   readonly interruptedBecause?: string;
-  /** Some of its output found no room on the disk. */
+  /** Some output could not be written because the disk was full. */
   readonly isUnwritten: boolean;
   readonly oomKills: number;
   readonly forksRefused: number;
-  /** What the shell or bwrap wrote when the command could not be executed. */
+  /** The shell's or bwrap's error message, if the command could not be executed. */
   readonly complaint?: string;
   readonly startedAt: number;
   readonly endedAt: number;
@@ -185,20 +201,20 @@ const signalNames = new Map(
 );
 
 /**
- * The exit as the port tells it. A shell gives 128 + n both for a command ended by signal n and for one
- * that exits with that status by itself; it is taken for the signal, which is nearly always the truth.
+ * Builds the `DriverExit`. A shell reports 128 + n both for a command killed by signal n and for
+ * one that exits with that status. It is interpreted as a signal, which is nearly always correct.
  */
 export function exitReport(end: AttemptFindings): DriverExit {
   const { report, startedAt, endedAt, usage } = end;
   const base = { startedAt, endedAt, usage, isolationLevel: end.record.isolationLevel };
-  const reasonToRepeat = leaseReason(end) ?? end.interruptedBecause;
-  if (reasonToRepeat !== undefined) {
-    return { ...base, exitCode: null, reason: reasonToRepeat, interrupted: true };
+  const retryReason = leaseReason(end) ?? end.interruptedBecause;
+  if (retryReason !== undefined) {
+    return { ...base, exitCode: null, reason: retryReason, interrupted: true };
   }
   const status = report?.status ?? null;
   const signal = status === null ? undefined : signalOf(status);
   const reason = reasonOf(end, signal);
-  // An attempt that broke a limit has failed, also if it came to its end before it was killed.
+  // An attempt that exceeded a limit has failed, even if it exited before it could be killed.
   const neverRan = report?.failed === true;
   const hidden = signal !== undefined || end.endedBecause !== undefined;
   const exitCode = neverRan ? notExecutedStatus(end) : status;
@@ -212,18 +228,21 @@ export function exitReport(end: AttemptFindings): DriverExit {
   };
 }
 
-/** Whatever the command made of its end: it had no time to come to its own, and that is not its fault. */
+/**
+ * An expired lease counts as an interruption, whatever the exit status, because it is not the
+ * command's fault.
+ */
 function leaseReason({ report, endedBecause }: AttemptFindings): string | undefined {
   return report?.leaseEnded && endedBecause === undefined ? 'its lease ended' : undefined;
 }
 
 /**
- * What a shell says of a command that is not there (127) or may not be executed (126); null when
- * something else went wrong before it.
+ * The shell's status for a command that is missing (127) or not executable (126). Null if the start
+ * failed for another reason.
  */
-function notExecutedStatus({ report, complaint = '' }: AttemptFindings): number | null {
+function notExecutedStatus({ report, complaint: errorText = '' }: AttemptFindings): number | null {
   if (report?.status === 126 || report?.status === 127) return report.status;
-  const [, problem] = /^bwrap: execvp .*: (.*)$/.exec(complaint) ?? [];
+  const [, problem] = /^bwrap: execvp .*: (.*)$/.exec(errorText) ?? [];
   if (problem === undefined) return null;
   return problem === 'No such file or directory' ? 127 : 126;
 }
@@ -232,50 +251,50 @@ function signalOf(status: number): string | undefined {
   return status > 128 ? signalNames.get(status - 128) : undefined;
 }
 
-function whoWasKilled({ report, oomKills }: AttemptFindings): string {
+function oomSummary({ report, oomKills }: AttemptFindings): string {
   if (report?.status !== 0) return 'OOM killed';
   return `OOM killed ${oomKills === 1 ? 'one of its processes' : `${oomKills} of its processes`}`;
 }
 
-function whyKilled({ memoryBytes }: LaunchRecord): string {
+function oomCause({ memoryBytes }: LaunchRecord): string {
   if (memoryBytes === undefined) return 'the machine had no memory left';
   return `the attempt used more than its ${formatSize(memoryBytes)} of memory`;
 }
 
-/** What bwrap and engines complain of, in words for who has sent the task. */
-function plainly(complaint: string): string {
+/** Rewords common bwrap and engine errors for the user who submitted the task. */
+function explainStartError(errorText: string): string {
   const directory =
-    /^bwrap: Can't chdir to (?<path>.*): (?<why>.*)$/.exec(complaint) ??
-    /chdir to cwd \("(?<path>[^"]*)"\).*?: (?<why>[^:]+)/.exec(complaint);
+    /^bwrap: Can't chdir to (?<path>.*): (?<why>.*)$/.exec(errorText) ??
+    /chdir to cwd \("(?<path>[^"]*)"\).*?: (?<why>[^:]+)/.exec(errorText);
   if (directory?.groups) {
     const { path = '', why = '' } = directory.groups;
-    return `its working folder ${path} ${aboutDirectory[why.toLowerCase()] ?? `fails: ${why}`}`;
+    return `working directory ${path} ${directoryErrors[why.toLowerCase()] ?? `is unusable: ${why}`}`;
   }
   const program =
-    /^bwrap: execvp (?<name>.*): (?<why>Permission denied)$/.exec(complaint) ??
+    /^bwrap: execvp (?<name>.*): (?<why>Permission denied)$/.exec(errorText) ??
     /exec: "(?<name>[^"]*)": (?<why>executable file not found|stat .*no such file|permission denied|is a directory)/.exec(
-      complaint,
+      errorText,
     );
-  if (!program?.groups) return complaint;
+  if (!program?.groups) return errorText;
   const { name = '', why = '' } = program.groups;
   return / found|no such/.test(why)
     ? `its image has no program ${name}`
-    : `${name} may not be executed: it is a folder, or no program (chmod +x makes it one)`;
+    : `${name} is not executable: it is a directory or lacks execute permission (chmod +x)`;
 }
 
-const aboutDirectory: Readonly<Record<string, string>> = {
+const directoryErrors: Readonly<Record<string, string>> = {
   'no such file or directory':
-    'is not there: name one of its image or its machine, or one that --input brings to /work',
-  'not a directory': 'is a file, and no folder',
-  'permission denied': 'may not be entered by the user that it runs as',
+    'does not exist: use a directory in the image or on the node, or one that --input copies to /work',
+  'not a directory': 'is not a directory',
+  'permission denied': 'is not accessible to the user that the task runs as',
 };
 
 function reasonOf(end: AttemptFindings, signal: string | undefined): string | undefined {
   const { record, report } = end;
   if (end.endedBecause !== undefined) return end.endedBecause;
-  if (report?.failed) return notStarted + plainly(end.complaint || 'unknown reason');
+  if (report?.failed) return notStarted + explainStartError(end.complaint || 'unknown reason');
   // Also when the command itself came to a good end: what was killed may have been its work.
-  if (end.oomKills > 0) return `${whoWasKilled(end)}: ${whyKilled(record)}`;
+  if (end.oomKills > 0) return `${oomSummary(end)}: ${oomCause(record)}`;
   if (end.isUnwritten)
     return 'some of its output could not be written: the disk of its node is full';
   if (report?.status === 0) return undefined;

@@ -1,3 +1,4 @@
+/** Streams an attempt's stdin through a FIFO. */
 import { execFile } from 'node:child_process';
 import { closeSync, constants, openSync, readSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
@@ -8,23 +9,26 @@ import { MusterError } from '../../lib/errors.ts';
 
 const run = promisify(execFile);
 
-/** Present once all of a streamed stdin was handed over: else a restart has cut it off. */
+/**
+ * A marker that is created once all of stdin has been delivered. If it is missing, a restart
+ * interrupted the stream.
+ */
 export const stdinCompleteFile = 'stdin.complete';
-/** What a FIFO holds at most. */
+/** The capacity of a FIFO. */
 const pipeBytes = 64 << 10;
 
 /**
- * The daemon's end of an attempt's stdin, a FIFO. The end of input reaches the process when the
- * writer ends the stream. When the writer destroys it instead, the process goes on waiting: it must
- * not take a part for the whole. Everything is closed when the attempt is over.
+ * The daemon's end of an attempt's stdin FIFO. The process sees EOF when the writer ends the
+ * stream. If the writer destroys the stream instead, the process keeps waiting, so that it cannot
+ * mistake partial input for complete input. Everything is closed when the attempt ends.
  */
 export class StdinStream {
   readonly stream: Writable;
   readonly #pipe: Fifo;
   readonly #directory: string;
   #fedBytes = 0;
-  /** Once all of it was handed over: a reading end that shows what nobody has read. */
-  #rest: number | undefined;
+  /** A read descriptor for measuring unread input, opened once all input has been delivered. */
+  #unreadFd: number | undefined;
 
   private constructor(pipe: Fifo, directory: string, isOpened: Promise<void>) {
     this.#pipe = pipe;
@@ -36,35 +40,41 @@ export class StdinStream {
       },
       final: (done) => void this.#finish(isOpened).then(() => done(), done),
     });
-    // Destroyed at the end of the attempt; who writes sees it on its own stream.
+    // The stream is destroyed when the attempt ends. The writer sees that error on its own stream.
     this.stream.on('error', () => undefined);
   }
 
-  /** Until the process has opened its end, closing ours would throw away what is in the pipe. */
+  /**
+   * Waits for the process to open the FIFO, because closing it earlier would discard the buffered
+   * data.
+   */
   async #finish(isOpened: Promise<void>): Promise<void> {
     await isOpened;
     if (this.#pipe.isClosed) return;
     await writeFile(join(this.#directory, stdinCompleteFile), '');
-    this.#rest = this.#pipe.openReader();
+    this.#unreadFd = this.#pipe.openReader();
     this.#pipe.close();
   }
 
-  /** The attempt is over: how much it was given, if it has read nothing of it at all; else 0. */
+  /**
+   * After the attempt has ended, returns the size of its input if it read none of it, and otherwise
+   * 0.
+   */
   unreadBytes(): number {
-    if (this.#rest === undefined || this.#fedBytes > pipeBytes) return 0;
+    if (this.#unreadFd === undefined || this.#fedBytes > pipeBytes) return 0;
     try {
-      const left = readSync(this.#rest, Buffer.allocUnsafe(pipeBytes));
+      const left = readSync(this.#unreadFd, Buffer.allocUnsafe(pipeBytes));
       return left === this.#fedBytes ? left : 0;
     } catch {
-      // It is empty, and our own end is just being closed.
+      // The pipe is empty, and the write end has not finished closing.
       return 0;
     }
   }
 
   /**
-   * Makes the FIFO. Its mode lets the attempt's group open it, no one else.
+   * Creates the FIFO, accessible only to the daemon and the attempt's group.
    *
-   * @throws UNAVAILABLE without mkfifo(1)
+   * @throws UNAVAILABLE if mkfifo(1) is not installed
    */
   static async create(
     directory: string,
@@ -82,24 +92,27 @@ export class StdinStream {
   }
 
   /**
-   * The attempt is over. What it did not read is dropped, and that is all right: the marker says that
-   * no restart has cut anything off.
+   * Closes the stream after the attempt has ended, discarding unread input. The marker records that
+   * no restart interrupted the stream.
    */
   async close(): Promise<void> {
     this.abandon();
     await writeFile(join(this.#directory, stdinCompleteFile), '');
   }
 
-  /** The daemon stops: an attempt whose stdin is not complete will be found cut off. */
+  /**
+   * Closes the stream without the marker. The next daemon treats an attempt with incomplete stdin
+   * as interrupted.
+   */
   abandon(): void {
-    if (this.#rest !== undefined) closeSync(this.#rest);
-    this.#rest = undefined;
+    if (this.#unreadFd !== undefined) closeSync(this.#unreadFd);
+    this.#unreadFd = undefined;
     this.#pipe.close();
     this.stream.destroy();
   }
 }
 
-/** The writing end of a FIFO. Writing waits for room without holding up anything else. */
+/** The write end of a FIFO, with non-blocking backpressure. */
 class Fifo {
   isClosed = false;
   readonly #fd: number;
@@ -107,24 +120,27 @@ class Fifo {
   #written: Promise<unknown> = Promise.resolve();
 
   constructor(path: string) {
-    // For reading, too: so it can be opened before the process has, and emptied when nobody reads.
+    // Open read-write, so that the open does not wait for a reader and `#drop` can drain the pipe.
     this.#fd = openSync(path, constants.O_RDWR | constants.O_NONBLOCK);
     this.#sink = Bun.file(this.#fd).writer();
   }
 
-  /** For reading only: it keeps what is in it, and keeps nobody from seeing its end. None once closed. */
+  /**
+   * Opens a read-only descriptor, which preserves buffered data without preventing EOF. Undefined
+   * once closed.
+   */
   openReader(): number | undefined {
     if (this.isClosed) return undefined;
     return openSync(`/proc/self/fd/${this.#fd}`, constants.O_NONBLOCK);
   }
 
   async write(bytes: Buffer): Promise<void> {
-    if (this.isClosed) throw new Error('the attempt is over');
+    if (this.isClosed) throw new Error('the attempt has ended');
     this.#written = Promise.resolve(this.#sink.write(bytes)).then(() => this.#sink.flush());
     await this.#written;
   }
 
-  /** What is still to be written is dropped. Idempotent. */
+  /** Discards pending writes and closes the FIFO. Idempotent. */
   close(): void {
     if (this.isClosed) return;
     this.isClosed = true;
@@ -136,7 +152,10 @@ class Fifo {
     void this.#drop(() => isWritten);
   }
 
-  /** A sink gives its descriptor back only when all was written: so it is read away here. Never rejects. */
+  /**
+   * Drains the pipe, because the sink releases its descriptor only after all writes complete. Never
+   * rejects.
+   */
   async #drop(isWritten: () => boolean): Promise<void> {
     const bytes = Buffer.allocUnsafe(64 << 10);
     await Promise.resolve();
@@ -144,7 +163,7 @@ class Fifo {
       try {
         readSync(this.#fd, bytes);
       } catch {
-        // Nothing is there just now.
+        // The pipe is empty at the moment.
       }
       await new Promise((resolve) => setImmediate(resolve));
     }

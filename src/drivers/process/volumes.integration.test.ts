@@ -1,3 +1,4 @@
+/** Tests for volume and cache directories. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { mkdtemp, readdir, rm, writeFile } from 'node:fs/promises';
@@ -7,7 +8,7 @@ import { test } from 'node:test';
 import { limits } from '../../lib/limits.ts';
 import { VolumeDirectories } from './volumes.ts';
 
-test('a cache is found again, shared by nobody at the same time, and deleted when nobody needs it', async (context) => {
+test('a cache is reused, never shared concurrently, and evicted when unused', async (context) => {
   const root = await mkdtemp(join(tmpdir(), 'volumes-'));
   context.after(() => rm(root, { recursive: true, force: true }));
   const directories = new VolumeDirectories(root);
@@ -19,19 +20,23 @@ test('a cache is found again, shared by nobody at the same time, and deleted whe
   const first = await open('a.1', 'ada.pip');
   await writeFile(join(first.files, 'wheel'), '');
   const second = await open('b.1', 'ada.pip');
-  assert.deepEqual(await readdir(second.files), [], 'beside another: a copy of its own');
+  assert.deepEqual(await readdir(second.files), [], 'a concurrent attempt gets its own copy');
   await directories.close(first.names, 'a.1');
   assert.deepEqual(await readdir((await open('c.1', 'ada.pip')).files), ['wheel']);
-  assert.deepEqual(await readdir((await open('d.1', 'bob.pip')).files), [], 'of another account');
+  assert.deepEqual(
+    await readdir((await open('d.1', 'bob.pip')).files),
+    [],
+    'another account gets its own cache',
+  );
   await assert.rejects(directories.removeCache('ada.pip'), /still in use/);
   await directories.close(second.names, 'b.1');
   const later = Date.now() + (limits.cacheDaysMax + 1) * 24 * 3_600_000;
   await directories.tidyCaches(later);
   const left = await readdir(join(root, 'volumes'));
-  assert.deepEqual(left.toSorted(), ['_ada.pip.0', '_bob.pip.0'], 'what is in use stays');
+  assert.deepEqual(left.toSorted(), ['_ada.pip.0', '_bob.pip.0'], 'caches in use are kept');
 });
 
-test('a cache is deleted with all of its copies, and no other', async (context) => {
+test('removing a cache deletes all its copies and no other cache', async (context) => {
   const root = await mkdtemp(join(tmpdir(), 'volumes-'));
   context.after(() => rm(root, { recursive: true, force: true }));
   const directories = new VolumeDirectories(root);
@@ -47,7 +52,7 @@ test('a cache is deleted with all of its copies, and no other', async (context) 
   assert.deepEqual(left.toSorted(), ['_ada.pip.1.0', '_bob.pip.0']);
 });
 
-test('a volume can be deleted, however deep its folders are', async (context) => {
+test('a volume with deeply nested directories can be deleted', async (context) => {
   const root = await mkdtemp(join(tmpdir(), 'volumes-'));
   context.after(() => rm(root, { recursive: true, force: true }));
   const directories = new VolumeDirectories(root);

@@ -1,3 +1,4 @@
+/** Stores volumes and caches, and transfers their ownership between attempts. */
 import { execFile } from 'node:child_process';
 import { chmod, chown, lstat, mkdir, readdir, rename, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -8,13 +9,19 @@ import { removeTree } from '../../lib/system/remove-tree.ts';
 
 const run = promisify(execFile);
 
-/** In the folder of all attempts, so that runners can reach them. */
+/** Inside the attempts directory, so that runners can access it. */
 const volumesDirectory = 'volumes';
 const filesDirectory = 'files';
-/** Their name while they change their owner: what was cut short is done again. */
+/**
+ * Temporary name of the files directory during a chown, so that an interrupted chown is detected
+ * and repeated.
+ */
 const changingDirectory = 'changing';
 
-/** No volume that people name begins so: nobody gets at a cache but by `claimCaches`. */
+/**
+ * User-named volumes cannot start with this prefix, so caches are reachable only through
+ * `claimCaches`.
+ */
 const cachePrefix = '_';
 const dayMs = 24 * 3_600_000;
 
@@ -22,64 +29,71 @@ export function isCache(name: string): boolean {
   return name.startsWith(cachePrefix);
 }
 
-/** The folder with the files of a volume, below the folder of all attempts. */
+/** The directory with a volume's files, relative to the attempts directory. */
 export function volumeFiles(name: string): string {
   return join(volumesDirectory, name, filesDirectory);
 }
 
 /**
- * Folders that outlive attempts. Each attempt has another uid, so the files are given to it before it starts:
- * nobody else uses them then, and no link in them is followed.
+ * Directories that outlive attempts. Attempts have different uids, so a volume's files are chowned
+ * before each attempt starts. No other attempt uses the volume at that time, and symbolic links are
+ * not followed.
  */
 export class VolumeDirectories {
   readonly #attemptsDirectory: string;
-  /** By name, the attempt that uses it. */
+  /** Volume name → the attempt that is using it. */
   readonly #users = new Map<string, string>();
 
   constructor(attemptsDirectory: string) {
     this.#attemptsDirectory = attemptsDirectory;
   }
 
-  /** An earlier daemon has opened them. */
+  /** Records volumes as in use, such as those that an earlier daemon opened. */
   adopt(names: readonly string[], attempt: string): void {
     for (const name of names) this.#users.set(name, attempt);
   }
 
   /**
-   * Rejects with UNAVAILABLE while an earlier attempt still uses one.
-   * @param uid undefined: attempts have none of their own, or their files have owners that only they know
+   * Creates the volumes if necessary and assigns them to the attempt. Rejects with UNAVAILABLE if
+   * another attempt is still using one.
+   * @param uid Undefined to leave ownership unchanged: attempts share a uid, or the container
+   *   manages the owners.
    */
   async open(names: readonly string[], attempt: string, uid: number | undefined): Promise<void> {
     const taken = names.find((name) => (this.#users.get(name) ?? attempt) !== attempt);
     if (taken !== undefined) throw inUse(taken, this.#users.get(taken));
     this.adopt(names, attempt);
     for (const name of names)
-      await this.#give(join(this.#attemptsDirectory, volumesDirectory, name), uid);
+      await this.#assign(join(this.#attemptsDirectory, volumesDirectory, name), uid);
   }
 
   /**
-   * A volume for each cache, which are released with the others. Who runs beside another one gets a copy of
-   * its own: two with different uids could not write in one, and not every tool expects company.
-   * @param caches whose they are and what they are called, by where the command finds them
+   * Claims a volume for each cache, to be released with the attempt's other volumes. Concurrent
+   * attempts get separate copies, because different uids cannot write to the same one and not every
+   * tool supports concurrent access.
+   * @param caches Mount path → cache id (owner and name).
    */
   claimCaches(caches: Readonly<Record<string, string>> = {}, attempt: string) {
-    const claimed = Object.entries(caches).map(([place, cache]) => {
+    const claimed = Object.entries(caches).map(([mountPath, cache]) => {
       let copy = 0;
       while (this.#users.has(`${cachePrefix}${cache}.${copy}`)) copy += 1;
       const name = `${cachePrefix}${cache}.${copy}`;
       this.#users.set(name, attempt);
-      return [place, name] as const;
+      return [mountPath, name] as const;
     });
     return Object.fromEntries(claimed);
   }
 
-  /** Deletes caches that nobody needs any more; while the disk is nearly full, the oldest as well. */
+  /**
+   * Deletes expired caches. While the disk is nearly full, also evicts the least recently used
+   * ones.
+   */
   async tidyCaches(wallMs: number): Promise<void> {
     const directory = join(this.#attemptsDirectory, volumesDirectory);
     const names = (await readdir(directory).catch(unlessMissing)) ?? [];
     const all = names.filter(isCache).map(async (name) => {
-      // It changes hands at the start and at the end of each attempt. After a restart of the daemon, that it
-      // belongs to somebody is all there is to say that an attempt uses it.
+      // The owner changes when an attempt starts and ends, so ctime is the time of last use. After
+      // a daemon restart, a non-root group is the only sign that the cache is in use.
       const { ctimeMs: usedAt, gid } = await lstat(join(directory, name));
       return { name, usedAt, isHeld: process.getuid?.() === 0 && gid !== 0 };
     });
@@ -92,23 +106,23 @@ export class VolumeDirectories {
     }
   }
 
-  /** Where the files of a volume are. */
+  /** Returns the absolute path of a volume's files. */
   filesOf(name: string): string {
     return join(this.#attemptsDirectory, volumeFiles(name));
   }
 
-  /** The processes of the attempt must be gone. */
+  /** Releases the attempt's volumes. Its processes must have exited. */
   async close(names: readonly string[], attempt: string): Promise<void> {
     for (const name of names) {
       if (this.#users.get(name) !== attempt) continue;
       const directory = join(this.#attemptsDirectory, volumesDirectory, name);
-      // A later attempt on the same uid must not get in.
+      // Revoke access, so that a later attempt with the same uid cannot enter.
       if (process.getuid?.() === 0) await chown(directory, 0, 0);
       this.#users.delete(name);
     }
   }
 
-  /** Deletes it. Rejects with CONFLICT while an attempt uses it. */
+  /** Deletes a volume. Rejects with UNAVAILABLE while an attempt is using it. */
   async remove(name: string): Promise<void> {
     if (this.#users.has(name)) throw inUse(name, this.#users.get(name));
     const directory = join(this.#attemptsDirectory, volumesDirectory, name);
@@ -126,7 +140,7 @@ export class VolumeDirectories {
     for (const copy of copies) await this.remove(copy);
   }
 
-  async #give(directory: string, uid: number | undefined): Promise<void> {
+  async #assign(directory: string, uid: number | undefined): Promise<void> {
     const files = join(directory, filesDirectory);
     const changing = join(directory, changingDirectory);
     await mkdir(directory, { recursive: true });
@@ -144,17 +158,20 @@ export class VolumeDirectories {
   }
 }
 
-/** The folder, and all in it. No link is followed. */
+/** Changes the owner of a directory recursively, without following symbolic links. */
 export async function giveFiles(directory: string, uid: number): Promise<void> {
   await run('chown', ['-hR', `${uid}:${uid}`, directory]);
 }
 
-/** Lets everybody write there who gets in: what stands above it is closed. No link is followed. */
+/**
+ * Makes a tree world-writable, without following symbolic links. Its private parent directory
+ * restricts access.
+ */
 export async function openFiles(directory: string): Promise<void> {
   await run('chmod', ['-R', 'a+rwX', directory]);
 }
 
-/** The uid; undefined: there is no such folder. */
+/** Returns the owner's uid, or undefined if the path does not exist. */
 async function ownerOf(path: string): Promise<number | undefined> {
   return await lstat(path).then(({ uid }) => uid, unlessMissing);
 }

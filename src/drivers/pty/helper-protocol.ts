@@ -1,9 +1,9 @@
+/**
+ * IPC messages between the daemon and a terminal's helper process. The helper's stdin and stdout
+ * carry the terminal's input and output.
+ */
 import type { PtyExit, TerminalCommand, TerminalSize } from './ports.ts';
 
-/**
- * What a daemon and the helper of one terminal tell each other by messages between processes. The helper's
- * stdin and stdout are what is typed and shown.
- */
 export type ToHelper =
   | {
       readonly kind: 'run';
@@ -14,10 +14,10 @@ export type ToHelper =
   | { readonly kind: 'resize'; readonly size: TerminalSize };
 
 export type FromHelper =
-  /** `terminal`: its name, `pts/5`. */
+  /** `terminal` is the device name, such as `pts/5`. */
   | { readonly kind: 'started'; readonly terminal: string }
   | { readonly kind: 'failed'; readonly problem: string }
   | { readonly kind: 'ended'; readonly exit: PtyExit };
 
-/** The variable by which processes of a terminal are found again, wherever they went. */
+/** The environment variable that identifies a terminal's processes, even after they detach. */
 export const terminalVariable = 'MUSTER_TERMINAL';

@@ -1,3 +1,4 @@
+/** The daemon's side of pseudo-terminals: starts and controls one helper process per terminal. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import type { Readable, Writable } from 'node:stream';
 import { MusterError } from '../../lib/errors.ts';
@@ -7,18 +8,21 @@ import { ownAccount } from '../../lib/system/unix-accounts.ts';
 import type { FromHelper, ToHelper } from './helper-protocol.ts';
 import type { Pty, PtyExit, PtyOpener, TerminalCommand, TerminalSize } from './ports.ts';
 
-/** Where `setsid` is, on a Linux and in Termux. */
+/** A PATH that finds `setsid` on standard Linux and in Termux. */
 const environment = { PATH: '/usr/bin:/bin:/usr/local/bin:/data/data/com.termux/files/usr/bin' };
-/** What a helper that was told to end may take before it is killed. */
+/** Grace period for a closing helper before it is killed. */
 const closeMs = 10_000;
 
 export interface PtyOpenerDeps {
   readonly clock: Clock;
-  /** Unguessable and unique: by it the processes of a terminal are found. */
+  /** Returns a unique, unguessable marker that identifies a terminal's processes. */
   newMark(): string;
 }
 
-/** Terminals that belong to a helper process each: a crash of native code is the end of one terminal. */
+/**
+ * Opens each terminal in its own helper process, so that a crash in native code affects only that
+ * terminal.
+ */
 export class HelperPtys implements PtyOpener {
   readonly #deps: PtyOpenerDeps;
   readonly #names = new Set<string>();
@@ -27,7 +31,7 @@ export class HelperPtys implements PtyOpener {
     this.#deps = deps;
   }
 
-  /** Those that are open, as `pts/5`. */
+  /** The names of the open terminals, such as `pts/5`. */
   get names(): ReadonlySet<string> {
     return this.#names;
   }
@@ -59,23 +63,24 @@ class HelperPty implements Pty {
     this.#clock = clock;
     const child = spawn(process.execPath, subprocessArguments('__terminal', import.meta.url), {
       cwd: '/',
-      // Nothing of the daemon's environment concerns it.
+      // The helper needs none of the daemon's environment.
       env: environment,
-      // Signals for the daemon's group are not for it.
+      // Keep it out of the daemon's process group, so that it does not receive the group's signals.
       detached: true,
       stdio: ['pipe', 'pipe', 'ignore', 'ipc'],
     });
     this.#child = child;
     this.#gone = new Promise((resolve) => child.once('close', () => resolve()));
     const { stdin, stdout } = child;
-    if (stdin === null || stdout === null) throw new Error('spawn makes a stream of every pipe');
+    if (stdin === null || stdout === null)
+      throw new Error('the terminal helper has no stdio pipes');
     this.input = stdin;
     this.output = stdout;
     for (const stream of [stdin, stdout]) stream.on('error', () => {});
-    // Only the helper speaks there, which runs our code.
-    child.on('message', (message) => this.#heard(message as FromHelper));
+    // Messages come only from our own helper process.
+    child.on('message', (message) => this.#onMessage(message as FromHelper));
     child.once('error', (error) => this.#fail(error.message));
-    child.once('exit', () => this.#fail('its helper process ended'));
+    child.once('exit', () => this.#fail('the terminal helper exited'));
   }
 
   get ended(): Promise<PtyExit> {
@@ -84,62 +89,62 @@ class HelperPty implements Pty {
 
   /** Resolves with the name of the terminal. Rejects with UNAVAILABLE. */
   run(message: Extract<ToHelper, { kind: 'run' }>): Promise<string> {
-    this.#tell(message);
+    this.#send(message);
     return this.#started.promise;
   }
 
   resize(size: TerminalSize): void {
-    this.#tell({ kind: 'resize', size });
+    this.#send({ kind: 'resize', size });
   }
 
   async close(): Promise<void> {
     this.input.end();
-    // What nobody reads any more must not hold it up.
+    // Discard unread output, so that backpressure cannot block the helper's exit.
     this.output.resume();
     const cancel = this.#clock.after(closeMs, () => this.#child.kill('SIGKILL'));
     await this.#gone;
     cancel();
   }
 
-  #tell(message: ToHelper): void {
-    // What is told to one that has ended concerns nobody.
+  #send(message: ToHelper): void {
+    // Messages to a helper that has exited can be dropped.
     if (this.#child.connected) this.#child.send(message, () => {});
   }
 
-  #heard(message: FromHelper): void {
+  #onMessage(message: FromHelper): void {
     if (message.kind === 'started') this.#started.resolve(message.terminal);
     else if (message.kind === 'ended') this.#exit.resolve(message.exit);
     else this.#fail(message.problem);
   }
 
-  /** The last word: what is settled already stays as it is. */
+  /** Settles any promises that are still pending. Earlier results are unaffected. */
   #fail(problem: string): void {
-    const error = new MusterError('UNAVAILABLE', 'there can be no terminal on this node', {
+    const error = new MusterError('UNAVAILABLE', 'cannot open a terminal on this node', {
       details: problem.slice(0, 500),
-      suggestion: 'docs/terminal.md says what a node needs for that',
+      suggestion: 'see docs/terminal.md for the requirements',
     });
     this.#started.reject(error);
     this.#exit.resolve({ exitCode: null, signal: 'SIGKILL' });
   }
 }
 
-/** Where programs are; a login shell puts its own in place of it. */
+/** The initial PATH. A login shell replaces it with its own. */
 const programPath = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin';
 
 /**
- * A command as the user that this process runs as, with nothing of the daemon's own environment.
- * @param command empty: the user's login shell
+ * Builds a command that runs as the daemon's user, without inheriting the daemon's environment.
+ * @param command If empty, the user's login shell.
  */
 export function loginCommand(command: readonly string[]): TerminalCommand {
-  const { username, homedir, shell: ownShell } = ownAccount();
-  const [program = ownShell, ...args] = command.length === 0 ? [ownShell, '-l'] : command;
+  const { username, homedir, shell: loginShell } = ownAccount();
+  const [program = loginShell, ...args] = command.length === 0 ? [loginShell, '-l'] : command;
   return {
     argv: [program, ...args],
     env: {
       HOME: homedir,
       USER: username,
       LOGNAME: username,
-      SHELL: ownShell,
+      SHELL: loginShell,
       PATH: programPath,
       LANG: 'C.UTF-8',
       TERM: 'xterm-256color',

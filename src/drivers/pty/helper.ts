@@ -1,3 +1,8 @@
+/**
+ * The helper process that owns one pseudo-terminal. It opens the terminal, runs the command on it,
+ * and relays bytes between the terminal and the daemon. When either side closes, it kills all
+ * processes on the terminal and exits.
+ */
 import { type ChildProcess, type StdioOptions, spawn } from 'node:child_process';
 import { closeSync } from 'node:fs';
 import { createSystemClock, pause } from '../../lib/system/clock.ts';
@@ -12,22 +17,18 @@ import type { TerminalMaster } from './libc.ts';
 import type { PtyExit, TerminalCommand } from './ports.ts';
 import { openDescriptors, tellTexts } from './run-command.ts';
 
-/**
- * The process that owns one terminal: it makes it, runs the command on it, and carries bytes between
- * terminal and daemon. When either side is gone it ends everything on the terminal, and itself.
- */
 const clock = createSystemClock();
-/** How long the last output of a command that has ended may take. */
+/** How long to wait for the remaining output after the command exits. */
 const lastOutputMs = 200;
 let master: TerminalMaster | null = null;
 
-const tell = (message: FromHelper): Promise<void> =>
+const sendToDaemon = (message: FromHelper): Promise<void> =>
   new Promise((resolve) => {
     if (!process.connected) resolve();
     else process.send?.(message, undefined, undefined, () => resolve());
   });
 
-// Only the daemon that started this process speaks here.
+// Messages come only from the daemon that started this process.
 process.on('message', (message: ToHelper) => {
   if (message.kind === 'resize') master?.resize(message.size);
   else void run(message);
@@ -36,7 +37,7 @@ process.on('message', (message: ToHelper) => {
 /** Never rejects. */
 async function run({ command, size, mark }: Extract<ToHelper, { kind: 'run' }>): Promise<void> {
   try {
-    // Where its native code cannot be loaded, the daemon is told that, and why.
+    // Import dynamically, so that a failure to load native code is reported to the daemon.
     const libc = await import('./libc.ts');
     const { masterFd, slaveFd, name } = libc.openTerminal(size, command.within);
     master = new libc.TerminalMaster(masterFd, clock);
@@ -44,19 +45,23 @@ async function run({ command, size, mark }: Extract<ToHelper, { kind: 'run' }>):
     const child = await start(command, mark, slaveFd, opened);
     // Never rejects.
     const ended = endOf(child);
-    await tell({ kind: 'started', terminal: name });
+    await sendToDaemon({ kind: 'started', terminal: name });
     const { hungUp, emptied } = master.carry(process.stdin, process.stdout);
     await Promise.race([hungUp, ended]);
-    // What it printed last is on its way, unless somebody else still holds the terminal open.
+    // Wait for the remaining output, with a timeout in case another process holds the terminal
+    // open.
     await Promise.race([hungUp, emptied, pause(clock, lastOutputMs)]);
     master.close();
     await endProcesses(mark);
     const exit = await Promise.race([ended, pause(clock, lastOutputMs)]);
-    await tell({ kind: 'ended', exit: exit ?? { exitCode: null, signal: 'SIGHUP' } });
+    await sendToDaemon({ kind: 'ended', exit: exit ?? { exitCode: null, signal: 'SIGHUP' } });
   } catch (error) {
-    await tell({ kind: 'failed', problem: error instanceof Error ? error.message : String(error) });
+    await sendToDaemon({
+      kind: 'failed',
+      problem: error instanceof Error ? error.message : String(error),
+    });
   }
-  // Nothing holds this process any more.
+  // Release everything that keeps this process alive.
   master?.close();
   if (process.connected) process.disconnect();
   process.stdin.destroy();
@@ -71,7 +76,7 @@ async function start(
 ): Promise<ChildProcess> {
   const { argv, env, directory } = command;
   const stdio: StdioOptions = [slaveFd, slaveFd, slaveFd, ...opened];
-  // It makes a session of its own, of which the terminal is the controlling one.
+  // `setsid -c` creates a new session with this terminal as its controlling terminal.
   const child = spawn('setsid', ['-c', ...argv], {
     cwd: directory,
     env: { ...env, [terminalVariable]: mark },
@@ -93,14 +98,14 @@ function endOf(child: ChildProcess): Promise<PtyExit> {
 }
 
 const roundMs = 20;
-/** How long a process that was hung up on may take to end by itself. */
+/** Grace period between SIGHUP and SIGKILL. */
 const hangUpMs = 1000;
-/** Then they are killed, until nothing is left; what cannot be killed is left to the system. */
+/** Total time to keep trying. Processes that survive this long are abandoned. */
 const killMs = 5000;
 
 /**
- * Resolves when nothing is left of what this process started: its descendants, and what left them but
- * carries the mark of the terminal in its environment.
+ * Terminates this process's descendants, and any detached processes that have the terminal's marker
+ * in their environment. Resolves when none remain, or after `killMs`.
  */
 export async function endProcesses(mark: string): Promise<void> {
   const startMs = clock.now();

@@ -1,3 +1,4 @@
+/** Pseudo-terminal and namespace operations that need ioctl(2). */
 import type { Pointer } from 'bun:ffi';
 import { closeSync, constants, fchownSync, openSync, statfsSync, writeSync } from 'node:fs';
 import { endianness } from 'node:os';
@@ -7,7 +8,7 @@ import { pause } from '../../lib/system/clock.ts';
 import { openCLibrary } from '../../lib/system/libc.ts';
 import type { TerminalCommand, TerminalSize } from './ports.ts';
 
-/** The few calls of the C library for which the runtime has no door. */
+/** C library calls that the runtime does not expose. */
 const library = openCLibrary({
   ioctl: { args: ['int', 'u64', 'ptr'], returns: 'int' },
 });
@@ -21,22 +22,22 @@ const requests = {
 } as const;
 /** linux/magic.h: DEVPTS_SUPER_MAGIC. */
 const devptsType = 0x1cd1;
-/** O_CLOEXEC (asm-generic/fcntl.h), which the runtime does not name. */
+/** O_CLOEXEC (asm-generic/fcntl.h), which the runtime does not export. */
 const closeOnExec = 0x80000;
 /** linux/nsfs.h: NS_GET_PARENT. */
 const parentNamespace = 0xb702;
 
-/** ioctl(2). Throws with the name of what failed. */
+/** Calls ioctl(2). On failure, throws an error with the given message. */
 function control(
   fd: number,
   request: number,
   data: Uint8Array | number | null,
-  what: string,
+  errorMessage: string,
 ): number {
-  // An integer stands where others have an address.
+  // Some requests take an integer in place of the pointer.
   const result = library.ioctl(fd, request, typeof data === 'number' ? (data as Pointer) : data);
   if (result >= 0) return result;
-  throw new Error(what);
+  throw new Error(errorMessage);
 }
 
 function view(bytes: Uint8Array): DataView {
@@ -47,32 +48,32 @@ const isLittle = endianness() === 'LE';
 
 export interface TerminalPair {
   readonly masterFd: number;
-  /** The command's side; to be closed here once the command has it. */
+  /** The command's side. The caller closes it once the command has inherited it. */
   readonly slaveFd: number;
-  /** `pts/5` */
+  /** The device name, such as `pts/5`. */
   readonly name: string;
 }
 
 /**
- * Opens a pseudo terminal (pts(4)). The runtime opens with O_CLOEXEC, so that no child gets a master.
- * Reading the master never blocks, and neither does writing.
+ * Opens a pseudo-terminal (pts(4)). The master is non-blocking, and no child inherits it because
+ * the runtime opens files with O_CLOEXEC.
  */
 export function openTerminal(size: TerminalSize, within?: TerminalCommand['within']): TerminalPair {
   const masterFd = openMaster(within?.pid);
   try {
     const integer = new Uint8Array(4);
-    control(masterFd, requests.lock, integer, 'the terminal stays locked');
-    control(masterFd, requests.number, integer, 'the terminal has no number');
+    control(masterFd, requests.lock, integer, 'cannot unlock the terminal');
+    control(masterFd, requests.number, integer, 'cannot get the terminal number');
     setTerminalSize(masterFd, size);
     const name = `pts/${view(integer).getInt32(0, isLittle)}`;
     const { O_RDWR, O_NOCTTY } = constants;
     if (within === undefined) {
       return { masterFd, slaveFd: openSync(`/dev/${name}`, O_RDWR | O_NOCTTY), name };
     }
-    // By its name another one would be found, outside of its sandbox.
+    // Open the slave through the master. On the host, its name would refer to a different terminal.
     const flags = O_RDWR | O_NOCTTY | closeOnExec;
-    const slaveFd = control(masterFd, requests.openPeer, flags, 'the terminal has no other side');
-    // The user of the sandbox may open it again.
+    const slaveFd = control(masterFd, requests.openPeer, flags, 'cannot open the terminal slave');
+    // Let the sandbox's user reopen the terminal.
     fchownSync(slaveFd, within.uid, within.uid);
     return { masterFd, slaveFd, name };
   } catch (error) {
@@ -107,21 +108,23 @@ function openMaster(pid: number | undefined): number {
   }
 }
 
-/** The kernel tells the programs in the foreground (SIGWINCH). */
+/** Sets the window size. The kernel sends SIGWINCH to the foreground process group. */
 export function setTerminalSize(masterFd: number, { columns, rows }: TerminalSize): void {
-  // struct winsize: rows, columns, and two fields that nobody uses.
+  // struct winsize: rows, columns, and two unused fields.
   const size = new Uint8Array(8);
   view(size).setUint16(0, rows, isLittle);
   view(size).setUint16(2, columns, isLittle);
   control(masterFd, requests.setSize, size, 'the terminal cannot be resized');
 }
 
-/** A descriptor of the user namespace above this one (ioctl_ns(2)). */
+/** Opens the parent of a user namespace and returns its descriptor (ioctl_ns(2)). */
 export function parentOfNamespace(namespaceFd: number): number {
   return control(namespaceFd, parentNamespace, null, 'the namespace has no parent');
 }
 
-/** How often a program that does not read what was typed is asked again: nothing waits for room there. */
+/**
+ * Retry interval when the terminal's input buffer is full. There is no notification when it drains.
+ */
 const retryMs = 5;
 
 /** The master side of a pseudo terminal. */
@@ -131,7 +134,7 @@ export class TerminalMaster {
   readonly #screen: Readable;
   #isClosed = false;
 
-  /** @param fd open, and closed by `close` */
+  /** @param fd An open master descriptor, which `close` closes. */
   constructor(fd: number, clock: Clock) {
     this.#fd = fd;
     this.#clock = clock;
@@ -143,26 +146,30 @@ export class TerminalMaster {
   }
 
   /**
-   * Carries bytes both ways, at the pace of the slower side. `hungUp` resolves when nobody types or looks
-   * any more, `emptied` when no program has the terminal open and all that was printed has come.
+   * Relays bytes in both directions, with backpressure. `hungUp` resolves when the client's input
+   * ends or its output fails. `emptied` resolves when no program has the terminal open and all
+   * output has been read.
    */
-  carry(keys: Readable, shown: Writable): { hungUp: Promise<void>; emptied: Promise<void> } {
+  carry(input: Readable, output: Writable): { hungUp: Promise<void>; emptied: Promise<void> } {
     const screen = this.#screen;
     const emptied = new Promise<void>((resolve) => {
-      // EIO is how a master says that nobody has the other side open.
+      // Reading the master fails with EIO once no process has the slave open.
       screen.once('error', () => resolve());
       screen.once('close', () => resolve());
     });
-    const unseen = new Promise<void>((resolve) => shown.once('error', () => resolve()));
+    const outputFailed = new Promise<void>((resolve) => output.once('error', () => resolve()));
     screen.on('data', (bytes: Buffer) => {
-      if (shown.write(bytes)) return;
+      if (output.write(bytes)) return;
       screen.pause();
-      shown.once('drain', () => screen.resume());
+      output.once('drain', () => screen.resume());
     });
-    return { hungUp: Promise.race([unseen, this.#type(keys)]), emptied };
+    return { hungUp: Promise.race([outputFailed, this.#forwardInput(input)]), emptied };
   }
 
-  /** Hangs up: the kernel tells the programs on the terminal (SIGHUP). Idempotent. */
+  /**
+   * Closes the master, which makes the kernel send SIGHUP to the programs on the terminal.
+   * Idempotent.
+   */
   close(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
@@ -170,12 +177,12 @@ export class TerminalMaster {
     closeSync(this.#fd);
   }
 
-  async #type(keys: Readable): Promise<void> {
+  async #forwardInput(input: Readable): Promise<void> {
     try {
       // A pipe without an encoding yields buffers.
-      for await (const bytes of keys as AsyncIterable<Buffer>) await this.#write(bytes);
+      for await (const bytes of input as AsyncIterable<Buffer>) await this.#write(bytes);
     } catch {
-      // Cut off or ended, it is the same: nobody types any more.
+      // An error ends the input, just like EOF.
     }
   }
 

@@ -1,3 +1,4 @@
+/** Interfaces for running commands on pseudo-terminals. */
 import type { Readable, Writable } from 'node:stream';
 
 /** Size of a terminal in characters. */
@@ -6,9 +7,9 @@ export interface TerminalSize {
   readonly rows: number;
 }
 
-/** What a command finds open besides its terminal. */
+/** An extra file descriptor that a command inherits. */
 export type CommandDescriptor =
-  /** Reading it yields the text, once. */
+  /** A pipe from which the text can be read once. */
   | { readonly kind: 'text'; readonly text: string }
   | { readonly kind: 'file'; readonly path: string }
   /** The parent of a process's user namespace. */
@@ -18,37 +19,42 @@ export type CommandDescriptor =
 export interface TerminalCommand {
   /** Program and arguments. */
   readonly argv: readonly [string, ...string[]];
-  /** Its environment, complete. */
+  /** The complete environment. */
   readonly env: Readonly<Record<string, string>>;
   readonly directory: string;
-  /** Descriptors 3, 4, …; every other one is closed. */
+  /** Descriptors 3, 4 and so on. All others are closed. */
   readonly descriptors?: readonly CommandDescriptor[];
-  /** Its terminal is one of the sandbox that this process is in, so that it has a name there: see tty(1). */
+  /**
+   * Allocate the terminal in the sandbox that contains this process, so that it has a name there
+   * (see tty(1)).
+   */
   readonly within?: { readonly pid: number; readonly uid: number };
-  /** It is what its attempt is for: see `Launch.terminal`. */
+  /** Whether this is the attempt's main command. See `Launch.terminal`. */
   readonly isWhole?: boolean;
 }
 
 export interface PtyExit {
-  /** 0–255; null: ended by a signal. */
+  /** 0–255, or null if the command was killed by a signal. */
   readonly exitCode: number | null;
   readonly signal: string | null;
 }
 
 /** A command on a terminal. */
 export interface Pty {
-  /** What the terminal shows. While nobody reads, the command waits in its next write. */
+  /** The terminal's output. If it is not read, the command blocks on its next write. */
   readonly output: Readable;
-  /** What is typed. */
+  /** The terminal's keyboard input. */
   readonly input: Writable;
   resize(size: TerminalSize): void;
-  /** Resolves when the command and all that it started are gone. */
+  /** Resolves when the command and all its descendants have exited. */
   readonly ended: Promise<PtyExit>;
-  /** Hangs up: every process that was started on the terminal is ended. Idempotent. */
+  /** Hangs up and terminates every process that was started on the terminal. Idempotent. */
   close(): Promise<void>;
 }
 
 export interface PtyOpener {
-  /** Resolves when the command runs. Rejects with UNAVAILABLE (no terminal can be had here). */
+  /**
+   * Resolves when the command is running. Rejects with UNAVAILABLE if no terminal can be opened.
+   */
   open(command: TerminalCommand, size: TerminalSize): Promise<Pty>;
 }

@@ -1,3 +1,7 @@
+/**
+ * Opens a `TerminalCommand`'s extra descriptors, and runs such commands without a terminal for
+ * health checks.
+ */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, openSync } from 'node:fs';
 import { Socket } from 'node:net';
@@ -6,11 +10,12 @@ import { sendSignal } from '../../lib/system/process-table.ts';
 import { parentOfNamespace } from './libc.ts';
 import type { CommandDescriptor, TerminalCommand } from './ports.ts';
 
-/** What is kept of its last words. */
-const saidLengthMax = 2000;
+/** Number of trailing output characters to keep. */
+const outputLengthMax = 2000;
 
 /**
- * What the command finds open from descriptor 3 on; those that are numbers are to be closed here afterwards.
+ * Returns the command's stdio entries from descriptor 3 onwards. The caller must close the numeric
+ * ones after spawning.
  */
 export function openDescriptors({ descriptors = [] }: TerminalCommand): (number | 'pipe')[] {
   return descriptors.map(openDescriptor);
@@ -19,15 +24,15 @@ export function openDescriptors({ descriptors = [] }: TerminalCommand): (number 
 function openDescriptor(descriptor: CommandDescriptor): number | 'pipe' {
   if (descriptor.kind === 'text') return 'pipe';
   if (descriptor.kind === 'file') return openSync(descriptor.path, 'r');
-  const own = openSync(`/proc/${descriptor.pid}/ns/user`, 'r');
+  const namespaceFd = openSync(`/proc/${descriptor.pid}/ns/user`, 'r');
   try {
-    return parentOfNamespace(own);
+    return parentOfNamespace(namespaceFd);
   } finally {
-    closeSync(own);
+    closeSync(namespaceFd);
   }
 }
 
-/** Tells the command what it reads from its pipes. */
+/** Writes the content of each text descriptor to its pipe. */
 export function tellTexts({ descriptors = [] }: TerminalCommand, child: ChildProcess): void {
   descriptors.forEach((descriptor, index) => {
     const stream = child.stdio[index + 3];
@@ -37,10 +42,11 @@ export function tellTexts({ descriptors = [] }: TerminalCommand, child: ChildPro
 }
 
 /**
- * Runs it without a terminal. Null: it ended with 0; else why not, in its own last words if it has any. What
- * it has started and left behind goes on.
+ * Runs a command without a terminal. Resolves with null if it exits with status 0, and otherwise
+ * with a reason that includes its last line of output. Background processes that it leaves behind
+ * keep running.
  *
- * @throws the system's error when it cannot be started
+ * @throws A system error if the command cannot be started.
  */
 export async function runCommand(
   command: TerminalCommand,
@@ -57,24 +63,26 @@ export async function runCommand(
     stdio: ['ignore', 'pipe', 'pipe', ...opened],
   });
   for (const fd of opened) if (typeof fd === 'number') closeSync(fd);
-  let said = '';
-  const hear = (text: Buffer) => {
-    said = `${said}${text}`.slice(-saidLengthMax);
+  let output = '';
+  const onOutput = (text: Buffer) => {
+    output = `${output}${text}`.slice(-outputLengthMax);
   };
-  child.stdout?.on('data', hear);
-  child.stderr?.on('data', hear);
+  child.stdout?.on('data', onOutput);
+  child.stderr?.on('data', onOutput);
   child.on('error', reject).on('exit', (status, signal) => {
-    const [line = ''] = said.trimEnd().split('\n').slice(-1);
-    const how = status === null ? `was ended by ${signal}` : `ended with status ${status}`;
-    resolve(status === 0 ? null : `its check ${how}${line === '' ? '' : `: ${line.slice(-200)}`}`);
+    const [line = ''] = output.trimEnd().split('\n').slice(-1);
+    const outcome = status === null ? `was killed by ${signal}` : `exited with status ${status}`;
+    resolve(
+      status === 0 ? null : `its check ${outcome}${line === '' ? '' : `: ${line.slice(-200)}`}`,
+    );
   });
   tellTexts(command, child);
-  const late = setTimeout(() => {
-    resolve(`its check did not end within ${timeoutMs / 1000} s`);
+  const timeout = setTimeout(() => {
+    resolve(`its check timed out after ${timeoutMs / 1000} s`);
     if (child.pid !== undefined) sendSignal(-child.pid, 'SIGKILL');
   }, timeoutMs);
   return await promise.finally(() => {
-    clearTimeout(late);
+    clearTimeout(timeout);
     child.stdout?.destroy();
     child.stderr?.destroy();
   });

@@ -1,3 +1,4 @@
+/** Tests for the bubblewrap options. */
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import { bubblewrapArguments, commandRan, type SandboxSettings } from './bubblewrap.ts';
@@ -32,12 +33,12 @@ const settings: SandboxSettings = {
   statusFd: 7,
 };
 
-/** Where the words stand in the options, one after the other; -1 if they do not. */
+/** Returns the index at which the words appear consecutively in the options, or -1. */
 function indexOf(options: readonly string[], ...words: string[]): number {
   return options.findIndex((_, at) => words.every((word, offset) => options[at + offset] === word));
 }
 
-test('each namespace is its own, the network unless it was asked for', () => {
+test('all namespaces are unshared, except the network when access is requested', () => {
   const options = bubblewrapArguments(settings);
   for (const name of ['user', 'pid', 'ipc', 'uts', 'cgroup-try', 'net']) {
     assert.ok(options.includes(`--unshare-${name}`), name);
@@ -48,7 +49,7 @@ test('each namespace is its own, the network unless it was asked for', () => {
   assert.equal(indexOf(options, '--ro-bind-try', '/etc/resolv.conf'), -1);
 });
 
-test('only its own folders can be written, and the root is closed last', () => {
+test('only the attempt’s directories are writable, and the root is remounted read-only last', () => {
   const options = bubblewrapArguments(settings);
   assert.deepEqual(
     options.filter((word, at) => /^--(dev-)?bind/.test(options[at - 1] ?? '') && word),
@@ -60,19 +61,19 @@ test('only its own folders can be written, and the root is closed last', () => {
   assert.ok(indexOf(options, '--symlink', 'usr/bin', '/bin') > 0);
 });
 
-test('who has a device sees what its libraries look for, read-only', () => {
+test('an attempt with a device gets read-only access to /sys/devices', () => {
   const shown = ['--ro-bind-try', '/sys/devices', '/sys/devices'];
   assert.equal(indexOf(bubblewrapArguments(settings), ...shown), -1);
   const options = bubblewrapArguments({ ...settings, devices: [['/dev/nvidia1', '/dev/nvidia1']] });
   assert.ok(indexOf(options, ...shown) > indexOf(options, '--dev-bind-try', '/dev/nvidia1'));
 });
 
-test('its limits stand where programs look for them', () => {
+test('the attempt’s cgroup is mounted at /sys/fs/cgroup', () => {
   const options = bubblewrapArguments({ ...settings, groupDirectory: '/sys/fs/cgroup/muster/a.1' });
   assert.ok(indexOf(options, '--ro-bind', '/sys/fs/cgroup/muster/a.1', '/sys/fs/cgroup') > 0);
 });
 
-test('a hidden folder is covered where it would be seen', () => {
+test('a hidden directory is masked only where it would be visible', () => {
   const options = bubblewrapArguments(settings);
   assert.ok(indexOf(options, '--tmpfs', '/opt/muster') > indexOf(options, '--ro-bind', '/opt'));
   assert.equal(indexOf(options, '--tmpfs', '/opt/muster/attempts'), -1);
@@ -80,7 +81,7 @@ test('a hidden folder is covered where it would be seen', () => {
   assert.equal(indexOf(options, '--tmpfs', '/usr'), -1);
 });
 
-test('the environment starts empty and holds what was given', () => {
+test('the environment is cleared and contains only the given variables', () => {
   const options = bubblewrapArguments(settings);
   const cleared = options.indexOf('--clearenv');
   assert.deepEqual(options.slice(cleared), [
@@ -90,14 +91,14 @@ test('the environment starts empty and holds what was given', () => {
   ]);
 });
 
-test('it dies with its parent, has no terminal, and is filtered', () => {
+test('the sandbox dies with its parent, has a new session and loads the seccomp filter', () => {
   const options = bubblewrapArguments(settings);
   assert.ok(options.includes('--die-with-parent') && options.includes('--new-session'));
   assert.ok(indexOf(options, '--seccomp', '8') > 0);
   assert.ok(indexOf(options, '--json-status-fd', '7') > 0);
 });
 
-test("bwrap's report tells whether the command was executed", () => {
+test("bwrap's status report shows whether the command was executed", () => {
   const started = '{ "child-pid": 15785, "mnt-namespace": 4026532182 }\n';
   assert.equal(commandRan(started), false);
   assert.equal(commandRan(`${started}{ "exit-code": 1 }\n`), true);

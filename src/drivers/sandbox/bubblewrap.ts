@@ -1,61 +1,70 @@
+/** Builds the bubblewrap options for an attempt's sandbox. */
 import { imageNetworkFiles } from '../images/image-store.ts';
 import type { OwnDirectories } from '../images/writable-directories.ts';
 import { type SystemView, sandboxUid } from './system-view.ts';
 
-/** What a sandbox shows instead of this machine's system. */
+/** An image that a sandbox uses as its root instead of the host system. */
 export interface SandboxImage {
-  /** Its root folder, with a place for all that is mounted in it. */
+  /** The root directory, which already contains every mount point. */
   readonly root: string;
   readonly user: { readonly uid: number; readonly gid: number };
-  /** Folders that it may write, instead of those of the image. */
+  /** Writable copies that replace directories of the image. */
   readonly own: OwnDirectories;
 }
 
 export interface SandboxSettings {
   readonly system: SystemView;
   readonly image: SandboxImage | undefined;
-  /** The attempt's work folder on the host; it is /work inside. */
+  /** The host directory that is mounted at /work. */
   readonly workDirectory: string;
-  /** The same for /tmp: on the disk, since a file in memory counts as memory of the attempt. */
+  /**
+   * The host directory that is mounted at /tmp. It is on disk, because a tmpfs would count against
+   * the memory limit.
+   */
   readonly temporaryDirectory: string;
-  /** Its control group, where programs read how much memory and CPU they have. */
+  /** The attempt's cgroup, from which programs read their memory and CPU limits. */
   readonly groupDirectory: string | undefined;
   readonly env: Readonly<Record<string, string>>;
-  /** May it use the network? Then it sees the settings for it. */
+  /** Whether the attempt has network access. If so, the network configuration files are mounted. */
   readonly network: boolean;
-  /** Where it finds names, in a network of its own; undefined: as this machine does. */
+  /** The resolv.conf for an attempt with its own network. Undefined: use the host's. */
   readonly resolverFile: string | undefined;
-  /** Its /etc/hosts; undefined: as everywhere. */
+  /** A custom /etc/hosts. Undefined: use the default. */
   readonly hostsFile: string | undefined;
-  /** Makes a network with only a loopback device; not needed by who is started in such a one. */
+  /** Create a network namespace with only loopback. Unnecessary if the runner is already in one. */
   readonly newNetwork: boolean;
-  /** Device files that it gets besides the harmless ones, each with where it finds it. */
+  /** Devices to add to bwrap's default set, as host path and sandbox path. */
   readonly devices: readonly (readonly [file: string, place: string])[];
-  /** Folders of the host that it may read, by where it finds them. */
+  /** Read-only host directories, keyed by sandbox path. */
   readonly shown: Readonly<Record<string, string>>;
-  /** Folders of the host that it may write, each with where it finds it. */
+  /** Writable host directories, as host path and sandbox path. */
   readonly volumes: readonly (readonly [directory: string, place: string])[];
-  /** The same that it may only read, with all that is mounted in them. */
+  /** Read-only host directories, including their submounts, as host path and sandbox path. */
   readonly mounts: readonly (readonly [directory: string, place: string])[];
-  /** Can files in memory be bounded? Only then are there few places for them. */
+  /**
+   * Whether bwrap can limit the size of a tmpfs. Only then is /dev made read-only, with a separate
+   * /dev/shm.
+   */
   readonly hasSizes: boolean;
-  /** How much of them each such place takes; undefined: what the kernel allows, half of the memory. */
+  /** Size limit for each tmpfs. Undefined: the kernel's default of half the memory. */
   readonly memoryBytes: number | undefined;
-  /** Where the command begins. */
+  /** The command's working directory. */
   readonly workdir: string;
-  /** Host folders that must stay hidden even when they lie below one that is shown. */
+  /** Host directories that must stay hidden even if they are inside a mounted one. */
   readonly hiddenDirectories: readonly string[];
-  /** Descriptors, open in bwrap: where it reads the seccomp program, and where it reports the start. */
+  /**
+   * Descriptors that bwrap inherits, for reading the seccomp program and for writing its status.
+   */
   readonly seccompFd: number;
   readonly statusFd: number;
 }
 
 /**
- * The options of bubblewrap (bwrap(1), 0.5 or later) for one attempt. They are read with `--args FD`,
- * because they hold the environment, and a command line can be read by everyone.
+ * Returns the options of bubblewrap (bwrap(1), 0.5 or later) for one attempt. Pass them with
+ * `--args FD`, because they include the environment and any local user can read a command line.
  *
- * bwrap has to be started by an unprivileged uid: started by root, the sandbox stays root whatever
- * `--uid` says.
+ * bwrap must be started by an unprivileged uid. If root starts it, the sandbox runs as root
+ * regardless of `--uid`.
  */
 export function bubblewrapArguments(settings: SandboxSettings): string[] {
   const { image, newNetwork } = settings;
@@ -68,22 +77,22 @@ export function bubblewrapArguments(settings: SandboxSettings): string[] {
     ...(newNetwork ? ['--unshare-net'] : []),
     ...['--uid', String(uid), '--gid', String(gid)],
     ...['--die-with-parent', '--new-session'],
-    ...(image ? filesOfImage(image, settings) : filesOfSystem(settings)),
+    ...(image ? imageMounts(image, settings) : systemMounts(settings)),
     ...['--proc', '/proc', '--dev', '/dev'],
-    ...settings.devices.flatMap(([file, place]) => ['--dev-bind-try', file, place]),
+    ...settings.devices.flatMap(([file, mountPath]) => ['--dev-bind-try', file, mountPath]),
     ...forDevices.flatMap((path) => ['--ro-bind-try', path, path]),
-    ...(settings.hasSizes ? ['--perms', '1777', ...filesInMemory('/dev/shm', settings)] : []),
+    ...(settings.hasSizes ? ['--perms', '1777', ...tmpfsOptions('/dev/shm', settings)] : []),
     ...['--bind', settings.temporaryDirectory, '/tmp'],
     ...groupDirectory.flatMap((path) => ['--ro-bind', path, '/sys/fs/cgroup']),
-    ...Object.entries(settings.shown).flatMap(([place, directory]) => [
+    ...Object.entries(settings.shown).flatMap(([mountPath, directory]) => [
       '--ro-bind',
       directory,
-      place,
+      mountPath,
     ]),
     ...['--bind', settings.workDirectory, '/work', '--chdir', settings.workdir],
     // These come last so that no other mount point is resolved inside them. `checkMounts` rejects nesting.
-    ...settings.volumes.flatMap(([directory, place]) => ['--bind', directory, place]),
-    ...settings.mounts.flatMap(([directory, place]) => ['--ro-bind', directory, place]),
+    ...settings.volumes.flatMap(([directory, mountPath]) => ['--bind', directory, mountPath]),
+    ...settings.mounts.flatMap(([directory, mountPath]) => ['--ro-bind', directory, mountPath]),
     ...(settings.hasSizes ? ['--remount-ro', '/dev'] : []),
     ...['--remount-ro', '/'],
     ...['--seccomp', String(settings.seccompFd)],
@@ -93,7 +102,7 @@ export function bubblewrapArguments(settings: SandboxSettings): string[] {
   ];
 }
 
-function filesOfSystem(settings: SandboxSettings): string[] {
+function systemMounts(settings: SandboxSettings): string[] {
   const { system, network, hiddenDirectories } = settings;
   const hosts = settings.hostsFile === undefined ? [] : ['/etc/hosts'];
   const etc = [...system.etc, ...(network ? system.etcForNetwork : hosts)];
@@ -104,28 +113,31 @@ function filesOfSystem(settings: SandboxSettings): string[] {
     ...etc.flatMap((path) => ['--ro-bind-try', sourceOf(path, settings), path]),
     ...['--dir', '/run', '--dir', '/var', '--symlink', '../tmp', '/var/tmp'],
     ...hiddenBelow(system.directories, hiddenDirectories).flatMap((path) =>
-      filesInMemory(path, { ...settings, memoryBytes: 1 }),
+      tmpfsOptions(path, { ...settings, memoryBytes: 1 }),
     ),
   ];
 }
 
-function filesOfImage({ root, own }: SandboxImage, settings: SandboxSettings): string[] {
+function imageMounts({ root, own }: SandboxImage, settings: SandboxSettings): string[] {
   const hosts = settings.hostsFile === undefined ? [] : ['/etc/hosts'];
   const network = settings.network ? imageNetworkFiles : hosts;
   return [
     ...['--ro-bind', root, '/'],
-    ...own.copied.flatMap(([directory, place]) => ['--bind', directory, place]),
-    ...own.shown.flatMap((place) => ['--ro-bind', `${root}${place}`, place]),
-    ...filesInMemory('/run', settings),
+    ...own.copied.flatMap(([directory, mountPath]) => ['--bind', directory, mountPath]),
+    ...own.shown.flatMap((mountPath) => ['--ro-bind', `${root}${mountPath}`, mountPath]),
+    ...tmpfsOptions('/run', settings),
     ...['--bind', settings.temporaryDirectory, '/var/tmp'],
     ...network.flatMap((path) => ['--ro-bind-try', sourceOf(path, settings), path]),
   ];
 }
 
-/** No limit of a process counts them. The kernel rounds up to a page. */
-function filesInMemory(place: string, { hasSizes, memoryBytes }: SandboxSettings): string[] {
+/**
+ * Mounts a tmpfs with a size limit, because no rlimit covers its files. The kernel rounds the size
+ * up to a page.
+ */
+function tmpfsOptions(mountPath: string, { hasSizes, memoryBytes }: SandboxSettings): string[] {
   const isBounded = hasSizes && memoryBytes !== undefined;
-  return [...(isBounded ? ['--size', String(memoryBytes)] : []), '--tmpfs', place];
+  return [...(isBounded ? ['--size', String(memoryBytes)] : []), '--tmpfs', mountPath];
 }
 
 function sourceOf(path: string, settings: SandboxSettings): string {
@@ -134,7 +146,9 @@ function sourceOf(path: string, settings: SandboxSettings): string {
   return path === '/etc/resolv.conf' ? resolverFile : path;
 }
 
-/** Those that would be seen, and are not inside one that is hidden anyway. */
+/**
+ * Returns the hidden paths that are inside a mounted directory and not inside another hidden one.
+ */
 function hiddenBelow(shown: readonly string[], hidden: readonly string[]): string[] {
   const isBelow = (path: string, directories: readonly string[]) =>
     directories.some((directory) => path.startsWith(`${directory}/`));
@@ -142,8 +156,8 @@ function hiddenBelow(shown: readonly string[], hidden: readonly string[]): strin
 }
 
 /**
- * Did bwrap get as far as running the command? Its status report ends with an `exit-code` only then;
- * without one, the sandbox could not be set up or the command could not be executed.
+ * Whether bwrap executed the command. Only then does its status report end with an `exit-code`.
+ * Otherwise the sandbox setup or the exec failed.
  */
 export function commandRan(statusReport: string): boolean {
   return statusReport.includes('"exit-code"');

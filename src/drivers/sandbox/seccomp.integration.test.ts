@@ -1,3 +1,4 @@
+/** Tests that evaluate the seccomp filter with a small BPF interpreter. */
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import { deniedSyscalls, isSeccompArchitecture, seccompFilter } from './seccomp.ts';
@@ -8,7 +9,7 @@ const kill = 0x80000000;
 const EPERM = 0x00050001;
 const ENOSYS = 0x00050026;
 
-/** What the kernel would do: runs the program over one struct seccomp_data. */
+/** Runs the program on one struct seccomp_data, as the kernel would. */
 function decide(program: Uint8Array, architecture: number, call: number, argument = 0): number {
   const view = new DataView(program.buffer);
   const data = new DataView(new ArrayBuffer(64));
@@ -29,60 +30,61 @@ function decide(program: Uint8Array, architecture: number, call: number, argumen
     else if (code === 0x35) jump(accumulator >= operand);
     else if (code === 0x45) jump((accumulator & operand) !== 0);
     else if (code === 0x06) return operand;
-    else assert.fail(`an instruction of code ${code}`);
+    else assert.fail(`unknown opcode ${code}`);
   }
-  return assert.fail('the program has no end');
+  return assert.fail('the program did not return');
 }
 
 for (const architecture of ['x64', 'arm64'] as const) {
   const program = seccompFilter(architecture, '6.1.0-18-amd64');
-  const here = (call: number, argument = 0) => decide(program, audit[architecture], call, argument);
+  const verdict = (call: number, argument = 0) =>
+    decide(program, audit[architecture], call, argument);
   const numbers = Object.values(deniedSyscalls).map((entry) => entry[architecture]);
 
   test(`on ${architecture}, exactly the denied calls fail with EPERM`, () => {
     for (let call = 0; call < 600; call++) {
       const expected = numbers.includes(call) ? EPERM : call === 435 ? ENOSYS : allow;
-      assert.equal(here(call), expected, `call ${call}`);
+      assert.equal(verdict(call), expected, `call ${call}`);
     }
   });
 
-  test(`on ${architecture}, a clone may not make a user namespace, and clone3 is not there`, () => {
+  test(`on ${architecture}, clone cannot create a user namespace and clone3 returns ENOSYS`, () => {
     const clone = architecture === 'x64' ? 56 : 220;
-    assert.equal(here(clone, 0x10000000 | 17), EPERM);
-    assert.equal(here(clone, 0x003d0f00), allow);
-    assert.equal(here(435), ENOSYS);
+    assert.equal(verdict(clone, 0x10000000 | 17), EPERM);
+    assert.equal(verdict(clone, 0x003d0f00), allow);
+    assert.equal(verdict(435), ENOSYS);
   });
 
   test(`on ${architecture}, the filter for entering a sandbox differs only in setns`, () => {
     const entering = seccompFilter(architecture, '6.1.0-18-amd64', { allowSetns: true });
     const setns = architecture === 'x64' ? 308 : 268;
     for (let call = 0; call < 600; call++) {
-      const expected = call === setns ? allow : here(call);
+      const expected = call === setns ? allow : verdict(call);
       assert.equal(decide(entering, audit[architecture], call), expected, `call ${call}`);
     }
   });
 
-  test(`on ${architecture}, calls of another architecture kill`, () => {
+  test(`on ${architecture}, calls from another architecture kill the process`, () => {
     const foreign = [0x40000003, audit[architecture === 'x64' ? 'arm64' : 'x64'], 0];
     for (const other of foreign) assert.equal(decide(program, other, 1), kill);
   });
 }
 
-test('a debugger works, but not where it could lead others past the filter', () => {
+test('ptrace is allowed except on kernels where it can bypass the filter', () => {
   const ptrace = (kernel: string) => decide(seccompFilter('x64', kernel), audit.x64, 101);
   assert.deepEqual(['4.8.0', '5.10-arm', '10.0'].map(ptrace), [allow, allow, allow]);
   assert.deepEqual(['3.10.0-1160.el7', '4.4.302+'].map(ptrace), [EPERM, EPERM]);
 });
 
-test('on x64, calls of the x32 kind kill', () => {
+test('on x64, x32 calls kill the process', () => {
   assert.equal(decide(seccompFilter('x64', '6.1'), audit.x64, 0x40000000 | 1), kill);
 });
 
-test('the program is as long as its instructions, and never near the limit of the kernel', () => {
+test('the program has whole instructions and is below the kernel’s size limit', () => {
   const program = seccompFilter('x64', '6.1');
   assert.equal(program.length % 8, 0);
   assert.ok(program.length / 8 < 4096);
-  // load architecture; skip one if it is x86-64; kill; load the call
+  // Load the architecture, skip one instruction if it is x86-64, kill.
   const head = '2000000004000000150001003e0000c00600000000000080';
   assert.equal(Buffer.from(program.subarray(0, 24)).toString('hex'), head);
 });

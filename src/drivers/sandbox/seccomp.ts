@@ -1,14 +1,16 @@
-/** Architectures whose system calls are known here, in Node's names. */
+/** Builds the sandbox's seccomp filter as a classic BPF program. */
+
+/** The supported architectures, named as in `process.arch`. */
 type SeccompArchitecture = 'x64' | 'arm64';
 
 export function isSeccompArchitecture(name: string): name is SeccompArchitecture {
   return name === 'x64' || name === 'arm64';
 }
 
-/** One instruction of the kernel's classic BPF: code, jumps if true and if false, operand. */
+/** A classic BPF instruction: opcode, jump offsets if true and if false, and operand. */
 type Instruction = readonly [code: number, ifTrue: number, ifFalse: number, operand: number];
 
-// linux/bpf_common.h: the five instructions that are needed.
+// Opcodes from linux/bpf_common.h.
 const loadWord = (offset: number): Instruction => [0x20, 0, 0, offset];
 const returnValue = (value: number): Instruction => [0x06, 0, 0, value];
 /** Skips `skip` instructions if the loaded word equals the operand. */
@@ -17,7 +19,7 @@ const skipUnlessEqual = (operand: number, skip: number): Instruction => [0x15, 0
 const skipUnlessAtLeast = (operand: number, skip: number): Instruction => [0x35, 0, skip, operand];
 const skipUnlessAnyBit = (operand: number, skip: number): Instruction => [0x45, 0, skip, operand];
 
-// linux/seccomp.h: offsets in struct seccomp_data, and what a filter may return.
+// From linux/seccomp.h: offsets in struct seccomp_data, and filter return values.
 const systemCallOffset = 0;
 const architectureOffset = 4;
 const firstArgumentOffset = 16;
@@ -29,7 +31,10 @@ const ENOSYS = 38;
 
 // linux/audit.h
 const auditArchitecture = { x64: 0xc000_003e, arm64: 0xc000_00b7 } as const;
-/** System calls of the x32 ABI on x86-64 have this bit: a second set of numbers, refused as a whole. */
+/**
+ * This bit marks the system calls of the x32 ABI on x86-64. They have separate numbers and are all
+ * blocked.
+ */
 const x32Bit = 0x4000_0000;
 
 const cloneNumber = { x64: 56, arm64: 220 } as const;
@@ -37,15 +42,16 @@ const clone3Number = 435;
 const CLONE_NEWUSER = 0x1000_0000;
 
 /**
- * The seccomp filter of a sandboxed attempt: calls of a foreign architecture (32 bit, x32) kill the
- * process, the calls of `deniedSyscalls` fail with EPERM, and so does a clone that asks for a user
- * namespace. `clone3` hides its flags behind a pointer, so it fails with ENOSYS and the C libraries
- * fall back to `clone`. Everything else is allowed.
+ * Builds the seccomp filter for a sandboxed attempt. Calls from another architecture (32-bit, x32)
+ * kill the process. The calls in `deniedSyscalls` fail with EPERM, as does a `clone` that creates a
+ * user namespace. A filter cannot inspect the flags of `clone3`, so it fails with ENOSYS and C
+ * libraries fall back to `clone`. Everything else is allowed.
  *
- * @param kernel its release, e.g. `6.1.0-18-amd64`
- * @param options `allowSetns` is for commands that load the filter before they join a sandbox. After they
- *   have joined, setns fails because they have no capabilities over any namespace that they could join.
- * @returns the program as bwrap's `--seccomp` reads it: 8-byte little-endian instructions.
+ * @param kernel The kernel release, e.g. `6.1.0-18-amd64`.
+ * @param options `allowSetns` is for commands that load the filter before they join a sandbox.
+ *   After they have joined, setns fails because they have no capabilities over any namespace that
+ *   they could join.
+ * @returns The program in the format of bwrap's `--seccomp`: 8-byte little-endian instructions.
  */
 export function seccompFilter(
   architecture: SeccompArchitecture,
@@ -73,13 +79,15 @@ export function seccompFilter(
     returnValue(failWith(EPERM)),
     returnValue(allow),
   ];
-  // Each of these jumps over the ones after it and the `allow` behind them.
+  // On a match, each rule jumps over the remaining rules and the `allow` that follows them.
   const denyRules = denied.map((number, index) => skipIfEqual(number, denied.length - index));
   const tail = [returnValue(allow), returnValue(failWith(EPERM))];
   return encode([...head, ...cloneRules, ...denyRules, ...tail]);
 }
 
-/** Before Linux 4.8 a tracer could change a call of its tracee after the filter had let it pass. */
+/**
+ * Before Linux 4.8, a tracer could change its tracee's system call after the filter had allowed it.
+ */
 function canTracersEvade(kernel: string): boolean {
   const [major = 0, minor = 0] = kernel.split('.').map((part) => Number.parseInt(part, 10));
   return major < 4 || (major === 4 && minor < 8);
@@ -106,18 +114,19 @@ interface SyscallNumbers {
 const ptraceNumbers = { x64: 101, arm64: 117 } as const;
 
 /**
- * System calls that a sandboxed attempt may not make: each would change the machine, or offer a large piece
- * of kernel to attack, and no ordinary computation needs it. Those that look into other processes are
- * allowed, since sanitizers, debuggers and MPI need them: the kernel lets them reach only what is in the
- * same sandbox.
- * Numbers from the kernel's `arch/x86/entry/syscalls/syscall_64.tbl` and, for arm64,
- * `include/uapi/asm-generic/unistd.h`; null where the architecture has no such call.
+ * System calls that a sandboxed attempt may not make. Each one changes the host or exposes a large
+ * kernel attack surface, and ordinary computation does not need it. Calls that inspect other
+ * processes are allowed, because sanitisers, debuggers and MPI need them and the kernel confines
+ * them to the same sandbox.
+ *
+ * The numbers come from the kernel's `arch/x86/entry/syscalls/syscall_64.tbl` and, for arm64,
+ * `include/uapi/asm-generic/unistd.h`. Null means that the architecture has no such call.
  */
 export const deniedSyscalls: Readonly<Record<string, SyscallNumbers>> = {
-  // Counters of the whole machine.
+  // System-wide performance counters.
   perf_event_open: { x64: 298, arm64: 241 },
   lookup_dcookie: { x64: 212, arm64: 18 },
-  // Mounts, roots and namespaces: the walls of the sandbox itself.
+  // Mounts, roots and namespaces, which form the sandbox boundary.
   mount: { x64: 165, arm64: 40 },
   umount2: { x64: 166, arm64: 39 },
   pivot_root: { x64: 155, arm64: 41 },
@@ -134,18 +143,18 @@ export const deniedSyscalls: Readonly<Record<string, SyscallNumbers>> = {
   name_to_handle_at: { x64: 303, arm64: 264 },
   open_by_handle_at: { x64: 304, arm64: 265 },
   fanotify_init: { x64: 300, arm64: 262 },
-  // Parts of the kernel with a long record of holes.
+  // Kernel interfaces with a long history of vulnerabilities.
   bpf: { x64: 321, arm64: 280 },
   userfaultfd: { x64: 323, arm64: 282 },
   io_uring_setup: { x64: 425, arm64: 425 },
   io_uring_enter: { x64: 426, arm64: 426 },
   io_uring_register: { x64: 427, arm64: 427 },
   uselib: { x64: 134, arm64: null },
-  // Keys, which do not belong to any namespace.
+  // Kernel keyrings, which are not namespaced.
   add_key: { x64: 248, arm64: 217 },
   request_key: { x64: 249, arm64: 218 },
   keyctl: { x64: 250, arm64: 219 },
-  // The machine: clock, modules, kernel, swap, quota, hardware, log.
+  // Host administration: clock, modules, kernel, swap, quotas, hardware and kernel log.
   settimeofday: { x64: 164, arm64: 170 },
   clock_settime: { x64: 227, arm64: 112 },
   clock_adjtime: { x64: 305, arm64: 266 },

@@ -1,3 +1,4 @@
+/** Tests for the host paths and the /etc that a sandbox sees. */
 import assert from 'node:assert/strict';
 import {
   chmod,
@@ -22,7 +23,7 @@ async function makeDirectory(t: TestContext): Promise<string> {
   return directory;
 }
 
-test('programs and libraries are shown, homes and secrets are not', async (t) => {
+test('programs and libraries are visible, and home directories and secrets are not', async (t) => {
   const etcDirectory = join(await makeDirectory(t), 'etc');
   const view = await prepareSystemView(etcDirectory);
   assert.ok(view.directories.includes('/usr'));
@@ -45,7 +46,7 @@ test('programs and libraries are shown, homes and secrets are not', async (t) =>
   assert.match(await readFile(join(etcDirectory, 'passwd'), 'utf8'), /^muster:x:1000:1000:/m);
 });
 
-test('each mounted part of /etc has something to be mounted on', async (t) => {
+test('each mounted part of /etc has a mount point', async (t) => {
   const etcDirectory = join(await makeDirectory(t), 'etc');
   const { etc, etcForNetwork } = await prepareSystemView(etcDirectory);
   for (const path of [...etc, ...etcForNetwork]) {
@@ -62,7 +63,7 @@ test('a second preparation writes nothing', async (t) => {
   assert.equal((await stat(join(etcDirectory, 'passwd'))).mtimeMs, before.mtimeMs);
 });
 
-test('settings are copied with their links, and without what is not for everyone', async (t) => {
+test('configuration is copied with its links, omitting files that are not world-readable', async (t) => {
   const directory = await makeDirectory(t);
   const source = join(directory, 'source');
   await mkdir(join(source, 'deep'), { recursive: true });

@@ -1,3 +1,6 @@
+/**
+ * Selects the parts of the host file system that a sandbox can see, and builds its minimal /etc.
+ */
 import {
   chmod,
   lstat,
@@ -13,25 +16,27 @@ import {
 import { hostname } from 'node:os';
 import { basename, join } from 'node:path';
 
-/** What of this machine's system a sandboxed attempt sees, read-only. */
+/** The parts of the host system that a sandboxed attempt sees, all read-only. */
 export interface SystemView {
-  /** Folders shown as they are. */
+  /** Directories that are mounted unchanged. */
   readonly directories: readonly string[];
-  /** Links of a merged /usr: `/bin` → `usr/bin`. */
+  /** The symbolic links of a merged /usr, such as `/bin` → `usr/bin`. */
   readonly links: readonly { readonly path: string; readonly target: string }[];
-  /** Shown as /etc: made up, with mount points for the parts below. */
+  /** A generated directory that is mounted as /etc, with mount points for the paths below. */
   readonly etcDirectory: string;
-  /** Files and folders below /etc shown as they are. */
+  /** Files and directories in /etc that are mounted from the host. */
   readonly etc: readonly string[];
-  /** The same, only for attempts that may use the network: resolver and certificates. */
+  /**
+   * Like `etc`, but only for attempts with network access: resolver configuration and certificates.
+   */
   readonly etcForNetwork: readonly string[];
-  /** Shown, as far as they exist, to attempts that have devices of their own. */
+  /** Mounted, if they exist, for attempts that are assigned devices. */
   readonly forDevices: readonly string[];
 }
 
 /**
- * Programs, libraries and interpreters, and how many processors and how much memory there are; never /home,
- * /root, /var, /srv, /mnt.
+ * Programs, libraries, interpreters, and CPU and memory topology. Never /home, /root, /var, /srv or
+ * /mnt.
  */
 const systemDirectories = [
   '/usr',
@@ -44,14 +49,14 @@ const systemDirectories = [
   '/opt',
   '/nix',
   '/gnu',
-  // Links into the two before: the programs of NixOS and Guix, and the libraries of their GPUs.
+  // Links into /nix and /gnu, which hold the programs and GPU libraries of NixOS and Guix.
   '/run/current-system',
   '/run/opengl-driver',
   '/sys/devices/system',
 ];
 /**
- * Where the libraries of GPUs look for the driver, for the cards and for how they are connected. The links in
- * the others lead to /sys/devices.
+ * Where GPU libraries look for the driver, the devices and their topology. The symbolic links in
+ * the other directories point into /sys/devices.
  */
 const deviceDirectories = [
   '/sys/devices',
@@ -64,12 +69,18 @@ const deviceDirectories = [
     (driver) => `/sys/module/${driver}`,
   ),
 ];
-/** Parts of /etc that programs need to start and that tell nothing of the owner: copied. */
+/**
+ * Entries of /etc to copy. Programs need them to start, and they reveal nothing about the host's
+ * owner.
+ */
 const copiedEtc =
   /^(ld\.so\.cache|localtime|timezone|os-release|mime\.types|protocols|services|fonts|magic|locale\.alias|python[\d.]*|java[\w.-]*|perl|R|julia|static)$/;
-/** The same, where a copy would go stale: shown as it is. Each mount costs an attempt 40 µs. */
+/**
+ * Entries that are mounted instead, because a copy would go stale. Each mount costs 40 µs per
+ * attempt.
+ */
 const livePaths = ['/etc/alternatives'];
-/** What the network needs, and what changes with it: always shown as it is. */
+/** Network configuration, which changes at run time and is therefore always mounted. */
 const networkPaths = [
   'resolv.conf',
   'hosts',
@@ -80,24 +91,26 @@ const networkPaths = [
   'crypto-policies',
 ].map((name) => `/etc/${name}`);
 
-/** The uid and gid that an attempt has inside its sandbox, whatever it is outside. */
+/** The uid and gid of an attempt inside its sandbox, regardless of its uid on the host. */
 export const sandboxUid = 1000;
 export const sandboxUser = 'muster';
 
-/** Small files made up for the sandbox, so that user and host names resolve, its own one too. */
-const madeUp = () => ({
+/**
+ * Generated files that let user and host names resolve in the sandbox, including its own host name.
+ */
+const generatedFiles = () => ({
   passwd: `root:x:0:0:root:/:/usr/sbin/nologin\n${sandboxUser}:x:${sandboxUid}:${sandboxUid}:muster:/work:/bin/sh\nnobody:x:65534:65534:nobody:/:/usr/sbin/nologin\n`,
   group: `root:x:0:\n${sandboxUser}:x:${sandboxUid}:\nnogroup:x:65534:\n`,
   hosts: `127.0.0.1 localhost ${hostname()}\n::1 localhost ${hostname()}\n`,
-  // With the network, the machine's own `hosts` is shown, which need not name the machine.
+  // With network access the host's `hosts` file is mounted, which may not list the host name.
   'nsswitch.conf': 'passwd: files\ngroup: files\nhosts: files myhostname dns\n',
 });
 
 /**
- * Looks at this machine's system and brings `etcFolder` up to date. What is right stays untouched:
- * attempts of an earlier daemon may have it mounted.
+ * Inspects the host and updates `etcDirectory`. Unchanged files are not rewritten, because an
+ * earlier daemon's attempts may have them mounted.
  *
- * @throws the system's error when `etcFolder` cannot be written.
+ * @throws A system error if `etcDirectory` cannot be written.
  */
 export async function prepareSystemView(etcDirectory: string): Promise<SystemView> {
   const directories: string[] = [];
@@ -108,7 +121,7 @@ export async function prepareSystemView(etcDirectory: string): Promise<SystemVie
     else if (found?.isDirectory()) directories.push(path);
   }
   await ensureDirectory(etcDirectory);
-  for (const [name, text] of Object.entries(madeUp())) {
+  for (const [name, text] of Object.entries(generatedFiles())) {
     await ensureFile(Buffer.from(text), join(etcDirectory, name));
   }
   const names = await readdir('/etc').catch(() => []);
@@ -120,38 +133,38 @@ export async function prepareSystemView(etcDirectory: string): Promise<SystemVie
   return { directories, links, etcDirectory, etc, etcForNetwork, forDevices: deviceDirectories };
 }
 
-/** Those of the paths below /etc that exist, each with something in `etcFolder` to mount it on. */
+/** Returns the paths that exist, and creates a mount point for each in `etcDirectory`. */
 async function withMountPoints(paths: readonly string[], etcDirectory: string): Promise<string[]> {
   const mountable: string[] = [];
   for (const path of paths) {
-    const place = join(etcDirectory, basename(path));
+    const mountPoint = join(etcDirectory, basename(path));
     const found = await stat(path).catch(() => undefined);
-    if (found?.isDirectory()) await ensureDirectory(place);
-    else if (found?.isFile()) await writeFile(place, '', { flag: 'a' });
+    if (found?.isDirectory()) await ensureDirectory(mountPoint);
+    else if (found?.isFile()) await writeFile(mountPoint, '', { flag: 'a' });
     else continue;
     mountable.push(path);
   }
   return mountable;
 }
 
-/** Settings are small; what is larger, deeper or more is something else. */
+/** Limits on copying. Anything larger, deeper or more numerous is not configuration. */
 const fileBytesMax = 4 << 20;
 const depthMax = 6;
 const entriesMax = 2000;
 
 /**
- * Copies a file, link or folder of settings, as far as everyone may read it. What is there and right
- * stays untouched, so that a copy in use is never empty for a moment, and nothing is written twice.
+ * Copies the world-readable parts of a configuration file, link or directory. Unchanged files are
+ * not rewritten, so a copy that is in use is never briefly empty.
  */
 export async function copySettings(source: string, target: string, depth = 0): Promise<void> {
   const found = await lstat(source).catch(() => undefined);
   if (!found) return;
-  const isForAll = (found.mode & 0o004) !== 0;
+  const isWorldReadable = (found.mode & 0o004) !== 0;
   if (found.isSymbolicLink()) return ensureLink(await readlink(source), target);
-  if (found.isFile() && isForAll && found.size <= fileBytesMax) {
+  if (found.isFile() && isWorldReadable && found.size <= fileBytesMax) {
     return ensureFile(await readFile(source), target);
   }
-  if (!found.isDirectory() || !isForAll || depth === depthMax) return;
+  if (!found.isDirectory() || !isWorldReadable || depth === depthMax) return;
   await ensureDirectory(target);
   for (const name of (await readdir(source)).slice(0, entriesMax)) {
     await copySettings(join(source, name), join(target, name), depth + 1);

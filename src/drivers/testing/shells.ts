@@ -1,17 +1,18 @@
+/** The shells in which the runner and the start script are tested. */
 import { spawnSync } from 'node:child_process';
 
-/** A kind of shell that some machine has as `sh`. */
+/** A shell that some systems install as `sh`. */
 export interface TestShell {
   readonly name: string;
   readonly program: string;
-  /** The name to execute it under: bash behaves as `sh` only then. */
+  /** The name to execute it under. bash uses POSIX mode only when invoked as `sh`. */
   readonly argv0: string;
   readonly options: readonly string[];
-  /** Why it cannot be tested here, or false. */
+  /** The reason to skip its tests on this machine, or false. */
   readonly skip: string | false;
 }
 
-/** For tests: the shells that runners must work in. */
+/** The shells that runners must support. */
 export const testShells: readonly TestShell[] = [
   { name: 'dash', options: [] },
   { name: 'busybox', options: ['sh'] },

@@ -1,11 +1,11 @@
+/**
+ * Schemas and helpers for OCI and Docker image documents
+ * (https://github.com/opencontainers/image-spec). The schemas list only the fields that Muster
+ * reads, and allow others.
+ */
 import { MusterError } from '../../../lib/errors.ts';
 import { type Static, type TSchema, Type } from '../../../lib/schema.ts';
 import { matches } from '../../../lib/validate.ts';
-
-/**
- * The documents of a container image, as OCI and Docker write them:
- * https://github.com/opencontainers/image-spec. Only the fields that are read; there may be more.
- */
 
 const Texts = Type.Union([Type.Null(), Type.Array(Type.String())]);
 const Digest = Type.String({ pattern: '^sha256:[0-9a-f]{64}$' });
@@ -16,7 +16,7 @@ const Descriptor = Type.Object({
 });
 export type Descriptor = Static<typeof Descriptor>;
 
-/** What is to be run, and on what. */
+/** An image's platform and its defaults for running a command. */
 export const ImageConfig = Type.Object({
   architecture: Type.Optional(Type.String()),
   os: Type.Optional(Type.String()),
@@ -39,12 +39,12 @@ export const ImageConfig = Type.Object({
 });
 export type ImageConfig = Static<typeof ImageConfig>;
 
-/** Names the content of all layers, the lowest first, as it is when it is unpacked. */
+/** The digests of the uncompressed layers, lowest first. */
 export const ImageLayers = Type.Object({
   rootfs: Type.Object({ diff_ids: Type.Array(Digest) }),
 });
 
-/** `manifest.json` of an archive that `docker save` or `podman save` made. */
+/** The `manifest.json` in an archive from `docker save` or `podman save`. */
 export const ArchiveManifests = Type.Array(
   Type.Object({ Config: Type.String(), Layers: Type.Array(Type.String()) }),
 );
@@ -55,7 +55,7 @@ export const ImageManifest = Type.Object({
 });
 export type ImageManifest = Static<typeof ImageManifest>;
 
-/** Leads to manifests, one for each kind of machine, or to other indexes. */
+/** Lists one manifest per platform, or further indexes. */
 export const ImageIndex = Type.Object({
   manifests: Type.Array(
     Type.Object({
@@ -70,19 +70,19 @@ export const ImageIndex = Type.Object({
   ),
 });
 
-/** Throws when the text is no such document. */
+/** Parses JSON and throws if it does not match the schema. */
 export function parseDocument<Schema extends TSchema>(
   schema: Schema,
   text: string,
 ): Static<Schema> {
   const value: unknown = JSON.parse(text);
   if (matches(schema, value)) return value;
-  throw new Error('a document of the image is not what it should be');
+  throw new Error('the image has an invalid manifest or config');
 }
 
 const architectures: Readonly<Record<string, string>> = { amd64: 'x64', '386': 'ia32' };
 
-/** Can a machine of this architecture (as Node names it) run what was made for that one? */
+/** Whether an image's platform matches a machine architecture, given as in `process.arch`. */
 export function isForMachine(
   {
     architecture,
@@ -95,15 +95,18 @@ export function isForMachine(
   return (architectures[architecture] ?? architecture) === machine;
 }
 
-/** The image's own entry point, and behind it what was asked for, or what the image says. */
+/** Returns the entrypoint followed by the requested command, or by the image's default command. */
 export function commandOf(
   { config }: ImageConfig,
-  asked: readonly string[],
+  requested: readonly string[],
   entrypoint?: readonly string[],
 ): readonly string[] {
-  // As by Docker, the arguments that an image has are for its own.
-  if (entrypoint !== undefined) return [...entrypoint, ...asked];
-  return [...(config?.Entrypoint ?? []), ...(asked.length > 0 ? asked : (config?.Cmd ?? []))];
+  // As in Docker, overriding the entrypoint also discards the image's default command.
+  if (entrypoint !== undefined) return [...entrypoint, ...requested];
+  return [
+    ...(config?.Entrypoint ?? []),
+    ...(requested.length > 0 ? requested : (config?.Cmd ?? [])),
+  ];
 }
 
 const stopSignals = [
@@ -111,9 +114,11 @@ const stopSignals = [
 ];
 export type StopSignal = (typeof stopSignals)[number];
 
-/** What its command is asked to end with: `SIGQUIT`, or `QUIT`. */
-export function stopSignalOf(said: string | undefined): StopSignal {
-  return stopSignals.find((name) => name === said || name === `SIG${said}`) ?? 'SIGTERM';
+/** Parses an image's stop signal, such as `SIGQUIT` or `QUIT`. Defaults to SIGTERM. */
+export function stopSignalOf(configured: string | undefined): StopSignal {
+  return (
+    stopSignals.find((name) => name === configured || name === `SIG${configured}`) ?? 'SIGTERM'
+  );
 }
 
 export function environmentOf({ config }: ImageConfig): Readonly<Record<string, string>> {
@@ -128,29 +133,31 @@ export interface ImageUser {
   readonly uid: number;
   readonly gid: number;
   readonly name: string;
-  /** Where its image has a home for it; '': nowhere. */
+  /** The user's home directory in the image, or '' if there is none. */
   readonly home: string;
 }
 
 /** uid_t has 32 bits, and the kernel reserves the highest value. */
 const uidMax = 2 ** 32 - 2;
 
-/** Who somebody is in an image that has nobody else for it. */
+/** The user that replaces root when an image runs in a sandbox. */
 export const plainUser = { uid: 1000, name: 'muster' } as const;
 
 /**
- * Who runs its command in a sandbox: `1000`, `1000:50`, `nginx` or nothing, by the image's own accounts.
- * Nobody is root there. Programs that would give up the rights of root fail at that, as they never had them;
- * who finds itself somebody else from the start goes on without. The home stays that of root, where images
- * look for their files.
+ * Resolves an image's `User` (`1000`, `1000:50`, `nginx` or empty) against its /etc/passwd, for a
+ * sandbox.
+ *
+ * Root is replaced by an unprivileged user. A program that sees uid 0 would try to drop privileges
+ * that it does not have and fail, whereas a non-root program skips that step. The home directory
+ * remains root's, because images keep their files there.
  */
 export function userOf({ config }: ImageConfig, passwd: string): ImageUser {
   const [user = '', group = ''] = (config?.User ?? '').split(':');
   const accounts = passwd.split('\n').map((line) => line.split(':'));
-  const wanted = user === '' ? '0' : user;
-  const found = accounts.find(([name, , uid]) => name === wanted || uid === wanted);
-  const uid = /^\d{1,9}$/.test(wanted) ? Number(wanted) : Number(found?.[2] ?? Number.NaN);
-  if (!Number.isSafeInteger(uid)) throw new Error(`the image has no user ${wanted}`);
+  const userName = user === '' ? '0' : user;
+  const found = accounts.find(([name, , uid]) => name === userName || uid === userName);
+  const uid = /^\d{1,9}$/.test(userName) ? Number(userName) : Number(found?.[2] ?? Number.NaN);
+  if (!Number.isSafeInteger(uid)) throw new Error(`the image has no user ${userName}`);
   // bwrap truncates the number to 32 bits, which would turn 2^32 into root.
   if (uid < 0 || uid > uidMax) {
     throw new MusterError('INVALID_ARGUMENT', `the image's user has an invalid UID: ${uid}`, {

@@ -1,10 +1,11 @@
+/** Tests for parsing image names and authentication challenges. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { parseChallenge, parseImageName, registryName } from './reference.ts';
 
 const digest = `sha256:${'a'.repeat(64)}`;
 
-test('names are read as Docker reads them', () => {
+test('image names are parsed as in Docker', () => {
   const hub = 'registry-1.docker.io';
   const cases: readonly (readonly [string, string, string, string, string | null])[] = [
     ['python', hub, 'library/python', 'latest', null],
@@ -33,14 +34,14 @@ test('names are read as Docker reads them', () => {
   assert.equal(parseImageName(`${'a-'.repeat(2000)}!`), undefined);
 });
 
-test('only Docker Hub is told who logged in at Docker Hub', () => {
+test('only Docker Hub’s own hosts map to its credentials', () => {
   const nameIn = (image: string) => registryName(parseImageName(image) ?? { registry: '' });
   assert.equal(nameIn('python'), 'docker.io');
   assert.equal(nameIn('index.docker.io/a/b'), 'docker.io');
   assert.equal(nameIn('not-docker.io/a/b'), 'not-docker.io');
 });
 
-test('a registry says where to get a token', () => {
+test('a Bearer challenge yields the token URL and its parameters', () => {
   const header = 'Bearer realm="https://auth.x/token",service="x",scope="repository:a:pull,push"';
   assert.deepEqual(parseChallenge(header), {
     realm: 'https://auth.x/token',

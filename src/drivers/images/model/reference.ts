@@ -1,22 +1,27 @@
-/** Where an image is asked for, by the HTTP API that all registries have. */
+/** Parses and formats container image references. */
+
+/** A parsed image name, in the terms of the registry HTTP API. */
 export interface ImageReference {
-  /** Host, with a port if it names one. */
+  /** The host, with a port if the name has one. */
   readonly registry: string;
   readonly repository: string;
-  /** `sha256:…`, which never changes; null: what the tag means today. */
+  /** An immutable `sha256:…` digest. Null: use whatever the tag currently points to. */
   readonly digest: string | null;
   readonly tag: string;
 }
 
 const dockerHub = 'registry-1.docker.io';
-/** With a dot or a port, by which it is told from the first part of a path. */
+/** A host has a dot or a port, which distinguishes it from the first path component. */
 const host = /(?:[\w-]+\.)+[\w-]+(?::\d+)?|[\w-]+:\d+|localhost/.source;
 const path = /[a-z0-9]+(?:(?:[./]|__?|-+)[a-z0-9]+)*/.source;
 const pattern = new RegExp(
   `^(?:(${host})/)?(${path})(?::(\\w[\\w.-]{0,127}))?(?:@(sha256:[0-9a-f]{64}))?$`,
 );
 
-/** Reads a name as Docker does: `python` is `docker.io/library/python:latest`. Undefined: it is none. */
+/**
+ * Parses a name as Docker does: `python` is `docker.io/library/python:latest`. Undefined if it is
+ * invalid.
+ */
 export function parseImageName(name: string): ImageReference | undefined {
   const match = pattern.exec(name);
   if (!match) return undefined;
@@ -30,30 +35,30 @@ export function parseImageName(name: string): ImageReference | undefined {
   };
 }
 
-/** As people and Docker call a registry; not every name that ends like that of Docker Hub is its own. */
+/** The registry's name as users and Docker write it. Only an exact match counts as Docker Hub. */
 export function registryName({ registry }: Pick<ImageReference, 'registry'>): string {
   return registry === dockerHub ? 'docker.io' : registry;
 }
 
-/** Registries there are spoken to without TLS, as Docker does it. */
+/** Whether the registry is on loopback. As in Docker, such registries are accessed without TLS. */
 export function isOnThisMachine({ registry }: Pick<ImageReference, 'registry'>): boolean {
   return /^(localhost|127\.[\d.]+)(:\d+)?$/.test(registry);
 }
 
-/** The same image always has the same name: `docker.io/library/python:latest`. */
+/** The canonical form of a name, such as `docker.io/library/python:latest`. */
 export function wholeName(reference: ImageReference): string {
   const { repository, tag, digest } = reference;
   return `${registryName(reference)}/${repository}${digest === null ? `:${tag}` : `@${digest}`}`;
 }
 
-/** What a controller says of an image that one of its nodes sends to another. */
+/** HTTP headers with which the controller describes an image that it relays between nodes. */
 export const imageHeaders = {
   digest: 'muster-image-digest',
   node: 'muster-image-node',
   size: 'muster-image-bytes',
 } as const;
 
-/** What a registry wants to be asked with, as it says in `WWW-Authenticate: Bearer realm="…",…`. */
+/** Parses the parameters of a `WWW-Authenticate: Bearer realm="…",…` challenge. */
 export function parseChallenge(header: string): Readonly<Record<string, string>> | undefined {
   if (!/^bearer /i.test(header)) return undefined;
   const found = [...header.matchAll(/\b(\w+)="([^"]*)"/g)];

@@ -1,9 +1,10 @@
+/** Tests for classifying the pull errors of Docker and Podman. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { parseImageName } from './reference.ts';
 import { pullProblem } from './registry-errors.ts';
 
-test('what engines say of registries is said in our words', () => {
+test('engine pull errors are converted to Muster errors', () => {
   const hub =
     'Get "https://registry-1.docker.io/v2/": dial tcp: lookup registry-1.docker.io on 10.0.0.1:53';
   const podman =
@@ -17,13 +18,13 @@ test('what engines say of registries is said in our words', () => {
     ],
     [
       'manifest for nope:1 not found: manifest unknown: manifest unknown',
-      'there is no image docker.io/library/nope:1',
-      'its registry says: manifest unknown',
+      'image not found: docker.io/library/nope:1',
+      'registry error: manifest unknown',
     ],
     [
       "pull access denied for nope, repository does not exist or may require 'docker login': denied: requested access to the resource is denied",
-      'there is no image docker.io/library/nope:1',
-      'its registry says: requested access to the resource is denied',
+      'image not found: docker.io/library/nope:1',
+      'registry error: requested access to the resource is denied',
     ],
     [
       'toomanyrequests: You have reached your pull rate limit.',
@@ -43,14 +44,14 @@ test('what engines say of registries is said in our words', () => {
     ],
     [
       `${podman}: reading manifest 1 in docker.io/library/nope: manifest unknown: manifest unknown\n`,
-      'there is no image docker.io/library/nope:1',
-      'its registry says: manifest unknown',
+      'image not found: docker.io/library/nope:1',
+      'registry error: manifest unknown',
     ],
   ] as const;
   const reference = parseImageName('nope:1');
   assert.ok(reference);
-  for (const [said, message, details] of cases) {
-    const problem = pullProblem(reference, said);
+  for (const [output, message, details] of cases) {
+    const problem = pullProblem(reference, output);
     assert.deepEqual([problem?.message, problem?.details], [message, details]);
   }
   assert.equal(pullProblem(reference, 'write /var/lib/docker/tmp: no space left on device'), null);
