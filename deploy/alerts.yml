@@ -1,4 +1,4 @@
-# Alert rules of Prometheus for a Muster cluster: rule_files: [alerts.yml]. Every metric: docs/metrics.md.
+# Alert rules of Prometheus for a Muster cluster: rule_files: [alerts.yml]. Every metric: docs/reference/metrics.md.
 groups:
   - name: muster
     rules:

@@ -6,7 +6,7 @@
  *
  * On a machine of the cluster nothing more is needed. From elsewhere define MUSTER_TLS too, link with -lssl -lcrypto, and use
  * ether_connect_tls. Functions return 0 or a positive answer, or a negative ETHER_ERR_…; ether_error says more.
- * A connection is for one thread at a time. See docs/memory.md for what is sent.
+ * A connection is for one thread at a time. See docs/guides/remote-memory.md for what is sent.
  */
 #ifndef MUSTER_H
 #define MUSTER_H

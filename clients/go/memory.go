@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// Frames of remote memory, version 2: see docs/memory.md.
+// Frames of remote memory, version 2: see docs/guides/remote-memory.md.
 const (
 	magic           = 0xe7e7e7e7
 	headerBytes     = 24

@@ -211,7 +211,7 @@ func (c *Cluster) Stat(handle Handle) (Region, error) {
 	}, nil
 }
 
-// Task is what the API takes for one: see docs/tasks.md.
+// Task is what the API takes for one: see docs/guides/tasks.md.
 type Task map[string]any
 
 const unreachableTime = 10 * time.Minute

@@ -14,7 +14,7 @@ export function define(program: MusterCommand, run: Run): void {
     .action(run(async () => (await actions()).printCompletion));
 
   leaf(program, 'mcp', 'serve an AI assistant on stdin and stdout (Model Context Protocol)', [
-    ['claude mcp add muster -- muster mcp', 'in an assistant; see docs/mcp.md for others'],
+    ['claude mcp add muster -- muster mcp', 'in an assistant; see docs/guides/mcp.md for others'],
     ['muster mcp --read-only', 'it sees everything and changes nothing'],
   ])
     .option('--read-only', 'offer only what changes nothing')

@@ -1,5 +1,5 @@
 /**
- * Every bound of the system, with what happens at it. `docs/limits.md` is generated from this table:
+ * Every bound of the system, with what happens at it. `docs/reference/limits.md` is generated from this table:
  * the comment above a line is its description there.
  */
 export const limits = {

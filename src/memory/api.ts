@@ -49,7 +49,7 @@ export const memory = defineEndpoints('memory', {
     route: 'POST /memory/access',
     summary: 'Find the memory of a node: that of a handle, or one with room',
     description:
-      'What is done there travels in frames of its own, straight to that node: see docs/memory.md.',
+      'What is done there travels in frames of its own, straight to that node: see docs/guides/remote-memory.md.',
     role: 'submitter',
     input: {
       ...optional({

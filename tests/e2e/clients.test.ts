@@ -250,7 +250,7 @@ with muster.connect() as c:
   });
 
   test('in TypeScript: all that the page about it says', async () => {
-    const page = await readFile(join(clients, '../docs/clients.md'), 'utf8');
+    const page = await readFile(join(clients, '../docs/guides/clients.md'), 'utf8');
     const program = [...page.matchAll(/```ts\n(.*?)```/gs)].map(([, text]) => text).join('');
     const said = [...program.matchAll(/console\.log\(.*\); \/\/ (.*)|^.*\)\); \/\/ (.*)/gm)];
     const path = join(nas.machine.directory, 'tour.ts');

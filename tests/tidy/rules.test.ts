@@ -307,7 +307,7 @@ test('a lock file without a package that it names is incomplete', () => {
 });
 
 test('a generated page that was edited, or is missing, is out of date', async () => {
-  const findings = await generatedDocs([example('docs/limits.md', 'edited')]);
-  assert.ok(places(findings).includes('docs/limits.md:1'));
-  assert.ok(places(findings).includes('docs/states.md:1'));
+  const findings = await generatedDocs([example('docs/reference/limits.md', 'edited')]);
+  assert.ok(places(findings).includes('docs/reference/limits.md:1'));
+  assert.ok(places(findings).includes('docs/reference/states.md:1'));
 });

@@ -5,7 +5,7 @@ import { generatedFrom } from './generated-from.ts';
 
 const helpWidth = 100;
 
-/** docs/commands.md: what `--help` says of every command. */
+/** docs/reference/commands.md: what `--help` says of every command. */
 export async function commandsPage(): Promise<string> {
   const program = await buildProgram(() => async () => {});
   return [

@@ -1,7 +1,7 @@
 import { serviceKeys } from '../../src/services/compose/cli/keys.ts';
 import { generatedFrom } from './generated-from.ts';
 
-/** docs/compose.md: which keys of a Compose file work. */
+/** docs/reference/compose.md: which keys of a Compose file work. */
 export function composePage(): string {
   return [
     generatedFrom('src/services/compose/cli/keys.ts'),
@@ -13,7 +13,7 @@ export function composePage(): string {
     'muster deploy -f compose.yaml web          # this one, with all that it needs',
     '```',
     '',
-    'The file that runs with Docker Compose makes services of the cluster ([services.md](services.md)). A key that Muster does',
+    'The file that runs with Docker Compose makes services of the cluster ([services.md](../guides/services.md)). A key that Muster does',
     'not know, or could not do as the file says, is named with its line, and nothing is deployed. `${NAME}` is a variable',
     'from here, or of the file `.env` beside it. A service finds those by name that it `depends_on`.',
     '',

@@ -24,7 +24,7 @@ const kinds: Readonly<Record<Extract<SettingKind, string>, string>> = {
   command: 'list: program and arguments; JSON in the variable',
 };
 
-/** docs/config.md: every setting with its key, flag, variable and default. */
+/** docs/reference/config.md: every setting with its key, flag, variable and default. */
 export function configPage(): string {
   const all: readonly Setting[] = settings;
   return [

@@ -30,7 +30,7 @@ const sections: readonly Section[] = [
   },
 ];
 
-/** docs/limits.md: every bound, its value, and the comment that stands above it. */
+/** docs/reference/limits.md: every bound, its value, and the comment that stands above it. */
 export function limitsPage(): string {
   return [
     generatedFrom(...new Set(sections.map(({ source }) => source))),

@@ -18,11 +18,11 @@ interface GeneratedPage {
  * `npm run docs`. `tests/tidy` fails when a page is not what its generator says.
  */
 export const generatedPages: readonly GeneratedPage[] = [
-  { path: 'docs/commands.md', generate: commandsPage },
-  { path: 'docs/compose.md', generate: composePage },
-  { path: 'docs/config.md', generate: configPage },
-  { path: 'docs/limits.md', generate: limitsPage },
-  { path: 'docs/metrics.md', generate: metricsPage },
-  { path: 'docs/states.md', generate: statesPage },
+  { path: 'docs/reference/commands.md', generate: commandsPage },
+  { path: 'docs/reference/compose.md', generate: composePage },
+  { path: 'docs/reference/config.md', generate: configPage },
+  { path: 'docs/reference/limits.md', generate: limitsPage },
+  { path: 'docs/reference/metrics.md', generate: metricsPage },
+  { path: 'docs/reference/states.md', generate: statesPage },
   { path: 'src/cli/licenses.txt', generate: licensesPage },
 ];

@@ -48,7 +48,7 @@ const machines: readonly { title: string; about: string; source: string; table: 
   },
 ];
 
-/** docs/states.md: a diagram and a table of every state machine. */
+/** docs/reference/states.md: a diagram and a table of every state machine. */
 export function statesPage(): string {
   const sources = new Set(machines.map(({ source }) => source));
   return [

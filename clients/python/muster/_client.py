@@ -122,7 +122,7 @@ class Client:
         node: Optional[str] = None,
         **spec: Any,
     ) -> Job:
-        """Starts a process on a machine with room for it. ``spec`` are other fields of a task: see docs/tasks.md."""
+        """Starts a process on a machine with room for it. ``spec`` are other fields of a task: see docs/guides/tasks.md."""
         if isinstance(command, str):
             suggestion = 'name program and arguments one by one: ["uname", "-a"], or ["sh", "-c", "…"]'
             raise MusterError("INVALID_ARGUMENT", "a command is a list", repr(command), suggestion)

@@ -1,4 +1,4 @@
-"""Remote memory: frames of version 2, see docs/memory.md."""
+"""Remote memory: frames of version 2, see docs/guides/remote-memory.md."""
 
 from __future__ import annotations
 

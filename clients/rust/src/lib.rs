@@ -20,7 +20,7 @@ mod link;
 use link::Link;
 pub use link::{Stream, Wrap};
 
-/// Frames of remote memory, version 2: see docs/memory.md.
+/// Frames of remote memory, version 2: see docs/guides/remote-memory.md.
 mod command {
     pub const PING: u8 = 0x01;
     pub const AUTH: u8 = 0x0f;

@@ -1,7 +1,7 @@
 /**
  * Public entry point of the membership library, a wire-compatible implementation of HashiCorp's
  * memberlist and Serf. A node can join a cluster of `serf` agents and vice versa. See
- * docs/memberlist.md.
+ * docs/reference/memberlist.md.
  */
 
 import type { MusterError } from '../../lib/errors.ts';

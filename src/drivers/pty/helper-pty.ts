@@ -121,7 +121,7 @@ class HelperPty implements Pty {
   #fail(problem: string): void {
     const error = new MusterError('UNAVAILABLE', 'cannot open a terminal on this node', {
       details: problem.slice(0, 500),
-      suggestion: 'see docs/terminal.md for the requirements',
+      suggestion: 'see docs/guides/terminal.md for the requirements',
     });
     this.#started.reject(error);
     this.#exit.resolve({ exitCode: null, signal: 'SIGKILL' });

@@ -1,5 +1,5 @@
 /**
- * Frames of remote memory, as docs/memory.md says: 24 bytes of header, then the payload; all numbers
+ * Frames of remote memory, as docs/guides/remote-memory.md says: 24 bytes of header, then the payload; all numbers
  * big-endian. Version 1 is Ether's; version 2 has arguments in the payload and many requests under way.
  */
 

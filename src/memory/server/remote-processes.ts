@@ -30,7 +30,7 @@ const soonMs = 5;
 type Stream = 'stdout' | 'stderr';
 
 /**
- * What a node is asked over the port of its memory, and others have to answer, as docs/memory.md says.
+ * What a node is asked over the port of its memory, and others have to answer, as docs/guides/remote-memory.md says.
  * Processes are tasks like any others: the handle is the beginning of the id of the task, so that nothing has
  * to be remembered.
  */

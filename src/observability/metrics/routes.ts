@@ -68,7 +68,7 @@ interface MetricsRoutesDeps {
   readonly requests: RequestMetrics;
 }
 
-/** `/metrics`, below whatever the app's prefix is: docs/metrics.md. */
+/** `/metrics`, below whatever the app's prefix is: docs/reference/metrics.md. */
 export function metricsRoutes(app: App, { prometheus, requests }: MetricsRoutesDeps) {
   app.get(
     '/metrics',

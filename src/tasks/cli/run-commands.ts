@@ -26,7 +26,10 @@ export function define(program: MusterCommand, run: Run): void {
     ['muster run --array 1-1000 -- ./sweep.sh', 'many, each with its own $MUSTER_INDEX'],
     ['muster run --each --tag gpu -- nvidia-smi -L', 'once on every machine that matches'],
     ['muster run --after train:ok -- ./evaluate', 'when another has completed'],
-    ['muster run --detach --notify all -- ./train.sh', 'and hear of its end: docs/alerts.md'],
+    [
+      'muster run --detach --notify all -- ./train.sh',
+      'and hear of its end: docs/guides/alerts.md',
+    ],
     ['muster run --at 02:00 --detach -- ./backup.sh', 'in the night'],
     ["muster run --every '0 3 * * *' -- ./backup.sh", 'every night'],
     ['muster run --detach -- sleep 60', 'prints the task id and returns'],

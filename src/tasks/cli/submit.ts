@@ -282,6 +282,6 @@ function lineOf({ text }: Source, key: string, value: unknown): number {
 function invalid(path: string, details: string, suggestion?: string): MusterError {
   return new MusterError('INVALID_ARGUMENT', 'the file with the tasks cannot be read', {
     details: `${path}: ${details}`,
-    suggestion: suggestion ?? 'see the examples in docs/groups.md',
+    suggestion: suggestion ?? 'see the examples in docs/guides/job-arrays.md',
   });
 }

@@ -104,7 +104,7 @@ export class Notices implements Reconciler {
     if (unknown === undefined) return;
     throw new MusterError('INVALID_ARGUMENT', 'nobody would be told of its end', {
       details: `notify ${unknown}: this cluster has ${names.join(', ') || 'no way to tell anybody'}`,
-      suggestion: 'an admin sets it up, as for alerts: docs/alerts.md',
+      suggestion: 'an admin sets it up, as for alerts: docs/guides/alerts.md',
     });
   }
 

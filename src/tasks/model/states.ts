@@ -1,5 +1,5 @@
 /**
- * The states of tasks and attempts and every legal step between them, as data: `docs/states.md` is
+ * The states of tasks and attempts and every legal step between them, as data: `docs/reference/states.md` is
  * generated from these tables and the property tests walk them.
  */
 

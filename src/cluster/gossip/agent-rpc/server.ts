@@ -33,7 +33,7 @@ export async function openAgentServer(
   return rpcServer;
 }
 
-/** Serves commands such as `serf members` and `serf event`. See docs/wire.md. */
+/** Serves commands such as `serf members` and `serf event`. See docs/reference/wire.md. */
 export class AgentRpcServer {
   readonly #options: AgentServerOptions;
   readonly #sockets = new Set<Socket>();

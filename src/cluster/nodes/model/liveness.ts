@@ -114,7 +114,7 @@ export interface NodeChange {
 }
 
 /**
- * How it stands with a node, and every legal step between, as data: `docs/states.md` is generated from
+ * How it stands with a node, and every legal step between, as data: `docs/reference/states.md` is generated from
  * here and the property tests walk it.
  */
 export const nodeStates = ['joining', 'online', 'suspect', 'offline', 'left', 'removed'] as const;

@@ -3,7 +3,7 @@ import { isoTime } from '../../../lib/wall-time.ts';
 import type { Reading } from './readings.ts';
 import { type AlertRuleName, alertRuleNames } from './rules.ts';
 
-/** Every step of an alert, as data: `docs/states.md` is generated from here. */
+/** Every step of an alert, as data: `docs/reference/states.md` is generated from here. */
 export const alertTransitions = {
   pending: {
     firing: 'it was bad for as long as its rule holds',

@@ -122,7 +122,7 @@ const histogram = (help: string, ...labels: readonly string[]): MetricDefinition
 const gpu = ['node', 'gpu', 'model'] as const;
 
 /**
- * Every metric that a controller shows to Prometheus, in the order in which it does. `docs/metrics.md` is
+ * Every metric that a controller shows to Prometheus, in the order in which it does. `docs/reference/metrics.md` is
  * generated from here. Counters start from 0 with the daemon. What a node measured is shown while it is
  * online, and what it does not measure is absent.
  */

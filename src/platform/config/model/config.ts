@@ -91,7 +91,7 @@ function readFile(path: string, text: string): Map<string, ConfigValue> {
       const keys = settings.map((setting) => setting.key);
       throw new MusterError('INVALID_CONFIG', `there is no setting ${key}`, {
         details: origin,
-        suggestion: suggestionFor(key, keys, 'see docs/config.md for all settings'),
+        suggestion: suggestionFor(key, keys, 'see docs/reference/config.md for all settings'),
       });
     }
     values.set(key, { text: value, origin });

@@ -1,6 +1,6 @@
 /**
  * Every setting of a node: its key in `muster.toml`, its flag, its variable, its default. Flags win over
- * the environment, that over the file, that over the default. `docs/config.md` is generated from here.
+ * the environment, that over the file, that over the default. `docs/reference/config.md` is generated from here.
  */
 
 export type SettingKind =

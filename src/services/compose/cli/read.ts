@@ -74,7 +74,7 @@ function refuseProblems({ problems }: ComposeSource, path: string): void {
   if (sorted.length > told.length) told.push(`and ${sorted.length - told.length} more`);
   throw new MusterError('INVALID_ARGUMENT', `${path} cannot be deployed as it is`, {
     details: told.join('\n  '),
-    suggestion: 'change these lines; what works stands in docs/compose.md',
+    suggestion: 'change these lines; what works stands in docs/reference/compose.md',
   });
 }
 
