@@ -75,7 +75,7 @@ function isRequired(schema: TSchema | undefined): boolean {
 
 /**
  * The TypeBox constructors that Muster uses, with TypeBox's types. They produce the same JSON Schema, except
- * that records are closed. Most CLI commands load the endpoint schemas, and importing TypeBox itself would add
+ * that records are closed. Most CLI commands load the endpoint schemas, and importing TypeBox would add
  * about 110 ms to the 145 ms of CPU time that `muster --help` takes.
  */
 // schema.test.ts checks that the results equal those of TypeBox.

@@ -1,7 +1,7 @@
 /**
  * Validates untrusted values against JSON Schemas with Ajv.
  *
- * Loading Ajv takes about 45 ms of CPU time, so CLI commands that only call the API must not import this file.
+ * Loading Ajv takes about 45 ms of CPU time, so API client commands must not import this file.
  */
 import { Ajv, type ValidateFunction } from 'ajv';
 import { type JsonSchema, type Static, type TSchema, target } from './schema.ts';
@@ -52,7 +52,8 @@ function inlineReferences(schema: TSchema): object {
     if (key === '$id') return undefined;
     return isObject(value) && target in value ? value[target] : value;
   });
-  return JSON.parse(text);
+  // The text is the serialised schema object.
+  return JSON.parse(text) as object;
 }
 
 /** Returns the first violation of the schema, or null if the value is valid. */

@@ -1,3 +1,4 @@
+import type { FastifyRequest } from 'fastify';
 import type { Operations } from '../../daemon/controller/operations.ts';
 import { sessionCookieName } from '../../gateway/model/cookie-redactor.ts';
 import { limits } from '../../lib/limits.ts';
@@ -6,10 +7,11 @@ import { isoTime } from '../../lib/wall-time.ts';
 import { closed, refTo } from '../../platform/http/api/endpoint.ts';
 import { askedBy } from '../../platform/http/api/handlers.ts';
 import type { App } from '../../platform/http/app-types.ts';
+import { pageHeaders, refuseOtherOrigin } from '../../platform/http/browser-security.ts';
 import { success } from '../../platform/http/envelope.ts';
+import { errorHandler } from '../../platform/http/error-handler.ts';
 import { localPath, signinPage } from '../../platform/http/page.ts';
-import { formBody, jsonBody } from '../../platform/http/read-body.ts';
-import { type HttpRequest, pageHeaders, refuseOtherOrigin } from '../../platform/http/request.ts';
+import { acceptForms } from '../../platform/http/read-body.ts';
 import { about, answers } from '../../platform/http/route-schema.ts';
 import type { FailedSignins, SigninGuard } from '../../platform/http/signin-throttle.ts';
 import { Session } from '../api/sessions.ts';
@@ -31,10 +33,12 @@ export function sessionRoutes(app: App, operations: Operations, guard: SigninGua
   app.post(
     '/session',
     {
-      open: true,
-      ...about('sessions', 'Sign in with name and password', 'nobody', 'Sets the cookie.'),
-      body: SigninBody,
-      response: answers(201, SignedIn),
+      config: { open: true },
+      schema: {
+        ...about('sessions', 'Sign in with name and password', 'nobody', 'Sets the cookie.'),
+        body: SigninBody,
+        response: answers(201, SignedIn),
+      },
     },
     async (request, reply) => {
       refuseOtherOrigin(request.raw);
@@ -50,8 +54,10 @@ export function sessionRoutes(app: App, operations: Operations, guard: SigninGua
   app.delete(
     '/session',
     {
-      ...about('sessions', 'Sign out', 'viewer', 'Ends the session whose cookie is sent.'),
-      response: answers(200, refTo(Session)),
+      schema: {
+        ...about('sessions', 'Sign out', 'viewer', 'Ends the session whose cookie is sent.'),
+        response: answers(200, refTo(Session)),
+      },
     },
     async (request, reply) => {
       const ended = await signOut(request, operations);
@@ -63,7 +69,6 @@ export function sessionRoutes(app: App, operations: Operations, guard: SigninGua
 
 const hide = true;
 const open = true;
-const bodies = [jsonBody, formBody];
 const formBytesMax = 16 << 10;
 /** Without it browsers call their own origin `null`, and the form could not be told from a foreign one. */
 const formHeaders = { ...pageHeaders, 'referrer-policy': 'same-origin' } as const;
@@ -88,10 +93,11 @@ interface SigninPageDeps {
 /** Signing in and out with a browser, by forms and by links. */
 export function signinPages(app: App, deps: SigninPageDeps): void {
   const { operations, failedSignins, signinGuard } = deps;
+  acceptForms(app);
   app.get(
     '/signin',
     // A link is good once, and programs that preview links ask with HEAD.
-    { open, refusesHead: true, hide, querystring: SigninQuery },
+    { config: { open }, exposeHeadRoute: false, schema: { hide, querystring: SigninQuery } },
     async (request, reply) => {
       const { token, next } = request.query;
       if (token === undefined) {
@@ -107,16 +113,17 @@ export function signinPages(app: App, deps: SigninPageDeps): void {
   app.post(
     '/signin',
     {
-      open,
-      bodies,
-      bodyBytesMax: formBytesMax,
-      hide,
-      body: SigninForm,
-      showError: (reply, error, { body }) => {
+      config: { open },
+      bodyLimit: formBytesMax,
+      errorHandler: errorHandler((reply, error, { body }) => {
         // The form as it was sent, when it was one: checked against the schema or not.
         const { name, next } = (body ?? {}) as Partial<Record<string, string>>;
         const shown = { next: localPath(next), error, ...(name !== undefined && { name }) };
         reply.headers(formHeaders).send(signinPage(shown));
+      }),
+      schema: {
+        hide,
+        body: SigninForm,
       },
     },
     async (request, reply) => {
@@ -128,14 +135,10 @@ export function signinPages(app: App, deps: SigninPageDeps): void {
     },
   );
   const schema = { hide, needs: 'viewer' } as const;
-  app.post(
-    '/signout',
-    { bodies, bodyBytesMax: formBytesMax, ...schema },
-    async (request, reply) => {
-      await signOut(request, operations);
-      return reply.header('set-cookie', endedSessionCookie).redirect('/signin', 303);
-    },
-  );
+  app.post('/signout', { bodyLimit: formBytesMax, schema }, async (request, reply) => {
+    await signOut(request, operations);
+    return reply.header('set-cookie', endedSessionCookie).redirect('/signin', 303);
+  });
 }
 
 /** The Set-Cookie header that signs a browser in for as long as its session lasts. */
@@ -159,7 +162,7 @@ const endedSessionCookie = sessionCookie('', 0);
 
 /** Signs in by name and password, as often as the guard lets it be tried. Rejects like `signIn`. */
 async function signIn(
-  request: HttpRequest,
+  request: FastifyRequest,
   { signin }: Operations,
   guard: SigninGuard,
   credentials: Credentials,
@@ -174,7 +177,7 @@ async function signIn(
 }
 
 /** Signs out the browser that asks. Rejects with NOT_FOUND when no session does. */
-async function signOut({ caller }: HttpRequest, operations: Operations) {
+async function signOut({ caller }: FastifyRequest, operations: Operations) {
   const id = sessionIdOf(caller) ?? 'the one that asks';
   return await operations.answers.ask('DELETE /sessions/:id', { id }, askedBy(caller));
 }

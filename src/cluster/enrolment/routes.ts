@@ -1,3 +1,4 @@
+import type { FastifyReply } from 'fastify';
 import type { Operations } from '../../daemon/controller/operations.ts';
 import { PlatformField } from '../../install/api.ts';
 import { installScript } from '../../install/controller.ts';
@@ -8,7 +9,6 @@ import { Type } from '../../lib/schema.ts';
 import { closed, refTo } from '../../platform/http/api/endpoint.ts';
 import type { App } from '../../platform/http/app-types.ts';
 import { success } from '../../platform/http/envelope.ts';
-import type { Reply } from '../../platform/http/request.ts';
 import {
   about,
   answers,
@@ -35,10 +35,12 @@ export function joinRoutes(app: App, operations: Operations, failedSignins: Fail
   app.post(
     '/join/redeem',
     {
-      open: true,
-      ...about('joining', 'Join with a join code', 'nobody'),
-      body: JoinByCode,
-      response: answers(200, refTo(JoinAnswerSchema)),
+      config: { open: true },
+      schema: {
+        ...about('joining', 'Join with a join code', 'nobody'),
+        body: JoinByCode,
+        response: answers(200, refTo(JoinAnswerSchema)),
+      },
     },
     async (request) => {
       const { caller, body } = request;
@@ -49,10 +51,12 @@ export function joinRoutes(app: App, operations: Operations, failedSignins: Fail
   app.post(
     '/join/requests',
     {
-      open: true,
-      ...about('joining', 'Ask to join by approval', 'nobody'),
-      body: JoinByApproval,
-      response: answers(201, refTo(JoinOfferSchema)),
+      config: { open: true },
+      schema: {
+        ...about('joining', 'Ask to join by approval', 'nobody'),
+        body: JoinByApproval,
+        response: answers(201, refTo(JoinOfferSchema)),
+      },
     },
     async (request, reply) => {
       reply.statusCode = 201;
@@ -62,11 +66,13 @@ export function joinRoutes(app: App, operations: Operations, failedSignins: Fail
   app.post(
     '/join/requests/:id/reveal',
     {
-      open: true,
-      ...about('joining', 'Open the commitment of a request', 'nobody'),
-      params: IdParams,
-      body: JoinReveal,
-      response: answers(200, Type.Object({})),
+      config: { open: true },
+      schema: {
+        ...about('joining', 'Open the commitment of a request', 'nobody'),
+        params: IdParams,
+        body: JoinReveal,
+        response: answers(200, Type.Object({})),
+      },
     },
     async (request) => {
       join.reveal(request.params.id, request.body);
@@ -76,11 +82,13 @@ export function joinRoutes(app: App, operations: Operations, failedSignins: Fail
   app.post(
     '/join/requests/:id/poll',
     {
-      open: true,
-      ...about('joining', 'Ask how a request was decided', 'nobody', 'Waits for the decision.'),
-      params: IdParams,
-      body: JoinPoll,
-      response: answers(200, refTo(JoinProgressSchema)),
+      config: { open: true },
+      schema: {
+        ...about('joining', 'Ask how a request was decided', 'nobody', 'Waits for the decision.'),
+        params: IdParams,
+        body: JoinPoll,
+        response: answers(200, refTo(JoinProgressSchema)),
+      },
     },
     async (request) => success(request, await join.poll(request.params.id, request.body)),
   );
@@ -90,15 +98,17 @@ function renewalRoute(app: App, { join }: Operations, failedSignins: FailedSigni
   app.post(
     '/join/renew',
     {
-      open: true,
-      ...about(
-        'joining',
-        'Renew the certificate of a member',
-        'nobody',
-        'For one that has no link, since its certificate does not hold: its identity key proves who it is.',
-      ),
-      body: MemberRenewal,
-      response: answers(200, MemberRenewed),
+      config: { open: true },
+      schema: {
+        ...about(
+          'joining',
+          'Renew the certificate of a member',
+          'nobody',
+          'For one that has no link, since its certificate does not hold: its identity key proves who it is.',
+        ),
+        body: MemberRenewal,
+        response: answers(200, MemberRenewed),
+      },
     },
     async (request) => {
       const { caller, body } = request;
@@ -129,9 +139,11 @@ function routesForMembers(app: App, { programs }: Operations): void {
   app.get(
     '/programs/:platform/file',
     {
-      ...about('nodes', 'Download it', 'viewer'),
-      params: PlatformParams,
-      response: answersContent('its bytes', octets),
+      schema: {
+        ...about('nodes', 'Download it', 'viewer'),
+        params: PlatformParams,
+        response: answersContent('its bytes', octets),
+      },
     },
     async (request, reply) => {
       const { platform } = request.params;
@@ -146,25 +158,29 @@ function routesForInvited(app: App, { join }: Operations): void {
   app.get(
     '/join/install.sh',
     {
-      open: true,
-      ...about('joining', 'What the line of an invitation fetches first', 'nobody'),
-      response: answersContent('a script for sh', plain),
+      config: { open: true },
+      schema: {
+        ...about('joining', 'What the line of an invitation fetches first', 'nobody'),
+        response: answersContent('a script for sh', plain),
+      },
     },
     async (_request, reply) => reply.type(plain).send(installScript),
   );
   app.get(
     '/join/programs/:platform',
     {
-      open: true,
-      ...about(
-        'joining',
-        'Which file is Muster for a machine that joins',
-        'nobody',
-        'For shells: a line with its SHA-256 and the proof for who has the join code, or `making`, or why not.',
-      ),
-      params: PlatformParams,
-      querystring: Invitation,
-      response: answersContent('one line', plain),
+      config: { open: true },
+      schema: {
+        ...about(
+          'joining',
+          'Which file is Muster for a machine that joins',
+          'nobody',
+          'For shells: a line with its SHA-256 and the proof for who has the join code, or `making`, or why not.',
+        ),
+        params: PlatformParams,
+        querystring: Invitation,
+        response: answersContent('one line', plain),
+      },
     },
     async (request, reply) => {
       const { params, query } = request;
@@ -182,11 +198,13 @@ function routesForInvited(app: App, { join }: Operations): void {
   app.get(
     '/join/programs/:platform/file',
     {
-      open: true,
-      ...about('joining', 'Download Muster for a machine that joins', 'nobody'),
-      params: PlatformParams,
-      querystring: Invitation,
-      response: answersContent('its bytes', octets),
+      config: { open: true },
+      schema: {
+        ...about('joining', 'Download Muster for a machine that joins', 'nobody'),
+        params: PlatformParams,
+        querystring: Invitation,
+        response: answersContent('its bytes', octets),
+      },
     },
     async (request, reply) => {
       const { params, query } = request;
@@ -196,7 +214,7 @@ function routesForInvited(app: App, { join }: Operations): void {
   );
 }
 
-function sendFile(reply: Reply, file: ProgramFile, name: string): Reply {
+function sendFile(reply: FastifyReply, file: ProgramFile, name: string): FastifyReply {
   return reply
     .header('content-length', file.sizeBytes)
     .header('content-disposition', `attachment; filename="${name}"`)

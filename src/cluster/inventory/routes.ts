@@ -39,14 +39,16 @@ export function deviceRoutes(app: App, devices: DeviceOperations): void {
   app.get(
     '/devices',
     {
-      ...about(
-        'nodes',
-        'List the machines with their GPUs',
-        'viewer',
-        'Rounded for people who watch: `/nodes` and `/gpus` have everything, `/stream/devices` what changes.',
-      ),
-      querystring: DevicesQuery,
-      response: answersPage(refTo(Device)),
+      schema: {
+        ...about(
+          'nodes',
+          'List the machines with their GPUs',
+          'viewer',
+          'Rounded for people who watch: `/nodes` and `/gpus` have everything, `/stream/devices` what changes.',
+        ),
+        querystring: DevicesQuery,
+        response: answersPage(refTo(Device)),
+      },
     },
     async (request, reply) => {
       const { page, page_size: size, ...filter } = request.query;
@@ -64,16 +66,18 @@ export function deviceStream(app: App, devices: DeviceOperations, stopping: Abor
   app.get(
     deviceStreamPath,
     {
-      ...about(
-        'nodes',
-        'Follow the machines and their GPUs',
-        'viewer',
-        'Server-sent events: one `snapshot` of the tables `nodes` and `gpus`, then `device_update` with ' +
-          'what changes, at most once a second. With `Last-Event-ID` the stream goes on where it broke; ' +
-          `\`gap\`: it cannot, and a new snapshot follows. At most ${limits.liveFollowersMax} readers.`,
-      ),
-      querystring: LiveQuery,
-      response: answersContent('events', 'text/event-stream'),
+      schema: {
+        ...about(
+          'nodes',
+          'Follow the machines and their GPUs',
+          'viewer',
+          'Server-sent events: one `snapshot` of the tables `nodes` and `gpus`, then `device_update` with ' +
+            'what changes, at most once a second. With `Last-Event-ID` the stream goes on where it broke; ' +
+            `\`gap\`: it cannot, and a new snapshot follows. At most ${limits.liveFollowersMax} readers.`,
+        ),
+        querystring: LiveQuery,
+        response: answersContent('events', 'text/event-stream'),
+      },
     },
     async (request, reply) => {
       const { limit: framesMax = Number.POSITIVE_INFINITY } = request.query;

@@ -1,4 +1,5 @@
 import { stringify } from 'csv-stringify/sync';
+import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { InputOf, Route } from '../../api.ts';
 import type { StatusView } from '../../cluster/api.ts';
 import type { GpuView, NodeView } from '../../cluster/nodes/api.ts';
@@ -11,8 +12,8 @@ import { Type } from '../../lib/schema.ts';
 import type { AlertView } from '../../observability/alerts/model/alert.ts';
 import type { EventView } from '../../observability/events/api.ts';
 import { closed } from '../../platform/http/api/endpoint.ts';
-import type { App, ShowError } from '../../platform/http/app-types.ts';
-import type { HttpRequest, Reply } from '../../platform/http/request.ts';
+import type { App } from '../../platform/http/app-types.ts';
+import type { ShowError } from '../../platform/http/error-handler.ts';
 import { about, answersContent, pageFields } from '../../platform/http/route-schema.ts';
 import { State, type TaskView } from '../../tasks/api/tasks.ts';
 
@@ -32,24 +33,28 @@ export const showErrorLines: ShowError = (reply, error) =>
 
 /** `/text/*`: for shells, scripts and text browsers. */
 export function textRoutes(app: App, operations: Operations, stopping: AbortSignal): void {
-  const ask = <Where extends Route>(request: HttpRequest, at: Where, input: InputOf<Where>) =>
+  const ask = <Where extends Route>(request: FastifyRequest, at: Where, input: InputOf<Where>) =>
     operations.answers.ask(at, input, { caller: request.caller, life: () => stopping });
   const schemaOf = (summary: string) => ({
     ...about('text', summary, 'viewer', 'CSV and TSV by the header Accept.'),
     response: answersContent('lines', ...Object.values(textFormats)),
   });
-  app.get('/status', schemaOf('Show the cluster in six lines'), async (request, reply) => {
-    const figures = statusFigures(
-      await ask(request, 'GET /status', {}),
-      (await ask(request, 'GET /nodes', everything)).items,
-    );
-    const isPlain = formatFor(request.headers.accept) === 'text';
-    if (isPlain) return reply.type(textFormats.text).send(statusLines(figures));
-    return sendRows(request, reply, statusColumns, [figures]);
-  });
+  app.get(
+    '/status',
+    { schema: schemaOf('Show the cluster in six lines') },
+    async (request, reply) => {
+      const figures = statusFigures(
+        await ask(request, 'GET /status', {}),
+        (await ask(request, 'GET /nodes', everything)).items,
+      );
+      const isPlain = formatFor(request.headers.accept) === 'text';
+      if (isPlain) return reply.type(textFormats.text).send(statusLines(figures));
+      return sendRows(request, reply, statusColumns, [figures]);
+    },
+  );
   app.get(
     '/devices',
-    { ...schemaOf('List the nodes'), querystring: DeviceQuery },
+    { schema: { ...schemaOf('List the nodes'), querystring: DeviceQuery } },
     async (request, reply) => {
       const { status: state } = request.query;
       const wanted = state === undefined ? {} : { state };
@@ -59,24 +64,24 @@ export function textRoutes(app: App, operations: Operations, stopping: AbortSign
   );
   app.get(
     '/tasks',
-    { ...schemaOf('List tasks, newest first'), querystring: TaskQuery },
+    { schema: { ...schemaOf('List tasks, newest first'), querystring: TaskQuery } },
     async (request, reply) => {
       const { items } = await ask(request, 'GET /tasks', request.query);
       return sendRows(request, reply, taskColumns, items);
     },
   );
-  app.get('/gpus', schemaOf('List the GPUs'), async (request, reply) =>
+  app.get('/gpus', { schema: schemaOf('List the GPUs') }, async (request, reply) =>
     sendRows(request, reply, gpuColumns, (await ask(request, 'GET /gpus', everything)).items),
   );
   app.get(
     '/alerts',
-    schemaOf('List alerts: what fires, what may soon, what did'),
+    { schema: schemaOf('List alerts: what fires, what may soon, what did') },
     async (request, reply) =>
       sendRows(request, reply, alertColumns, await ask(request, 'GET /alerts', {})),
   );
   app.get(
     '/logs',
-    { ...schemaOf('List what happened, oldest first'), querystring: LogQuery },
+    { schema: { ...schemaOf('List what happened, oldest first'), querystring: LogQuery } },
     async (request, reply) => {
       const happened = await ask(request, 'GET /events', request.query);
       const isPlain = formatFor(request.headers.accept) === 'text';
@@ -87,11 +92,11 @@ export function textRoutes(app: App, operations: Operations, stopping: AbortSign
 }
 
 function sendRows<Row>(
-  { headers }: HttpRequest,
-  reply: Reply,
+  { headers }: FastifyRequest,
+  reply: FastifyReply,
   columns: readonly Column<Row>[],
   rows: readonly Row[],
-): Reply {
+): FastifyReply {
   const format = formatFor(headers.accept);
   return reply.type(textFormats[format]).send(renderRows(format, columns, rows));
 }

@@ -15,6 +15,7 @@ import { type AppDeps, createApp } from '../../platform/http/app.ts';
 import type { App } from '../../platform/http/app-types.ts';
 import { Authenticator, type MemberOf, Peers } from '../../platform/http/authenticate.ts';
 import { type Around, endpointRoutes } from '../../platform/http/endpoint-routes.ts';
+import { errorHandler } from '../../platform/http/error-handler.ts';
 import { describeApi } from '../../platform/http/openapi.ts';
 import {
   authorityRoutes,
@@ -56,13 +57,45 @@ export interface ControllerAppDeps extends AppDeps {
 export function createControllerApp(deps: ControllerAppDeps): App {
   const { operations, stopping } = deps;
   const signinGuard = new SigninGuard(deps.clock, deps.failedSignins);
-  const requests = new RequestMetrics();
-  const app = createApp({ ...deps, counter: requests });
+  const app = createApp(deps);
+  const requests = new RequestMetrics(app);
   const metrics = { prometheus: operations.prometheus, requests };
   const apiDocument = describeApi(app, deps.version);
-  const api = app.within({ prefix: '/api/v1' });
   healthRoutes(app, deps.storeHealth);
   authorityRoutes(app, deps.authorities);
+  app.register(async (api: App) => apiRoutes(api, deps, signinGuard), { prefix: '/api/v1' });
+  app.get('/api/v1/openapi.json', { schema: { hide: true, needs: 'viewer' } }, async () =>
+    apiDocument(),
+  );
+  eventStream(app, operations.events, stopping);
+  deviceStream(app, operations.devices, stopping);
+  taskStream(app, operations.liveTasks, stopping);
+  metricsRoutes(app, metrics);
+  mcpRoutes(app, deps);
+  hypercoreRoutes(app, deps);
+  app.register(
+    async (text: App) => {
+      text.setErrorHandler(errorHandler(showErrorLines));
+      textRoutes(text, operations, stopping);
+      metricsRoutes(text, metrics);
+    },
+    { prefix: '/text' },
+  );
+  internalRoutes(app, operations, stopping);
+  connectionRoutes(app, deps);
+  terminalRoutes(app, deps);
+  consoleRoutes(app, deps.console);
+  app.register(async (pages: App) => {
+    pages.setErrorHandler(errorHandler(showErrorPage));
+    pageRoutes(pages, apiDocument);
+    signinPages(pages, { ...deps, signinGuard });
+  });
+  return app;
+}
+
+/** Adds the routes under `/api/v1`. */
+function apiRoutes(api: App, deps: ControllerAppDeps, signinGuard: SigninGuard): void {
+  const { operations, stopping } = deps;
   endpointRoutes(api, operations.answers, stopping, {
     'POST /users/:name/password': countFailures(signinGuard),
   });
@@ -77,26 +110,8 @@ export function createControllerApp(deps: ControllerAppDeps): App {
   sessionRoutes(api, operations, signinGuard);
   joinRoutes(api, operations, deps.failedSignins);
   programRoutes(api, operations);
-  api.get('/openapi.json', { hide: true, needs: 'viewer' }, apiDocument);
   blobRoutes(api, operations);
   stdinRoutes(api, operations);
-  eventStream(app, operations.events, stopping);
-  deviceStream(app, operations.devices, stopping);
-  taskStream(app, operations.liveTasks, stopping);
-  metricsRoutes(app, metrics);
-  mcpRoutes(app, deps);
-  hypercoreRoutes(app, deps);
-  const text = app.within({ prefix: '/text', showError: showErrorLines });
-  textRoutes(text, operations, stopping);
-  metricsRoutes(text, metrics);
-  internalRoutes(app, operations, stopping);
-  connectionRoutes(app, deps);
-  terminalRoutes(app, deps);
-  consoleRoutes(app, deps.console);
-  const pages = app.within({ showError: showErrorPage });
-  pageRoutes(pages, apiDocument);
-  signinPages(pages, { ...deps, signinGuard });
-  return app;
 }
 
 /** Who changes their own password says the current one, which others may be guessing. */
@@ -138,7 +153,10 @@ export function createControllerServer(options: ControllerServerOptions): ApiSer
   });
   return new ApiServer({
     ...options,
-    makeApp: async () => app,
+    makeApp: async () => {
+      await app.ready();
+      return { routing: app.routing };
+    },
     isLazy: false,
     credentials: options.credentials(),
     timing,

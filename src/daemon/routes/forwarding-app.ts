@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import type { IncomingHttpHeaders } from 'node:http';
 import { pipeline } from 'node:stream/promises';
+import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { KnownFleet } from '../../cluster/nodes/node/known-nodes.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
@@ -25,8 +26,7 @@ import {
   type ClusterAuthorities,
   healthRoutes,
 } from '../../platform/http/public-routes.ts';
-import type { HttpRequest, Reply } from '../../platform/http/request.ts';
-import { lifeOf } from '../../platform/http/streams.ts';
+import { lifeOf, streamingRoutes } from '../../platform/http/streams.ts';
 import { isUpgrade, upgradeOf } from '../../platform/http/upgrade.ts';
 import { ownLogPath, ownLogSchema, sendOwnLog } from '../../tasks/routes/logs.ts';
 import { consoleRoutes } from '../../web/routes/console.ts';
@@ -50,23 +50,25 @@ interface ForwardingAppDeps extends AppDeps {
 /** The door of a node that is no controller: what concerns this machine is done here, the rest passed on. */
 export function createForwardingApp(deps: ForwardingAppDeps): App {
   const app = createApp(deps);
-  endpointRoutes(app.within({ prefix: '/api/v1' }), deps.own, deps.stopping);
+  app.register(async (api: App) => endpointRoutes(api, deps.own, deps.stopping), {
+    prefix: '/api/v1',
+  });
   healthRoutes(app, () => ({ healthy: true, message: null }));
   authorityRoutes(app, deps.authorities);
   consoleRoutes(app, deps.console);
-  forwardRest(app, deps);
+  streamingRoutes(app, (scope) => forwardRest(scope, deps));
   return app;
 }
 
 function forwardRest(app: App, deps: ForwardingAppDeps): void {
-  const options = { open: true, streams: true };
+  const options = { config: { open: true } };
   app.all('/*', options, async (request, reply) => {
     if (isUpgrade(request)) await forwardUpgrade(deps, request, reply);
     else await forward(deps, request, reply);
     return reply;
   });
   const callers = new KnownCallers(deps.clock);
-  app.get(`/api/v1${ownLogPath}`, { ...options, ...ownLogSchema }, async (request, reply) => {
+  app.get(`/api/v1${ownLogPath}`, { ...options, schema: ownLogSchema }, async (request, reply) => {
     if (request.caller.source !== 'local') {
       // The controller would take `node` for itself.
       request.raw.url = request.raw.url?.replace('/node/', `/nodes/${deps.nodeId}/`);
@@ -95,8 +97,8 @@ function forwardRest(app: App, deps: ForwardingAppDeps): void {
 
 async function forward(
   { bodies, forwarder, stopping }: ForwardingAppDeps,
-  request: HttpRequest,
-  reply: Reply,
+  request: FastifyRequest,
+  reply: FastifyReply,
 ): Promise<number | undefined> {
   const { source } = request.caller;
   const life = lifeOf(reply, stopping);
@@ -117,8 +119,8 @@ function vouchFor(source: string): readonly string[] {
 /** A WebSocket is the controller's business: the two connections are joined, and nobody looks into them. */
 async function forwardUpgrade(
   { forwarder, stopping }: ForwardingAppDeps,
-  request: HttpRequest,
-  reply: Reply,
+  request: FastifyRequest,
+  reply: FastifyReply,
 ): Promise<void> {
   const { source } = request.caller;
   const answer = await forwarder.sendUpgrade(request.raw, source, vouchFor(source));
@@ -144,9 +146,9 @@ interface KnownDevicesDeps {
 /** The devices as a controller streams them; while none can be reached, as this node knows them itself. */
 async function sendDevices(
   { fleet, callers, passOn }: KnownDevicesDeps,
-  request: HttpRequest,
-  reply: Reply,
-): Promise<Reply> {
+  request: FastifyRequest,
+  reply: FastifyReply,
+): Promise<FastifyReply> {
   const { headers } = request;
   try {
     const status = await passOn();
@@ -162,7 +164,7 @@ async function sendDevices(
   return reply;
 }
 
-function sendKnown(fleet: KnownFleet, reply: Reply): void {
+function sendKnown(fleet: KnownFleet, reply: FastifyReply): void {
   // The empty id has the reader forget where it was with the controller.
   const data = JSON.stringify(fleet.snapshot());
   const text = `retry: ${retryMs}\nevent: snapshot\nid\ndata: ${data}\n\n`;

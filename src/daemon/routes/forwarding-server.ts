@@ -40,7 +40,7 @@ export function createForwardingServer(options: ForwardingServerOptions): ApiSer
   const makeApp = async () => {
     // Loaded with it: half of what a worker that nobody asks would spend on its door.
     const { createForwardingApp } = await import('./forwarding-app.ts');
-    return createForwardingApp({
+    const app = createForwardingApp({
       clock,
       log,
       authenticator: new Authenticator({
@@ -63,6 +63,8 @@ export function createForwardingServer(options: ForwardingServerOptions): ApiSer
       authorities: () => options.authorities(),
       stopping: stopping.signal,
     });
+    await app.ready();
+    return { routing: app.routing };
   };
   return new ApiServer({
     ...options,

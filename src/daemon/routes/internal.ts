@@ -1,4 +1,3 @@
-import type { Readable } from 'node:stream';
 import { imageHeaders } from '../../drivers/images/model/reference.ts';
 import { Count, Type } from '../../lib/schema.ts';
 import { closed } from '../../platform/http/api/endpoint.ts';
@@ -12,7 +11,7 @@ import {
   octets,
   uploadBody,
 } from '../../platform/http/route-schema.ts';
-import { lifeOf, sendPieces, type Take } from '../../platform/http/streams.ts';
+import { lifeOf, sendPieces, streamingRoutes, type Take } from '../../platform/http/streams.ts';
 import type { Operations } from '../controller/operations.ts';
 
 const StreamQuery = Type.Object({ offset_bytes: Type.Integer({ minimum: 0, default: 0 }) }, closed);
@@ -20,42 +19,48 @@ const AttemptQuery = Type.Object({ attempt: Type.Integer({ minimum: 1 }) }, clos
 
 /** What nodes call in the course of their work. */
 export function internalRoutes(app: App, operations: Operations, stopping: AbortSignal): void {
-  app.post(
-    '/internal/streams/:id',
-    {
-      streams: true,
-      ...about('internal', 'Send output that the controller asked for', 'node'),
-      params: IdParams,
-      querystring: StreamQuery,
-      body: uploadBody,
-      response: answers(200, Type.Object({})),
-    },
-    async (request) => {
-      // Its route says so.
-      const body = request.body as Readable;
-      const { caller, params, query } = request;
-      await operations.logs.deliver(caller, params.id, { body, offsetBytes: query.offset_bytes });
-      return success(request, {});
-    },
-  );
-  app.post(
-    '/internal/leave',
-    {
-      // Nodes begin to send one before they know that they have none.
-      streams: true,
-      ...about('internal', 'Leave the cluster for good', 'node'),
-      response: answers(200, Type.Object({})),
-    },
-    async (request) => {
-      await operations.leave(request.caller);
-      return success(request, {});
-    },
-  );
+  streamingRoutes(app, (scope) => {
+    scope.post(
+      '/internal/streams/:id',
+      {
+        schema: {
+          ...about('internal', 'Send output that the controller asked for', 'node'),
+          params: IdParams,
+          querystring: StreamQuery,
+          body: uploadBody,
+          response: answers(200, Type.Object({})),
+        },
+      },
+      async (request) => {
+        const body = request.raw;
+        const { caller, params, query } = request;
+        await operations.logs.deliver(caller, params.id, { body, offsetBytes: query.offset_bytes });
+        return success(request, {});
+      },
+    );
+  });
+  streamingRoutes(app, (scope) => {
+    scope.post(
+      '/internal/leave',
+      {
+        schema: {
+          ...about('internal', 'Leave the cluster for good', 'node'),
+          response: answers(200, Type.Object({})),
+        },
+      },
+      async (request) => {
+        await operations.leave(request.caller);
+        return success(request, {});
+      },
+    );
+  });
   app.get(
     '/internal/controller',
     {
-      ...about('internal', 'Which start of the controller is this?', 'node'),
-      response: answers(200, Type.Object({ boot: Type.String(), uptime_ms: Count })),
+      schema: {
+        ...about('internal', 'Which start of the controller is this?', 'node'),
+        response: answers(200, Type.Object({ boot: Type.String(), uptime_ms: Count })),
+      },
     },
     async (request) => success(request, operations.running()),
   );
@@ -67,11 +72,13 @@ function imageRoute(app: App, operations: Operations, stopping: AbortSignal): vo
   app.get(
     '/internal/tasks/:id/image',
     {
-      refusesHead: true,
-      ...about('internal', 'Read the image of an attempt from a node that has it', 'node'),
-      params: IdParams,
-      querystring: AttemptQuery,
-      response: answersContent('an archive, as `docker save` writes it', octets),
+      exposeHeadRoute: false,
+      schema: {
+        ...about('internal', 'Read the image of an attempt from a node that has it', 'node'),
+        params: IdParams,
+        querystring: AttemptQuery,
+        response: answersContent('an archive, as `docker save` writes it', octets),
+      },
     },
     async (request, reply) => {
       const { caller, params, query } = request;
@@ -91,11 +98,13 @@ function stdinRoute(app: App, operations: Operations, stopping: AbortSignal): vo
   app.get(
     '/internal/tasks/:id/stdin',
     {
-      refusesHead: true,
-      ...about('internal', 'Read the standard input of a running attempt', 'node'),
-      params: IdParams,
-      querystring: AttemptQuery,
-      response: answersContent('its bytes as they come; the end is the end of input', octets),
+      exposeHeadRoute: false,
+      schema: {
+        ...about('internal', 'Read the standard input of a running attempt', 'node'),
+        params: IdParams,
+        querystring: AttemptQuery,
+        response: answersContent('its bytes as they come; the end is the end of input', octets),
+      },
     },
     async (request, reply) => {
       const { caller, params, query } = request;

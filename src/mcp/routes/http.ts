@@ -37,7 +37,7 @@ export function mcpRoutes(
   app.post(
     path,
     // Each tool asks for the scope of the route that does the same.
-    { checksScopes: true, hide, needs: 'viewer', querystring: Query },
+    { config: { checksScopes: true }, schema: { hide, needs: 'viewer', querystring: Query } },
     async (request, reply) => {
       const { query, body, raw } = request;
       const caller = cappedCaller(request.caller, query.role ?? 'operator');
@@ -59,14 +59,15 @@ export function mcpRoutes(
       };
       const response = await serveMcp(exchange, body, context, version);
       reply.code(response.status).headers(Object.fromEntries(response.headers));
-      return reply.send(response.body && Readable.fromWeb(response.body));
+      return reply.send(response.body ? Readable.fromWeb(response.body) : undefined);
     },
   );
-  app.route(
-    ['GET', 'DELETE'],
-    path,
-    { checksScopes: true, hide, needs: 'viewer' },
-    async (_request, reply) => {
+  app.route({
+    method: ['GET', 'DELETE'],
+    url: path,
+    config: { checksScopes: true },
+    schema: { hide, needs: 'viewer' },
+    handler: async (_request, reply) => {
       reply.header('allow', 'POST');
       throw new MusterError(
         'METHOD_NOT_ALLOWED',
@@ -76,7 +77,7 @@ export function mcpRoutes(
         },
       );
     },
-  );
+  });
 }
 
 /** What the protocol reads of them. */

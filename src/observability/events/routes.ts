@@ -15,14 +15,16 @@ export function eventStream(app: App, events: EventOperations, stopping: AbortSi
   app.get(
     '/stream/events',
     {
-      ...about(
-        'cluster',
-        'Follow what happens',
-        'viewer',
-        'Server-sent events `event`; with `Last-Event-ID` those that were missed come first. `gap`: some before the next one are gone.',
-      ),
-      querystring: FollowQuery,
-      response: answersContent('events', 'text/event-stream'),
+      schema: {
+        ...about(
+          'cluster',
+          'Follow what happens',
+          'viewer',
+          'Server-sent events `event`; with `Last-Event-ID` those that were missed come first. `gap`: some before the next one are gone.',
+        ),
+        querystring: FollowQuery,
+        response: answersContent('events', 'text/event-stream'),
+      },
     },
     async (request, reply) => {
       const lastId = lastIdOf(request);

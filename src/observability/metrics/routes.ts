@@ -1,5 +1,5 @@
-import type { App, Route } from '../../platform/http/app-types.ts';
-import type { HttpRequest } from '../../platform/http/request.ts';
+import type { FastifyRequest } from 'fastify';
+import type { App } from '../../platform/http/app-types.ts';
 import { about, answersContent } from '../../platform/http/route-schema.ts';
 import type { PrometheusOperations } from './controller.ts';
 import { exposition, expositionType, Histogram, type Sample } from './model/exposition.ts';
@@ -17,23 +17,26 @@ interface RouteMetrics {
 
 /** Counts and times the requests of one door, by route: as many as there are routes, however many ask. */
 export class RequestMetrics {
-  /** By route, null for all that none serves, and by method. */
-  readonly #routes = new Map<Route | null, Map<string, RouteMetrics>>();
+  /** Keyed by method and route pattern. */
+  readonly #routes = new Map<string, RouteMetrics>();
 
-  /** Streams that go on for as long as somebody listens are not timed. */
-  sent({ method, route, app, startedMs }: HttpRequest): void {
-    this.#of(method, route).duration.observe((app.clock.now() - startedMs) / 1000);
-  }
-
-  answered({ method, route }: HttpRequest, statusCode: number): void {
-    const { answers } = this.#of(method, route);
-    const status = `${Math.floor(statusCode / 100)}xx`;
-    answers.set(status, (answers.get(status) ?? 0) + 1);
+  /** Records the requests of all routes that are added to the app afterwards. */
+  constructor(app: App) {
+    // Hijacked responses skip this hook, so long-lived streams are counted but not timed.
+    app.addHook('onSend', (request, reply, _payload, done) => {
+      this.#of(request).duration.observe(reply.elapsedTime / 1000);
+      done();
+    });
+    app.addHook('onResponse', (request, reply, done) => {
+      const { answers } = this.#of(request);
+      const status = `${Math.floor(reply.statusCode / 100)}xx`;
+      answers.set(status, (answers.get(status) ?? 0) + 1);
+      done();
+    });
   }
 
   samples(): readonly Sample[] {
-    const all = [...this.#routes.values()].flatMap((methods) => [...methods.values()]);
-    return all.flatMap(({ method, route, duration, answers }) => [
+    return [...this.#routes.values()].flatMap(({ method, route, duration, answers }) => [
       ...[...answers].map(([status, value]): Sample => {
         return { name: 'muster_http_requests_total', value, labels: { method, route, status } };
       }),
@@ -45,19 +48,15 @@ export class RequestMetrics {
     ]);
   }
 
-  /** What no route serves counts together, also its methods. */
-  #of(anyMethod: string, served: Route | null): RouteMetrics {
-    const method = served === null ? 'any' : anyMethod;
-    let methods = this.#routes.get(served);
-    if (!methods) {
-      methods = new Map();
-      this.#routes.set(served, methods);
-    }
-    let metrics = methods.get(method);
+  /** Requests that match no route share one series, so that clients cannot create labels. */
+  #of(request: FastifyRequest): RouteMetrics {
+    const method = request.is404 ? 'any' : request.method;
+    const route = request.routeOptions.url ?? 'none';
+    const key = `${method} ${route}`;
+    let metrics = this.#routes.get(key);
     if (!metrics) {
-      const route = served?.url ?? 'none';
       metrics = { method, route, duration: new Histogram(bounds), answers: new Map() };
-      methods.set(method, metrics);
+      this.#routes.set(key, metrics);
     }
     return metrics;
   }
@@ -73,8 +72,10 @@ export function metricsRoutes(app: App, { prometheus, requests }: MetricsRoutesD
   app.get(
     '/metrics',
     {
-      ...about('metrics', 'Show the cluster in figures, for Prometheus', 'viewer'),
-      response: answersContent('Prometheus text format 0.0.4', expositionType),
+      schema: {
+        ...about('metrics', 'Show the cluster in figures, for Prometheus', 'viewer'),
+        response: answersContent('Prometheus text format 0.0.4', expositionType),
+      },
     },
     async (_request, reply) => {
       const samples = await prometheus.samples();

@@ -8,15 +8,16 @@ import { PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { after, before, type TestContext, test } from 'node:test';
 import { connect } from 'node:tls';
+import type { FastifyReply } from 'fastify';
 import { until } from '../../../tests/support/until.ts';
 import { type TestCluster, testCluster } from '../../daemon/testing/cluster.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { Forwarder } from './forwarder.ts';
-import { type HttpRequest, Reply } from './request.ts';
 import { ApiServer, serverTiming } from './server.ts';
 import { clientLife } from './streams.ts';
+import { openApp } from './testing/app.ts';
 import { RawHttp2 } from './testing/http2.ts';
 
 let cluster: TestCluster;
@@ -30,7 +31,7 @@ async function waitingServer(t: TestContext) {
   const asked: ServerResponse[] = [];
   const socketPath = join(cluster.home, 'waiting.sock');
   const door = new ApiServer({
-    makeApp: async () => ({ answer: (_, response) => void asked.push(response) }),
+    makeApp: async () => ({ routing: (_, response) => void asked.push(response) }),
     isLazy: false,
     clock: createSystemClock(),
     host: '127.0.0.1',
@@ -99,9 +100,12 @@ for (const version of ['1.1', '2']) {
     if (http2) http2.reset(1);
     else socket.destroy();
     await once(raw, 'close');
-    // No more of it is looked at.
-    const request = { method: 'GET', caller: { principal: null } } as HttpRequest;
-    const reply = new Reply({ request, raw, sent() {}, fail() {} });
+    const app = openApp();
+    const routed = Promise.withResolvers<{ readonly reply: FastifyReply }>();
+    app.get('/*', { config: { open: true } }, (_, reply) => routed.resolve({ reply }));
+    await app.ready();
+    app.routing(raw.req, raw);
+    const { reply } = await routed.promise;
     assert.ok(clientLife(reply).aborted);
     const file = new PassThrough();
     reply.send(file);

@@ -12,8 +12,8 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import { tlsError } from '../../lib/tls-errors.ts';
 import type { Caller, Principal } from './api/caller.ts';
 import type { App } from './app-types.ts';
+import { requireSameOrigin } from './browser-security.ts';
 import { forwardedForHeader, localRoleHeader } from './forwarder.ts';
-import { requireSameOrigin } from './request.ts';
 import type { FailedSignins } from './signin-throttle.ts';
 
 interface AuthenticatorDeps {
@@ -178,7 +178,7 @@ function innerCallerOf({ socket }: IncomingMessage): Caller | undefined {
  * and the name that they have. The bytes never leave this process.
  */
 export function innerConnections(app: App): (caller: Caller) => Duplex {
-  const server = createServer((request, response) => app.answer(request, response));
+  const server = createServer((request, response) => app.routing(request, response));
   return (caller) => {
     const [theirs, ours] = duplexPair();
     callers.set(ours, caller);

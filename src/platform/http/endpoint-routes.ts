@@ -1,9 +1,9 @@
+import type { FastifyRequest } from 'fastify';
 import { type TSchema, Type } from '../../lib/schema.ts';
 import { type ApiEndpoint, closed, type Page } from './api/endpoint.ts';
 import type { Asked } from './api/handlers.ts';
 import type { App } from './app-types.ts';
 import { type PageWanted, success, successPage } from './envelope.ts';
-import type { HttpRequest } from './request.ts';
 import { about, answers, answersPage } from './route-schema.ts';
 import { lifeOf } from './streams.ts';
 
@@ -18,7 +18,7 @@ export type Around = Readonly<
   Partial<
     Record<
       string,
-      (request: HttpRequest, input: object, answer: () => Promise<unknown>) => Promise<unknown>
+      (request: FastifyRequest, input: object, answer: () => Promise<unknown>) => Promise<unknown>
     >
   >
 >;
@@ -33,11 +33,12 @@ export function endpointRoutes(
   for (const it of answerer.endpoints()) {
     const [method = '', url = ''] = it.route.split(' ');
     const ask = around[it.route] ?? ((_request, _input, answer) => answer());
-    app.route(
-      [method],
+    app.route({
+      method,
       url,
-      { checksRole: true, takesNoBody: method === 'POST', ...schemaOf(it, method, url) },
-      async (request, reply) => {
+      config: { checksRole: true, takesNoBody: method === 'POST' },
+      schema: schemaOf(it, method, url),
+      handler: async (request, reply) => {
         const { params, query, body, caller } = request;
         // The path last: it says what the verb is about, whatever else was sent.
         const input = Object.assign({}, method === 'POST' ? body : query, params);
@@ -50,7 +51,7 @@ export function endpointRoutes(
         // The defaults of the schema have filled in which page it is.
         return successPage(request, input as PageWanted, data as Page<unknown>);
       },
-    );
+    });
   }
 }
 

@@ -1,21 +1,17 @@
-import { errorMeanings, MusterError, toMusterError } from '../../lib/errors.ts';
+import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
-import type { Log } from '../../lib/ports/log.ts';
 import { isoTime } from '../../lib/wall-time.ts';
 import type { ErrorEnvelope, PaginationView, SuccessEnvelope } from './api/envelope.ts';
-import type { ShowError } from './app-types.ts';
-import { type BodyDeadline, UnknownMediaType } from './read-body.ts';
-import type { HttpRequest, Reply } from './request.ts';
 
 /** What of a request its answer shows. */
 interface Answered {
   readonly id: string;
-  readonly app: { readonly clock: Clock };
+  readonly server: { readonly clock: Clock };
 }
 
 /** What an answer is wrapped in. */
-export function success<Data>({ id, app }: Answered, data: Data): SuccessEnvelope<Data> {
-  return { status: 'success', timestamp: timestampOf(app.clock), data, request_id: id };
+export function success<Data>({ id, server }: Answered, data: Data): SuccessEnvelope<Data> {
+  return { status: 'success', timestamp: timestampOf(server.clock), data, request_id: id };
 }
 
 /** The same for an error. */
@@ -58,9 +54,6 @@ function timestampOf(clock: Clock): string {
   return isoTime(clock.wallNow());
 }
 
-/** A client that was refused for now should try again after this, unless the error says otherwise. */
-const retryAfterSeconds = 5;
-
 /** A refusal that ends at a known time. */
 export class RetryLater extends MusterError {
   readonly retryAfterSeconds: number;
@@ -73,46 +66,3 @@ export class RetryLater extends MusterError {
     this.retryAfterSeconds = seconds;
   }
 }
-
-export type ErrorHandler = (error: unknown, request: HttpRequest, reply: Reply) => void;
-
-/** The one place where an error becomes an answer. */
-export function createErrorHandler(log: Log, bodies: BodyDeadline): ErrorHandler {
-  return (error, request, reply) => {
-    const ours = toMusterError(error);
-    if (ours.code === 'INTERNAL') {
-      const { method, url } = request.raw;
-      const fields = { method, url: url?.split('?')[0], requestId: request.id };
-      const stack = error instanceof Error ? error.stack : error;
-      log.error('a request failed unexpectedly', { ...fields, error: String(stack) });
-    }
-    if (reply.raw.headersSent) {
-      // Too late to say what happened: a cut connection at least shows that it is not whole.
-      reply.raw.destroy();
-      return;
-    }
-    bodies.discard(request.raw);
-    // The answer that the route had in mind may have been of another kind.
-    reply.removeHeader('content-length').removeHeader('content-type');
-    const isUnknownMedia = ours instanceof UnknownMediaType;
-    reply.code(isUnknownMedia ? 415 : errorMeanings[ours.code].httpStatus).headers(hintsOf(ours));
-    (request.route?.showError ?? showEnvelope)(reply, ours, request);
-  };
-}
-
-/** Headers that tell programs what to do about an error. */
-function hintsOf(error: MusterError): Record<string, string | number> {
-  if (error instanceof RetryLater) return { 'retry-after': error.retryAfterSeconds };
-  switch (error.code) {
-    case 'RESOURCE_EXHAUSTED':
-    case 'UNAVAILABLE':
-      return { 'retry-after': retryAfterSeconds };
-    case 'UNAUTHENTICATED':
-      return { 'www-authenticate': 'Bearer realm="muster"' };
-    default:
-      return {};
-  }
-}
-
-export const showEnvelope: ShowError = (reply, error, { id, app }) =>
-  void reply.send(failure(app.clock, id, error));

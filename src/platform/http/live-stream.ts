@@ -2,11 +2,11 @@ import { once } from 'node:events';
 import type { IncomingHttpHeaders } from 'node:http';
 import { promisify } from 'node:util';
 import { constants, deflateRaw } from 'node:zlib';
+import type { FastifyReply, FastifyRequest } from 'fastify';
 import { MusterError } from '../../lib/errors.ts';
 import { Type } from '../../lib/schema.ts';
 import { closed } from './api/endpoint.ts';
 import type { Frame, FrameFollower } from './model/live-table.ts';
-import type { HttpRequest, Reply } from './request.ts';
 import { keepOpen, lifeOf, sseHeaders } from './streams.ts';
 
 /** How often a silent stream says that it lives. */
@@ -17,8 +17,8 @@ const stuckMsMax = 60_000;
 const heartbeat: Frame = { event: 'heartbeat', id: '', data: '{}' };
 
 interface LiveStreamOptions {
-  readonly request: HttpRequest;
-  readonly reply: Reply;
+  readonly request: FastifyRequest;
+  readonly reply: FastifyReply;
   readonly stopping: AbortSignal;
   /** Ends after so many frames; Infinity: never. */
   readonly framesMax: number;
@@ -32,7 +32,7 @@ interface LiveStreamOptions {
 export async function sendLive(
   { request, reply, stopping, framesMax }: LiveStreamOptions,
   follow: (follower: FrameFollower, signal: AbortSignal) => Promise<void>,
-): Promise<Reply> {
+): Promise<FastifyReply> {
   const enough = new AbortController();
   const life = AbortSignal.any([lifeOf(reply, stopping), enough.signal]);
   const isPacked = Number.isFinite(framesMax) ? false : takesGzip(request);
@@ -40,7 +40,7 @@ export async function sendLive(
   let left = request.method === 'HEAD' ? 0 : framesMax;
   let stopBeating = () => {};
   const beat = () => {
-    stopBeating = request.app.clock.after(heartbeatMs, () => {
+    stopBeating = request.server.clock.after(heartbeatMs, () => {
       void reader.beat().catch(() => enough.abort());
       beat();
     });
@@ -71,19 +71,19 @@ export async function sendLive(
   return reply;
 }
 
-function takesGzip({ headers }: HttpRequest): boolean {
+function takesGzip({ headers }: FastifyRequest): boolean {
   return /\bgzip\b(?!;\s*q=0(?:\.0*)?(?:,|$))/i.test(headers['accept-encoding'] ?? '');
 }
 
 /** One client, and how it takes frames. */
 class Reader {
-  readonly #reply: Reply;
+  readonly #reply: FastifyReply;
   readonly #isPacked: boolean;
   readonly #life: AbortSignal;
   isOpen = false;
   #isSilent = true;
 
-  constructor(reply: Reply, isPacked: boolean, life: AbortSignal) {
+  constructor(reply: FastifyReply, isPacked: boolean, life: AbortSignal) {
     this.#reply = reply;
     this.#isPacked = isPacked;
     this.#life = life;
@@ -122,7 +122,7 @@ class Reader {
   async #drained(): Promise<void> {
     const { raw, request } = this.#reply;
     const stuck = new AbortController();
-    const stopTimer = request.app.clock.after(stuckMsMax, () => stuck.abort());
+    const stopTimer = request.server.clock.after(stuckMsMax, () => stuck.abort());
     try {
       await once(raw, 'drain', { signal: AbortSignal.any([this.#life, stuck.signal]) });
     } catch (cause) {

@@ -1,9 +1,22 @@
+import type { FastifySchema } from 'fastify';
 import { sessionCookieName } from '../../gateway/model/cookie-redactor.ts';
 import type { TSchema } from '../../lib/schema.ts';
 import type { ApiDocument } from '../../web/routes/pages.ts';
 import { namedSchemas } from './api/endpoint.ts';
-import type { App, Route, RouteSchema } from './app-types.ts';
-import { anyMethod } from './router.ts';
+import type { App } from './app-types.ts';
+
+interface RouteSchema extends FastifySchema {
+  readonly params?: TSchema;
+  readonly querystring?: TSchema;
+  readonly headers?: TSchema;
+  readonly body?: TSchema;
+  readonly response?: Readonly<Record<string, object>>;
+}
+
+interface Route extends RouteSchema {
+  readonly methods: readonly string[];
+  readonly url: string;
+}
 
 const tags = [
   { name: 'tasks', description: 'Work that runs to completion' },
@@ -39,10 +52,15 @@ const securitySchemes = {
   session: { type: 'apiKey', in: 'cookie', name: sessionCookieName },
 };
 
-/** Gives the document of an app's routes. It is made when it is first asked for: most nodes never are. */
+/** Returns a function that builds the OpenAPI document on first use. Call this before adding routes. */
 export function describeApi(app: App, version: string): () => ApiDocument {
+  const routes: Route[] = [];
+  app.addHook('onRoute', ({ method, url, schema = {} }) => {
+    // Fastify types the schemas as unknown; all routes build them with lib/schema.ts.
+    routes.push({ ...(schema as RouteSchema), methods: [method].flat(), url });
+  });
   let document: ApiDocument | undefined;
-  return () => (document ??= documentOf(app.routes, version));
+  return () => (document ??= documentOf(routes, version));
 }
 
 function documentOf(routes: readonly Route[], version: string): ApiDocument {
@@ -50,8 +68,8 @@ function documentOf(routes: readonly Route[], version: string): ApiDocument {
   const paths: Record<string, Record<string, object>> = {};
   for (const { methods, url, ...route } of routes) {
     if (route.hide) continue;
-    // What has no method of its own here is passed on; HEAD asks the same as GET.
-    const named = methods.filter((method) => method !== 'HEAD' && method !== anyMethod);
+    // HEAD is implied by GET.
+    const named = methods.filter((method) => method !== 'HEAD');
     const path = url.replaceAll(/:(\w+)|\*/g, (part, name = part) => `{${name}}`);
     for (const method of named) {
       paths[path] = { ...paths[path], [method.toLowerCase()]: operationOf(route) };

@@ -14,18 +14,22 @@ export function healthRoutes(app: App, storeHealth: () => StoreHealth): void {
   app.get(
     '/health',
     {
-      open: true,
-      ...about('health', 'Does the daemon live?', 'nobody'),
-      response: answers(200, Up),
+      config: { open: true },
+      schema: {
+        ...about('health', 'Does the daemon live?', 'nobody'),
+        response: answers(200, Up),
+      },
     },
     async (request) => success(request, { up: true }),
   );
   app.get(
     '/ready',
     {
-      open: true,
-      ...about('health', 'Can it take work?', 'nobody', '503 while its store cannot be written.'),
-      response: answers(200, Up),
+      config: { open: true },
+      schema: {
+        ...about('health', 'Can it take work?', 'nobody', '503 while its store cannot be written.'),
+        response: answers(200, Up),
+      },
     },
     async (request) => {
       const { healthy, message } = storeHealth();
@@ -40,7 +44,7 @@ export function healthRoutes(app: App, storeHealth: () => StoreHealth): void {
 /** The CA that signs, and those before it. */
 export type ClusterAuthorities = Pick<JoinAnswer, 'ca_pem' | 'former_cas'>;
 
-const options = { open: true, hide: true };
+const options = { config: { open: true }, schema: { hide: true } };
 const pemType = 'application/x-pem-file';
 
 /**

@@ -1,91 +1,62 @@
+/** Body parsers for Fastify, and the limits on the time and memory that request bodies may take. */
 import type { IncomingMessage } from 'node:http';
+import type { FastifyRequest } from 'fastify';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
-import { FairShare } from '../../lib/fair-share.ts';
+import { addressGroup, FairShare } from '../../lib/fair-share.ts';
 import { isTooDeep } from '../../lib/json-depth.ts';
 import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
-import type { HttpRequest } from './request.ts';
+import { requireStill } from './api/caller.ts';
+import type { App } from './app-types.ts';
 import type { ServerTiming } from './server.ts';
 
-/** How bodies of some kind are read. */
-export interface BodyReader {
-  /** Media types, in lower case and without parameters. */
-  readonly types: readonly string[];
-  /** Throws INVALID_ARGUMENT. */
-  read(bytes: Buffer, request: HttpRequest): unknown;
+/** Makes the routes of a scope accept JSON bodies. */
+export function acceptJson(scope: App): void {
+  scope.addContentTypeParser(
+    'application/json',
+    { parseAs: 'string' },
+    async (_request: FastifyRequest, text: string) => parseJson(text),
+  );
 }
 
-export const jsonBody: BodyReader = {
-  types: ['application/json'],
-  read: (bytes) => parseJson(bytes.toString()),
-};
-
-/** An HTML form. Of a field that comes twice the last counts. */
-export const formBody: BodyReader = {
-  types: ['application/x-www-form-urlencoded'],
-  read: (bytes) => {
-    // Without a prototype, so that no name of a field means anything.
-    return Object.assign(
-      { __proto__: null },
-      Object.fromEntries(new URLSearchParams(bytes.toString())),
-    );
-  },
-};
-
-/** A request whose body is of a kind that is not taken. HTTP has a status for it. */
-export class UnknownMediaType extends MusterError {
-  constructor() {
-    super('INVALID_ARGUMENT', 'this kind of body is not taken here', {
-      suggestion: 'send JSON with the header content-type: application/json',
-    });
-  }
+/** Makes the routes of a scope accept HTML forms. If a field is repeated, the last value is used. */
+export function acceptForms(scope: App): void {
+  scope.addContentTypeParser(
+    'application/x-www-form-urlencoded',
+    { parseAs: 'string' },
+    // The result has no prototype, so no field name is special.
+    async (_request: FastifyRequest, text: string) =>
+      Object.assign({ __proto__: null }, Object.fromEntries(new URLSearchParams(text))),
+  );
 }
 
-/** Throws `UnknownMediaType`. */
-export function readerFor(
-  { headers }: IncomingMessage,
-  readers: readonly BodyReader[],
-): BodyReader {
-  const type = headers['content-type']?.split(';', 1)[0]?.trim().toLowerCase() ?? '';
-  const reader = readers.find(({ types }) => types.includes(type));
-  if (reader === undefined) throw new UnknownMediaType();
-  return reader;
-}
+/** If a body takes longer than this to arrive, the caller's permissions are checked again. */
+const slowBodyMs = 100;
 
-/** The whole body. Rejects with PAYLOAD_TOO_LARGE, INVALID_ARGUMENT, or what ended the connection. */
-export function gatherBody(request: IncomingMessage, bytesMax: number): Promise<Buffer> {
-  const { promise, resolve, reject } = Promise.withResolvers<Buffer>();
-  const length = Number(request.headers['content-length']);
-  if (length > bytesMax) return Promise.reject(tooLarge(bytesMax));
-  const pieces: Buffer[] = [];
-  let received = 0;
-  const take = (piece: Buffer) => {
-    received += piece.length;
-    pieces.push(piece);
-    if (received > bytesMax) end(tooLarge(bytesMax));
-  };
-  const end = (error?: Error) => {
-    request.off('data', take).off('end', end).off('error', end);
-    if (error !== undefined) reject(error);
-    else if (received !== length && !Number.isNaN(length)) reject(wrongLength());
-    else resolve(pieces.length === 1 && pieces[0] ? pieces[0] : Buffer.concat(pieces));
-  };
-  request.on('data', take).on('end', end).on('error', end);
-  return promise;
-}
-
-function tooLarge(bytesMax: number): MusterError {
-  return new MusterError('PAYLOAD_TOO_LARGE', 'the body of the request is too large', {
-    details: `at most ${bytesMax} bytes are taken`,
-    suggestion: 'send less at once; files are uploaded with PUT /api/v1/blobs/{sha256}',
+/** Applies the app's `BodyDeadline` to every body that Fastify buffers. */
+export function limitBodies(app: App): void {
+  app.addHook('preParsing', ({ raw, caller, routeOptions }, _reply, _payload, done) => {
+    const { bodyLimit, config } = routeOptions;
+    if (!config.streams && hasBody(raw)) {
+      const bytes = Math.min(Number(raw.headers['content-length'] ?? bodyLimit), bodyLimit);
+      app.bodies.gather(raw, caller.principal?.actor ?? addressGroup(caller.source), bytes);
+    }
+    done();
+  });
+  app.addHook('preValidation', (request, _reply, done) => {
+    if (app.bodies.done(request.raw) > slowBodyMs) requireStill(request.caller);
+    if (request.routeOptions.config.takesNoBody) request.body ??= {};
+    done();
   });
 }
 
-function wrongLength(): MusterError {
-  return new MusterError('INVALID_ARGUMENT', 'the body is not as long as content-length says');
+function hasBody({ method, headers }: IncomingMessage): boolean {
+  if (method === 'GET' || method === 'HEAD') return false;
+  const { 'content-length': length = '0', 'transfer-encoding': encoding } = headers;
+  return length !== '0' || encoding !== undefined || headers['content-type'] !== undefined;
 }
 
-/** Half a character beyond U+FFFF: JavaScript takes it for text, most others cannot even read the JSON. */
+/** An escaped UTF-16 surrogate. JavaScript accepts an unpaired one, but many JSON parsers do not. */
 const halfCharacter = /\\u[dD][89a-fA-F]/;
 
 function refuseHalfCharacters(_name: string, value: unknown): unknown {
@@ -115,14 +86,14 @@ function parseJson(text: string): unknown {
 }
 
 /**
- * Cuts requests whose body does not arrive in time, and those of whoever has too much of them under way:
- * what has come so far is in memory. The server's own `requestTimeout` cannot be used: it would also cut
- * uploads and streams, which may take hours.
+ * Aborts requests whose body does not arrive in time. When too many bytes are being buffered, it also aborts
+ * the oldest request of the client that holds the most. The HTTP server's `requestTimeout` is unsuitable,
+ * because it would also abort uploads and streams, which may take hours.
  */
 export class BodyDeadline {
   readonly #clock: Clock;
   readonly #timing: ServerTiming;
-  /** Waiting requests with when (monotonic ms) they began, oldest first. */
+  /** The start time (monotonic ms) of each pending body, oldest first. */
   readonly #waiting = new Map<IncomingMessage, number>();
   readonly #bytes = new FairShare<IncomingMessage>(limits.requestBytesUnderWayMax);
   #stopTimer: (() => void) | null = null;
@@ -137,13 +108,13 @@ export class BodyDeadline {
     this.#stopTimer ??= this.#checkLater();
   }
 
-  /** @param bytes how long the body may become */
+  /** Starts the deadline and reserves `bytes`, the largest size that the body can have. */
   gather(request: IncomingMessage, sender: string, bytes: number): void {
     this.watch(request);
     for (const excess of this.#bytes.take(sender, request, bytes)) excess.destroy();
   }
 
-  /** Returns how long it took, ms. */
+  /** Releases the reservation. Returns how long the body took to arrive, in ms. */
   done(request: IncomingMessage): number {
     const nowMs = this.#clock.now();
     const sinceMs = this.#waiting.get(request) ?? nowMs;
@@ -152,14 +123,14 @@ export class BodyDeadline {
   }
 
   /**
-   * Reads the rest of a body and throws it away, because the answer does not depend on it: a connection
-   * that is closed while the client still sends would lose the answer. But not for ever.
+   * Reads and discards the rest of a body, until the deadline. Closing the connection instead could make a
+   * client that is still sending miss the response.
    */
   discard(request: IncomingMessage): void {
     this.#bytes.giveBack(request);
     if (request.complete) return;
     this.watch(request);
-    // Whoever read it has stopped, and would hold it back otherwise.
+    // A leftover `readable` listener would keep the stream paused.
     request.removeAllListeners('readable');
     setImmediate(() => request.resume());
   }

@@ -193,7 +193,7 @@ test('nodes whose certificate counts no more are cut off, others stay', async ()
   browser.destroy();
 });
 
-const here: Answering = { answer: (_request, response) => void response.end('here') };
+const here: Answering = { routing: (_request, response) => void response.end('here') };
 
 async function lazyServer(host: string, makeApp: () => Promise<Answering>): Promise<ApiServer> {
   const { credentials } = await cluster.join(`at-${host.replace(/\W/g, '-')}`);

@@ -35,7 +35,7 @@ const headBytesMax = 16 << 10;
 const closeIdleMs = 20;
 
 /** Answers whatever is asked. */
-export type Answering = Pick<App, 'answer'>;
+export type Answering = Pick<App, 'routing'>;
 
 interface ServerDeps {
   /** Makes what answers requests: once, at the start. */
@@ -126,7 +126,7 @@ export class ApiServer {
   }
 
   readonly #answer = (request: IncomingMessage, response: ServerResponse): void =>
-    this.#withApp(response, (app) => app.answer(request, response));
+    this.#withApp(response, (app) => app.routing(request, response));
 
   #accept(socket: TLSSocket): void {
     if (this.#stopped !== null) {

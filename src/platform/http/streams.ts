@@ -1,15 +1,43 @@
 import { once } from 'node:events';
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http';
+import type { FastifyReply, FastifyRequest } from 'fastify';
 import { MusterError } from '../../lib/errors.ts';
-import { type HttpRequest, type Reply, securityHeaders } from './request.ts';
+import type { App } from './app-types.ts';
+import { securityHeaders } from './browser-security.ts';
 
 /** How often it is looked whether callers may still do what they began. */
 const lookMs = 5000;
 
+/**
+ * Registers routes that read their body from `request.raw`, whatever its content type. Such a body has no
+ * size limit or deadline, but the request is aborted if the caller loses its permissions.
+ */
+export function streamingRoutes(app: App, addRoutes: (scope: App) => void): void {
+  app.register(async (scope: App) => {
+    scope.removeAllContentTypeParsers();
+    scope.addContentTypeParser('*', (_request, _payload, done) => done(null));
+    scope.addHook('onRoute', (route) => {
+      route.config = { ...route.config, streams: true };
+    });
+    scope.addHook('onRequest', (request, reply, done) => {
+      keepOpen(request.raw);
+      cutWithoutRights(reply);
+      done();
+    });
+    addRoutes(scope);
+  });
+}
+
+/** Calls the listener once the response has closed, or immediately if it is already closed. */
+function whenClosed({ raw }: FastifyReply, listener: () => void): void {
+  if (raw.destroyed) listener();
+  else raw.once('close', listener);
+}
+
 /** Aborts when the client is gone, or the answer is complete. Ends with the caller's rights. */
-export function clientLife(reply: Reply): AbortSignal {
+export function clientLife(reply: FastifyReply): AbortSignal {
   const gone = new AbortController();
-  reply.whenOver(() => gone.abort(clientIsGone()));
+  whenClosed(reply, () => gone.abort(clientIsGone()));
   cutWithoutRights(reply);
   return gone.signal;
 }
@@ -19,25 +47,28 @@ function clientIsGone(): MusterError {
 }
 
 /** The same, and when the door stops. */
-export function lifeOf(reply: Reply, stopping: AbortSignal): AbortSignal {
+export function lifeOf(reply: FastifyReply, stopping: AbortSignal): AbortSignal {
   return AbortSignal.any([clientLife(reply), stopping]);
 }
 
 /** For what takes long: meanwhile a key may be revoked, a session end, a role be taken away. */
-export function cutWithoutRights(reply: Reply): void {
-  reply.whenOver(watchRights(reply.request, () => reply.raw.destroy()));
+export function cutWithoutRights(reply: FastifyReply): void {
+  whenClosed(
+    reply,
+    watchRights(reply.request, () => reply.raw.destroy()),
+  );
 }
 
 /** Calls back once the caller has less rights than when the request began. Returns how to stop that. */
-export function watchRights(request: HttpRequest, lost: () => void): () => void {
-  const { app, caller } = request;
+export function watchRights(request: FastifyRequest, lost: () => void): () => void {
+  const { server, caller } = request;
   // A stranger has none to lose.
   if (caller.principal === null) return () => {};
   const look = () => {
-    if (!app.mayStill(request)) return lost();
-    cancel = app.clock.after(lookMs, look);
+    if (!server.mayStill(request)) return lost();
+    cancel = server.clock.after(lookMs, look);
   };
-  let cancel = app.clock.after(lookMs, look);
+  let cancel = server.clock.after(lookMs, look);
   return () => cancel();
 }
 
@@ -65,12 +96,12 @@ export type Take = (piece: Uint8Array) => Promise<void>;
  * @param isSlow its beginning is sent at once, and the pieces may take long to come
  */
 export async function sendPieces(
-  reply: Reply,
+  reply: FastifyReply,
   headers: OutgoingHttpHeaders,
   read: (take: Take, life: AbortSignal) => Promise<void>,
   stopping: AbortSignal,
   isSlow = false,
-): Promise<Reply> {
+): Promise<FastifyReply> {
   const life = lifeOf(reply, stopping);
   const { raw, request } = reply;
   const begin = () => {
@@ -111,12 +142,12 @@ export const sseHeaders = {
 
 /** An answer as server-sent events. Until the first one an error can still be answered in the usual way. */
 export class SseStream {
-  readonly #reply: Reply;
+  readonly #reply: FastifyReply;
   readonly #signal: AbortSignal;
   #stopHeartbeat: (() => void) | null = null;
 
   /** @param signal the client is gone, or the door stops */
-  constructor(reply: Reply, signal: AbortSignal) {
+  constructor(reply: FastifyReply, signal: AbortSignal) {
     this.#reply = reply;
     this.#signal = signal;
   }
@@ -154,7 +185,7 @@ export class SseStream {
 
   #beatLater(): void {
     const { raw, request } = this.#reply;
-    this.#stopHeartbeat = request.app.clock.after(heartbeatMs, () => {
+    this.#stopHeartbeat = request.server.clock.after(heartbeatMs, () => {
       if (raw.writableEnded || raw.destroyed) return;
       if (!raw.writableNeedDrain) raw.write(': heartbeat\n\n');
       this.#beatLater();

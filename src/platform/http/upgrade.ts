@@ -1,9 +1,9 @@
 import { type IncomingMessage, ServerResponse } from 'node:http';
 import type { Duplex } from 'node:stream';
+import type { FastifyReply, FastifyRequest } from 'fastify';
 import { MusterError } from '../../lib/errors.ts';
 import type { Channel, ChannelAcceptor } from '../../lib/ports/network.ts';
 import type { App } from './app-types.ts';
-import type { HttpRequest, Reply } from './request.ts';
 import { watchRights } from './streams.ts';
 
 /** A connection that its client wants to use for something else than HTTP. */
@@ -24,7 +24,7 @@ export function isWebSocket({ headers }: IncomingMessage): boolean {
  * same answers. A route that wants the connection takes it with `upgradeOf`.
  */
 export function routeUpgrade(
-  app: Pick<App, 'answer'>,
+  app: Pick<App, 'routing'>,
   request: IncomingMessage,
   socket: Duplex,
   head: Buffer,
@@ -36,11 +36,11 @@ export function routeUpgrade(
   // An HTTP server upgrades the sockets of its own connections.
   response.assignSocket(socket as typeof request.socket);
   response.once('finish', () => socket.end());
-  app.answer(request, response);
+  app.routing(request, response);
 }
 
 /** Takes the connection from HTTP. Throws INVALID_ARGUMENT when the client did not offer it. */
-export function upgradeOf({ raw }: HttpRequest, reply: Reply): Upgrade {
+export function upgradeOf({ raw }: FastifyRequest, reply: FastifyReply): Upgrade {
   const upgrade = upgrades.get(raw);
   if (upgrade === undefined) {
     throw new MusterError('INVALID_ARGUMENT', 'this is for WebSockets only', {
@@ -54,15 +54,15 @@ export function upgradeOf({ raw }: HttpRequest, reply: Reply): Upgrade {
 }
 
 /** Did the client ask for a WebSocket, and is the connection still to be taken? */
-export function isUpgrade({ raw }: HttpRequest): boolean {
+export function isUpgrade({ raw }: FastifyRequest): boolean {
   return upgrades.has(raw);
 }
 
 /** Completes the handshake. The channel is closed when the door stops. */
 export async function acceptChannel(
   channels: ChannelAcceptor,
-  request: HttpRequest,
-  reply: Reply,
+  request: FastifyRequest,
+  reply: FastifyReply,
   stopping: AbortSignal,
 ): Promise<Channel> {
   const { socket, head } = upgradeOf(request, reply);

@@ -4,38 +4,35 @@ import { fieldFor } from '../../lib/legacy-names.ts';
 import type { JsonSchema, TSchema } from '../../lib/schema.ts';
 import { findViolation, type Violation } from '../../lib/validate.ts';
 import { describeViolation, inUnits } from '../../lib/validation-message.ts';
-import type { RouteSchema } from './app-types.ts';
-import type { HttpRequest } from './request.ts';
 
 const valueLengthMax = 60;
 /** Names in which a field that is missing is looked for: of a million, that would hold up everybody. */
 const namesLookedAtMax = 50;
 
-/** Looks at a part of a request. Throws INVALID_ARGUMENT. */
-export type Check = (request: HttpRequest) => void;
-
-/**
- * The checks of a route, in the order of their sense. Bodies are taken as they are: `"1"` is no number there,
- * and unknown fields are faults.
- */
-export function createCheck(schema: RouteSchema, checksBody: boolean): readonly Check[] {
-  const { params, querystring, headers, body } = schema;
-  const checks: Check[] = [];
-  if (params) checks.push((request) => check(params, readTexts(params, request.params), 'path'));
-  // None is as good as null: it says what is missing.
-  if (body && checksBody) checks.push((request) => check(body, request.body ?? null, 'body'));
-  if (querystring) {
-    checks.push(({ query }) => check(querystring, readTexts(querystring, query), 'query'));
-  }
-  if (headers) {
-    checks.push((request) => check(headers, readTexts(headers, request.headers), 'headers'));
-  }
-  return checks;
+/** The part of a route for which Fastify requests a validator. */
+interface RoutePart {
+  readonly schema: TSchema;
+  readonly httpPart?: string;
+  /** Set if the body is declared per content type. Only uploads are, and they are not validated. */
+  readonly contentType?: string;
 }
 
-function check(schema: TSchema, value: unknown, part: string): void {
-  const fault = findViolation(schema, value);
-  if (fault) throw failureOf(fault, `the ${part}`);
+const partNames: Readonly<Record<string, string>> = { params: 'path', querystring: 'query' };
+
+/**
+ * Fastify's validator compiler. A schema is compiled when its route is first called, which keeps the daemon's
+ * start short. Values in a body are never coerced: `"1"` is not a number there.
+ */
+export function compileValidator({ schema, httpPart = 'body', contentType }: RoutePart) {
+  return (value: unknown): true | { readonly error: MusterError } => {
+    if (contentType !== undefined) return true;
+    const violation = findViolation(schema, httpPart === 'body' ? value : readTexts(schema, value));
+    return (
+      violation === null || {
+        error: failureOf(violation, `the ${partNames[httpPart] ?? httpPart}`),
+      }
+    );
+  };
 }
 
 /**

@@ -1,4 +1,5 @@
 import { isUtf8 } from 'node:buffer';
+import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { Operations } from '../../daemon/controller/operations.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
@@ -17,8 +18,8 @@ import { type Caller, knownCaller } from '../../platform/http/api/caller.ts';
 import { closed, refTo } from '../../platform/http/api/endpoint.ts';
 import { requireNeeds } from '../../platform/http/api/handlers.ts';
 import type { App } from '../../platform/http/app-types.ts';
+import { securityHeaders } from '../../platform/http/browser-security.ts';
 import { success } from '../../platform/http/envelope.ts';
-import { type HttpRequest, type Reply, securityHeaders } from '../../platform/http/request.ts';
 import {
   about,
   answers,
@@ -59,15 +60,17 @@ export function logRoutes(app: App, { logs }: Operations, stopping: AbortSignal)
   app.get(
     '/tasks/:id/logs',
     {
-      ...about(
-        'tasks',
-        'Read or follow the output of a task',
-        'viewer',
-        'With `Accept: text/event-stream` as events `log`, `state` and `end`; otherwise the bytes of one stream.',
-      ),
-      params: IdParams,
-      querystring: LogQuery,
-      response: answersContent('events, or the bytes as they are', 'text/event-stream', octets),
+      schema: {
+        ...about(
+          'tasks',
+          'Read or follow the output of a task',
+          'viewer',
+          'With `Accept: text/event-stream` as events `log`, `state` and `end`; otherwise the bytes of one stream.',
+        ),
+        params: IdParams,
+        querystring: LogQuery,
+        response: answersContent('events, or the bytes as they are', 'text/event-stream', octets),
+      },
     },
     async (request, reply) => {
       const task = await logs.find(request.params.id, knownCaller(request.caller));
@@ -83,13 +86,13 @@ export function logRoutes(app: App, { logs }: Operations, stopping: AbortSignal)
 }
 
 type Query = Static<typeof LogQuery>;
-type LogHttpRequest = HttpRequest<{ readonly querystring: typeof LogQuery }>;
+type LogHttpRequest = FastifyRequest<{ Querystring: Static<typeof LogQuery> }>;
 
 async function sendEvents(
   logs: LogOperations,
   task: TaskRecord,
   request: LogHttpRequest,
-  reply: Reply,
+  reply: FastifyReply,
   life: AbortSignal,
 ): Promise<void> {
   const { stream = 'both' } = request.query;
@@ -114,7 +117,7 @@ async function sendBytes(
   logs: LogOperations,
   task: TaskRecord,
   request: LogHttpRequest,
-  reply: Reply,
+  reply: FastifyReply,
   life: AbortSignal,
 ): Promise<void> {
   const { stream = 'stdout' } = request.query;
@@ -147,7 +150,7 @@ function wantedOf(task: TaskRecord, query: Query): Omit<LogWanted, 'streams' | '
 
 /** The bytes of one output stream as an answer. Until the first byte an error can still be answered. */
 class RawLog {
-  readonly #reply: Reply;
+  readonly #reply: FastifyReply;
   readonly #signal: AbortSignal;
   /** The byte that must come next; null: any may come first. */
   #next: number | null;
@@ -155,7 +158,7 @@ class RawLog {
   #isStarted = false;
 
   /** @param isTail begins somewhere in the stream */
-  constructor(reply: Reply, signal: AbortSignal, isTail: boolean) {
+  constructor(reply: FastifyReply, signal: AbortSignal, isTail: boolean) {
     this.#reply = reply;
     this.#signal = signal;
     this.#next = isTail ? null : 0;
@@ -373,10 +376,12 @@ export function nodeLogRoutes(app: App, logs: NodeLogOperations, stopping: Abort
   app.get(
     '/nodes/:id/logs',
     {
-      ...about('nodes', 'Read or follow the log of a node’s daemon', 'operator', neverInIt),
-      params: IdParams,
-      querystring: NodeLogQuery,
-      response: answers(200, Type.Array(refTo(LogLineSchema))),
+      schema: {
+        ...about('nodes', 'Read or follow the log of a node’s daemon', 'operator', neverInIt),
+        params: IdParams,
+        querystring: NodeLogQuery,
+        response: answers(200, Type.Array(refTo(LogLineSchema))),
+      },
     },
     async (request, reply) => {
       const { caller, params, query } = request;
@@ -385,7 +390,7 @@ export function nodeLogRoutes(app: App, logs: NodeLogOperations, stopping: Abort
       return await sendLog(request, reply, query, { read, stopping });
     },
   );
-  app.get(ownLogPath, ownLogSchema, async (request, reply) =>
+  app.get(ownLogPath, { schema: ownLogSchema }, async (request, reply) =>
     sendOwnLog(logs.own, request.caller, request, { reply, stopping }),
   );
 }
@@ -401,8 +406,8 @@ export const ownLogSchema = {
 export async function sendOwnLog(
   log: OwnLogOperations,
   caller: Caller,
-  request: HttpRequest<{ readonly querystring: typeof NodeLogQuery }>,
-  { reply, stopping }: { readonly reply: Reply; readonly stopping: AbortSignal },
+  request: FastifyRequest<{ Querystring: Static<typeof NodeLogQuery> }>,
+  { reply, stopping }: { readonly reply: FastifyReply; readonly stopping: AbortSignal },
 ) {
   requireNeeds(caller, 'operator');
   const read = (wanted: LogLinesWanted, reader: LogLineReader) => log.read(wanted, reader);
@@ -415,8 +420,8 @@ interface LogSource {
 }
 
 async function sendLog(
-  request: HttpRequest,
-  reply: Reply,
+  request: FastifyRequest,
+  reply: FastifyReply,
   { since_ms: sinceMs, ...query }: Static<typeof NodeLogQuery>,
   { read, stopping }: LogSource,
 ) {

@@ -1,4 +1,3 @@
-import type { Readable } from 'node:stream';
 import type { Operations } from '../../daemon/controller/operations.ts';
 import { limits } from '../../lib/limits.ts';
 import { Count, Type } from '../../lib/schema.ts';
@@ -14,7 +13,12 @@ import {
   octets,
   uploadBody,
 } from '../../platform/http/route-schema.ts';
-import { cutWithoutRights, sendPieces, type Take } from '../../platform/http/streams.ts';
+import {
+  cutWithoutRights,
+  sendPieces,
+  streamingRoutes,
+  type Take,
+} from '../../platform/http/streams.ts';
 import { Sha256 } from '../model/spec.ts';
 
 const OutputParams = Type.Object({
@@ -27,9 +31,11 @@ export function outputRoutes(app: App, { files }: Operations): void {
   app.head(
     '/tasks/:id/outputs/*',
     {
-      ...about('files', 'Is there this output file?', 'viewer'),
-      params: OutputParams,
-      response: answersContent('there is; content-length tells its size', octets),
+      schema: {
+        ...about('files', 'Is there this output file?', 'viewer'),
+        params: OutputParams,
+        response: answersContent('there is; content-length tells its size', octets),
+      },
     },
     async (request, reply) => {
       const { id, '*': path } = request.params;
@@ -41,9 +47,11 @@ export function outputRoutes(app: App, { files }: Operations): void {
   app.get(
     '/tasks/:id/outputs/*',
     {
-      ...about('files', 'Download an output file of a task', 'viewer'),
-      params: OutputParams,
-      response: answersContent('its bytes', octets),
+      schema: {
+        ...about('files', 'Download an output file of a task', 'viewer'),
+        params: OutputParams,
+        response: answersContent('its bytes', octets),
+      },
     },
     async (request, reply) => {
       const { id, '*': path } = request.params;
@@ -84,10 +92,12 @@ export function keptRoutes(app: App, { files }: Operations, stopping: AbortSigna
   app.get(
     '/tasks/:id/kept/*',
     {
-      ...about('files', 'Download a file that a task left on its node', 'submitter of it'),
-      params: KeptParams,
-      querystring: KeptQuery,
-      response: answersContent('its bytes', octets, 'application/x-tar'),
+      schema: {
+        ...about('files', 'Download a file that a task left on its node', 'submitter of it'),
+        params: KeptParams,
+        querystring: KeptQuery,
+        response: answersContent('its bytes', octets, 'application/x-tar'),
+      },
     },
     async (request, reply) => {
       const { id, '*': path } = request.params;
@@ -111,14 +121,16 @@ export function groupArchiveRoutes(app: App, { groups }: Operations, stopping: A
   app.get(
     '/groups/:id/archive',
     {
-      ...about(
-        'tasks',
-        'Download all results of a group',
-        'viewer',
-        'A ZIP archive with a folder for each element: its files, and what it wrote. `MISSING.txt` in it says what is not there, and why.',
-      ),
-      params: IdParams,
-      response: answersContent('the archive', type),
+      schema: {
+        ...about(
+          'tasks',
+          'Download all results of a group',
+          'viewer',
+          'A ZIP archive with a folder for each element: its files, and what it wrote. `MISSING.txt` in it says what is not there, and why.',
+        ),
+        params: IdParams,
+        response: answersContent('the archive', type),
+      },
     },
     async (request, reply) => {
       const archive = groups.openArchive(knownCaller(request.caller), request.params.id);
@@ -139,9 +151,11 @@ export function blobRoutes(app: App, { files }: Operations): void {
   app.head(
     '/blobs/:sha256',
     {
-      ...about('files', 'Is this file here?', 'submitter or node'),
-      params: BlobParams,
-      response: answersContent('it is; content-length tells its size', octets),
+      schema: {
+        ...about('files', 'Is this file here?', 'submitter or node'),
+        params: BlobParams,
+        response: answersContent('it is; content-length tells its size', octets),
+      },
     },
     async (request, reply) => {
       const sizeBytes = await files.blobSize(knownCaller(request.caller), request.params.sha256);
@@ -151,9 +165,11 @@ export function blobRoutes(app: App, { files }: Operations): void {
   app.get(
     '/blobs/:sha256',
     {
-      ...about('files', 'Download a file', 'operator or node'),
-      params: BlobParams,
-      response: answersContent('its bytes', octets),
+      schema: {
+        ...about('files', 'Download a file', 'operator or node'),
+        params: BlobParams,
+        response: answersContent('its bytes', octets),
+      },
     },
     async (request, reply) => {
       const blob = await files.openBlob(request.params.sha256);
@@ -161,35 +177,37 @@ export function blobRoutes(app: App, { files }: Operations): void {
       return reply.header('content-length', blob.sizeBytes).type(octets).send(blob.stream);
     },
   );
-  app.put(
-    '/blobs/:sha256',
-    {
-      streams: true,
-      ...about(
-        'files',
-        'Upload a file',
-        'submitter or node',
-        'The hash is verified; when the file is here already, what is sent is not looked at.',
-      ),
-      params: BlobParams,
-      querystring: Type.Object({ task: Type.Optional(Type.String({ maxLength: 64 })) }),
-      body: uploadBody,
-      response: {
-        ...answers(201, Type.Object({ size_bytes: Count })),
-        ...answers(200, Type.Object({ size_bytes: Count })),
+  streamingRoutes(app, (scope) => {
+    scope.put(
+      '/blobs/:sha256',
+      {
+        schema: {
+          ...about(
+            'files',
+            'Upload a file',
+            'submitter or node',
+            'The hash is verified; when the file is here already, what is sent is not looked at.',
+          ),
+          params: BlobParams,
+          querystring: Type.Object({ task: Type.Optional(Type.String({ maxLength: 64 })) }),
+          body: uploadBody,
+          response: {
+            ...answers(201, Type.Object({ size_bytes: Count })),
+            ...answers(200, Type.Object({ size_bytes: Count })),
+          },
+        },
       },
-    },
-    async (request, reply) => {
-      // Its route says so.
-      const content = request.body as Readable;
-      const stored = await files.storeBlob(
-        knownCaller(request.caller),
-        request.params.sha256,
-        content,
-        request.query.task,
-      );
-      reply.statusCode = stored.created ? 201 : 200;
-      return success(request, { size_bytes: stored.sizeBytes });
-    },
-  );
+      async (request, reply) => {
+        const content = request.raw;
+        const stored = await files.storeBlob(
+          knownCaller(request.caller),
+          request.params.sha256,
+          content,
+          request.query.task,
+        );
+        reply.statusCode = stored.created ? 201 : 200;
+        return success(request, { size_bytes: stored.sizeBytes });
+      },
+    );
+  });
 }

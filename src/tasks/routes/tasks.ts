@@ -1,4 +1,3 @@
-import type { Readable } from 'node:stream';
 import type { Operations } from '../../daemon/controller/operations.ts';
 import { limits } from '../../lib/limits.ts';
 import { Count, Type } from '../../lib/schema.ts';
@@ -15,6 +14,7 @@ import {
   pageFields,
   uploadBody,
 } from '../../platform/http/route-schema.ts';
+import { streamingRoutes } from '../../platform/http/streams.ts';
 import { Spec, Task, taskFilter } from '../api/tasks.ts';
 import type { LiveTaskOperations } from '../controller/live-tasks.ts';
 import { taskFilterOf } from '../controller/tasks.ts';
@@ -44,10 +44,12 @@ export function taskRoutes(app: App, { tasks }: Operations): void {
   app.post(
     '/tasks',
     {
-      ...about('tasks', 'Submit a task', 'submitter', 'Answered once it is on stable storage.'),
-      headers: SubmitHeaders,
-      body: refTo(Spec),
-      response: answers(201, refTo(Task)),
+      schema: {
+        ...about('tasks', 'Submit a task', 'submitter', 'Answered once it is on stable storage.'),
+        headers: SubmitHeaders,
+        body: refTo(Spec),
+        response: answers(201, refTo(Task)),
+      },
     },
     async (request, reply) => {
       reply.statusCode = 201;
@@ -61,10 +63,12 @@ export function taskRoutes(app: App, { tasks }: Operations): void {
   app.post(
     '/tasks/batch',
     {
-      ...about('tasks', 'Submit many tasks', 'submitter', 'All or none.'),
-      headers: SubmitHeaders,
-      body: Batch,
-      response: answers(201, Type.Object({ ids: Type.Array(Type.String()) })),
+      schema: {
+        ...about('tasks', 'Submit many tasks', 'submitter', 'All or none.'),
+        headers: SubmitHeaders,
+        body: Batch,
+        response: answers(201, Type.Object({ ids: Type.Array(Type.String()) })),
+      },
     },
     async (request, reply) => {
       reply.statusCode = 201;
@@ -85,15 +89,17 @@ export function taskStream(app: App, live: LiveTaskOperations, stopping: AbortSi
   app.get(
     '/stream/tasks',
     {
-      ...about(
-        'tasks',
-        'Follow a page of the list of tasks, newest first',
-        'viewer',
-        'Server-sent events as of `/stream/devices`: one `snapshot` of the tables `tasks` and `totals`, ' +
-          'then `task_update`. All that happens to all tasks is in `/stream/events`.',
-      ),
-      querystring: FollowQuery,
-      response: answersContent('events', 'text/event-stream'),
+      schema: {
+        ...about(
+          'tasks',
+          'Follow a page of the list of tasks, newest first',
+          'viewer',
+          'Server-sent events as of `/stream/devices`: one `snapshot` of the tables `tasks` and `totals`, ' +
+            'then `task_update`. All that happens to all tasks is in `/stream/events`.',
+        ),
+        querystring: FollowQuery,
+        response: answersContent('events', 'text/event-stream'),
+      },
     },
     async (request, reply) => {
       const { query } = request;
@@ -113,12 +119,14 @@ function retryRoute(app: App, tasks: Operations['tasks']): void {
   app.post(
     '/tasks/:id/retry',
     {
-      takesNoBody: true,
-      ...about('tasks', 'Submit a new task with the same spec', 'submitter of it'),
-      params: IdParams,
-      headers: SubmitHeaders,
-      body: Type.Object({}, closed),
-      response: answers(201, refTo(Task)),
+      config: { takesNoBody: true },
+      schema: {
+        ...about('tasks', 'Submit a new task with the same spec', 'submitter of it'),
+        params: IdParams,
+        headers: SubmitHeaders,
+        body: Type.Object({}, closed),
+        response: answers(201, refTo(Task)),
+      },
     },
     async (request, reply) => {
       reply.statusCode = 201;
@@ -132,28 +140,30 @@ function retryRoute(app: App, tasks: Operations['tasks']): void {
 }
 
 export function stdinRoutes(app: App, { files }: Operations): void {
-  app.put(
-    '/tasks/:id/stdin',
-    {
-      streams: true,
-      ...about(
-        'files',
-        "Send a task's standard input",
-        'submitter of it',
-        'For tasks with `"stdin": "stream"`; the end of the body is the end of the input. When it breaks ' +
-          'off after its first byte, the task is cancelled.',
-      ),
-      params: IdParams,
-      body: uploadBody,
-      response: answers(200, Type.Object({ size_bytes: Count })),
-    },
-    async (request) => {
-      const { id } = request.params;
-      // Its route says so.
-      const content = request.body as Readable;
-      return success(request, {
-        size_bytes: await files.writeStdin(knownCaller(request.caller), id, content),
-      });
-    },
-  );
+  streamingRoutes(app, (scope) => {
+    scope.put(
+      '/tasks/:id/stdin',
+      {
+        schema: {
+          ...about(
+            'files',
+            "Send a task's standard input",
+            'submitter of it',
+            'For tasks with `"stdin": "stream"`; the end of the body is the end of the input. When it breaks ' +
+              'off after its first byte, the task is cancelled.',
+          ),
+          params: IdParams,
+          body: uploadBody,
+          response: answers(200, Type.Object({ size_bytes: Count })),
+        },
+      },
+      async (request) => {
+        const { id } = request.params;
+        const content = request.raw;
+        return success(request, {
+          size_bytes: await files.writeStdin(knownCaller(request.caller), id, content),
+        });
+      },
+    );
+  });
 }

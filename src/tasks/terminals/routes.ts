@@ -1,3 +1,4 @@
+import type { FastifyRequest } from 'fastify';
 import type { Operations } from '../../daemon/controller/operations.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
@@ -5,7 +6,7 @@ import type { ChannelAcceptor } from '../../lib/ports/network.ts';
 import { optional, type Static, Type } from '../../lib/schema.ts';
 import { closed } from '../../platform/http/api/endpoint.ts';
 import type { App } from '../../platform/http/app-types.ts';
-import { type HttpRequest, requireOwnPage } from '../../platform/http/request.ts';
+import { requireOwnPage } from '../../platform/http/browser-security.ts';
 import { about, IdParams, switchesProtocols } from '../../platform/http/route-schema.ts';
 import { acceptChannel } from '../../platform/http/upgrade.ts';
 import type { ConnectionOperations, TerminalOperations, TerminalWanted } from './controller.ts';
@@ -52,17 +53,19 @@ function attachRoute(app: App, { operations, channels, stopping }: TerminalRoute
   app.get(
     '/api/v1/attach',
     {
-      checksRole: true,
-      ...about(
-        'terminals',
-        'Open a terminal in a running attempt, or on a node',
-        'submitter of it',
-        'A WebSocket. Binary messages are what is typed and what is shown; text messages are JSON: ' +
-          '`{"type":"resize","columns":N,"rows":N}` to the terminal, and at its end `{"type":"exit","exit_code":N}` ' +
-          'or `{"type":"error",…}`. A node needs the role admin, and its owner’s consent.',
-      ),
-      querystring: AttachQuery,
-      response: switchesProtocols,
+      config: { checksRole: true },
+      schema: {
+        ...about(
+          'terminals',
+          'Open a terminal in a running attempt, or on a node',
+          'submitter of it',
+          'A WebSocket. Binary messages are what is typed and what is shown; text messages are JSON: ' +
+            '`{"type":"resize","columns":N,"rows":N}` to the terminal, and at its end `{"type":"exit","exit_code":N}` ' +
+            'or `{"type":"error",…}`. A node needs the role admin, and its owner’s consent.',
+        ),
+        querystring: AttachQuery,
+        response: switchesProtocols,
+      },
     },
     async (request, reply) => {
       const wanted = wantedOf(request.query);
@@ -76,7 +79,7 @@ function attachRoute(app: App, { operations, channels, stopping }: TerminalRoute
 
 /** Every page may open WebSockets to anywhere, with the cookies of there. */
 async function refuseOtherSites(
-  { caller, raw }: HttpRequest,
+  { caller, raw }: FastifyRequest,
   wanted: TerminalWanted,
   terminals: TerminalOperations,
 ): Promise<void> {
@@ -142,16 +145,18 @@ export function connectionRoutes(app: App, deps: ConnectionRoutesDeps): void {
   app.get(
     '/api/v1/tasks/:id/connect',
     {
-      ...about(
-        'tasks',
-        'Open a connection to a port of a running task',
-        'submitter of it',
-        'A WebSocket. Binary messages are the bytes; the text `end` says that a side sends no more, any other text why ' +
-          'there is no connection.',
-      ),
-      params: IdParams,
-      querystring: Query,
-      response: switchesProtocols,
+      schema: {
+        ...about(
+          'tasks',
+          'Open a connection to a port of a running task',
+          'submitter of it',
+          'A WebSocket. Binary messages are the bytes; the text `end` says that a side sends no more, any other text why ' +
+            'there is no connection.',
+        ),
+        params: IdParams,
+        querystring: Query,
+        response: switchesProtocols,
+      },
     },
     async (request, reply) => {
       const { caller, raw, params, query } = request;
@@ -176,9 +181,11 @@ function deliveryRoute(
   app.get(
     `/internal/${what}s/:id`,
     {
-      ...about('internal', `Bring a ${what} that the controller asked for`, 'node'),
-      params: IdParams,
-      response: switchesProtocols,
+      schema: {
+        ...about('internal', `Bring a ${what} that the controller asked for`, 'node'),
+        params: IdParams,
+        response: switchesProtocols,
+      },
     },
     async (request, reply) => {
       wanted.expect(request.caller, request.params.id);

@@ -38,16 +38,18 @@ export function commandRoutes(app: App, commands: CommandOperations, stopping: A
   app.post(
     '/command',
     {
-      ...about(
-        'commands',
-        'Run a command line of muster',
-        'viewer',
-        'It does what the caller could do by the API, and nothing on the machine: no files, no shell. With ' +
-          '`Accept: text/event-stream` what is printed comes as events `output`, and `exit` at the end; a caller ' +
-          'who hangs up interrupts it, as Ctrl-C does.',
-      ),
-      body: CommandBody,
-      response: answers(200, CommandResult),
+      schema: {
+        ...about(
+          'commands',
+          'Run a command line of muster',
+          'viewer',
+          'It does what the caller could do by the API, and nothing on the machine: no files, no shell. With ' +
+            '`Accept: text/event-stream` what is printed comes as events `output`, and `exit` at the end; a caller ' +
+            'who hangs up interrupts it, as Ctrl-C does.',
+        ),
+        body: CommandBody,
+        response: answers(200, CommandResult),
+      },
     },
     async (request, reply) => {
       const { caller, body } = request;

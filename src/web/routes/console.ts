@@ -1,9 +1,10 @@
+import type { FastifyReply, FastifyRequest } from 'fastify';
 import { MusterError } from '../../lib/errors.ts';
 import type { ConsoleEncoding, ConsoleFile, ConsoleFiles } from '../../lib/ports/process.ts';
 import { Type } from '../../lib/schema.ts';
 import type { App } from '../../platform/http/app-types.ts';
+import { pageHeaders } from '../../platform/http/browser-security.ts';
 import { errorPage } from '../../platform/http/page.ts';
-import { type HttpRequest, pageHeaders, type Reply } from '../../platform/http/request.ts';
 
 /** Addresses of the console: what is shown there, the page decides. */
 const places = [
@@ -27,8 +28,8 @@ const forever = 'public, max-age=31536000, immutable';
  * from the API, which asks who calls.
  */
 export function consoleRoutes(app: App, files: ConsoleFiles): void {
-  const options = { open: true, hide: true };
-  const page = async (request: HttpRequest, reply: Reply) => {
+  const options = { config: { open: true }, schema: { hide: true } };
+  const page = async (request: FastifyRequest, reply: FastifyReply) => {
     const file = await files.page();
     if (file === null) return sendNotBuilt(reply);
     reply.headers(pageHeaders).header('cache-control', 'no-cache');
@@ -38,7 +39,10 @@ export function consoleRoutes(app: App, files: ConsoleFiles): void {
     app.get(place, options, page);
     if (place !== '/') app.get(`${place}/:id`, options, page);
   }
-  const named = { ...options, params: Type.Object({ name: Type.String() }) };
+  const named = {
+    ...options,
+    schema: { hide: true, params: Type.Object({ name: Type.String() }) },
+  };
   app.get('/console/:name', named, async (request, reply) => {
     const file = await files.asset(request.params.name);
     if (file === null) throw new MusterError('NOT_FOUND', 'the console has no such file');
@@ -47,7 +51,11 @@ export function consoleRoutes(app: App, files: ConsoleFiles): void {
   });
 }
 
-async function sendFile(file: ConsoleFile, { headers }: HttpRequest, reply: Reply): Promise<Reply> {
+async function sendFile(
+  file: ConsoleFile,
+  { headers }: FastifyRequest,
+  reply: FastifyReply,
+): Promise<FastifyReply> {
   reply.headers({ etag: file.etag, vary: 'accept-encoding' });
   if (headers['if-none-match'] === file.etag) return reply.code(304).send();
   const encoding = encodingFor(headers['accept-encoding']);
@@ -64,7 +72,7 @@ function encodingFor(accepted: string | string[] | undefined): ConsoleEncoding {
   return (['br', 'gzip'] as const).find((name) => names.includes(name)) ?? 'identity';
 }
 
-function sendNotBuilt(reply: Reply): Reply {
+function sendNotBuilt(reply: FastifyReply): FastifyReply {
   const error = new MusterError('UNAVAILABLE', 'the console is not built on this node', {
     details: 'everything else works: the command line, the API',
     suggestion: 'in the folder of the clone: npm run build',

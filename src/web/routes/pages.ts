@@ -1,6 +1,7 @@
-import type { App, ShowError } from '../../platform/http/app-types.ts';
+import type { App } from '../../platform/http/app-types.ts';
+import { pageHeaders } from '../../platform/http/browser-security.ts';
+import type { ShowError } from '../../platform/http/error-handler.ts';
 import { errorPage, type Html, html, page } from '../../platform/http/page.ts';
-import { pageHeaders } from '../../platform/http/request.ts';
 
 const hide = true;
 const assetHeaders = { 'cache-control': 'public, max-age=300' };
@@ -11,11 +12,14 @@ export const showErrorPage: ShowError = (reply, error, { raw }) =>
 
 /** For people. */
 export function pageRoutes(app: App, apiDocument: () => ApiDocument): void {
-  app.get('/docs', { hide, needs: 'viewer' }, async (_request, reply) =>
+  app.get('/docs', { schema: { hide, needs: 'viewer' } }, async (_request, reply) =>
     reply.headers(pageHeaders).send(docsPage(apiDocument())),
   );
-  app.get('/assets/page.css', { open: true, hide }, async (_request, reply) =>
-    reply.headers(assetHeaders).type('text/css; charset=utf-8').send(styleSheet),
+  app.get(
+    '/assets/page.css',
+    { config: { open: true }, schema: { hide } },
+    async (_request, reply) =>
+      reply.headers(assetHeaders).type('text/css; charset=utf-8').send(styleSheet),
   );
 }
 

@@ -1,4 +1,5 @@
 import { randomBytes } from 'node:crypto';
+import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { InputOf, OutputOf, Route } from '../../../api.ts';
 import type { Operations } from '../../../daemon/controller/operations.ts';
 import { errorMeanings, MusterError } from '../../../lib/errors.ts';
@@ -8,8 +9,9 @@ import { optional, type Static, type TSchema, Type } from '../../../lib/schema.t
 import { type KnownCaller, knownCaller } from '../../../platform/http/api/caller.ts';
 import { closed, type RoleRequirement } from '../../../platform/http/api/endpoint.ts';
 import type { AppDeps } from '../../../platform/http/app.ts';
-import type { App, ShowError } from '../../../platform/http/app-types.ts';
-import { type HttpRequest, type Reply, requireOwnPage } from '../../../platform/http/request.ts';
+import type { App } from '../../../platform/http/app-types.ts';
+import { requireOwnPage } from '../../../platform/http/browser-security.ts';
+import { errorHandler, type ShowError } from '../../../platform/http/error-handler.ts';
 import { lifeOf } from '../../../platform/http/streams.ts';
 import type { ServiceView } from '../../../services/api.ts';
 import { TaskSpec } from '../../../tasks/model/spec.ts';
@@ -266,11 +268,11 @@ type Deps = WorkloadDeps & AppDeps & { readonly stopping: AbortSignal };
 
 /** What clients of Hypercore call, by gRPC and by HTTP. */
 export function hypercoreRoutes(app: App, deps: Deps): void {
-  httpRoutes(app.within({ showError: showFields }), deps);
-  grpcRoutes(app.within({ showError: showStatus }), deps);
+  app.register(async (scope: App) => httpRoutes(scope, deps));
+  for (const one of rpcs) app.register(async (scope: App) => grpcRoute(scope, one, deps));
 }
 
-function answerOf({ answer }: Rpc, deps: Deps, request: HttpRequest, reply: Reply) {
+function answerOf({ answer }: Rpc, deps: Deps, request: FastifyRequest, reply: FastifyReply) {
   const { body, query, caller } = request;
   const workloads = new Workloads(deps, knownCaller(caller), lifeOf(reply, deps.stopping));
   return answer(workloads, body ?? query);
@@ -278,48 +280,51 @@ function answerOf({ answer }: Rpc, deps: Deps, request: HttpRequest, reply: Repl
 
 /** `/spawn` takes its request as JSON, the others in the address. */
 function httpRoutes(app: App, deps: Deps): void {
+  app.setErrorHandler(errorHandler(showFields));
   for (const one of rpcs) {
     const { name, needs, takes } = one;
     const isSpawn = name === 'Spawn';
     const common = { hide: true, tags: ['services'], needs };
-    app.route(
-      isSpawn ? ['POST'] : ['GET', 'POST'],
-      `/${name.toLowerCase()}`,
-      { ...common, ...(isSpawn ? { body: takes } : { querystring: takes }) },
-      async (request, reply) => {
+    app.route({
+      method: isSpawn ? ['POST'] : ['GET', 'POST'],
+      url: `/${name.toLowerCase()}`,
+      schema: { ...common, ...(isSpawn ? { body: takes } : { querystring: takes }) },
+      handler: async (request, reply) => {
         // One of them stops workloads by GET, which another site could have a browser do.
         if (request.caller.principal?.kind === 'session') requireOwnPage(request.raw);
         return { response: await answerOf(one, deps, request, reply) };
       },
-    );
+    });
   }
 }
 
-function grpcRoutes(app: App, deps: Deps): void {
-  for (const one of rpcs) {
-    const { name, needs, takes } = one;
-    app.post(
-      `/cluster.services.api.ClusterService/${name}`,
-      {
+function grpcRoute(app: App, one: Rpc, deps: Deps): void {
+  const { name, needs, takes } = one;
+  app.setErrorHandler(errorHandler(showStatus));
+  app.removeAllContentTypeParsers();
+  app.addContentTypeParser(
+    [grpcType, `${grpcType}+proto`],
+    { parseAs: 'buffer' },
+    async (_request: FastifyRequest, bytes: Buffer) =>
+      (await import('./grpc.ts')).decodeRequest(name, bytes),
+  );
+  app.post(
+    `/cluster.services.api.ClusterService/${name}`,
+    {
+      schema: {
         hide: true,
         tags: ['services'],
         needs,
         body: takes,
-        bodies: [
-          {
-            types: [grpcType, `${grpcType}+proto`],
-            read: async (bytes) => (await import('./grpc.ts')).decodeRequest(name, bytes),
-          },
-        ],
       },
-      async (request, reply) => {
-        const { encodeAnswer } = await import('./grpc.ts');
-        const answer = await answerOf(one, deps, request, reply);
-        const message = encodeAnswer(name, typeof answer === 'string' ? { logs: answer } : answer);
-        return end(reply, 0, {}, message);
-      },
-    );
-  }
+    },
+    async (request, reply) => {
+      const { encodeAnswer } = await import('./grpc.ts');
+      const answer = await answerOf(one, deps, request, reply);
+      const message = encodeAnswer(name, typeof answer === 'string' ? { logs: answer } : answer);
+      return end(reply, 0, {}, message);
+    },
+  );
 }
 
 const showFields: ShowError = (reply, error) => void reply.send({ error: linesOf(error) });
@@ -331,11 +336,11 @@ const showStatus: ShowError = (reply, error) => {
 
 /** What became of the call stands behind its answer; the status of HTTP is that there is one. */
 function end(
-  reply: Reply,
+  reply: FastifyReply,
   status: number,
   more: Readonly<Record<string, string>>,
   message?: Buffer,
-): Reply {
+): FastifyReply {
   reply.hijack();
   const { raw } = reply;
   raw.writeHead(200, { 'content-type': grpcType, trailer: 'grpc-status' }).flushHeaders();

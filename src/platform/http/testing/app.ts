@@ -1,0 +1,28 @@
+/** Creates an app for tests that add their own open routes. */
+import assert from 'node:assert/strict';
+import { createSystemClock } from '../../../lib/system/clock.ts';
+import { createApp } from '../app.ts';
+import type { App } from '../app-types.ts';
+import { Authenticator, Peers } from '../authenticate.ts';
+import { BodyDeadline } from '../read-body.ts';
+import { serverTiming } from '../server.ts';
+import { FailedSignins } from '../signin-throttle.ts';
+
+/** Returns an app without routes, accounts or cluster members. */
+export function openApp(): App {
+  const clock = createSystemClock();
+  const log = {
+    debug() {},
+    info() {},
+    warn() {},
+    error: (message: string) => assert.fail(message),
+  };
+  const authenticator = new Authenticator({
+    clock,
+    failedSignins: new FailedSignins(clock),
+    peers: new Peers(() => assert.fail('unexpected client certificate')),
+    identities: { ofKey: () => undefined, ofSession: () => undefined },
+    refused: () => {},
+  });
+  return createApp({ authenticator, bodies: new BodyDeadline(clock, serverTiming), clock, log });
+}
