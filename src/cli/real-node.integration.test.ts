@@ -295,7 +295,7 @@ test('what a task left under another name than it was to have is fetched from it
   assert.equal(missing.code, 6);
   assert.match(
     missing.stderr,
-    /left no such file\n.*\nDetails: .*modal\.pt, but there is model\.pt/,
+    /did not produce this file\n.*\nDetails: .*modal\.pt; found model\.pt/,
   );
   const kept = [join(home, 'attempts'), attemptsElsewhere(home)]
     .map((attempts) => join(attempts, 'ended', `${id}.1`))

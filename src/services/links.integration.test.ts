@@ -1,3 +1,4 @@
+/** Integration tests for the authorisation of links to services. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { startCluster } from '../daemon/testing/setup.ts';

@@ -268,7 +268,7 @@ describe('a worker', () => {
       rig.assign(isolation, write, { isolation, command: ['sh', '-c', write, 'a.sh'] });
       const { status, result } = await rig.resultOf(isolation);
       assert.deepEqual([status, result.exit_code], ['failed', 127]);
-      assert.match(result.reason ?? '', /^a\.sh has the line ends of Windows/);
+      assert.match(result.reason ?? '', /^a\.sh has Windows \(CRLF\) line endings/);
       const many = Array.from({ length: 20_000 }, (_, index) => `${index}`);
       const command = ['sh', '-c', 'exit $(($# / 100))', 'sh', ...many];
       rig.assign(`${isolation}-many`, '', { isolation, command });

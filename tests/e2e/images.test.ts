@@ -67,7 +67,7 @@ describe('an image', () => {
     assert.equal(await runAt('127.0.27.12', name), 'its own\n');
     registry.fault = 'empty';
     // What a digest names may come from anybody; what a tag means, a guest says to its own people alone.
-    const hint = new RegExp(`if it is the one that you want, say so: --image ${name}@${digest}`);
+    const hint = new RegExp(`to use that image, pin its digest: --image ${name}@${digest}`);
     await assert.rejects(runAt('127.0.27.11', name), hint);
     assert.equal(await runAt('127.0.27.11', `${name}@${digest}`), 'its own\n');
   });

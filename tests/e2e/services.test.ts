@@ -159,7 +159,7 @@ describe('services', () => {
       await until('it is open there', isAnswered);
     }
     const second = await controller.muster(['deploy', 'db2', ...publish, ...python]);
-    assert.match(second.stderr, /port 5432 is published already/);
+    assert.match(second.stderr, /port 5432 is already published/);
     const own = ['--publish', '7443:tcp', ...python.slice(0, -1), '7443'];
     const { stdout } = await controller.muster(['deploy', 'own', ...own]);
     assert.match(stdout, /running[^]*port 7443 of \w+ does not lead to it: Muster itself uses it/);

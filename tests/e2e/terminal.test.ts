@@ -116,7 +116,7 @@ test('muster shell: on a node whose owner allows it, and on no other', async (t)
   const near = nodes.find(({ name }) => name !== 'far');
   const refused = await sitDown(t, controller, 'shell', near?.name ?? '');
   assert.equal((await refused.ended).exitCode, 7);
-  assert.match(refused.text, /owner of this node allows no shell/);
+  assert.match(refused.text, /shell access is disabled on this node/);
 });
 
 test('when the person’s command line dies, so does all that ran on the terminal', async (t) => {

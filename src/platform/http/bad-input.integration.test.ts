@@ -82,7 +82,7 @@ const badSpecs: readonly [what: string, spec: unknown, says: RegExp][] = [
   ],
   ['bad hash', { command, inputs: [{ ...input, sha256: '../../x' }] }, /lower-case hex/],
   ['input twice', { command, inputs: [input, input] }, /named twice/],
-  ['input not uploaded', { command, inputs: [input] }, /nothing with the hash/],
+  ['input not uploaded', { command, inputs: [input] }, /no file with the hash/],
   ['bad node', { command, requirements: { node: '' } }, /must not be empty/],
   ['bad tag', { command, requirements: { tags: ['a b'] } }, /letters, digits/],
   ['a task type of old', { command, task_type: 'python_eval' }, /did you mean command, e\.g\./],
@@ -216,8 +216,8 @@ const badQueries: readonly [path: string, says: RegExp][] = [
   ['/api/v1/tasks?page=1&page=2', /must be an integer/],
   ['/api/v1/tasks?page_size=101', /100 or less/],
   ['/api/v1/tasks?sort=up', /newest, oldest/],
-  ['/api/v1/tasks?state=done', /none of: pending/],
-  ['/api/v1/tasks?since=yesterday', /no time/],
+  ['/api/v1/tasks?state=done', /not one of: pending/],
+  ['/api/v1/tasks?since=yesterday', /not a valid time/],
   ['/api/v1/tasks?stat=queued', /did you mean state/],
   ['/api/v1/nodes?state=up', /online, suspect/],
   ['/api/v1/audit?page=1e99', /the field page/],
@@ -249,7 +249,7 @@ test('no service has a name that machines look for by themselves, or call themse
     const json = { name, spec: { command: ['x'] } };
     const answer = await client.call('POST', '/api/v1/services', { key, json });
     assert.equal(answer.status, 400, answer.text);
-    assert.match(answer.text, new RegExp(`no service can be called ${name}`));
+    assert.match(answer.text, new RegExp(`the name ${name} is reserved`));
   }
 });
 

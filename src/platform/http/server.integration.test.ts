@@ -81,7 +81,7 @@ test('an upload may take longer than an ordinary body', async () => {
     socket.write('x');
   }
   const [answer] = (await once(socket, 'data')) as [Buffer];
-  assert.match(answer.toString(), /^HTTP\/1.1 400 .*do not have the hash/s);
+  assert.match(answer.toString(), /^HTTP\/1.1 400 .*does not match its SHA-256 hash/s);
   socket.destroy();
 });
 

@@ -1,3 +1,4 @@
+/** Handlers for the service endpoints: validation, authorisation and API views. */
 import { isDeepStrictEqual } from 'node:util';
 import type { Call } from '../../accounts/controller/audit.ts';
 import { hasRole } from '../../accounts/model/roles.ts';
@@ -39,12 +40,11 @@ import type { Volumes } from '../volumes/controller.ts';
 import { membersOf, publishedBy, replicasOf, type Services } from './services.ts';
 
 /**
- * The name of an image with the digest that it has now. Resolves with null when there is none, or when its
- * registry does not tell this machine in a few seconds.
+ * Resolves an image name to a reference pinned by its current digest. Resolves with null if there
+ * is no image, or if the registry does not respond within a few seconds.
  */
 export type ImageByDigest = (name: string | undefined) => Promise<string | null>;
 
-/** What the operations on services are made of. */
 export interface ServiceOperationsDeps {
   readonly gateways: Gateways;
   readonly services: Services;
@@ -59,7 +59,9 @@ export interface ServiceOperationsDeps {
   };
 }
 
-/** What people do with services. */
+/**
+ * Implements the service endpoints. Handlers store the desired state, and `Services` reconciles it.
+ */
 export class ServiceOperations {
   readonly #deps: ServiceOperationsDeps;
 
@@ -74,7 +76,7 @@ export class ServiceOperations {
     },
     visits: async ({ service, limit = 100 }, { caller }) => {
       if (service === undefined) requireRole(caller, 'operator');
-      else this.#findToHandle(caller, service);
+      else this.#findAuthorised(caller, service);
       return [...(await this.#deps.gateways.visits(limit, service))];
     },
     show: async ({ id }, { caller }) => {
@@ -92,29 +94,29 @@ export class ServiceOperations {
       const more = { spec, tasks: this.#replicas(service), earlier_versions: versions };
       return { ...(view ?? this.#view(service)), ...more };
     },
-    deploy: async (wish, { caller, commit }) => {
-      const { name, replicas, each_node: isEach, spec: wanted, dry_run: isDryRun } = wish;
-      const { project, adopt = false } = wish;
+    deploy: async (request, { caller, commit }) => {
+      const { name, replicas, each_node: isEach, spec: requested, dry_run: isDryRun } = request;
+      const { project, adopt = false } = request;
       const find = () => {
-        const found = this.#deps.services.find(name) && this.#findToHandle(caller, name);
-        const other = `take another name, or change what is there: muster services update ${name}`;
+        const found = this.#deps.services.find(name) && this.#findAuthorised(caller, name);
+        const other = `choose another name, or change the existing service with \`muster services update ${name}\``;
         if (found) this.#deps.tasks.refuseGift(caller, found, `the service ${name}`, other);
         if (!adopt) checkServiceProject(found, project);
         return found;
       };
-      // The schema's own type, which only the wire makes read-only: a copy is ours.
-      const own = structuredClone(wanted as TaskSpec);
+      // The request type is a read-only TaskSpec, so a deep copy is safe to treat as mutable.
+      const own = structuredClone(requested as TaskSpec);
       const spec = await this.#checked(caller, name, own, find());
       const image = await this.#imageFor(caller, spec, spec.image, find());
       const known = find();
       if (!known) this.#deps.tasks.checkLinksToNewService(caller, name);
       const next = known
-        ? this.#with(known, spec, image)
-        : this.#fresh(name, caller.principal.actor, { spec, image, isEach: isEach ?? false });
+        ? this.#withSpec(known, spec, image)
+        : this.#newRecord(name, caller.principal.actor, { spec, image, isEach: isEach ?? false });
       const service = inProject(scaled(next, replicas, isEach), project);
       if (!adopt) checkVolumeProjects(this.#deps, service, project);
-      refuseSharing(service);
-      this.#refuseTaken(service);
+      rejectEachNodeVolumes(service);
+      this.#checkPublishedPorts(service);
       if (isDryRun) return this.#view(service);
       const { volumes } = this.#deps;
       const owned = volumeNamesOf(service).filter(
@@ -122,14 +124,14 @@ export class ServiceOperations {
       );
       return await this.#store(service, { caller, commit }, volumes.assign(owned, project));
     },
-    checkProject: ({ project, services: wanted, secrets = [], adopt = false }, { caller }) => {
+    checkProject: ({ project, services: requested, secrets = [], adopt = false }, { caller }) => {
       const { services, tasks } = this.#deps;
-      const planned = wanted.map(({ name, spec: own, replicas }) => {
-        const known = services.find(name) && this.#findToHandle(caller, name);
-        // See `deploy`.
+      const planned = requested.map(({ name, spec: own, replicas }) => {
+        const known = services.find(name) && this.#findAuthorised(caller, name);
+        // The request type is a read-only TaskSpec, as in `deploy`.
         const spec: TaskSpec = { ...(own as TaskSpec), name, lifetime: 'service' };
         // The file's secrets are set after this check, so they may not exist yet.
-        this.#refuseForeign(caller, { ...spec, secrets: {} }, known);
+        this.#checkReferences(caller, { ...spec, secrets: {} }, known);
         if (!known) tasks.checkLinksToNewService(caller, name);
         return { name, spec, known, replicas: replicas ?? known?.replicas ?? 1 };
       });
@@ -149,80 +151,90 @@ export class ServiceOperations {
       return { adopt: adopted };
     },
     update: async ({ id, change }, { caller, commit }) => {
-      const service = this.#findToHandle(caller, id);
-      // See `deploy`.
+      const service = this.#findAuthorised(caller, id);
+      // The request type is read-only, so a deep copy is safe to treat as mutable.
       const merged = mergedSpec(service.spec, structuredClone(change as Partial<TaskSpec>));
       const spec = await this.#checked(caller, service.name, merged, service);
-      // What is not named stays, also what the name of its image means today.
+      // Keep the pinned digest unless the change specifies an image.
       const image = await this.#imageFor(caller, spec, change.image, service);
-      return await this.#save(this.#with(this.#findToHandle(caller, id), spec, image), {
+      return await this.#save(this.#withSpec(this.#findAuthorised(caller, id), spec, image), {
         caller,
         commit,
       });
     },
     scale: async ({ id, replicas, each_node: isEach }, { caller, commit }) =>
-      await this.#save(scaled(this.#findToHandle(caller, id), replicas, isEach), {
+      await this.#save(scaled(this.#findAuthorised(caller, id), replicas, isEach), {
         caller,
         commit,
       }),
     restart: async ({ id }, { caller, commit }) => {
-      const service = this.#findToHandle(caller, id);
+      const service = this.#findAuthorised(caller, id);
       return await this.#save(changed(service, service.spec, service.image ?? null), {
         caller,
         commit,
       });
     },
     rollback: async ({ id, version }, { caller, commit }) => {
-      const known = this.#findToHandle(caller, id);
+      const known = this.#findAuthorised(caller, id);
       const [last] = known.earlier;
       const isLast = version === undefined || version === last?.generation;
       if (!known.isProven && last !== undefined && isLast) {
-        const asked = `taken back by ${caller.principal.actor}`;
-        const next = takenBack(known, asked, this.#deps.clock.wallNow());
+        const reason = `rolled back by ${caller.principal.actor}`;
+        const next = takenBack(known, reason, this.#deps.clock.wallNow());
         return await this.#save(next, { caller, commit });
       }
       const { spec, image = null } = versionOf(known, version);
-      // Its files and secrets may be gone by now.
+      // The input files and secrets of that version may have been deleted since.
       await this.#checked(caller, known.name, spec, known);
-      const next = changed(this.#findToHandle(caller, id), spec, image);
+      const next = changed(this.#findAuthorised(caller, id), spec, image);
       return await this.#save(next, { caller, commit });
     },
     stop: async ({ id }, { caller, commit }) =>
-      await this.#save({ ...this.#findToHandle(caller, id), isStopped: true }, { caller, commit }),
+      await this.#save(
+        { ...this.#findAuthorised(caller, id), isStopped: true },
+        { caller, commit },
+      ),
     start: async ({ id }, { caller, commit }) => {
-      const service = this.#findToHandle(caller, id);
-      // It may have been stopped by saying that there should be none.
+      const service = this.#findAuthorised(caller, id);
+      // The service may have been stopped by scaling it to 0.
       const replicas = Math.max(1, service.replicas);
       return await this.#save({ ...service, replicas, isStopped: false }, { caller, commit });
     },
     remove: async ({ id }, { caller, commit }) => {
-      const service = this.#findToHandle(caller, id);
+      const service = this.#findAuthorised(caller, id);
       await this.#deps.services.remove(service, commit);
       return this.#view({ ...service, isStopped: true });
     },
   };
 
-  /** @param known the service that it is for, if there is one */
+  /**
+   * Validates and authorises a spec, and returns it as a service spec.
+   * @param known The existing service, if any.
+   */
   async #checked(
     caller: KnownCaller,
     name: string,
-    wanted: TaskSpec,
+    requested: TaskSpec,
     known: ServiceRecord | undefined,
   ): Promise<TaskSpec> {
-    const spec: TaskSpec = { ...wanted, name, lifetime: 'service' };
+    const spec: TaskSpec = { ...requested, name, lifetime: 'service' };
     await this.#deps.tasks.check(spec);
-    this.#refuseForeign(caller, spec, known);
-    const had = known === undefined ? [] : publishedBy(known.spec).map(({ port }) => port);
-    const ofSystem = publishedBy(spec).find(
-      ({ port }) => port < systemPorts && !had.includes(port),
+    this.#checkReferences(caller, spec, known);
+    const alreadyPublished =
+      known === undefined ? [] : publishedBy(known.spec).map(({ port }) => port);
+    const privileged = publishedBy(spec).find(
+      ({ port }) => port < firstUnprivilegedPort && !alreadyPublished.includes(port),
     );
-    if (ofSystem !== undefined && !hasRole(caller.principal.role, 'operator')) {
-      throw portOfSystem(ofSystem.port);
+    if (privileged !== undefined && !hasRole(caller.principal.role, 'operator')) {
+      throw privilegedPort(privileged.port);
     }
     return spec;
   }
 
-  /** Registries take their time, in which a secret of the caller may have become that of others. */
+  /**
+   * Resolves the image digest, then repeats the ownership check, because a secret can change owner
+   * during the registry request.
+   */
   async #imageFor(
     caller: KnownCaller,
     spec: TaskSpec,
@@ -230,22 +242,29 @@ export class ServiceOperations {
     known: ServiceRecord | undefined,
   ) {
     const image = await this.#deps.imageByDigest(name);
-    this.#refuseForeign(caller, spec, known);
+    this.#checkReferences(caller, spec, known);
     return image;
   }
 
-  /** What a service has, it keeps when an operator changes it, also if its owner may use it no more. */
-  #refuseForeign(caller: KnownCaller, spec: TaskSpec, service: ServiceRecord | undefined): void {
+  /**
+   * Throws if the spec refers to resources that the caller or the service's owner may not use. When
+   * an operator changes a service, it keeps its existing references even if its owner has lost
+   * access to them.
+   */
+  #checkReferences(caller: KnownCaller, spec: TaskSpec, service: ServiceRecord | undefined): void {
     const known = service && this.#deps.services.find(service.name);
     this.#deps.tasks.refuseForeign(caller, spec, service, (kind, name) => {
       return known !== undefined && servicesUse[kind](known, name);
     });
   }
 
-  /** As it is when nothing is different. Throws UNSATISFIABLE. */
-  #with(service: ServiceRecord, spec: TaskSpec, told: string | null): ServiceRecord {
+  /**
+   * Returns the service with a new version, or unchanged if the spec and image are the same. Throws
+   * UNSATISFIABLE if no node can run the spec.
+   */
+  #withSpec(service: ServiceRecord, spec: TaskSpec, resolvedImage: string | null): ServiceRecord {
     const known = (spec.image === service.spec.image && service.image) || null;
-    const image = told ?? known;
+    const image = resolvedImage ?? known;
     if (image === known && isDeepStrictEqual(service.spec, spec)) return service;
     this.#deps.queue.refuseImpossible(spec);
     return changed(service, spec, image);
@@ -259,13 +278,13 @@ export class ServiceOperations {
     throw noSuch('service', name, names);
   }
 
-  #findToHandle(caller: KnownCaller, name: string): ServiceRecord {
+  #findAuthorised(caller: KnownCaller, name: string): ServiceRecord {
     const service = this.#find(name);
     if (!this.#deps.tasks.isOwner(caller, service)) requireRole(caller, 'operator');
     return service;
   }
 
-  #fresh(
+  #newRecord(
     name: string,
     owner: string,
     version: Pick<ServiceRecord, 'spec' | 'image' | 'isEach'>,
@@ -273,8 +292,8 @@ export class ServiceOperations {
     const { services, queue, clock } = this.#deps;
     refuseTooMany('services', services.all, owner, limits.servicesMax);
     if (queue.nodes().some((node) => node.name === name)) throw namedLikeNode(name);
-    const why = notForServices.get(name);
-    if (why !== undefined) throw notFree(name, why);
+    const why = reservedNames.get(name);
+    if (why !== undefined) throw reservedName(name, why);
     queue.refuseImpossible(version.spec);
     const about = { id: services.newId(), name, owner, createdAt: clock.wallNow(), replicas: 1 };
     const state = { isStopped: false, isProven: false, earlier: [], failure: null };
@@ -292,42 +311,51 @@ export class ServiceOperations {
     { caller, commit }: Pick<Call, 'caller' | 'commit'>,
     related: readonly Step[] = [],
   ): Promise<ServiceView> {
-    refuseSharing(service);
+    rejectEachNodeVolumes(service);
     if (!service.isStopped && service.replicas > 0)
       this.#deps.tasks.checkLinks(caller, service.spec);
     if (service.spec.volumes !== undefined && !service.isStopped) {
       for (let number = 2; number <= service.replicas; number++)
-        this.#refuseForeign(caller, specOfNumbered(service.spec, number), service);
+        this.#checkReferences(caller, specOfNumbered(service.spec, number), service);
     }
-    this.#refuseTaken(service);
+    this.#checkPublishedPorts(service);
     await this.#deps.services.save(service, commit, related);
     return this.#view(service);
   }
 
-  /** A port of the gateways leads to one service. */
-  #refuseTaken({ name, spec }: ServiceRecord): void {
+  /**
+   * Throws if a published port is already in use, or if the cluster has too many published ports.
+   */
+  #checkPublishedPorts({ name, spec }: ServiceRecord): void {
     const own = publishedBy(spec).map(({ port }) => port);
     if (own.length === 0) return;
     const others = this.#deps.services.all.filter((other) => other.name !== name);
     const taken = others.flatMap((other) =>
       publishedBy(other.spec).map(({ port }) => ({ port, by: other.name })),
     );
-    const double = own.find((port, at) => own.indexOf(port) !== at);
+    const duplicate = own.find((port, at) => own.indexOf(port) !== at);
     const conflict = taken.find(({ port }) => own.includes(port));
-    if (conflict !== undefined || double !== undefined) {
-      throw new MusterError('CONFLICT', `port ${conflict?.port ?? double} is published already`, {
-        details: `it leads to ${conflict?.by ?? 'another port of this service'}`,
-        suggestion: 'publish another one',
-      });
+    if (conflict !== undefined || duplicate !== undefined) {
+      throw new MusterError(
+        'CONFLICT',
+        `port ${conflict?.port ?? duplicate} is already published`,
+        {
+          details: `it forwards to ${conflict?.by ?? 'another port of this service'}`,
+          suggestion: 'publish a different port',
+        },
+      );
     }
     if (own.length + taken.length > limits.publishedPortsMax) {
-      throw new MusterError('RESOURCE_EXHAUSTED', 'there are too many published ports', {
-        details: `at most ${limits.publishedPortsMax}`,
+      throw new MusterError('RESOURCE_EXHAUSTED', 'too many published ports', {
+        details: `the limit is ${limits.publishedPortsMax}`,
       });
     }
   }
 
-  /** What runs well is of no use to those who come to a port that leads elsewhere. */
+  /**
+   * Builds service views. If a gateway could not bind a published port, that becomes the view's
+   * `reason`, because clients cannot reach the service there even if it is healthy.
+   */
   async #viewsWithPorts(services: readonly ServiceRecord[]): Promise<ServiceView[]> {
     const isPublished = services.some(({ spec }) => publishedBy(spec).length > 0);
     const taken = isPublished ? await this.#deps.gateways.takenPorts() : new Map<number, string>();
@@ -380,7 +408,9 @@ export class ServiceOperations {
     }));
   }
 
-  /** Of one that waits for a node, the reason says why it finds none. */
+  /**
+   * The service's replicas. For a queued replica, `reason` explains why it has not been scheduled.
+   */
   #members({ id }: ServiceRecord): readonly GroupMember[] {
     const { queue, clock } = this.#deps;
     const { dispatcher } = queue;
@@ -394,15 +424,17 @@ export class ServiceOperations {
   }
 }
 
-/** What is named takes the place of what was; in tables, each entry by itself. */
+/**
+ * Applies a partial spec. Fields are replaced, except maps such as `env`, which are merged by key.
+ */
 function mergedSpec(spec: TaskSpec, change: Partial<TaskSpec>): TaskSpec {
   const tables = [
     ...(['env', 'secrets', 'volumes', 'resources', 'requirements', 'limits', 'health'] as const),
   ];
-  // One way to ask takes the place of the other.
-  const isAskedAnew = change.health?.http !== undefined || change.health?.command !== undefined;
+  // HTTP and command health checks are mutually exclusive, so setting either one clears the other.
+  const replacesProbe = change.health?.http !== undefined || change.health?.command !== undefined;
   const health = { ...spec.health };
-  if (isAskedAnew) {
+  if (replacesProbe) {
     delete health.http;
     delete health.command;
   }
@@ -414,7 +446,10 @@ function mergedSpec(spec: TaskSpec, change: Partial<TaskSpec>): TaskSpec {
   return { ...spec, ...change, ...Object.fromEntries(merged) };
 }
 
-/** Where people open it: at any node that has a gateway, best at one with the port of HTTPS. */
+/**
+ * The service's public URL, with the lowest gateway port in the cluster (normally 443). Null if the
+ * service has no public port or no node runs a gateway.
+ */
 function urlOf({ name, spec }: ServiceRecord, tasks: DispatcherView): string | null {
   if (publicPortNames(spec).length === 0) return null;
   const ports = [...tasks.nodes()].flatMap(({ registration }) => registration?.gateway_port ?? []);
@@ -423,80 +458,93 @@ function urlOf({ name, spec }: ServiceRecord, tasks: DispatcherView): string | n
   return `https://${name}.local${port === 443 ? '' : `:${port}`}`;
 }
 
-/** So many replicas, or one on each machine. What is not said stays; a number ends `each`. */
+/**
+ * Sets the replica count or each-node mode, and starts the service. Omitted values are kept, except
+ * that a replica count turns each-node mode off.
+ */
 function scaled(service: ServiceRecord, replicas?: number, eachNode?: boolean): ServiceRecord {
   const wasEach = service.isEach ?? false;
   const isEach = eachNode ?? (wasEach && replicas === undefined);
-  // Those that were made for one machine cannot go to another.
+  // A mode change needs a new version, because each-node replicas are pinned to their nodes.
   const { spec, image = null } = service;
   const next = isEach === wasEach ? service : changed(service, spec, image);
   const count = isEach ? Math.max(1, service.replicas) : (replicas ?? service.replicas);
   return { ...next, replicas: count, isEach, isStopped: false };
 }
 
-function refuseSharing({ spec, isEach }: ServiceRecord): void {
+function rejectEachNodeVolumes({ spec, isEach }: ServiceRecord): void {
   const [name] = Object.keys(spec.volumes ?? {});
   if (name === undefined || !isEach) return;
-  throw new MusterError('INVALID_ARGUMENT', 'a service on each machine has no volumes', {
-    details: `${name} is on one machine`,
-    suggestion: 'say how many replicas there should be: each has a volume of its own',
+  throw new MusterError('INVALID_ARGUMENT', 'a service that runs on each node cannot use volumes', {
+    details: `the volume ${name} is stored on a single node`,
+    suggestion: 'set a replica count instead; each replica then gets its own volume',
   });
 }
 
 /**
- * Ports below belong to programs of the machine, as on every Unix: whoever has one when these start, or are
- * restarted, keeps them out, and can ask their users for passwords.
+ * Ports below this number are privileged, as on Unix. A user who held one while a system daemon
+ * starts or restarts could lock the daemon out and collect its users' passwords.
  */
-const systemPorts = 1024;
+const firstUnprivilegedPort = 1024;
 
-function portOfSystem(port: number): MusterError {
-  return new MusterError('PERMISSION_DENIED', `port ${port} belongs to the machines`, {
-    details: `those below ${systemPorts} are published by an operator or an admin`,
-    suggestion: 'publish one above, such as 8080, or ask an admin',
+function privilegedPort(port: number): MusterError {
+  return new MusterError('PERMISSION_DENIED', `port ${port} is a privileged port`, {
+    details: `only operators and admins can publish ports below ${firstUnprivilegedPort}`,
+    suggestion: 'publish a higher port, such as 8080, or ask an admin',
   });
 }
 
-/** Machines look for these names by themselves, and pass what they find all of their traffic. */
-const wayOut = 'machines on the network take who has this name for their way to the internet';
-/** Names that no service may have, and why. */
-const notForServices = new Map([
-  ['wpad', wayOut],
-  ['isatap', wayOut],
-  // Its pages could sign people in there as somebody else.
-  ['localhost', 'every machine calls itself so, and its console is there'],
+/**
+ * Hosts look up these names automatically and route their traffic through whichever host responds.
+ */
+const autoDiscoveryReason =
+  'hosts on the network use this name to discover their proxy or IPv6 router';
+/** Reserved service names, each with the reason. */
+const reservedNames = new Map([
+  ['wpad', autoDiscoveryReason],
+  ['isatap', autoDiscoveryReason],
+  // A service with this name could sign users in to the local console as someone else.
+  ['localhost', 'it refers to the local machine, where the console is served'],
 ]);
 
-function notFree(name: string, why: string): MusterError {
-  return new MusterError('INVALID_ARGUMENT', `no service can be called ${name}`, {
-    details: why,
-    suggestion: 'call the service something else',
-  });
+function reservedName(name: string, why: string): MusterError {
+  return new MusterError(
+    'INVALID_ARGUMENT',
+    `the name ${name} is reserved and cannot be used for a service`,
+    {
+      details: why,
+      suggestion: 'choose another name for the service',
+    },
+  );
 }
 
 function namedLikeNode(name: string): MusterError {
-  return new MusterError('CONFLICT', 'a node has this name already', {
-    details: `${name}.local is that machine`,
-    suggestion: 'call the service something else',
+  return new MusterError('CONFLICT', 'a node already has this name', {
+    details: `${name}.local resolves to that node`,
+    suggestion: 'choose another name for the service',
   });
 }
 
-/** What it is to go back to: the newest that is different, unless one is named. */
-function versionOf(service: ServiceRecord, wanted: number | undefined): ServiceVersion {
+/**
+ * The rollback target: the requested version, or else the newest one that differs from the current
+ * one.
+ */
+function versionOf(service: ServiceRecord, requested: number | undefined): ServiceVersion {
   const { name, failure } = service;
   const versions = earlierVersions(service);
-  const found = versions.find(({ generation }) => generation === (wanted ?? generation));
+  const found = versions.find(({ generation }) => generation === (requested ?? generation));
   if (found !== undefined) return found;
   if (versions.length > 0) {
-    throw new MusterError('NOT_FOUND', `${name} has no earlier version ${wanted}`, {
-      details: `there are ${versions.map(({ generation }) => generation).join(', ')}`,
-      suggestion: `see: muster services show ${name}`,
+    throw new MusterError('NOT_FOUND', `${name} has no earlier version ${requested}`, {
+      details: `available versions: ${versions.map(({ generation }) => generation).join(', ')}`,
+      suggestion: `list the versions with \`muster services show ${name}\``,
     });
   }
-  throw new MusterError('CONFLICT', 'there is nothing to go back to', {
+  throw new MusterError('CONFLICT', 'no earlier version to roll back to', {
     details:
       failure === null
-        ? `${name} was never anything else that worked`
-        : `${name} went back already: version ${failure.generation} did not work`,
-    suggestion: `deploy what it should be: muster deploy ${name} -- COMMAND`,
+        ? `${name} has no earlier version that became ready`
+        : `${name} was already rolled back after version ${failure.generation} failed`,
+    suggestion: `deploy a new version with \`muster deploy ${name} -- COMMAND\``,
   });
 }

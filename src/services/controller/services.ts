@@ -1,3 +1,7 @@
+/**
+ * The service reconciler: stores services, starts and stops their replicas, and publishes gateway
+ * routes.
+ */
 import { isDeepStrictEqual } from 'node:util';
 import { addressText } from '../../cluster/gossip/model/swim/address.ts';
 import type {
@@ -44,33 +48,38 @@ import {
   takenBack,
 } from '../model/service.ts';
 
-/** When the queue has no places for replicas, it is looked for them again. */
-const fullAgainMs = 10_000;
+/** Delay before retrying replicas that did not fit in the task queue. */
+const queueFullRetryMs = 10_000;
 
 export interface ServicesDeps {
   readonly store: Store;
   readonly clock: Clock;
   readonly random: RandomSource;
-  /** Has the queue decide anew. */
+  /** Triggers a scheduling pass. */
   wake(): void;
-  /** Where others reach this node; undefined: it is not known. */
+  /** The address at which other nodes reach this node, or undefined if it is unknown. */
   addressOf(nodeId: string): string | undefined;
-  /** Where services are in the cluster has changed. */
+  /** Sends the routing table to the nodes. Called whenever the table changes. */
   tellRoutes(routes: ServiceRoutes): void;
 }
 
 /**
- * Work that is kept running: decides how many tasks there are for each service, and of which version. The
- * tasks themselves are like any others.
+ * Decides how many replicas each service runs, and of which version. Replicas are ordinary tasks in
+ * a group that has the service's id.
  */
 export class Services implements Reconciler {
   readonly #deps: ServicesDeps;
   readonly #services = new Collection<ServiceRecord>('services', readService);
-  /** Those to look at, by the id of the group, when nothing about their tasks has changed. */
+  /**
+   * When to reconcile each service even if its tasks have not changed: monotonic ms by group id.
+   */
   readonly #due = new Map<string, number>();
   #routes: ServiceRoutes = { services: [] };
   #startedMs = 0;
-  /** Were the nodes told where services are? After a start, all of them have to say first how they do. */
+  /**
+   * Whether routes are being published. False after startup until nodes have reported their
+   * replicas.
+   */
   #isRouting = false;
 
   constructor(deps: ServicesDeps) {
@@ -91,16 +100,19 @@ export class Services implements Reconciler {
     return this.#services.get(name);
   }
 
-  /** What nodes that connect are told; null: they know better, for now. */
+  /**
+   * The routes to send to a node when it connects. Null after startup: nodes keep their cached
+   * routes.
+   */
   get routes(): ServiceRoutes | null {
     return this.#isRouting ? this.#routes : null;
   }
 
-  /** Hashes of the files that services start with. */
+  /** Hashes of the input files that services need, which must not be deleted. */
   neededFiles(): readonly string[] {
     const versions = this.all.flatMap((service) => [
       service,
-      // Those of all would fill the disk, and the share of their owner.
+      // Keeping the files of every version would fill the disk and the owner's quota.
       ...service.earlier.slice(0, versionsWithFiles),
     ]);
     return versions.flatMap(({ spec }) => (spec.inputs ?? []).map(({ sha256 }) => sha256));
@@ -117,20 +129,20 @@ export class Services implements Reconciler {
       [],
       [this.#services.put(service.name, service), ...related],
     );
-    this.#lookAt(service);
+    this.#scheduleReconcile(service);
   }
 
   async remove(service: ServiceRecord, commit: AuditedCommit): Promise<void> {
     await commit.commit(this.#deps.store, [], [this.#services.delete(service.name)]);
-    this.#lookAt(service);
+    this.#scheduleReconcile(service);
   }
 
-  #lookAt({ id }: ServiceRecord): void {
+  #scheduleReconcile({ id }: ServiceRecord): void {
     this.#due.set(id, 0);
     this.#deps.wake();
   }
 
-  /** On the monotonic clock; Infinity: never. */
+  /** The next time a service is due for reconciliation, on the monotonic clock, or Infinity. */
   wakeAt(): number {
     return Math.min(Number.POSITIVE_INFINITY, ...this.#due.values());
   }
@@ -138,20 +150,20 @@ export class Services implements Reconciler {
   reconcile(at: Moment, tasks: Dispatcher, changed: WhatChanged): ReconcileResult {
     const { isFleetChanged, changedGroups, places } = changed;
     const due = new Set([...this.#due].flatMap(([id, atMs]) => (atMs <= at.nowMs ? [id] : [])));
-    if (due.size === 0 && changedGroups.size === 0 && !isFleetChanged) return nothing;
-    const steered: ReconcileResult = { start: [], stop: [], steps: [] };
+    if (due.size === 0 && changedGroups.size === 0 && !isFleetChanged) return noChanges;
+    const result: ReconcileResult = { start: [], stop: [], steps: [] };
     const byId = new Map(this.all.map((service) => [service.id, service]));
-    const looked = isFleetChanged ? byId.keys() : new Set([...due, ...changedGroups]);
-    for (const id of looked) {
-      // Other groups are not for here.
+    const groupIds = isFleetChanged ? byId.keys() : new Set([...due, ...changedGroups]);
+    for (const id of groupIds) {
+      // Skip job arrays. Only services have ids of 16 hex digits.
       if (!/^[0-9a-f]{16}$/.test(id)) continue;
       this.#due.delete(id);
       const service = byId.get(id);
-      if (service) this.#reconcileOne(at, tasks, service, places, steered);
-      else this.#end(tasks, id, steered);
+      if (service) this.#reconcileOne(at, tasks, service, places, result);
+      else this.#stopReplicas(tasks, id, result);
     }
     this.#route(at, tasks);
-    return steered;
+    return result;
   }
 
   #reconcileOne(
@@ -162,7 +174,7 @@ export class Services implements Reconciler {
     out: ReconcileResult,
   ): void {
     const { id, owner, replicas, isStopped, isProven, earlier } = service;
-    if (!this.#isInformedOf(at, tasks, id)) {
+    if (!this.#hasReplicaReports(at, tasks, id)) {
       this.#due.set(id, this.#startedMs + defaultTiming.reconnectMs);
       return;
     }
@@ -186,7 +198,7 @@ export class Services implements Reconciler {
       out.steps.push(this.#services.put(old.name, old));
       return this.#reconcileOne(at, tasks, old, inQueue, out);
     }
-    const againMs = Math.min(steps.againMs, steadySoonMs(tasks, id, at));
+    const againMs = Math.min(steps.againMs, nextReadyInMs(tasks, id, at));
     if (Number.isFinite(againMs)) this.#due.set(id, at.nowMs + againMs);
     if (steps.isSettled && !isProven && shape.replicas > 0) {
       out.steps.push(
@@ -196,41 +208,45 @@ export class Services implements Reconciler {
     const group = { id, generation: service.generation };
     const homes = steps.startOn ?? Array.from({ length: steps.start }, () => undefined);
     const spec = replicaSpec(service);
-    // What is kept running has places that nobody can fill up by submitting tasks, and the first always.
-    const room = inQueue.take(owner, spec, homes.length, 2);
-    const count = members.length === 0 ? Math.max(1, room) : room;
-    if (count < homes.length) this.#due.set(id, at.nowMs + fullAgainMs);
+    // Services may use twice the queue limits, so submitted tasks cannot crowd them out. The first
+    // replica is always admitted.
+    const admitted = inQueue.take(owner, spec, homes.length, 2);
+    const count = members.length === 0 ? Math.max(1, admitted) : admitted;
+    if (count < homes.length) this.#due.set(id, at.nowMs + queueFullRetryMs);
     for (const home of homes.slice(0, count)) {
-      const own = service.isEach && home !== undefined && { requirements: pinned(spec, home) };
-      const wanted = service.isEach ? { ...spec, ...own } : specOfNumbered(spec, Number(home ?? 1));
+      const pin = service.isEach && home !== undefined && { requirements: pinned(spec, home) };
+      const wanted = service.isEach ? { ...spec, ...pin } : specOfNumbered(spec, Number(home ?? 1));
       out.start.push({ owner, spec: wanted, group });
     }
     const reason =
-      shape.replicas === 0 ? 'the service was stopped' : 'the service needs it no more';
+      shape.replicas === 0 ? 'the service was stopped' : 'the replica is no longer needed';
     for (const taskId of steps.stop) out.stop.push({ taskId, reason });
   }
 
-  /** After a start of the controller, replicas go on, and their nodes have to say first how they do. */
-  #isInformedOf(at: Moment, tasks: Dispatcher, groupId: string): boolean {
+  /**
+   * Whether the state of the service's replicas is known. Replicas survive a controller restart, so
+   * this is false until their nodes have reported them or the reconnect timeout has passed.
+   */
+  #hasReplicaReports(at: Moment, tasks: Dispatcher, groupId: string): boolean {
     if (at.nowMs - this.#startedMs >= defaultTiming.reconnectMs) return true;
     return tasks.membersOf(groupId).every(({ record, isPlaced, readiness }) => {
-      const isSeen = tasks.node(record.nodeId ?? '')?.registration != null;
-      const isToSay = record.state === 'running' && record.spec.ports !== undefined;
-      return !isPlaced || (isSeen && (!isToSay || readiness !== null));
+      const isRegistered = tasks.node(record.nodeId ?? '')?.registration != null;
+      const needsReadiness = record.state === 'running' && record.spec.ports !== undefined;
+      return !isPlaced || (isRegistered && (!needsReadiness || readiness !== null));
     });
   }
 
-  #end(tasks: Dispatcher, groupId: string, { stop }: ReconcileResult): void {
+  #stopReplicas(tasks: Dispatcher, groupId: string, { stop }: ReconcileResult): void {
     for (const { record } of tasks.membersOf(groupId)) {
       if (record.cancelReason !== null) continue;
       stop.push({ taskId: record.id, reason: 'the service was removed' });
     }
   }
 
-  /** Tells the nodes where services are, when that has changed. */
+  /** Rebuilds the routing table and publishes it if it has changed. */
   #route(at: Moment, tasks: Dispatcher): void {
     const services = this.all.filter(({ spec }) => spec.ports !== undefined);
-    this.#isRouting ||= services.every(({ id }) => this.#isInformedOf(at, tasks, id));
+    this.#isRouting ||= services.every(({ id }) => this.#hasReplicaReports(at, tasks, id));
     if (!this.#isRouting) return;
     let left: number = limits.routedReplicasMax;
     const routes: ServiceRoute[] = [];
@@ -308,14 +324,16 @@ interface PublishedPort {
   readonly port: number;
 }
 
-/** The ports of gateways that lead there, with the names of its own. */
+/**
+ * The gateway ports that a spec publishes, each with the name of the task port that it forwards to.
+ */
 export function publishedBy({ ports = {} }: TaskSpec): readonly PublishedPort[] {
   return Object.entries(ports).flatMap(([name, { publish: port }]) =>
     port === undefined ? [] : [{ name, port }],
   );
 }
 
-/** For one that has a replica on each machine: which these are. */
+/** The nodes on which an each-node service should run, and the nodes that are offline. */
 function placesOf({ spec }: ServiceRecord, tasks: DispatcherView): Places {
   const here = openNodesFor(spec, tasks);
   const away = [...tasks.nodes()].filter(({ online, removed }) => !online && !removed);
@@ -328,17 +346,20 @@ function openNodesFor(spec: TaskSpec, tasks: DispatcherView) {
   return tasks.nodesFor(spec).filter(isOpen);
 }
 
-/** How many there should be now. */
+/** The desired number of replicas. */
 export function replicasOf(service: ServiceRecord, tasks: DispatcherView): number {
   if (service.isStopped || service.replicas === 0) return 0;
-  // Where no machine matches, one is missing all the same: nobody has stopped it.
+  // Report at least 1 when no node matches, so that the service does not appear stopped.
   return service.isEach ? Math.max(1, placesOf(service, tasks).here.length) : service.replicas;
 }
 
-const nothing: ReconcileResult = { start: [], stop: [], steps: [] };
+const noChanges: ReconcileResult = { start: [], stop: [], steps: [] };
 
-/** Refused or lost so often in a row, it is not the machines that fail: say, no registry answers. */
-const lossesForgiven = 2;
+/**
+ * Consecutive lost or rejected attempts that are attributed to nodes. Further ones count as
+ * failures of the replica, for example because its registry is unreachable.
+ */
+const toleratedLosses = 2;
 
 export function membersOf(
   tasks: DispatcherView,
@@ -348,10 +369,10 @@ export function membersOf(
   return tasks.membersOf(groupId).map((task) => {
     const { record } = task;
     const isReady = isUsable(task, at.wallMs);
-    const failures = record.retries + Math.max(0, record.losses - lossesForgiven);
+    const failures = record.retries + Math.max(0, record.losses - toleratedLosses);
     const outcome = record.state === 'pending' ? record.outcome : null;
     const now = record.reason ?? (outcome && lastWords(outcome));
-    // While it is tried again, what was wrong the last time is all there is to say.
+    // While a replica is restarting, report why its previous attempt ended.
     const why = now ?? (isReady || failures === 0 ? null : task.endedBefore);
     const times = failures > 1 && !isReady ? `${failures} times in a row` : null;
     const node = record.nodeId === null ? undefined : tasks.node(record.nodeId);
@@ -364,26 +385,30 @@ export function membersOf(
       isEnding: record.cancelReason !== null,
       isLeaving: isPlaced && node !== undefined && (node.draining || node.closedBecause !== null),
       failures,
-      reason: why && times ? `${why} (${times})` : (why ?? (times && `it has ended ${times}`)),
+      reason:
+        why && times ? `${why} (${times})` : (why ?? (times && `the replica exited ${times}`)),
       home: record.nodeId ?? pinOf(record.spec),
       ageMs: at.wallMs - record.createdAt,
     };
   });
 }
 
-/** Does it do what it is for, and has it done so for long enough to believe it? */
+/** Whether a replica is serving, is not stopping, and has run for its minimum ready time. */
 function isUsable({ record, isServing }: Readonly<ActiveTask>, wallMs: number): boolean {
   return isServing && record.cancelReason === null && steadyInMs(record, wallMs) === 0;
 }
 
-/** When the next of those that run is to be believed; Infinity: all are. */
-function steadySoonMs(tasks: DispatcherView, groupId: string, { wallMs }: Moment): number {
+/**
+ * Milliseconds until the next replica reaches its minimum ready time, or Infinity if none is
+ * waiting.
+ */
+function nextReadyInMs(tasks: DispatcherView, groupId: string, { wallMs }: Moment): number {
   const running = tasks.membersOf(groupId).filter(({ isServing }) => isServing);
   const waits = running.map(({ record }) => steadyInMs(record, wallMs)).filter((ms) => ms > 0);
   return Math.min(Number.POSITIVE_INFINITY, ...waits);
 }
 
-/** How it stands with all of them. */
+/** The ready and desired replica counts of every service. */
 export function serviceCounts(
   services: Services,
   tasks: DispatcherView,
@@ -395,5 +420,7 @@ export function serviceCounts(
   });
 }
 
-/** Files that a service starts with are kept for itself and so many earlier versions. */
+/**
+ * Number of earlier versions whose input files are retained, in addition to the current version.
+ */
 const versionsWithFiles = 2;

@@ -1,3 +1,4 @@
+/** Tests for service versions, replica volumes and the reconciler. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../tests/support/properties.ts';
@@ -35,25 +36,25 @@ const service: ServiceRecord = {
   earlier: [version({ old: '/data' })],
 };
 
-test('each replica has volumes of its own, by which it is known again', () => {
+test('each replica has its own volumes, whose names identify it', () => {
   for (const number of [1, 2, 17]) {
     const spec = specOfNumbered(service.spec, number);
     assert.equal(new Set(Object.values(spec.volumes ?? {})).size, 2);
     assert.equal(numberAmong(service, spec), number);
   }
   assert.deepEqual(Object.keys(specOfNumbered(service.spec, 2).volumes ?? {}), ['db.2.2', 'log.2']);
-  // Also after a change of what they are called.
+  // Volume names from the previous version also identify a replica.
   assert.equal(numberAmong(service, { command: [], volumes: { 'old.3': '/data' } }), 3);
   assert.equal(numberAmong(service, { command: [], volumes: { other: '/data' } }), undefined);
 });
 
-test('volumes of all replicas are used, and no others', () => {
+test('usesVolume matches the volumes of all replicas and no others', () => {
   const names = ['db.2', 'db.2.2', 'log', 'log.2', 'old', 'db.2.3', 'log.02', 'log.x', 'db'];
   const used = names.filter((name) => usesVolume(service, name));
   assert.deepEqual(used, ['db.2', 'db.2.2', 'log', 'log.2', 'old']);
 });
 
-test('it remembers what worked, whatever was tried since, and each of it once', () => {
+test('the history holds each stable version once and omits failed versions', () => {
   const run = (name: string) => ({ command: [name] });
   const proven = (it: ServiceRecord): ServiceRecord => ({ ...it, isProven: true });
   const known = (it: ServiceRecord) => earlierVersions(it).map(({ spec }) => spec.command[0]);
@@ -63,26 +64,26 @@ test('it remembers what worked, whatever was tried since, and each of it once', 
   const back = takenBack(changed(third, run('broken'), null), 'it ended', 0);
   assert.deepEqual([back.spec.command, back.generation], [['c'], third.generation]);
   assert.deepEqual(known(back), ['b', 'a']);
-  // Back to b, where a restart makes no other version; and back from there to c.
+  // Roll back to b. A restart then adds no version, and c is the next rollback target.
   const before = proven(changed(back, run('b'), null));
   assert.deepEqual(known(proven(changed(before, before.spec, null))), ['c', 'a']);
   let many = first;
   for (let at = 0; at < 30; at++) many = proven(changed(many, run(`v${at}`), null));
   assert.deepEqual([known(many).length, known(many)[0]], [10, 'v28']);
-  // Together they may be as long as one task.
+  // The whole history is limited to the maximum size of one spec.
   const long = (letter: string) => ({ command: [letter, 'x'.repeat(300_000)] });
   for (const letter of ['l', 'm', 'n']) many = proven(changed(many, long(letter), null));
   assert.deepEqual(known(many), ['m']);
 });
 
-test('what an earlier Muster has stored is read', () => {
+test('records in the legacy format are migrated', () => {
   const { earlier, ...stored } = service;
   assert.deepEqual(readService({ ...stored, before: earlier[0] }), service);
   assert.deepEqual(readService({ ...stored, before: null }).earlier, []);
   assert.deepEqual(readService(service), service);
 });
 
-test('what listens nowhere is ready once it has run for a while, the longer the more often it ended', () => {
+test('a replica without ports is ready after a delay that grows with its restarts', () => {
   const left = (retries: number, ranMs: number, ports?: Record<string, object>) =>
     steadyInMs(
       { spec: { command: [], ...(ports && { ports }) }, startedAt: 5000, retries },
@@ -117,35 +118,35 @@ const shape = (replicas: number, generation = 1, isUpdating = generation > 1) =>
   isUpdating,
 });
 
-test('a service gets as many members as it should have', () => {
+test('the reconciler converges on the desired replica count', () => {
   assert.equal(reconcile(shape(3), []).start, 3);
   assert.equal(reconcile(shape(3), [member()]).start, 2);
   assert.equal(reconcile(shape(3), [member({ isEnding: true })]).start, 3);
   assert.equal(reconcile(shape(0), [member(), member()]).stop.length, 2);
 });
 
-test('of too many, those go that do not serve, and then the youngest', () => {
+test('scaling down stops unready replicas first, then the youngest', () => {
   const old = member({ ageMs: 9 });
   const young = member({ ageMs: 1 });
   const unready = member({ isReady: false });
   assert.deepEqual(reconcile(shape(1), [old, young, unready]).stop, [unready.taskId, young.taskId]);
 });
 
-test('an update that does not work is taken back at the first replica that fails', () => {
+test('an update is rolled back when the first new replica fails', () => {
   const broken = member({ generation: 2, isReady: false, failures: 1, reason: 'no config' });
   assert.equal(reconcile(shape(2, 2), [member(), member(), broken]).failure, 'no config');
-  // Without anything that worked before there is nothing to go back to.
+  // Without an earlier stable version, there is no rollback.
   assert.equal(reconcile(shape(2, 2, false), [broken]).failure, null);
 });
 
-test('a member whose node is to be free is replaced before it ends', () => {
+test('a replica on a draining node is replaced before it is stopped', () => {
   const leaving = member({ isLeaving: true });
   const first = reconcile(shape(1), [leaving]);
   assert.deepEqual([first.start, first.stop], [1, []]);
   assert.deepEqual(reconcile(shape(1), [leaving, member()]).stop, [leaving.taskId]);
 });
 
-test('where there is no room for one more, an old one makes room, after a while', () => {
+test('an old replica is stopped after a timeout if the new one cannot be scheduled', () => {
   const old = member();
   const waiting = (ageMs: number) =>
     member({ generation: 2, state: 'queued', isReady: false, ageMs });
@@ -154,14 +155,14 @@ test('where there is no room for one more, an old one makes room, after a while'
   assert.deepEqual(reconcile(shape(1, 2), [old, waiting(30_000)]).stop, [old.taskId]);
 });
 
-test('where both would need the same, the old one ends at once', () => {
+test('an old replica that holds an exclusive resource is stopped immediately', () => {
   const old = member();
   const waiting = member({ generation: 2, state: 'queued', isReady: false });
   const exclusive = { ...shape(1, 2), isExclusive: true };
   assert.deepEqual(reconcile(exclusive, [old, waiting]).stop, [old.taskId]);
 });
 
-test('an update never leaves fewer to serve than there should be, nor runs two too many, and ends', () => {
+test('a rolling update stays available, adds at most one replica and terminates', () => {
   fc.assert(
     fc.property(
       fc.integer({ min: 1, max: 6 }),
@@ -177,27 +178,27 @@ test('an update never leaves fewer to serve than there should be, nor runs two t
           }
           const stopped = members.filter(({ taskId }) => !stop.includes(taskId));
           const serving = stopped.filter(({ isReady }) => isReady).length;
-          assert.ok(serving >= Math.min(before, replicas), 'too few serve');
+          assert.ok(serving >= Math.min(before, replicas), 'too few ready replicas');
           const fresh = { generation: 2, isReady: false, ageMs: 0 };
           members = [...stopped, ...Array.from({ length: start }, () => member(fresh))];
-          assert.ok(members.length <= Math.max(before, replicas) + 1, 'too many run');
-          // Some of the new ones get ready.
+          assert.ok(members.length <= Math.max(before, replicas) + 1, 'too many replicas');
+          // Some of the new replicas become ready.
           members = members.map((one) =>
             chance.next().value === 0 ? { ...one, isReady: true } : one,
           );
         }
-        assert.fail('it does not end');
+        assert.fail('the update did not terminate');
       },
     ),
   );
 });
 
-test('one on each machine follows the machines, and is replaced on one after the other', () => {
+test('an each-node service follows the matching nodes and updates one node at a time', () => {
   const places = { here: ['a', 'b'], away: ['c'] };
   assert.deepEqual(reconcileEach(shape(1), places, []).startOn, ['a', 'b']);
   const all = ['a', 'b', 'c', 'd'].map((home) => member({ home }));
   const [onA, onB, , onD] = all;
-  // The machine of c may come back with it; that of d does not match any more.
+  // Node c is offline and may return with its replica. Node d no longer matches.
   const moved = reconcileEach(shape(1), places, all);
   assert.deepEqual([moved.startOn, moved.stop, moved.isSettled], [[], [onD?.taskId], false]);
   const update = reconcileEach(shape(1, 2), places, all.slice(0, 2));
@@ -207,16 +208,16 @@ test('one on each machine follows the machines, and is replaced on one after the
   assert.deepEqual([next.startOn, next.stop], [[], [onA?.taskId]]);
   assert.ok(onB);
   assert.deepEqual(reconcileEach(shape(1, 2), places, [onB, fresh]).startOn, ['b']);
-  // The next machine waits until the one before serves, unless that cannot take it.
-  const coming = member({ home: 'a', generation: 2, isReady: false });
-  const early = reconcileEach(shape(1, 2), places, [onB, coming]);
+  // The next node waits until the previous replica is ready, unless that one cannot be scheduled.
+  const starting = member({ home: 'a', generation: 2, isReady: false });
+  const early = reconcileEach(shape(1, 2), places, [onB, starting]);
   assert.deepEqual([early.startOn, early.againMs], [[], Number.POSITIVE_INFINITY]);
-  const queued = { ...coming, state: 'queued' } as const;
+  const queued = { ...starting, state: 'queued' } as const;
   assert.equal(reconcileEach(shape(1, 2), places, [onB, queued]).againMs, 29_000);
-  const placeless = { ...queued, ageMs: 30_000 };
-  assert.deepEqual(reconcileEach(shape(1, 2), places, [onB, placeless]).startOn, ['b']);
-  // One that waits only until the one before it has let go of its files is no reason to take down the next.
-  const waiting = reconcileEach(shape(1, 2), places, [onB, { ...placeless, hasPlace: true }]);
+  const unscheduled = { ...queued, ageMs: 30_000 };
+  assert.deepEqual(reconcileEach(shape(1, 2), places, [onB, unscheduled]).startOn, ['b']);
+  // A replica that only waits for its predecessor to release a volume still blocks the next node.
+  const waiting = reconcileEach(shape(1, 2), places, [onB, { ...unscheduled, hasPlace: true }]);
   assert.deepEqual([waiting.startOn, waiting.stop, waiting.againMs], [[], [], Infinity]);
   assert.equal(reconcileEach(shape(0), places, all).stop.length, 3);
 });

@@ -1,24 +1,40 @@
+/**
+ * The service model: stored records, version history, and the pure reconciler for rolling updates.
+ *
+ * A service's state is derived from its replicas by `stateOf`: stopped, failing, updating, running
+ * or starting.
+ *
+ * Invariants: every version in `earlier` was once fully ready. An update adds at most one extra
+ * replica. It stops a ready replica only after the replacement is ready, unless the replacement
+ * cannot be scheduled while the old replica runs.
+ */
 import { limits } from '../../lib/limits.ts';
 import type { TaskRecord } from '../../tasks/model/records.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
 import type { TaskState } from '../../tasks/model/states.ts';
 import type { ComposeProject } from '../compose/model/project.ts';
 
-/** What a service runs since some time. */
+/** One version of a service's configuration. */
 export interface ServiceVersion {
   readonly generation: number;
   readonly spec: TaskSpec;
-  /** One on each machine that matches, instead of a number. */
+  /** Run one replica on each matching node instead of a fixed number. */
   readonly isEach?: boolean;
-  /** Its image by digest: what the name meant when it was deployed. Null or absent: nobody has said it. */
+  /**
+   * The image, pinned by the digest that it had at deploy time. Null or absent if it was not
+   * resolved.
+   */
   readonly image?: string | null;
-  /** When all of its replicas were ready first, wall-clock ms. */
+  /** When all replicas of this version first became ready, in wall-clock ms. */
   readonly provenAt?: number;
 }
 
-/** One service as the store keeps it. Times are wall-clock milliseconds since 1970. */
+/** A stored service. Times are wall-clock milliseconds since 1970. */
 export interface ServiceRecord extends ServiceVersion {
-  /** Of its group: a later service of the same name is another one. */
+  /**
+   * The id of the replicas' task group. A service that is recreated with the same name gets a new
+   * id.
+   */
   readonly id: string;
   readonly name: string;
   readonly owner: string;
@@ -27,13 +43,13 @@ export interface ServiceRecord extends ServiceVersion {
   readonly createdAt: number;
   readonly replicas: number;
   readonly isStopped: boolean;
-  /** All of its replicas were ready with this spec at some time. */
+  /** Whether this version is stable: all of its replicas have been ready at the same time. */
   readonly isProven: boolean;
-  /** What worked before, the newest first: a change that does not work goes back to that. */
+  /** Earlier stable versions, newest first. A failed update rolls back to the first. */
   readonly earlier: readonly ServiceVersion[];
-  /** The highest that any of its tasks had. */
+  /** The highest generation used so far. It exceeds `generation` after a rollback. */
   readonly lastGeneration: number;
-  /** The last change that did not work and was taken back. */
+  /** The last update that failed and was rolled back. */
   readonly failure: {
     readonly generation: number;
     readonly reason: string;
@@ -41,15 +57,15 @@ export interface ServiceRecord extends ServiceVersion {
   } | null;
 }
 
-/** What its replicas run: all the same, wherever they are and whatever its tag means meanwhile. */
+/** The spec that replicas run. The image is pinned, so all replicas match even if its tag moves. */
 export function replicaSpec({ spec, image }: ServiceVersion): TaskSpec {
   return image ? { ...spec, image } : spec;
 }
 
 /**
- * Its replicas are numbered where they have volumes, since two programs on the same files would destroy
- * them: each has volumes of its own. Those of the first have the names that were said; `data.2` is that of
- * the second.
+ * The spec for the replica with this 1-based number. Each replica gets its own volumes, because two
+ * processes would corrupt shared files. The first uses the declared name, such as `data`; the
+ * second uses `data.2`.
  */
 export function specOfNumbered(spec: TaskSpec, number: number): TaskSpec {
   if (number === 1 || spec.volumes === undefined) return spec;
@@ -59,7 +75,9 @@ export function specOfNumbered(spec: TaskSpec, number: number): TaskSpec {
   return { ...spec, volumes: Object.fromEntries(volumes) };
 }
 
-/** Which replica a volume of that name belongs to; undefined: to none. */
+/**
+ * The number of the replica whose copy of `volume` is called `name`, or undefined if there is none.
+ */
 function numberOf(volume: string, name: string): number | undefined {
   if (volume === name) return 1;
   const [, number] = name.startsWith(`${volume}.`)
@@ -68,7 +86,7 @@ function numberOf(volume: string, name: string): number | undefined {
   return number === undefined ? undefined : Number(number);
 }
 
-/** The number of a task among the replicas, by its volumes; undefined: they are of none. */
+/** A task's replica number, derived from its volume names. Undefined if none of them matches. */
 export function numberAmong({ spec, earlier }: ServiceRecord, task: TaskSpec): number | undefined {
   const names = Object.keys({ ...earlier[0]?.spec.volumes, ...spec.volumes });
   const numbers = Object.keys(task.volumes ?? {}).flatMap((name) =>
@@ -77,13 +95,13 @@ export function numberAmong({ spec, earlier }: ServiceRecord, task: TaskSpec): n
   return numbers[0];
 }
 
-/** Does one of its replicas, or what it goes back to, have a volume of that name? */
+/** Whether any replica uses the volume, in the current or the previous version. */
 export function usesVolume({ spec, earlier, replicas }: ServiceRecord, name: string): boolean {
   const names = Object.keys({ ...earlier[0]?.spec.volumes, ...spec.volumes });
   return names.some((volume) => (numberOf(volume, name) ?? Infinity) <= Math.max(1, replicas));
 }
 
-/** The same of a secret. */
+/** Whether the current or the previous version uses the secret. */
 export function usesSecret({ spec, earlier }: ServiceRecord, name: string): boolean {
   return [spec, earlier[0]?.spec].some((each) => Object.hasOwn(each?.secrets ?? {}, name));
 }
@@ -95,8 +113,9 @@ export function usesLink({ spec, earlier, isProven }: ServiceRecord, name: strin
 }
 
 /**
- * Another spec from now on. What worked until now is what it goes back to.
- * @param image as in `ServiceVersion`
+ * Returns the service with a new version. If the current version is stable, it becomes the rollback
+ * target.
+ * @param image The pinned image; see `ServiceVersion`.
  */
 export function changed(
   service: ServiceRecord,
@@ -117,7 +136,10 @@ export function changed(
   };
 }
 
-/** The change does not work: what was before is what it should be again, and may still run. */
+/**
+ * Rolls back a failed update. The previous generation is restored, so its running replicas are
+ * kept.
+ */
 export function takenBack(service: ServiceRecord, reason: string, at: number): ServiceRecord {
   const { generation } = service;
   const [before, ...earlier] = service.earlier;
@@ -131,61 +153,70 @@ export function takenBack(service: ServiceRecord, reason: string, at: number): S
   };
 }
 
-/** A restart, or the way back, makes no other version of what was there: its spec is the same text. */
+/** Whether two versions have the same spec and image, as they do after a restart or a rollback. */
 function isSame(a: ServiceVersion, b: ServiceVersion): boolean {
   const [one, other] = [a, b].map(({ spec, image = null }) => JSON.stringify([spec, image]));
   return one === other;
 }
 
-/** Its earlier versions, and the present one, as far as they are kept. */
+/**
+ * The history with the current version prepended, deduplicated and trimmed to the count and size
+ * limits.
+ */
 function withVersion(service: ServiceRecord): readonly ServiceVersion[] {
   const { generation, spec, image = null, isEach = false, provenAt } = service;
   const present = { generation, spec, image, isEach, ...(provenAt !== undefined && { provenAt }) };
   const others = service.earlier.filter((version) => !isSame(version, present));
-  const kept: ServiceVersion[] = [present];
+  const retained: ServiceVersion[] = [present];
   let bytes = JSON.stringify(spec).length;
   for (const version of others.slice(0, limits.serviceVersionsMax - 1)) {
     bytes += JSON.stringify(version.spec).length;
     if (bytes > limits.specBytesMax) break;
-    kept.push(version);
+    retained.push(version);
   }
-  return kept;
+  return retained;
 }
 
-/** What it can go back to, the newest first. */
+/** The versions that the service can roll back to, newest first. */
 export function earlierVersions(service: ServiceRecord): readonly ServiceVersion[] {
   return service.earlier.filter((version) => !isSame(version, service));
 }
 
-/** As it was stored by a version of Muster that kept one version only. */
+/**
+ * Decodes a stored service. Migrates the legacy format, which held one previous version in
+ * `before`.
+ */
 export function readService(stored: unknown): ServiceRecord {
-  // Written by `Services`, of this version or of an earlier one.
+  // `Services` wrote the record, in the current or the legacy format.
   const { before, ...service } = stored as ServiceRecord & {
     readonly before?: ServiceVersion | null;
   };
   return before === undefined ? service : { ...service, earlier: before === null ? [] : [before] };
 }
 
-/** Who listens nowhere can be asked nothing: it counts as ready once it has run for so long. */
-const steadyMs = 2000;
-const steadyMsMax = 60_000;
+/**
+ * Minimum ready time. A replica without ports has no readiness probe, so it is ready after this
+ * long.
+ */
+const minReadyMs = 2000;
+const minReadyMsMax = 60_000;
 
 /**
- * How long a replica still has to run until it counts as ready, with no port to ask: the longer, the more
- * often it has ended by itself. Else one that ends at once would be ready for a moment, and its change would
- * count as a success.
+ * Milliseconds until a replica without ports counts as ready. The minimum ready time doubles with
+ * each restart. Without it, a replica that crashes at startup would be ready briefly and its update
+ * would succeed.
  */
 export function steadyInMs(
   { spec, startedAt, retries }: Pick<TaskRecord, 'spec' | 'startedAt' | 'retries'>,
   wallMs: number,
 ): number {
   const ranMs = startedAt === null ? 0 : wallMs - startedAt;
-  // Whoever has set the clock back does not wait for it.
+  // A negative run time means that the clock was set back. Do not wait for it to catch up.
   if (spec.ports !== undefined || ranMs < 0) return 0;
-  return Math.max(0, Math.min(steadyMsMax, steadyMs * 2 ** Math.min(retries, 10)) - ranMs);
+  return Math.max(0, Math.min(minReadyMsMax, minReadyMs * 2 ** Math.min(retries, 10)) - ranMs);
 }
 
-/** How many replicas there should be, and how many can be used. */
+/** The desired and ready replica counts of a service. */
 export interface ServiceCount {
   readonly name: string;
   readonly replicas: number;
@@ -195,7 +226,7 @@ export interface ServiceCount {
 export const serviceStates = ['running', 'starting', 'updating', 'failing', 'stopped'] as const;
 export type ServiceState = (typeof serviceStates)[number];
 
-/** How it stands with a service, and why. */
+/** Derives a service's state, the reason for it and the ready count from its replicas. */
 export function stateOf(
   service: ServiceRecord,
   members: readonly GroupMember[],
@@ -203,7 +234,8 @@ export function stateOf(
   const ready = members.filter(({ isReady }) => isReady).length;
   const stopped = service.isStopped || service.replicas === 0;
   if (stopped) {
-    const ending = members.length === 0 ? null : `${members.length} of it are still ending`;
+    const ending =
+      members.length === 0 ? null : `waiting for ${members.length} of its replicas to stop`;
     return { state: 'stopped', reason: ending, ready };
   }
   const present = members.filter(({ generation }) => generation === service.generation);
@@ -217,135 +249,154 @@ export function stateOf(
   return { state: 'starting', reason: waiting?.reason ?? null, ready };
 }
 
-/** What a service is to be now. */
+/** The desired state of a service. */
 interface ServiceShape {
-  /** Of its spec: members of another one are to be replaced. */
+  /** The current generation. Replicas of any other generation are replaced. */
   readonly generation: number;
-  /** How many there should be; 0: it is stopped. */
+  /** The desired replica count. 0 means that the service is stopped. */
   readonly replicas: number;
-  /** It is being changed: what was before comes back if the new one does not work. */
+  /** An update is in progress, and is rolled back if a new replica fails. */
   readonly isUpdating: boolean;
-  /** A member uses what no other can use at the same time: an old one ends before a new one starts. */
+  /**
+   * Replicas hold an exclusive resource, so the old replica must stop before the new one starts.
+   */
   readonly isExclusive?: boolean;
 }
 
-/** A task of a group that has not ended, as far as it counts here. */
+/** The reconciler's view of a replica: an active task in the service's group. */
 export interface GroupMember {
   readonly taskId: string;
   readonly generation: number;
   readonly state: TaskState;
-  /** It can be used now. */
+  /** The replica can serve requests. */
   readonly isReady: boolean;
-  /** It was told to end. */
+  /** The replica has been cancelled and is stopping. */
   readonly isEnding: boolean;
-  /** Its node is to be free of it: drained, or wanted back by its owner. */
+  /** The replica must move, because its node is draining or has been reclaimed by its owner. */
   readonly isLeaving: boolean;
-  /** Times that it has ended by itself, lately. */
+  /** Number of recent unexpected exits. */
   readonly failures: number;
-  /** Why it does not run, or is not ready. */
+  /** Why the replica is not running or not ready. */
   readonly reason: string | null;
-  /** Id of the machine for which it was made, or on which it is; null: none yet. */
+  /**
+   * The replica's slot: the id of the node that it runs on or is pinned to, or its replica number
+   * if the service has volumes. Null if it has none yet.
+   */
   readonly home: string | null;
-  /** Since it was made. */
+  /** Time since the task was created. */
   readonly ageMs: number;
-  /** Of one that waits: the machine that it needs is there, and will have it as soon as there is room. */
+  /**
+   * For a queued replica: a suitable node is available, and will run it once resources are free.
+   */
   readonly hasPlace?: boolean;
 }
 
-/** What is to be done now for a group to become what it should be. */
+/** The actions that move a service towards its desired state. */
 interface Steps {
-  /** New members of the present generation. */
+  /** Number of replicas of the current generation to start. */
   readonly start: number;
-  /** Tasks that are to end. */
+  /** Ids of the tasks to stop. */
   readonly stop: readonly string[];
-  /** Why the update is to be taken back; null: it is not. */
+  /** Why the update must be rolled back, or null if it can continue. */
   readonly failure: string | null;
-  /** All is as it should be, and nothing of an earlier generation is left. */
+  /** The desired state is reached, and no replica of an earlier generation remains. */
   readonly isSettled: boolean;
-  /** When to look again though nothing has changed; Infinity: not at all. */
+  /** Delay before reconciling again even if nothing changes, or Infinity. */
   readonly againMs: number;
 }
 
-/** A new member that finds no place for so long may need that of an old one. */
-const placelessMs = 30_000;
+/**
+ * After a new replica has been queued this long, an old replica is stopped to free its resources.
+ */
+const unscheduledTimeoutMs = 30_000;
 
 /**
- * Which members of a service start and stop now. An old one stops only when a new one is ready in its place,
- * so that as many serve as should; there is never more than one too many.
+ * Decides which replicas to start and stop. In a rolling update, an old replica stops only once its
+ * replacement is ready, and there is at most one extra replica.
  */
 export function reconcile(shape: ServiceShape, members: readonly GroupMember[]): Steps {
   const { generation, replicas, isUpdating, isExclusive = false } = shape;
   const live = members.filter(({ isEnding }) => !isEnding);
-  if (replicas === 0) return { ...nothing, stop: idsOf(live), isSettled: members.length === 0 };
+  if (replicas === 0) return { ...noSteps, stop: idsOf(live), isSettled: members.length === 0 };
   const isCurrent = (member: GroupMember) => member.generation === generation && !member.isLeaving;
   const current = live.filter(isCurrent);
   const old = live.filter((member) => !isCurrent(member));
   const broken = current.find(({ isReady, failures }) => !isReady && failures > 0);
-  if (isUpdating && broken) return { ...nothing, failure: broken.reason ?? 'it ended' };
+  if (isUpdating && broken) return { ...noSteps, failure: broken.reason ?? 'the replica exited' };
 
-  const surplus = current.toSorted(leastUseful).slice(0, Math.max(0, current.length - replicas));
+  const surplus = current
+    .toSorted(compareForScaleDown)
+    .slice(0, Math.max(0, current.length - replicas));
   const ready = current.filter(({ isReady }) => isReady).length - surplus.filter(isReady).length;
   const serving = old.filter(isReady);
-  const placeless = current.find(({ state }) => state === 'queued');
-  const isStuck = placeless !== undefined && (isExclusive || placeless.ageMs >= placelessMs);
-  // One less for a while, where there is no room for one more.
+  const unscheduled = current.find(({ state }) => state === 'queued');
+  const isStuck =
+    unscheduled !== undefined && (isExclusive || unscheduled.ageMs >= unscheduledTimeoutMs);
+  // If the extra replica cannot be scheduled, temporarily run one replica short.
   const enough = isStuck ? replicas - 1 : replicas;
   const spare = Math.max(0, ready + serving.length - enough);
-  // Who does not serve is nobody's loss.
+  // Stopping old replicas that are not ready does not reduce availability.
   const idle = old.filter((member) => !isReady(member));
   const stop = [...surplus, ...idle, ...serving.slice(0, spare)];
   const left = live.length - stop.length;
-  const room = left > current.length - surplus.length ? replicas + 1 - left : replicas;
+  const startLimit = left > current.length - surplus.length ? replicas + 1 - left : replicas;
   return {
-    start: Math.max(0, Math.min(replicas - current.length, room)),
+    start: Math.max(0, Math.min(replicas - current.length, startLimit)),
     stop: idsOf(stop),
     failure: null,
     isSettled: live.length === replicas && ready === replicas,
-    againMs: placeless && serving.length > 0 && !isStuck ? placelessMs - placeless.ageMs : Infinity,
+    againMs:
+      unscheduled && serving.length > 0 && !isStuck
+        ? unscheduledTimeoutMs - unscheduled.ageMs
+        : Infinity,
   };
 }
 
-/** Machines on which a service is to have a replica, and those that may come back with theirs. */
+/**
+ * The slots that should each have a replica (`here`), and offline nodes that may return (`away`).
+ */
 export interface Places {
   readonly here: readonly string[];
   readonly away: readonly string[];
 }
 
 /**
- * As `steer`, for one member on each machine. They are replaced on one machine after the other: on the next
- * one when the one before can be used.
+ * Like `reconcile`, for one replica per slot (a node or a replica number). An update replaces one
+ * slot at a time, and continues when the new replica is ready.
  */
 export function reconcileEach(
   shape: ServiceShape,
   { here, away }: Places,
   members: readonly GroupMember[],
 ): Omit<Steps, 'start'> & { readonly startOn: readonly string[] } {
-  const own = { ...shape, replicas: Math.min(1, shape.replicas) };
+  const slotShape = { ...shape, replicas: Math.min(1, shape.replicas) };
   const at = (home: string | null) => members.filter((member) => member.home === home);
   const isPlaced = ({ home }: GroupMember) => home !== null && [...here, ...away].includes(home);
   const stray = members.filter((member) => !member.isEnding && !isPlaced(member));
   const isCurrent = ({ generation }: GroupMember) => generation === shape.generation;
-  // Whoever has no place for long, since its machine is away, holds up nobody. Who only waits for the one
-  // before it to end does: else the next would be taken down meanwhile, and at last all.
+  // A replica that stays queued because its node is unavailable does not block the update. One that
+  // only waits for its predecessor to stop does block it; otherwise every slot would be taken down
+  // in turn.
   const mayBeLate = ({ state, hasPlace = false }: GroupMember) => state === 'queued' && !hasPlace;
-  const coming = here.flatMap(at).filter((member) => {
-    const isLate = mayBeLate(member) && member.ageMs >= placelessMs;
+  const starting = here.flatMap(at).filter((member) => {
+    const isLate = mayBeLate(member) && member.ageMs >= unscheduledTimeoutMs;
     return isCurrent(member) && !member.isReady && !member.isEnding && !isLate;
   });
-  const lateMs = coming.filter(mayBeLate).map(({ ageMs }) => placelessMs - ageMs);
-  let isReplacing = coming.length > 0;
+  const lateMs = starting.filter(mayBeLate).map(({ ageMs }) => unscheduledTimeoutMs - ageMs);
+  let isReplacing = starting.length > 0;
   const steps = here.flatMap((home) => {
-    const there = at(home);
-    const isOld = there.some((member) => !isCurrent(member));
-    const isWaiting = isOld && !there.some(isCurrent) && isReplacing && own.replicas > 0;
+    const slotMembers = at(home);
+    const isOld = slotMembers.some((member) => !isCurrent(member));
+    const isWaiting =
+      isOld && !slotMembers.some(isCurrent) && isReplacing && slotShape.replicas > 0;
     if (isWaiting) {
-      return [{ home, ...nothing, againMs: Math.min(Number.POSITIVE_INFINITY, ...lateMs) }];
+      return [{ home, ...noSteps, againMs: Math.min(Number.POSITIVE_INFINITY, ...lateMs) }];
     }
     isReplacing ||= isOld;
-    return [{ home, ...reconcile(own, there) }];
+    return [{ home, ...reconcile(slotShape, slotMembers) }];
   });
   const failure = steps.find((step) => step.failure !== null)?.failure ?? null;
-  if (failure !== null) return { ...nothing, startOn: [], failure };
+  if (failure !== null) return { ...noSteps, startOn: [], failure };
   return {
     startOn: steps.flatMap(({ home, start }) => (start > 0 ? [home] : [])),
     stop: [...idsOf(stray), ...steps.flatMap(({ stop }) => stop)],
@@ -355,7 +406,7 @@ export function reconcileEach(
   };
 }
 
-const nothing: Steps = {
+const noSteps: Steps = {
   start: 0,
   stop: [],
   failure: null,
@@ -366,7 +417,7 @@ const nothing: Steps = {
 const isReady = (member: GroupMember) => member.isReady;
 const idsOf = (members: readonly GroupMember[]) => members.map(({ taskId }) => taskId);
 
-/** Those that do not serve first, then the youngest. */
-function leastUseful(a: GroupMember, b: GroupMember): number {
+/** Orders replicas for scale-down: unready ones first, then the youngest. */
+function compareForScaleDown(a: GroupMember, b: GroupMember): number {
   return Number(a.isReady) - Number(b.isReady) || a.ageMs - b.ageMs;
 }

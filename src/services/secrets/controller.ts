@@ -1,3 +1,4 @@
+/** Encrypted storage of secrets on the controller, and the handlers for the secret endpoints. */
 import type { Call } from '../../accounts/controller/audit.ts';
 import type { SecretBox } from '../../cluster/identity/ports.ts';
 import type { AttemptKey } from '../../drivers/ports.ts';
@@ -23,13 +24,13 @@ import {
 import type { TaskOperations } from '../../tasks/controller/tasks.ts';
 import type { secrets as endpoints, SecretView } from './api.ts';
 
-/** One as the store keeps it. Times are wall-clock milliseconds since 1970. */
+/** A stored secret. Times are wall-clock milliseconds since 1970. */
 interface SecretRecord {
   readonly name: string;
   readonly owner: string;
   readonly createdAt: number;
   readonly changedAt: number;
-  /** By the `SecretBox`. */
+  /** The value, encrypted by the `SecretBox`. */
   readonly sealed: string;
 }
 
@@ -40,7 +41,7 @@ export interface SecretsDeps extends SpecUsersDeps {
   readonly tasks: Pick<DispatcherView, 'activeTasks' | 'task'>;
 }
 
-/** What programs are told and nobody else: a node asks for it when it starts one. */
+/** Stores secrets. A value is released only to a node that requests it to start an attempt. */
 export class Secrets {
   readonly #deps: SecretsDeps;
   readonly #secrets = new Collection<SecretRecord>('secrets');
@@ -78,7 +79,8 @@ export class Secrets {
 
   async remove({ name }: SecretRecord, commit: AuditedCommit): Promise<void> {
     const [user] = this.usersOf(name);
-    // Else whoever uses the name would get the secret that somebody sets under it later.
+    // Otherwise, work that refers to the name would receive a secret that another user later
+    // creates.
     if (user !== undefined) throw inUse(name, user);
     await commit.commit(this.#deps.store, [], [this.#secrets.delete(name)]);
   }
@@ -87,7 +89,10 @@ export class Secrets {
     return usersTold(specUsers(this.#deps, 'secrets', name));
   }
 
-  /** In base64, by name. Throws unless the node holds just this attempt. */
+  /**
+   * An attempt's secrets in base64, by name. Throws PERMISSION_DENIED unless the node runs the
+   * attempt.
+   */
   ofAttempt({ taskId, attempt }: AttemptKey, nodeId: string): Readonly<Record<string, string>> {
     const task = this.#deps.tasks.task(taskId);
     if (task?.nodeId !== nodeId || task.attempt !== attempt) {
@@ -104,14 +109,14 @@ export class Secrets {
     if (secret === undefined) throw noSuchSecret(name);
     const value = this.#deps.box.open(name, secret.sealed);
     if (value !== null) return value;
-    throw new MusterError('CONFLICT', `the secret ${name} cannot be read`, {
+    throw new MusterError('CONFLICT', `cannot decrypt the secret ${name}`, {
       details: 'it was encrypted with a key that this controller does not have',
       suggestion: `set it again: muster secrets set ${name}`,
     });
   }
 }
 
-/** What people do with secrets. */
+/** Handlers for the secret endpoints. No response includes a secret's value. */
 export function secretOperations(deps: {
   readonly secrets: Secrets;
   readonly tasks: TaskOperations;
@@ -128,8 +133,8 @@ export function secretOperations(deps: {
     set: async ({ name, value }, { caller, commit }) => {
       const known = secrets.find(name);
       if (known && !tasks.isOwner(caller, known)) requireRole(caller, 'operator');
-      const other = `take another name, or remove it first: muster secrets remove ${name}`;
-      if (known) tasks.refuseGift(caller, known, `the secret ${name}`, other);
+      const suggestion = `choose another name, or remove the secret first with \`muster secrets remove ${name}\``;
+      if (known) tasks.refuseGift(caller, known, `the secret ${name}`, suggestion);
       if (Buffer.byteLength(value) > limits.secretBytesMax) throw tooLong(name);
       const { owner } = known ?? { owner: caller.principal.actor };
       return view(await secrets.set({ name, owner }, value, commit));
@@ -146,21 +151,22 @@ export function secretOperations(deps: {
 
 export function noSuchSecret(name: string): MusterError {
   return new MusterError('NOT_FOUND', 'there is no such secret', {
-    details: `nothing has the name ${JSON.stringify(name.slice(0, limits.secretNameLengthMax))}`,
-    suggestion: 'make it with: muster secrets set NAME; see: muster secrets list',
+    details: `no secret is named ${JSON.stringify(name.slice(0, limits.secretNameLengthMax))}`,
+    suggestion:
+      'create it with `muster secrets set NAME`, or list secrets with `muster secrets list`',
   });
 }
 
 function tooLong(name: string): MusterError {
   return new MusterError('PAYLOAD_TOO_LARGE', `the secret ${name} is too long`, {
-    details: `at most ${limits.secretBytesMax} bytes`,
-    suggestion: 'encrypt a file with a key, send it as an input, and make the key the secret',
+    details: `the limit is ${limits.secretBytesMax} bytes`,
+    suggestion: 'encrypt the file, send it as an input, and store its key as the secret',
   });
 }
 
 function inUse(name: string, user: string): MusterError {
   return new MusterError('CONFLICT', `the secret ${name} is in use`, {
-    details: `by ${user}`,
+    details: `used by ${user}`,
     suggestion: 'remove that service or cancel that task first, or deploy it without the secret',
   });
 }

@@ -1,3 +1,4 @@
+/** Encrypts secrets at rest with AES-256-GCM. The secret's name is the associated data. */
 import { randomBytes } from 'node:crypto';
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -8,7 +9,7 @@ import { readPrivateFile, syncPath, writePrivateFile } from '../../lib/system/pr
 const keyBytes = 32;
 const nonceBytes = 12;
 
-/** With the key in this folder, which is made where there is none yet. */
+/** Loads the key from `directory`, and generates one if none exists. */
 export async function openSecretBox(directory: string): Promise<SecretBox> {
   const path = join(directory, 'key');
   let text = await readPrivateFile(path);

@@ -1,3 +1,4 @@
+/** The controller's records of volumes and caches, and the handlers for the volume endpoints. */
 import type { Call } from '../../accounts/controller/audit.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -29,7 +30,7 @@ import type { NodeStatus } from '../../tasks/model/scheduler/fleet-node.ts';
 import { type ComposeProject, inProject } from '../compose/model/project.ts';
 import type { volumes as endpoints, VolumeView } from './api.ts';
 
-/** One as the store keeps it. */
+/** A stored volume. */
 interface VolumeRecord {
   readonly name: string;
   readonly nodeId: string;
@@ -40,11 +41,14 @@ interface VolumeRecord {
   readonly project?: ComposeProject;
 }
 
-/** What `--cache` of the tasks of one account finds again on one node. */
+/** A `--cache` directory, shared by one account's tasks on one node. */
 interface CacheRecord extends VolumeRecord {
-  /** Told apart from earlier holders of the name. */
+  /** The account key, which distinguishes the account from earlier accounts with the same name. */
   readonly account: string;
-  /** Wall-clock ms: when a task with it was placed there last, give or take a day. */
+  /**
+   * When a task that uses the cache was last placed on the node, in wall-clock ms. Updated at most
+   * daily.
+   */
   readonly usedAt: number;
 }
 
@@ -53,16 +57,16 @@ type ProjectOf = (groupId: string) => ComposeProject | undefined;
 
 const dayMs = 24 * 3_600_000;
 
-/** Folders that outlive the tasks which use them: on which node each is. */
+/** Tracks which node holds each volume and cache. Both are directories that outlive their tasks. */
 export class Volumes {
   readonly #store: Store;
   readonly #clock: Clock;
   readonly #accountOf: AccountOf;
   readonly #projectOf: ProjectOf;
   readonly #volumes = new Collection<VolumeRecord>('volumes');
-  /** Those used last stand last. */
+  /** Ordered from least to most recently used. */
   readonly #caches = new Collection<CacheRecord>('caches');
-  /** For placement. */
+  /** The node of each volume, for the scheduler. */
   readonly places = new VolumePlaces();
 
   constructor(store: Store, clock: Clock, accountOf: AccountOf, projectOf: ProjectOf) {
@@ -85,13 +89,16 @@ export class Volumes {
     return this.#volumes.get(name);
   }
 
-  /** Those that their nodes have not deleted: see `VolumeFolders.tidyCaches`. */
+  /** The caches that have not expired. Nodes delete expired ones in `VolumeDirectories.tidyCaches`. */
   get caches(): readonly CacheRecord[] {
     const since = this.#clock.wallNow() - limits.cacheDaysMax * dayMs;
     return this.#caches.all().flatMap(([, cache]) => (cache.usedAt < since ? [] : [cache]));
   }
 
-  /** Those that come to be because a task that names them was placed: stored together with that. */
+  /**
+   * Steps that record the volumes and caches of newly placed tasks, in the same commit as the
+   * placement.
+   */
   madeFor(tasks: readonly TaskRecord[]): readonly Step[] {
     return [...this.#volumesOf(tasks), ...this.#cachesOf(tasks)];
   }
@@ -111,8 +118,8 @@ export class Volumes {
       }
     }
     if (used.size === 0) return [];
-    const tooMany = Math.max(0, this.#caches.size + used.size - limits.cachesMax);
-    const oldest = this.#caches.all().slice(0, tooMany);
+    const excess = Math.max(0, this.#caches.size + used.size - limits.cachesMax);
+    const oldest = this.#caches.all().slice(0, excess);
     return [
       ...oldest.map(([id]) => this.#caches.delete(id)),
       ...[...used].map(([id, cache]) => this.#caches.put(id, cache)),
@@ -156,7 +163,7 @@ interface VolumeDeps extends Starters {
   readonly tasks: TaskOperations;
 }
 
-/** What people do with volumes. */
+/** Handlers for the volume endpoints. */
 export function volumeOperations(deps: VolumeDeps): Operations<typeof endpoints, Call> {
   const { volumes, queue, links, tasks } = deps;
   const usersOf = (name: string) =>
@@ -185,16 +192,16 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof endpoints,
       if (!tasks.isOwner(caller, volume)) requireRole(caller, 'operator');
       const [user] = usersOf(name);
       if (user !== undefined) throw inUse('volume', name, user);
-      const seen = view(volume);
-      // First the files: nobody must find them under a name that is free again.
+      const removed = view(volume);
+      // Delete the files first, so that the next user of the name cannot read them.
       if (nodeOf(volume)) await links.request(volume.nodeId, 'volume_deleted', { name });
       await volumes.remove(volume, commit);
-      return seen;
+      return removed;
     },
   };
 }
 
-/** The same with caches, of which no node that was removed has any. */
+/** The list and remove operations for caches. Caches on removed nodes are omitted. */
 function cacheOperations({ volumes, queue, links, tasks }: VolumeDeps) {
   const viewOf = (cache: CacheRecord, node: NodeStatus): VolumeView => {
     const users = [...(queue.dispatcher.node(cache.nodeId)?.tasks.keys() ?? [])].filter((id) => {
@@ -202,7 +209,7 @@ function cacheOperations({ volumes, queue, links, tasks }: VolumeDeps) {
       return owner === cache.owner && spec?.caches?.includes(cache.name);
     });
     return {
-      // Without what tells it from earlier holders of the name.
+      // Strip the suffix that distinguishes accounts with the same name.
       name: `${cache.account.replace(/\/\d+$/, '')}/${cache.name}@${node.name}`,
       owner: cache.owner,
       is_cache: true,
@@ -243,7 +250,7 @@ function cacheOperations({ volumes, queue, links, tasks }: VolumeDeps) {
 
 function inUse(kind: 'volume' | 'cache', name: string, user: string): MusterError {
   return new MusterError('CONFLICT', `the ${kind} ${name} is in use`, {
-    details: `by ${user}`,
+    details: `used by ${user}`,
     suggestion: 'remove that service or cancel that task first',
   });
 }

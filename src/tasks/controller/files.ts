@@ -1,3 +1,7 @@
+/**
+ * Controller operations on task files: inputs, outputs, files retained on nodes, and standard
+ * input.
+ */
 import type { Readable } from 'node:stream';
 import type { Call } from '../../accounts/controller/audit.ts';
 import type { Identities } from '../../accounts/controller/identities.ts';
@@ -17,16 +21,18 @@ import type { StdinSpool } from './stdin-spool.ts';
 import type { TaskOperations } from './tasks.ts';
 import type { Sender, Uploads } from './uploads.ts';
 
-type KeptWanted = Pick<DataOf<'kept_asked'>, 'path' | 'packed'>;
+type RetainedSelection = Pick<DataOf<'kept_asked'>, 'path' | 'packed'>;
 
-/** Bytes that are on their way from a node. */
-interface KeptContent {
+/** Content that a node is ready to stream to the controller. */
+interface RetainedContent {
   readonly sizeBytes: number;
-  /** Hands them on, piece by piece. Rejects with UNAVAILABLE when they do not come as announced. */
-  read(take: (piece: Buffer) => Promise<void>, signal: AbortSignal): Promise<void>;
+  /**
+   * Passes each chunk to the callback. Rejects with UNAVAILABLE if the size differs from
+   * `sizeBytes`.
+   */
+  read(onChunk: (chunk: Buffer) => Promise<void>, signal: AbortSignal): Promise<void>;
 }
 
-/** What the operations on files are made of. */
 export interface FileOperationsDeps {
   readonly blobs: Blobs;
   readonly uploads: Uploads;
@@ -36,11 +42,11 @@ export interface FileOperationsDeps {
   readonly retention: Retention;
   readonly links: Links;
   readonly logs: Logs;
-  /** For who reads what nodes keep, on each of them. */
+  /** Limits concurrent downloads of retained files from each node. */
   readonly places: CallerQuota;
 }
 
-/** Bytes that belong to tasks: inputs, outputs, standard input. */
+/** Authorises and serves uploads and downloads of task files. */
 export class FileOperations {
   readonly #deps: FileOperationsDeps;
 
@@ -53,14 +59,14 @@ export class FileOperations {
       sizeOfFiles(await this.#deps.retention.prunable(unusedMs)),
     kept: async ({ id }, { caller }) => {
       const task = await this.#deps.tasks.findToHandle(caller, id);
-      const { files, files_total } = await this.#askKept(task, { path: '*', packed: true });
+      const { files, files_total } = await this.#queryRetained(task, { path: '*', packed: true });
       return { node: this.#deps.tasks.view(task).node ?? '', files, files_total };
     },
     prune: async ({ unused_ms: unusedMs }) =>
       sizeOfFiles(await this.#deps.retention.prune(unusedMs)),
   };
 
-  /** Size in bytes. Rejects with NOT_FOUND. */
+  /** Resolves with the blob's size in bytes. Rejects with NOT_FOUND. */
   async blobSize({ principal }: KnownCaller, sha256: string): Promise<number> {
     const sizeBytes = await this.#deps.uploads.stat(sha256);
     if (sizeBytes === undefined) throw noSuchBlob(sha256);
@@ -75,7 +81,10 @@ export class FileOperations {
     return content;
   }
 
-  /** @param taskId of the task that made it, which runs on the node that calls */
+  /**
+   * Stores an uploaded blob. A node's upload is charged to the owner of the task.
+   * @param taskId The task that produced the blob, if the caller is the node that runs it.
+   */
   async storeBlob(
     caller: KnownCaller,
     sha256: string,
@@ -95,65 +104,81 @@ export class FileOperations {
     return stored;
   }
 
-  /** One file that the task produced. */
+  /** Opens one of the task's output files. */
   async openOutput(caller: KnownCaller, taskId: string, path: string): Promise<BlobContent> {
     const task = await this.#deps.tasks.find(taskId, caller);
     const output = task.outcome?.outputs?.find((file) => file.path === path);
     if (output !== undefined) return await this.openBlob(output.sha256);
     throw new MusterError('NOT_FOUND', 'the task has no such output file', {
       details: JSON.stringify(path.slice(0, 200)),
-      suggestion: `see its outputs: muster tasks show ${task.id}`,
+      suggestion: `list its outputs with \`muster tasks show ${task.id}\``,
     });
   }
 
   /**
-   * What the task left on its node, where output files are not here: one file, or an archive of all that
-   * match. The work folder has its inputs, too, so that it is not for everybody who may see the task.
+   * Opens files that the node retained because the task's outputs could not be stored: one file, or
+   * an archive of all matches. The working directory also holds the inputs, so permission to view
+   * the task is not enough.
    */
-  async openKept(caller: KnownCaller, taskId: string, wanted: KeptWanted): Promise<KeptContent> {
+  async openKept(
+    caller: KnownCaller,
+    taskId: string,
+    selection: RetainedSelection,
+  ): Promise<RetainedContent> {
     const { tasks, logs, places } = this.#deps;
     const task = await tasks.findToHandle(caller, taskId);
-    const { stream_bytes: sizeBytes } = await this.#askKept(task, wanted);
+    const { stream_bytes: sizeBytes } = await this.#queryRetained(task, selection);
     const nodeId = task.nodeId ?? '';
-    const ask = (id: string) =>
-      ({ message_type: 'kept_request', data: { ...keptOf(task, wanted), stream_id: id } }) as const;
+    const buildRequest = (id: string) =>
+      ({
+        message_type: 'kept_request',
+        data: { ...retainedRequest(task, selection), stream_id: id },
+      }) as const;
     return {
       sizeBytes,
-      read: async (take, signal) => {
-        let leftBytes = sizeBytes;
-        const takeExactly = async (piece: Buffer) => {
-          leftBytes -= piece.length;
-          if (leftBytes < 0) throw otherBytes();
-          await take(piece);
+      read: async (onChunk, signal) => {
+        let remainingBytes = sizeBytes;
+        const forwardChunk = async (chunk: Buffer) => {
+          remainingBytes -= chunk.length;
+          if (remainingBytes < 0) throw sizeMismatch();
+          await onChunk(chunk);
         };
-        await places.during(caller, () => logs.receive(nodeId, ask, signal, takeExactly), nodeId);
-        if (leftBytes > 0) throw otherBytes();
+        await places.during(
+          caller,
+          () => logs.receive(nodeId, buildRequest, signal, forwardChunk),
+          nodeId,
+        );
+        if (remainingBytes > 0) throw sizeMismatch();
       },
     };
   }
 
-  async #askKept(task: TaskRecord, wanted: KeptWanted): Promise<KeptFiles> {
+  async #queryRetained(task: TaskRecord, selection: RetainedSelection): Promise<KeptFiles> {
     if (task.nodeId !== null && task.outcome?.lacks_outputs === true) {
-      return await this.#deps.links.request(task.nodeId, 'kept_asked', keptOf(task, wanted));
+      return await this.#deps.links.request(
+        task.nodeId,
+        'kept_asked',
+        retainedRequest(task, selection),
+      );
     }
-    throw new MusterError('NOT_FOUND', 'no node keeps files of this task', {
-      details: 'they are kept only where output files were asked for and could not be stored',
-      suggestion: `see what it has: muster tasks outputs ${task.id}`,
+    throw new MusterError('NOT_FOUND', 'no node has retained files for this task', {
+      details: "a node retains files only if the task's declared outputs could not be stored",
+      suggestion: `list the stored outputs with \`muster tasks outputs ${task.id}\``,
     });
   }
 
-  /** Takes the whole stdin of a task; resolves with its size. See `StdinSpool.write`. */
+  /** Receives a task's entire stdin and resolves with its size in bytes. See `StdinSpool.write`. */
   async writeStdin(caller: KnownCaller, taskId: string, content: Readable): Promise<number> {
     const task = await this.#deps.tasks.findToHandle(caller, taskId);
     if (task.spec.stdin !== 'stream') {
-      throw new MusterError('CONFLICT', 'this task reads no stdin', {
+      throw new MusterError('CONFLICT', 'this task does not accept streamed stdin', {
         suggestion: 'submit it with "stdin": "stream"',
       });
     }
     return await this.#deps.stdin.write(task.id, content, senderOf(caller));
   }
 
-  /** For the node that runs this attempt now. */
+  /** Streams a task's stdin. Only the node that is running the attempt may call this. */
   async readStdin(
     caller: Caller,
     taskId: string,
@@ -163,7 +188,7 @@ export class FileOperations {
     const nodeId = requireNode(caller);
     const task = await this.#deps.tasks.find(taskId);
     if (task.nodeId !== nodeId || task.attempt !== attempt) {
-      throw new MusterError('PERMISSION_DENIED', 'this attempt is not the one that this node runs');
+      throw new MusterError('PERMISSION_DENIED', 'this node does not run that attempt');
     }
     return this.#deps.stdin.read(task.id, signal);
   }
@@ -173,16 +198,22 @@ function senderOf({ principal }: KnownCaller): Sender {
   return { account: principal.actor, isBounded: principal.role !== 'admin' };
 }
 
-function keptOf({ id, attempt }: TaskRecord, wanted: KeptWanted): DataOf<'kept_asked'> {
-  return { task_id: id, attempt, ...wanted };
+function retainedRequest(
+  { id, attempt }: TaskRecord,
+  selection: RetainedSelection,
+): DataOf<'kept_asked'> {
+  return { task_id: id, attempt, ...selection };
 }
 
-function otherBytes(): MusterError {
-  return new MusterError('UNAVAILABLE', 'the node sent other bytes than it said');
+function sizeMismatch(): MusterError {
+  return new MusterError(
+    'UNAVAILABLE',
+    'the node sent a different number of bytes than it announced',
+  );
 }
 
 function noSuchBlob(sha256: string): MusterError {
   return new MusterError('NOT_FOUND', 'there is no such file', {
-    details: `nothing with the hash ${sha256.slice(0, 64)} is stored here (any more)`,
+    details: `no file with the hash ${sha256.slice(0, 64)} is stored; it may have been deleted`,
   });
 }

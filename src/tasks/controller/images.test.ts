@@ -1,9 +1,10 @@
+/** Tests for choosing the node that supplies an image. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { newRecord } from '../testing/cluster.ts';
 import { Images } from './images.ts';
 
-test('a machine that does not answer keeps nobody from an image that another has', async () => {
+test('an unresponsive node does not block fetching an image from another node', async () => {
   const digest = `sha256:${'a'.repeat(64)}`;
   const task = {
     ...newRecord('t', { image: `example/x@${digest}` }),
@@ -11,11 +12,13 @@ test('a machine that does not answer keeps nobody from an image that another has
     attempt: 1,
   };
   const nodes = ['asks', 'silent', 'has'].map((id) => ({ id, name: id, state: 'online' }));
-  const answer = { digest, size_bytes: 5 };
-  // Only what is asked of each part is there.
+  const response = { digest, size_bytes: 5 };
+  // The stubs implement only the members that this test uses.
   const images = new Images({
     queue: { nodes: () => nodes, dispatcher: { node: () => ({ closedBecause: null }) } },
-    links: { request: async (id: string) => (id === 'has' ? answer : await new Promise(() => {})) },
+    links: {
+      request: async (id: string) => (id === 'has' ? response : await new Promise(() => {})),
+    },
     clock: { after: (_delayMs: number, run: () => void) => setImmediate(run) },
     tasks: { find: async () => task },
     node: () => ({ id: 'controller' }),

@@ -1,3 +1,4 @@
+/** Relays container images between nodes when no registry provides them. */
 import { hasRole } from '../../accounts/model/roles.ts';
 import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
 import { parseImageName } from '../../drivers/images/model/reference.ts';
@@ -13,11 +14,13 @@ import type { Logs } from './logs/logs.ts';
 import type { DispatcherView, Queue } from './queue.ts';
 import type { TaskOperations } from './tasks.ts';
 
-/** Who sends less than a MiB in a minute is given up: others may have the image, too. */
-const lookMs = 60_000;
-const lookBytes = 1 << 20;
-/** Once one has it, the others are waited for so long: a machine that stands still does not answer. */
-const othersMs = 1000;
+/** A transfer slower than 1 MiB per minute is aborted, because another node may have the image. */
+const progressIntervalMs = 60_000;
+const progressBytesMin = 1 << 20;
+/**
+ * How long to wait for other nodes after the first trusted response. A stalled node never responds.
+ */
+const otherNodesTimeoutMs = 1000;
 
 interface ImagesDeps {
   readonly queue: Pick<Queue, 'nodes'> & { readonly dispatcher: Pick<DispatcherView, 'node'> };
@@ -25,90 +28,102 @@ interface ImagesDeps {
   readonly logs: Pick<Logs, 'receive'>;
   readonly tasks: Pick<TaskOperations, 'find'>;
   readonly clock: Clock;
-  /** Of the machine of this controller. */
+  /** The node that this controller runs on. */
   node(): { readonly id: string };
   record(nodeId: string): NodeRecord | undefined;
 }
 
-interface Held {
+interface ImageSource {
   readonly node: NodeStatus;
   readonly digest: string;
   readonly sizeBytes: number;
 }
 
-/** An image that is about to be sent. */
-export interface ImageOnItsWay extends Held {
-  /** Hands over all of it, once its sender has time for that. Rejects when it breaks off. */
-  send(take: (piece: Uint8Array) => Promise<void>, signal: AbortSignal): Promise<void>;
+/** An image whose source node has been chosen. */
+export interface ImageOnItsWay extends ImageSource {
+  /**
+   * Streams the image once the source node has a free transfer slot. Rejects if the transfer fails.
+   */
+  send(onChunk: (chunk: Uint8Array) => Promise<void>, signal: AbortSignal): Promise<void>;
 }
 
-/** Images that machines of the cluster have from each other, since no registry gives them. */
+/** Finds a node that has a task's image, and streams the image from that node. */
 export class Images {
   readonly #deps: ImagesDeps;
-  /** Who sends how many now, and who waits for that to end. */
+  /** Active transfers and their waiters, by id of the source node. */
   readonly #senders = new Map<string, { count: number; readonly waiting: (() => void)[] }>();
 
   constructor(deps: ImagesDeps) {
     this.#deps = deps;
   }
 
-  /** For the node that runs this attempt now, and for nothing but what its task runs. */
+  /** Opens the task's image. Only the node that is running the attempt may call this. */
   async open(caller: Caller, taskId: string, attempt: number): Promise<ImageOnItsWay> {
     const nodeId = requireNode(caller);
     const task = await this.#deps.tasks.find(taskId);
     const { image: name, inputs = [] } = task.spec;
     const isFile = name !== undefined && inputs.some(({ path }) => path === inputOfImage(name));
     if (task.nodeId !== nodeId || task.attempt !== attempt || name === undefined || isFile) {
-      throw new MusterError('PERMISSION_DENIED', 'this node runs no such image now');
+      throw new MusterError(
+        'PERMISSION_DENIED',
+        'this node is not running an attempt that needs this image',
+      );
     }
-    const held = await this.#find(task, name, nodeId);
-    return { ...held, send: (take, signal) => this.#send(held.node.id, name, take, signal) };
+    const source = await this.#find(task, name, nodeId);
+    return {
+      ...source,
+      send: (onChunk, signal) => this.#send(source.node.id, name, onChunk, signal),
+    };
   }
 
-  /** Whoever may run tasks may run what the others have: so only who lends its machine is asked. */
-  async #find(task: TaskRecord, name: string, nodeId: string): Promise<Held> {
+  /**
+   * Chooses the source node. Any submitter can run an image found here, so only nodes that accept
+   * work, and the submitter's own node, are queried.
+   */
+  async #find(task: TaskRecord, name: string, nodeId: string): Promise<ImageSource> {
     const { queue, links, clock } = this.#deps;
     const nodes = queue.nodes();
-    const asks = nodes.find(({ id }) => id === nodeId);
+    const requester = nodes.find(({ id }) => id === nodeId);
     const others = nodes.filter((node) => {
-      const isSame = node.profile?.architecture === asks?.profile?.architecture;
+      const isSameArchitecture = node.profile?.architecture === requester?.profile?.architecture;
       const isLent = queue.dispatcher.node(node.id)?.closedBecause === null;
       const isOpen = isLent || this.#rank(node, task) === 0;
-      return node.id !== nodeId && node.state === 'online' && isSame && isOpen;
+      return node.id !== nodeId && node.state === 'online' && isSameArchitecture && isOpen;
     });
-    const wanted = parseImageName(name)?.digest ?? null;
-    const found: Held[] = [];
+    const requiredDigest = parseImageName(name)?.digest ?? null;
+    const found: ImageSource[] = [];
     const enough = Promise.withResolvers<void>();
-    const asked = others.map(async (node) => {
-      // Who does not answer, or knows no such question, has none.
-      const answer = await links.request(node.id, 'image_asked', { name }).catch(() => null);
-      const { digest = null, size_bytes: sizeBytes = 0 } = answer ?? {};
-      if (digest === null || (wanted !== null && digest !== wanted)) return;
+    const queries = others.map(async (node) => {
+      // Treat a timeout or an unsupported request as a missing image.
+      const response = await links.request(node.id, 'image_asked', { name }).catch(() => null);
+      const { digest = null, size_bytes: sizeBytes = 0 } = response ?? {};
+      if (digest === null || (requiredDigest !== null && digest !== requiredDigest)) return;
       found.push({ node, digest, sizeBytes });
-      const isBelieved = wanted !== null || Number.isFinite(this.#rank(node, task));
-      if (isBelieved) clock.after(othersMs, enough.resolve);
+      const isTrusted = requiredDigest !== null || Number.isFinite(this.#rank(node, task));
+      if (isTrusted) clock.after(otherNodesTimeoutMs, enough.resolve);
     });
-    await Promise.race([Promise.all(asked), enough.promise]);
-    const held = found.toSorted(
+    await Promise.race([Promise.all(queries), enough.promise]);
+    const sources = found.toSorted(
       (a, b) =>
         this.#rank(a.node, task) - this.#rank(b.node, task) ||
         others.indexOf(a.node) - others.indexOf(b.node),
     );
-    const [best] = held;
+    const [best] = sources;
     if (best === undefined) {
-      throw new MusterError('NOT_FOUND', 'no other machine of the cluster has it');
+      throw new MusterError('NOT_FOUND', 'no other node in the cluster has the image');
     }
-    // What a digest names can come from anybody: the next attempt asks the next.
-    if (wanted !== null) return held[(task.attempt - 1) % held.length] ?? best;
+    // A digest can be verified, so any node may supply it. Each attempt tries the next node.
+    if (requiredDigest !== null) return sources[(task.attempt - 1) % sources.length] ?? best;
     if (Number.isFinite(this.#rank(best.node, task))) return best;
     throw new MusterError('NOT_FOUND', `${best.node.name} has an image of that name`, {
-      details: `if it is the one that you want, say so: --image ${name}@${best.digest}`,
+      details: `to use that image, pin its digest: --image ${name}@${best.digest}`,
     });
   }
 
   /**
-   * What a tag means, a machine says for the tasks of its own people; for those of others, one that may
-   * handle them anyway. Infinity: it is not believed.
+   * How far a node is trusted to resolve a tag for this task; lower is better. The submitter's own
+   * node comes first, then the controller's, then nodes whose local users are operators. Infinity
+   * means untrusted.
    */
   #rank({ id, name }: NodeStatus, { owner }: TaskRecord): number {
     const [ownerNode] = owner.startsWith('node:') ? owner.slice('node:'.length).split('/') : [];
@@ -121,35 +136,35 @@ export class Images {
   async #send(
     nodeId: string,
     name: string,
-    take: (piece: Uint8Array) => Promise<void>,
+    onChunk: (chunk: Uint8Array) => Promise<void>,
     signal: AbortSignal,
   ): Promise<void> {
     const { clock, logs } = this.#deps;
-    await this.#turn(nodeId, signal);
+    await this.#acquireSlot(nodeId, signal);
     const slow = new AbortController();
     let bytes = 0;
-    const look = () => {
-      if (bytes < lookBytes) slow.abort();
+    const checkProgress = () => {
+      if (bytes < progressBytesMin) slow.abort();
       bytes = 0;
-      cancel = clock.after(lookMs, look);
+      cancel = clock.after(progressIntervalMs, checkProgress);
     };
-    let cancel = clock.after(lookMs, look);
-    const ask = (id: string) =>
+    let cancel = clock.after(progressIntervalMs, checkProgress);
+    const buildRequest = (id: string) =>
       ({ message_type: 'image_request', data: { name, stream_id: id } }) as const;
     try {
-      const life = AbortSignal.any([signal, slow.signal]);
-      await logs.receive(nodeId, ask, life, async (piece) => {
-        bytes += piece.length;
-        await take(piece);
+      const transferSignal = AbortSignal.any([signal, slow.signal]);
+      await logs.receive(nodeId, buildRequest, transferSignal, async (chunk) => {
+        bytes += chunk.length;
+        await onChunk(chunk);
       });
     } finally {
       cancel();
-      this.#done(nodeId);
+      this.#releaseSlot(nodeId);
     }
   }
 
-  /** Resolves when the node sends few enough others. */
-  async #turn(nodeId: string, signal: AbortSignal): Promise<void> {
+  /** Waits until the node has a free transfer slot, and takes it. */
+  async #acquireSlot(nodeId: string, signal: AbortSignal): Promise<void> {
     const sender = this.#senders.get(nodeId) ?? { count: 0, waiting: [] };
     this.#senders.set(nodeId, sender);
     if (sender.count >= limits.imagesSentMax) {
@@ -164,7 +179,7 @@ export class Images {
     sender.count += 1;
   }
 
-  #done(nodeId: string): void {
+  #releaseSlot(nodeId: string): void {
     const sender = this.#senders.get(nodeId);
     if (sender === undefined) return;
     sender.count -= 1;

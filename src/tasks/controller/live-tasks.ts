@@ -1,3 +1,4 @@
+/** Live feeds of the task list, which send a page and then its changes. */
 import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -46,34 +47,34 @@ const columns: readonly (keyof LiveTaskView)[] = [
   'index',
 ];
 
-/** Characters of a command that are sent. */
+/** Maximum number of characters of a command to send. */
 const commandLengthMax = 1000;
 
-/** One page that somebody follows. */
-interface Followed {
+/** The feed for one filter and page. */
+interface SharedFeed {
   readonly feed: LiveFeed;
-  /** Who wanted it first. */
+  /** The caller that opened the feed. */
   readonly owner: string;
-  /** Ends it, when others need the room. */
+  /** Aborted when the feed is evicted. */
   readonly over: AbortController;
 }
 
-/** Pages of the list of tasks, for those who watch: who wants the same page shares its feed. */
+/** Serves live pages of the task list. Clients that request the same page share one feed. */
 export class LiveTaskOperations {
   readonly #deps: LiveTaskOperationsDeps;
-  readonly #feeds = new Map<string, Followed>();
-  readonly #places = new CallerQuota(limits.liveFollowersMax);
+  readonly #feeds = new Map<string, SharedFeed>();
+  readonly #quota = new CallerQuota(limits.liveFollowersMax);
   readonly counts: LiveCounts = { readers: 0, gaps: 0 };
-  #made = 0;
+  #feedCount = 0;
 
   constructor(deps: LiveTaskOperationsDeps) {
     this.#deps = deps;
   }
 
   /**
-   * Emits a page of the list, then what changes on it: see `LiveFeed.follow`. Rejects with
-   * RESOURCE_EXHAUSTED also when too many different pages are followed, and nobody follows more than who
-   * asks.
+   * Emits a page of the list, then its changes; see `LiveFeed.follow`. Also rejects with
+   * RESOURCE_EXHAUSTED if the feed limit is reached and no other caller holds a larger share to
+   * evict from.
    */
   async follow(
     caller: KnownCaller,
@@ -82,67 +83,69 @@ export class LiveTaskOperations {
     follower: FrameFollower,
     signal: AbortSignal,
   ): Promise<void> {
-    const { feed, over } = this.#followed(caller.principal.actor, filter, page);
-    const either = AbortSignal.any([signal, over.signal]);
-    await this.#places.during(caller, () => feed.follow(lastId, follower, either));
+    const { feed, over: evicted } = this.#feedFor(caller.principal.actor, filter, page);
+    const combined = AbortSignal.any([signal, evicted.signal]);
+    await this.#quota.during(caller, () => feed.follow(lastId, follower, combined));
   }
 
-  #followed(owner: string, filter: TaskFilter, page: Page): Followed {
+  #feedFor(owner: string, filter: TaskFilter, page: Page): SharedFeed {
     const key = JSON.stringify([filter, page]);
-    let followed = this.#feeds.get(key);
-    if (followed === undefined) {
-      this.#makeRoom(owner);
-      followed = { feed: this.#newFeed(filter, page), owner, over: new AbortController() };
+    let shared = this.#feeds.get(key);
+    if (shared === undefined) {
+      this.#evictIfFull(owner);
+      shared = { feed: this.#newFeed(filter, page), owner, over: new AbortController() };
     }
-    // In the order of use: the first is the one that was wanted least recently.
+    // Keep the map ordered from least to most recently used.
     this.#feeds.delete(key);
-    this.#feeds.set(key, followed);
-    return followed;
+    this.#feeds.set(key, shared);
+    return shared;
   }
 
   #newFeed(filter: TaskFilter, page: Page): LiveFeed {
     const { clock, events } = this.#deps;
-    this.#made += 1;
+    this.#feedCount += 1;
     const list = new TaskList(this.#deps, filter, page);
     return new LiveFeed({
       clock,
-      boot: events.boot + this.#made.toString(16).padStart(8, '0'),
+      boot: events.boot + this.#feedCount.toString(16).padStart(8, '0'),
       updateEvent: 'task_update',
       counts: this.counts,
       tables: { tasks: list.tasks, totals: list.totals },
     });
   }
 
-  /** Whoever follows most of them has to give one up for others. */
-  #makeRoom(newcomer: string): void {
+  /**
+   * At the limit, evicts an idle feed, or else the oldest feed of the caller that holds the most.
+   */
+  #evictIfFull(requester: string): void {
     if (this.#feeds.size < limits.liveTaskListsMax) return;
     for (const [key, { feed }] of this.#feeds) {
       if (feed.followers === 0) return void this.#feeds.delete(key);
     }
     const shares = Map.groupBy(this.#feeds, ([, { owner }]) => owner);
-    const own = shares.get(newcomer)?.length ?? 0;
+    const ownCount = shares.get(requester)?.length ?? 0;
     const [largest = []] = [...shares.values()].toSorted((a, b) => b.length - a.length);
     const [oldest] = largest;
-    if (oldest !== undefined && largest.length > own + 1) {
-      const [key, { over }] = oldest;
+    if (oldest !== undefined && largest.length > ownCount + 1) {
+      const [key, { over: evicted }] = oldest;
       this.#feeds.delete(key);
-      return over.abort();
+      return evicted.abort();
     }
-    throw new MusterError('RESOURCE_EXHAUSTED', 'too many different lists of tasks are followed', {
-      details: `at most ${limits.liveTaskListsMax} at once`,
-      suggestion: 'follow one that others follow, or read /api/v1/tasks',
+    throw new MusterError('RESOURCE_EXHAUSTED', 'too many distinct live task lists', {
+      details: `the limit is ${limits.liveTaskListsMax}`,
+      suggestion: 'use the same filter as an existing live list, or poll /api/v1/tasks',
     });
   }
 }
 
-/** One page of the list: read again when something has happened to a task. */
+/** One page of the task list. It is read again only after a new cluster event. */
 class TaskList {
   readonly tasks: FeedTable;
   readonly totals: FeedTable;
   readonly #deps: LiveTaskOperationsDeps;
   readonly #filter: TaskFilter;
   readonly #page: Page;
-  #seen = -1;
+  #lastEvent = -1;
   #rows: readonly LiveTaskView[] = [];
   #total = 0;
 
@@ -158,21 +161,21 @@ class TaskList {
 
   async #read(): Promise<readonly LiveTaskView[]> {
     const { last } = this.#deps.events;
-    if (last === this.#seen) return this.#rows;
+    if (last === this.#lastEvent) return this.#rows;
     const { items, total } = await this.#deps.read(this.#filter, this.#page);
-    this.#seen = last;
+    this.#lastEvent = last;
     this.#total = total;
     this.#rows = items.map((task, position) => ({
       ...task,
       position,
-      command: beginningOf(task.command),
+      command: truncateCommand(task.command),
     }));
     return this.#rows;
   }
 }
 
-/** A command may have half a megabyte, a line of a list has not. */
-function beginningOf(command: readonly string[]): readonly string[] {
+/** Truncates a command for display in a list. A full command can be 512 KiB long. */
+function truncateCommand(command: readonly string[]): readonly string[] {
   let left = commandLengthMax;
   const shown: string[] = [];
   for (const word of command) {

@@ -1,3 +1,4 @@
+/** Notifications for finished tasks and job arrays. */
 import { formatDuration } from '../../lib/duration.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
@@ -17,18 +18,18 @@ import { isTerminal } from '../model/states.ts';
 import type { Moment } from '../model/timing.ts';
 import type { ReconcileResult, Reconciler } from './queue.ts';
 
-/** What one channel has to tell of one task or group. */
+/** A pending notification about one task or job array, for one channel. */
 interface Notice {
   readonly channel: string;
-  /** One line. */
+  /** A single line of text. */
   readonly text: string;
-  /** Where the console shows it. */
+  /** The path of the related console page. */
   readonly path: string;
 }
 
 const browser = 'browser';
 
-/** Browsers in which somebody wants to be told follow the events. */
+/** A channel that publishes notifications as cluster events, which open consoles display. */
 export function browserChannel(clock: Clock, record: Events['record']): AlertChannel {
   const about = {
     kind: 'cluster',
@@ -39,7 +40,7 @@ export function browserChannel(clock: Clock, record: Events['record']): AlertCha
   } as const;
   return {
     name: browser,
-    target: 'browsers that are open',
+    target: 'open browsers',
     async send({ title }) {
       record([{ ...about, cause: title, at: clock.wallNow() }]);
     },
@@ -56,12 +57,12 @@ export interface NoticesDeps {
 }
 
 /**
- * Tells people that their tasks are done, through the channels that alerts have. What is to be told is stored
- * with the end of the task: never lost, perhaps told twice.
+ * Sends notifications through the alert channels. Each one is stored in the same commit as the
+ * task's final state, so delivery is at least once.
  */
 export class Notices implements Reconciler {
   readonly #deps: NoticesDeps;
-  readonly #owed = new Collection<Notice>('notices');
+  readonly #pending = new Collection<Notice>('notices');
   readonly #feeders: readonly ChannelFeeder<readonly [id: string, notice: Notice]>[];
 
   constructor(deps: NoticesDeps) {
@@ -73,7 +74,7 @@ export class Notices implements Reconciler {
           channel,
           clock,
           log,
-          owed: () => this.#owed.all().filter(([, notice]) => notice.channel === channel.name),
+          owed: () => this.#pending.all().filter(([, notice]) => notice.channel === channel.name),
           told: (notices) => this.#forget(notices.map(([id]) => id)),
           messageOf: (notices) => this.#message(notices.map(([, notice]) => notice)),
         }),
@@ -81,7 +82,7 @@ export class Notices implements Reconciler {
   }
 
   async start(): Promise<void> {
-    await this.#owed.load(this.#deps.store);
+    await this.#pending.load(this.#deps.store);
     this.wake();
   }
 
@@ -89,22 +90,22 @@ export class Notices implements Reconciler {
     await Promise.all(this.#feeders.map((feeder) => feeder.stop()));
   }
 
-  /** Something has been stored: there may be news. */
+  /** Starts delivering pending notifications. Call it after a commit. */
   wake(): void {
-    if (this.#owed.size > 0) for (const feeder of this.#feeders) feeder.wake();
+    if (this.#pending.size > 0) for (const feeder of this.#feeders) feeder.wake();
   }
 
-  /** Throws INVALID_ARGUMENT when nobody has set up such a channel. */
+  /** Throws INVALID_ARGUMENT if the spec names a notification channel that is not configured. */
   refuseUnknown({ notify = [] }: TaskSpec): void {
     const names = this.#deps.channels.map(({ name }) => name);
     const unknown = notify.find((name) =>
-      // Browsers hear only what happens while they are open.
+      // The browser channel alone does not satisfy `all`, because it reaches only open browsers.
       name === 'all' ? names.every((one) => one === browser) : !names.includes(name),
     );
     if (unknown === undefined) return;
-    throw new MusterError('INVALID_ARGUMENT', 'nobody would be told of its end', {
-      details: `notify ${unknown}: this cluster has ${names.join(', ') || 'no way to tell anybody'}`,
-      suggestion: 'an admin sets it up, as for alerts: docs/guides/alerts.md',
+    throw new MusterError('INVALID_ARGUMENT', 'the notification channel is not configured', {
+      details: `notify ${unknown}: this cluster has ${names.join(', ') || 'no notification channels'}`,
+      suggestion: 'ask an admin to configure an alert channel; see docs/guides/alerts.md',
     });
   }
 
@@ -118,31 +119,34 @@ export class Notices implements Reconciler {
 
   counted(at: Moment, { inserts, updates }: Batch): readonly Step[] {
     const ended = [...inserts, ...updates].filter(
-      // An element of a group says nothing by itself.
+      // A job array sends one notification, not one per element.
       ({ state, spec, group }) => spec.notify && isTerminal(state) && group?.index === undefined,
     );
     return ended.flatMap((record) => {
       const { id, spec } = record;
-      const text = `${taskTitle(spec) || id} ${endOf(record, at)}`;
+      const text = `${taskTitle(spec) || id} ${describeOutcome(record, at)}`;
       return this.ended(spec, { id, path: `/tasks/${id}`, text });
     });
   }
 
-  /** What is to be stored for people to be told. */
+  /**
+   * Steps that queue a notification on each channel that the spec requests, up to the pending
+   * limit.
+   */
   ended(
     { notify = [] }: TaskSpec,
     { id, path, text }: { readonly id: string; readonly path: string; readonly text: string },
   ): readonly Step[] {
     const names = this.#deps.channels.map(({ name }) => name);
-    const wanted = names.filter((name) => notify.some((one) => one === name || one === 'all'));
-    const room = limits.noticesMax - this.#owed.size;
-    return wanted.slice(0, Math.max(0, room)).map((channel) => {
-      return this.#owed.put(`${id}/${channel}`, { channel, path, text: printable(text) });
+    const selected = names.filter((name) => notify.some((one) => one === name || one === 'all'));
+    const capacity = limits.noticesMax - this.#pending.size;
+    return selected.slice(0, Math.max(0, capacity)).map((channel) => {
+      return this.#pending.put(`${id}/${channel}`, { channel, path, text: printable(text) });
     });
   }
 
   async #forget(ids: readonly string[]): Promise<void> {
-    const steps = ids.map((id) => this.#owed.delete(id));
+    const steps = ids.map((id) => this.#pending.delete(id));
     for (const step of steps) step.apply();
     await this.#deps.store.commit(steps.map(({ write }) => write));
   }
@@ -152,9 +156,9 @@ export class Notices implements Reconciler {
     const [first = { text: '' }, ...others] = notices;
     const link = ({ path }: Notice) => `${consoleOrigin()}${path}`;
     return {
-      // What failed must not hide behind a number.
+      // Keep the first notification's text, because a bare count would hide a failure.
       title: others.length === 0 ? first.text : `${first.text}, and ${others.length} more`,
-      // The title has said it already where there is one.
+      // The text of a single notification is already in the title.
       text: notices
         .map((one) => (others.length === 0 ? link(one) : `${one.text}: ${link(one)}`))
         .join('\n'),
@@ -166,11 +170,11 @@ export class Notices implements Reconciler {
   }
 }
 
-function endOf(record: TaskRecord, { wallMs }: Moment): string {
+function describeOutcome(record: TaskRecord, { wallMs }: Moment): string {
   const { state, startedAt, endedAt } = record;
   const tookMs = startedAt === null ? 0 : (endedAt ?? wallMs) - startedAt;
-  const because = causeOf(record);
-  const why = state === 'completed' || because === null ? '' : ` (${because})`;
-  const how = state === 'timeout' ? 'ran out of time' : `has ${state}`;
+  const cause = causeOf(record);
+  const why = state === 'completed' || cause === null ? '' : ` (${cause})`;
+  const how = state === 'timeout' ? 'timed out' : `has ${state}`;
   return `${state === 'cancelled' ? 'was cancelled' : how} after ${formatDuration(tookMs)}${why}`;
 }

@@ -1,3 +1,4 @@
+/** Tests for the task queue, with an in-memory store and a fake node. */
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
@@ -38,8 +39,8 @@ const registration: DataOf<'register'> = {
   https_port: 7443,
 };
 
-/** A node on an open link, as the test plays it. */
-class PlayedNode {
+/** A fake node with an open control link. */
+class FakeNode {
   readonly sent: OutgoingMessage[] = [];
   #wakeUp = () => {};
   readonly #queue: Queue;
@@ -69,7 +70,7 @@ class PlayedNode {
     }
   }
 
-  say(draft: OutgoingMessage): void {
+  send(draft: OutgoingMessage): void {
     const envelope = { sender_id: nodeId, target_id: 'c', message_id: 'm', timestamp: '' };
     this.#queue.message(nodeId, 1, { ...envelope, ...draft });
   }
@@ -83,7 +84,7 @@ class PlayedNode {
       execution_time: 0,
       result,
     };
-    this.say({ message_type: 'task_result', data });
+    this.send({ message_type: 'task_result', data });
   }
 }
 
@@ -110,16 +111,16 @@ beforeEach(async () => {
 
 afterEach(() => queue.stop());
 
-/** How long the process has stood still, as its clock tells when it goes on. */
+/** A simulated process stall, which is added to the monotonic clock. */
 let stalledMs = 0;
 
 async function startedQueue(): Promise<Queue> {
   stalledMs = 0;
   const system = createSystemClock();
   const clock = { ...system, now: () => system.now() + stalledMs };
-  const made = new Queue({ store, clock, random: createSystemRandom() });
-  await made.start();
-  return made;
+  const created = new Queue({ store, clock, random: createSystemRandom() });
+  await created.start();
+  return created;
 }
 
 const full = () => new MusterError('STORAGE_FULL', 'the disk is full');
@@ -134,8 +135,10 @@ function ended(id: string): Promise<void> {
   });
 }
 
-async function submitOne(wanted: Parameters<Queue['submit']>[1][number] = spec): Promise<string> {
-  const [task] = await queue.submit('ada', [wanted]);
+async function submitOne(
+  requested: Parameters<Queue['submit']>[1][number] = spec,
+): Promise<string> {
+  const [task] = await queue.submit('ada', [requested]);
   assert.ok(task);
   return task.id;
 }
@@ -146,8 +149,8 @@ async function attemptsOf(id: string) {
   return await queue.attempts(task);
 }
 
-test('a task goes to the node, and its result into the store before it is acknowledged', async () => {
-  const node = new PlayedNode(queue);
+test('a task is assigned to a node, and its result is stored before it is acknowledged', async () => {
+  const node = new FakeNode(queue);
   const id = await submitOne();
   const { data } = await node.next('task_assign');
   assert.deepEqual([data.task.task_id, data.task.attempt], [id, 1]);
@@ -158,8 +161,8 @@ test('a task goes to the node, and its result into the store before it is acknow
   assert.equal((await attemptsOf(id))[0]?.state, 'completed');
 });
 
-test('the attempt that completes a task is told by the task, and once where it has a record, too', async () => {
-  const node = new PlayedNode(queue);
+test('the completing attempt is derived from the task and is never listed twice', async () => {
+  const node = new FakeNode(queue);
   const id = await submitOne();
   await node.next('task_assign');
   assert.deepEqual(await attemptsOf(id), []);
@@ -173,8 +176,8 @@ test('the attempt that completes a task is told by the task, and once where it h
   assert.deepEqual(await attemptsOf(id), [attempt]);
 });
 
-test('what a node said last counts, however much it said before and although its link is gone', async () => {
-  const node = new PlayedNode(queue);
+test("a node's last message is handled despite a backlog and a closed link", async () => {
+  const node = new FakeNode(queue);
   const id = await submitOne();
   await node.next('task_assign');
   for (let stale = 0; stale < 2000; stale++) node.complete(id, 7);
@@ -184,15 +187,15 @@ test('what a node said last counts, however much it said before and although its
   assert.equal((await store.task(id))?.state, 'completed');
 });
 
-test('an acknowledged submission is in the store, also when the process dies right after', async () => {
+test('an acknowledged submission survives an immediate crash', async () => {
   const id = await submitOne();
   store.crash(0);
   await store.open();
   assert.equal((await store.activeTasks())[0]?.id, id);
 });
 
-test('a submission that cannot be stored is refused and leaves nothing behind', async () => {
-  const node = new PlayedNode(queue);
+test('a submission that cannot be stored is rejected and leaves no state', async () => {
+  const node = new FakeNode(queue);
   fault = full;
   await assert.rejects(queue.submit('ada', [spec, spec]), { code: 'STORAGE_FULL' });
   assert.equal(queue.storeHealth().healthy, false);
@@ -204,7 +207,7 @@ test('a submission that cannot be stored is refused and leaves nothing behind', 
 });
 
 test('a full disk does not end leases, and results wait until they are stored', async () => {
-  const node = new PlayedNode(queue);
+  const node = new FakeNode(queue);
   const id = await submitOne();
   await node.next('task_assign');
   fault = full;
@@ -215,7 +218,7 @@ test('a full disk does not end leases, and results wait until they are stored', 
     active_tasks: 1,
     last_activity: null,
   };
-  node.say({ message_type: 'heartbeat', data: heartbeat });
+  node.send({ message_type: 'heartbeat', data: heartbeat });
   const lease = await node.next('ack');
   assert.deepEqual(lease.data.result, { lease_ms: 30_000 });
   assert.equal((await store.task(id))?.state, 'assigned');
@@ -227,8 +230,8 @@ test('a full disk does not end leases, and results wait until they are stored', 
   assert.equal((await store.task(id))?.state, 'completed');
 });
 
-test('what no node could ever run is refused, with the reason of each node', async () => {
-  const node = new PlayedNode(queue);
+test('an unsatisfiable task is rejected with a reason for each node', async () => {
+  const node = new FakeNode(queue);
   assert.deepEqual(node.sent, []);
   await assert.rejects(queue.submit('ada', [{ ...spec, resources: { cpus: 64 } }]), (error) => {
     assert.ok(error instanceof MusterError);
@@ -239,7 +242,7 @@ test('what no node could ever run is refused, with the reason of each node', asy
   await submitOne({ ...spec, resources: { cpus: 64 }, queue_if_unsatisfiable: true });
 });
 
-test('who fills the queue leaves room for others', async () => {
+test('one owner cannot fill the whole queue', async () => {
   await queue.stop();
   const memoryBytes = 16 * 2 ** 20;
   queue = new Queue({
@@ -258,7 +261,7 @@ test('who fills the queue leaves room for others', async () => {
   await queue.submit('greedy', [waiting]);
 });
 
-test('what asks for much takes the places of several tasks', () => {
+test('a large spec counts as several tasks against the queue limit', () => {
   const env = Object.fromEntries(['A', 'B', 'C'].map((name) => [name, 'x'.repeat(4096)]));
   const left = (places: number) => ({
     placesTaken: 0,
@@ -270,23 +273,27 @@ test('what asks for much takes the places of several tasks', () => {
     code: 'RESOURCE_EXHAUSTED',
   });
   refuseTooMany(left(3), large, 'greedy', [spec, spec, spec]);
-  // A Raspberry Pi holds less, and shares it out alike.
+  // A machine with 1 GiB has a lower limit, with the same share per owner.
   assert.deepEqual(roomIn(2 ** 30), { all: 65_536, own: 58_982 });
 });
 
-test('a node that does not exist is told as such, with the one that was meant or how to find it', async () => {
-  const node = new PlayedNode(queue);
+test('an unknown node name or selector is rejected with a suggestion', async () => {
+  const node = new FakeNode(queue);
   assert.deepEqual(node.sent, []);
-  const refused = async (wanted: string, message: string, suggestion: RegExp) => {
-    const submitted = queue.submit('ada', [{ ...spec, requirements: { node: wanted } }]);
+  const assertRejected = async (requested: string, message: string, suggestion: RegExp) => {
+    const submitted = queue.submit('ada', [{ ...spec, requirements: { node: requested } }]);
     await assert.rejects(submitted, { code: 'UNSATISFIABLE', message, suggestion });
   };
-  await refused('nsa', 'no node is called nsa', /^did you mean nas\?$/);
-  await refused('rack=7', 'there is no node with rack=7', /^ask for name, .*vram, or a label/);
+  await assertRejected('nsa', 'no node is called nsa', /^did you mean nas\?$/);
+  await assertRejected(
+    'rack=7',
+    'there is no node with rack=7',
+    /^ask for name, .*vram, or a label/,
+  );
 });
 
-test('a full cluster queues and says why', async () => {
-  const node = new PlayedNode(queue);
+test('a task is queued with an explanation when the cluster is full', async () => {
+  const node = new FakeNode(queue);
   const first = await submitOne({ ...spec, resources: { cpus: 2 } });
   const second = await submitOne({ ...spec, resources: { cpus: 2 } });
   await node.next('task_assign');
@@ -299,13 +306,13 @@ test('a full cluster queues and says why', async () => {
   assert.equal((await node.next('task_assign')).data.task.task_id, second);
 });
 
-test('a task that backs off says when it is tried again', async () => {
-  const node = new PlayedNode(queue);
+test('a task in backoff reports when its next attempt is due', async () => {
+  const node = new FakeNode(queue);
   const id = await submitOne({ ...spec, max_retries: 1, retry_delay_ms: 3_000_000 });
   await node.next('task_assign');
   const result = { exit_code: 1, execution_ms: 5 };
   const data = { task_id: id, attempt: 1, status: 'failed' as const, execution_time: 0, result };
-  node.say({ message_type: 'task_result', data });
+  node.send({ message_type: 'task_result', data });
   await node.next('ack');
   assert.match(
     (await queue.explain(id)).summary,
@@ -313,40 +320,40 @@ test('a task that backs off says when it is tried again', async () => {
   );
 });
 
-test('cancelling a waiting task ends it at once, a finished one is a conflict', async () => {
+test('cancelling a queued task ends it immediately, and cancelling it again is a conflict', async () => {
   const id = await submitOne();
   assert.equal((await queue.cancel(id, 'by ada')).state, 'cancelled');
   await assert.rejects(queue.cancel(id, 'again'), { code: 'CONFLICT' });
   await assert.rejects(queue.cancel('nothing', 'x'), { code: 'NOT_FOUND' });
 });
 
-test('cancelling a running task asks its node and survives a restart of the controller', async () => {
-  const node = new PlayedNode(queue);
+test('cancelling a running task signals its node and survives a controller restart', async () => {
+  const node = new FakeNode(queue);
   const id = await submitOne();
   await node.next('task_assign');
   await queue.cancel(id, 'by ada');
   assert.equal((await node.next('task_cancel')).data.signal, 'SIGTERM');
   await queue.stop();
   queue = await startedQueue();
-  const again = new PlayedNode(queue, [{ task_id: id, attempt: 1, state: 'running' }]);
+  const again = new FakeNode(queue, [{ task_id: id, attempt: 1, state: 'running' }]);
   assert.equal((await again.next('task_cancel')).data.task_id, id);
 });
 
-test('a restarted controller takes up running attempts instead of running them twice', async () => {
-  const node = new PlayedNode(queue);
+test('a restarted controller adopts running attempts instead of running them twice', async () => {
+  const node = new FakeNode(queue);
   const id = await submitOne();
   await node.next('task_assign');
   await queue.stop();
   queue = await startedQueue();
-  const again = new PlayedNode(queue, [{ task_id: id, attempt: 1, state: 'running' }]);
+  const again = new FakeNode(queue, [{ task_id: id, attempt: 1, state: 'running' }]);
   again.complete(id, 1);
   await again.next('ack');
   const task = await store.task(id);
   assert.deepEqual([task?.state, task?.attempt], ['completed', 1]);
 });
 
-test('a removed node loses its link and its tasks go elsewhere', async () => {
-  const node = new PlayedNode(queue);
+test('a removed node loses its link, and its tasks are requeued', async () => {
+  const node = new FakeNode(queue);
   const id = await submitOne();
   await node.next('task_assign');
   const [record] = (await store.documents('nodes')).map(({ body }) => body as { id: string });
@@ -357,7 +364,7 @@ test('a removed node loses its link and its tasks go elsewhere', async () => {
   assert.equal(queue.register(nodeId, session, registration), false);
 });
 
-test('a stopped queue refuses and forgets nothing that was acknowledged', async () => {
+test('a stopped queue rejects submissions and keeps acknowledged tasks', async () => {
   const id = await submitOne();
   await queue.stop();
   await queue.stop();
@@ -365,8 +372,8 @@ test('a stopped queue refuses and forgets nothing that was acknowledged', async 
   assert.equal((await store.task(id))?.state, 'queued');
 });
 
-test('a controller that stood still accuses no node, whatever it looks at first', async () => {
-  const node = new PlayedNode(queue);
+test('a controller stall does not mark nodes as lost', async () => {
+  const node = new FakeNode(queue);
   await submitOne({ ...spec, requirements: { node: 'other' }, queue_if_unsatisfiable: true });
   stalledMs = 600_000;
   assert.deepEqual(
@@ -378,25 +385,25 @@ test('a controller that stood still accuses no node, whatever it looks at first'
   assert.equal(node.sent.length, 0);
 });
 
-test('what happens to nodes and tasks is told, in order and with its cause', async () => {
-  const told: string[] = [];
+test('node and task events are emitted in order with their causes', async () => {
+  const emitted: string[] = [];
   const watched = new Queue({
     store,
     clock: createSystemClock(),
     random: createSystemRandom(),
     happened: (events) => {
-      for (const { kind, what, cause } of events) told.push(`${kind} ${what}: ${cause}`);
+      for (const { kind, what, cause } of events) emitted.push(`${kind} ${what}: ${cause}`);
     },
   });
   await watched.start();
-  const node = new PlayedNode(watched);
+  const node = new FakeNode(watched);
   const [task] = await watched.submit('ada', [spec]);
   await node.next('task_assign');
   node.complete(task?.id ?? '', 1);
   await node.next('ack');
   watched.disconnect(nodeId, 1);
   await watched.stop();
-  assert.deepEqual(told, [
+  assert.deepEqual(emitted, [
     'node online: its link is open',
     'task assigned: null',
     'task completed: null',
@@ -404,7 +411,7 @@ test('what happens to nodes and tasks is told, in order and with its cause', asy
   ]);
 });
 
-test('a defect costs the turn that it was met in, and not the queue', async () => {
+test('an unexpected error aborts one turn, and the queue keeps working', async () => {
   const failures: unknown[] = [];
   let isBroken = true;
   await queue.stop();
@@ -419,7 +426,7 @@ test('a defect costs the turn that it was met in, and not the queue', async () =
   });
   await other.start();
   await other.submit('o', [{ ...spec, queue_if_unsatisfiable: true }]);
-  await until('the defect is told', () => failures.length > 0);
+  await until('the error is reported', () => failures.length > 0);
   isBroken = false;
   const [task] = await other.submit('o', [{ ...spec, queue_if_unsatisfiable: true }]);
   assert.ok(task && (await other.task(task.id)));

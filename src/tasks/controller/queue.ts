@@ -1,3 +1,10 @@
+/**
+ * The task queue: connects the pure dispatcher to the store, the control links and the reconcilers.
+ *
+ * Each turn of the commit loop handles node messages, runs the reconcilers and commits the
+ * resulting changes together. Watchers and events see a change only after it is durable. A failed
+ * commit is undone in memory.
+ */
 import type { Member } from '../../cluster/gossip/model/serf/serf-types.ts';
 import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
 import { nodeStatus } from '../../cluster/nodes/controller.ts';
@@ -51,15 +58,19 @@ import { isTerminal, type TaskState } from '../model/states.ts';
 import type { Moment, Timing } from '../model/timing.ts';
 
 /**
- * Messages of nodes that one commit holds. With all that wait in one, store and nodes would take turns
- * instead of working at the same time, and the event loop would stand still meanwhile.
+ * Node messages handled per commit, unless the backlog is large. Handling the whole backlog at once
+ * would block the event loop, and make the store and the nodes wait for each other instead of
+ * working in parallel.
  */
 const commitMessagesMax = 256;
 
-/** A daemon that is gone closes its link, unless its machine went down: then it is silent for so long. */
+/**
+ * Missed heartbeats after which a daemon with an open link is presumed dead, as after a power
+ * failure.
+ */
 const otherDaemonHeartbeats = 2;
 
-/** What can be read of the dispatcher. */
+/** The read-only methods of the dispatcher. */
 export type DispatcherView = Pick<
   Dispatcher,
   'activeTasks' | 'membersOf' | 'node' | 'nodes' | 'task' | 'explain' | 'plan' | 'nodesFor'
@@ -69,23 +80,23 @@ export type CancelSignal = DataOf<'task_cancel'>['signal'];
 
 export interface StoreHealth {
   readonly healthy: boolean;
-  /** What is wrong, for people; null when healthy. */
+  /** A human-readable description of the failure, or null when healthy. */
   readonly message: string | null;
 }
 
-/** A task that is to be there besides those that people submit. */
+/** A task that a reconciler creates. */
 export interface NewMember {
   readonly owner: string;
   readonly spec: TaskSpec;
   readonly group: TaskGroup;
 }
 
-/** What is decided about tasks in a turn, and is stored in the same commit. */
+/** A reconciler's decisions for one turn. They are stored in that turn's commit. */
 export interface ReconcileResult {
   readonly start: NewMember[];
   readonly stop: { readonly taskId: string; readonly reason: string }[];
   readonly steps: Step[];
-  /** Groups that are over, for what runs after them; absent: none. */
+  /** Job arrays that have finished, so that tasks that depend on them can proceed. */
   readonly ended?: readonly {
     readonly id: string;
     readonly state: TaskState;
@@ -93,28 +104,28 @@ export interface ReconcileResult {
   }[];
 }
 
-/** Why it may be time to decide anew. */
+/** The changes since the previous reconciliation. */
 export interface WhatChanged {
-  /** A node has come, gone, or takes other work than before. */
+  /** A node has connected, disconnected, or changed which work it accepts. */
   readonly isFleetChanged: boolean;
-  /** Ids of groups of which a task has changed. */
+  /** Ids of the groups in which a task has changed. */
   readonly changedGroups: ReadonlySet<string>;
-  /** What may be started now. */
+  /** The remaining queue capacity for new tasks. */
   readonly places: PlacesLeft;
 }
 
-/** Decides which tasks there should be. */
+/** Starts and stops tasks to reach a desired state. Runs in every turn of the commit loop. */
 export interface Reconciler {
   reconcile(at: Moment, tasks: Dispatcher, changed: WhatChanged): ReconcileResult;
-  /** What else is to be stored of how tasks have changed, in the same commit. */
+  /** Returns additional steps derived from the task changes in `batch`, for the same commit. */
   counted?(at: Moment, batch: Batch): readonly Step[];
-  /** When it has to look again though nothing has changed, on the monotonic clock; Infinity: never. */
+  /** When to reconcile even if nothing changes, on the monotonic clock, or Infinity. */
   wakeAt(): number;
 }
 
 /**
- * Drives the dispatcher: hands it what people and nodes say, and carries out what it decides once the loop
- * has stored that.
+ * Feeds API requests and node messages to the dispatcher, and acts on its decisions after the
+ * commit.
  */
 export class Queue {
   readonly #store: Store;
@@ -126,34 +137,36 @@ export class Queue {
   #isFleetChanged = true;
   readonly #members = new Map<string, NodeRecord>();
   readonly links: Links;
-  readonly #happened: (events: readonly ClusterEvent[]) => void;
-  readonly #failed: (error: unknown) => void;
+  readonly #emitEvents: (events: readonly ClusterEvent[]) => void;
+  readonly #onError: (error: unknown) => void;
   readonly #watchers = new Map<string, Set<(task: TaskRecord) => void>>();
   readonly #loop: CommitLoop;
-  /** What nodes have said of their work, and the dispatcher was not told yet. */
+  /** Node messages that have not been passed to the dispatcher yet. */
   #messages: DispatcherInput[] = [];
   #sequence: number;
   #fleetVersion = 0;
-  readonly #room: QueueRoom;
+  readonly #capacity: QueueRoom;
 
   constructor(deps: {
     store: Store;
     clock: Clock;
     random: RandomSource;
     timing?: Timing;
-    /** Absent: there are only the tasks that people submit. */
+    /** If absent, the queue holds only submitted tasks. */
     reconcilers?: readonly Reconciler[];
-    /** Absent: tasks have none. */
+    /** If absent, volumes are not tracked. */
     volumes?: Volumes;
-    /** Absent: every owner stands for themselves. */
+    /** If absent, each owner is a separate account. */
     accountOf?: AccountOf;
-    /** Of this machine; default: more than is needed. */
+    /** This machine's memory, which determines the queue limits. Default: unlimited. */
     memoryBytes?: number;
-    /** Told what happened; absent: nobody listens. */
+    /** Receives cluster events. */
     happened?: (events: readonly ClusterEvent[]) => void;
-    /** Told of a defect that cost one message or one turn; absent: it is thrown. */
+    /**
+     * Receives unexpected errors that aborted one message or one turn. If absent, they are thrown.
+     */
     failed?: (error: unknown) => void;
-    /** Tells the questions of this start to nodes from those of earlier ones. */
+    /** Distinguishes this process's requests to nodes from those made before a restart. */
     boot?: string;
     /** Called when invalid entries are dropped from a list that a node sent. */
     onDropped?: (dropped: DroppedEntries) => void;
@@ -164,16 +177,17 @@ export class Queue {
       onDropped: deps.onDropped,
       nameOf: (nodeId) => this.#members.get(nodeId)?.name,
     });
-    this.#happened = deps.happened ?? (() => {});
-    this.#failed = deps.failed ?? raise;
+    this.#emitEvents = deps.happened ?? (() => {});
+    this.#onError = deps.failed ?? raise;
     this.#store = deps.store;
     this.#clock = deps.clock;
     this.#random = deps.random;
-    // Ids count in their first characters: those of this start are not to begin like those of the last.
+    // The sequence is part of an id's prefix. A random start avoids repeating prefixes after a
+    // restart.
     this.#sequence = deps.random.uint32() % 2 ** 20;
     this.#dispatcher = new Dispatcher(deps.timing, deps.volumes?.places, deps.accountOf);
     this.#reconcilers = deps.reconcilers ?? [];
-    this.#room = roomIn(deps.memoryBytes ?? Number.POSITIVE_INFINITY);
+    this.#capacity = roomIn(deps.memoryBytes ?? Number.POSITIVE_INFINITY);
     this.#volumes = deps.volumes ?? null;
     this.#loop = new CommitLoop({
       store: deps.store,
@@ -181,11 +195,11 @@ export class Queue {
       turn: () => this.#turn(),
       wakeAt: () => this.#wakeAt(),
       wake: () => this.#input({ type: 'tick' }),
-      failed: this.#failed,
+      failed: this.#onError,
     });
   }
 
-  /** Takes up what the store holds. The store must be open. */
+  /** Restores nodes and active tasks from the store, which must be open. */
   async start(): Promise<void> {
     const documents = await this.#store.documents('nodes');
     for (const { body } of documents) {
@@ -199,41 +213,45 @@ export class Queue {
       await this.#store.activeTasks(),
     );
     this.#loop.start();
-    await this.#tellEnded([...this.#dispatcher.activeTasks()]);
+    await this.#reportFinishedDependencies([...this.#dispatcher.activeTasks()]);
   }
 
-  /** What these tasks run after may have ended before they came. */
-  async #tellEnded(tasks: readonly Readonly<TaskRecord>[]): Promise<void> {
+  /** Reports to the dispatcher the dependencies of these tasks that have already finished. */
+  async #reportFinishedDependencies(tasks: readonly Readonly<TaskRecord>[]): Promise<void> {
     const waiting = tasks.filter(({ state, attempt }) => state === 'pending' && attempt === 0);
     const ids = new Set(waiting.flatMap(({ spec }) => Object.keys(spec.after ?? {})));
     for (const id of ids) {
       if (isGroupId(id) || this.#dispatcher.task(id)) continue;
-      // What is not in the history any more has ended well: else nobody would wait for it.
+      // Treat a dependency that was pruned from history as completed. Had it failed, nothing would
+      // still be waiting for it.
       const { state = 'completed', spec } = (await this.#store.task(id)) ?? {};
       this.#input({ type: 'ended', id, state, ...(spec?.name && { name: spec.name }) });
     }
   }
 
-  /** Waits for the commit under way, then lets nothing more out. Idempotent; legal before start. */
+  /**
+   * Waits for the current commit, then sends nothing more. Idempotent, and safe to call before
+   * `start`.
+   */
   async stop(): Promise<void> {
     await this.#loop.stop();
   }
 
   /**
-   * Resolves once all of them are on stable storage; all or none. Rejects with UNSATISFIABLE,
-   * RESOURCE_EXHAUSTED (too many active tasks), STORAGE_FULL.
-   * @param ids of the tasks, which must be new; without them they are made
+   * Submits the tasks atomically and resolves once they are durable. Rejects with UNSATISFIABLE,
+   * RESOURCE_EXHAUSTED (too many active tasks) or STORAGE_FULL.
+   * @param ids Unused ids for the tasks. Generated if omitted.
    */
   async submit(
     owner: string,
     specs: readonly TaskSpec[],
     ids?: readonly string[],
   ): Promise<readonly TaskRecord[]> {
-    refuseTooMany(this.#dispatcher, this.#room, owner, specs);
+    refuseTooMany(this.#dispatcher, this.#capacity, owner, specs);
     for (const spec of specs) this.refuseImpossible(spec);
     const given = ids ?? specs.map(() => this.#newId(this.#clock.wallNow()));
     const tasks = linked(specs, given).map((spec, at) => this.#newTask({ owner, spec }, given[at]));
-    await this.#stored({ type: 'submit', tasks });
+    await this.#inputDurably({ type: 'submit', tasks });
     return tasks;
   }
 
@@ -244,8 +262,9 @@ export class Queue {
   }
 
   /**
-   * `reason` says who asked, for people; the signal is the first one sent, default SIGTERM. Rejects
-   * with NOT_FOUND, CONFLICT (already terminal).
+   * Cancels a task. Rejects with NOT_FOUND, or CONFLICT if the task has already finished.
+   * @param reason Human-readable text that identifies who cancelled the task.
+   * @param signal The first signal to send. Default: SIGTERM.
    */
   async cancel(id: string, reason: string, signal?: CancelSignal): Promise<TaskRecord> {
     const task = await this.task(id);
@@ -253,10 +272,10 @@ export class Queue {
     if (isTerminal(task.state)) {
       throw new MusterError('CONFLICT', `the task is already ${task.state}`, {
         details: `task ${id}`,
-        suggestion: 'a finished task never changes; run it again with: muster tasks retry',
+        suggestion: 'a finished task cannot be changed; run it again with `muster tasks retry`',
       });
     }
-    await this.#stored({
+    await this.#inputDurably({
       type: 'cancel',
       taskId: id,
       reason,
@@ -265,7 +284,7 @@ export class Queue {
     return (await this.task(id)) ?? task;
   }
 
-  /** Memory first, then the store. */
+  /** Looks up a task in memory, then in the store. */
   async task(id: string): Promise<TaskRecord | undefined> {
     const live = this.#dispatcher.task(id);
     return live ? { ...live } : this.#store.task(id);
@@ -275,7 +294,7 @@ export class Queue {
     return this.#store.tasks(filter, page);
   }
 
-  /** Hashes of the files that tasks need which have not ended. */
+  /** Hashes of the input files of all active tasks. */
   neededFiles(): ReadonlySet<string> {
     const needed = new Set<string>();
     for (const { spec } of this.#dispatcher.activeTasks()) {
@@ -284,20 +303,26 @@ export class Queue {
     return needed;
   }
 
-  /** Ended ones, oldest first; the facts of the current one stand in its task. */
+  /**
+   * The task's finished attempts, oldest first. The current attempt is described by the task
+   * record.
+   */
   async attempts(task: TaskRecord): Promise<readonly AttemptRecord[]> {
     const stored = await this.#store.attempts(task.id);
     const last = completingAttempt(task);
-    // Earlier versions have stored that one, too.
+    // Older versions also stored the completing attempt, so avoid listing it twice.
     return last && stored.at(-1)?.attempt !== last.attempt ? [...stored, last] : stored;
   }
 
-  /** How many tasks are in each state (absent: 0). */
+  /** The number of tasks in each state. A missing state means 0. */
   counts(): Promise<Readonly<Partial<Record<TaskState, number>>>> {
     return this.#store.taskCounts();
   }
 
-  /** Calls back at every change of the task, or of a task of the group. Returns how to stop. */
+  /**
+   * Calls `listener` whenever the task, or any task in the group, changes. Returns an unsubscribe
+   * function.
+   */
   watch(id: string, listener: (task: TaskRecord) => void): () => void {
     const listeners = this.#watchers.get(id) ?? new Set();
     listeners.add(listener);
@@ -323,37 +348,37 @@ export class Queue {
   }
 
   /**
-   * Grows when something happens that `nodes()` may show; what time alone changes, and
-   * what is only measured, does not count.
+   * A counter that increases whenever the result of `nodes()` may have changed. New measurements
+   * and the passage of time do not increase it.
    */
   get fleetVersion(): number {
     return this.#fleetVersion;
   }
 
-  /** Every member, live. */
+  /** The current status of every member node. */
   nodes(): readonly NodeStatus[] {
     const moment = this.#moment();
-    this.#excuseStall(moment);
+    this.#compensateForStall(moment);
     return [...this.#members.values()].map((record) => {
       const live = this.#dispatcher.node(record.id);
       return nodeStatus(record, live, this.addressOf(record.id) ?? null, moment.nowMs);
     });
   }
 
-  /** Where others reach a node; undefined: that is not known. */
+  /** The address at which other nodes reach this node, or undefined if it is unknown. */
   addressOf(nodeId: string): string | undefined {
     const { registration } = this.#dispatcher.node(nodeId) ?? {};
-    // What the node says of itself: behind a router its link comes from another address.
+    // Prefer the advertised address. Behind NAT, the link's source address is a different one.
     const [claimed = this.#members.get(nodeId)?.addresses[0]] = registration?.addresses ?? [];
     return claimed ?? this.links.get(nodeId)?.address ?? undefined;
   }
 
-  /** Every unfinished task, and every node, as they are just now. */
+  /** A live, read-only view of all active tasks and all nodes. */
   get dispatcher(): DispatcherView {
     return this.#dispatcher;
   }
 
-  /** Something other than tasks and nodes has changed that decides which tasks there should be. */
+  /** Schedules a turn. Call it when a reconciler's desired state changes. */
   wake(): void {
     this.#loop.schedule();
   }
@@ -372,28 +397,28 @@ export class Queue {
     return { healthy: false, message: `${problem.message}: ${problem.details ?? ''}` };
   }
 
-  /** A node joined, was removed, or its record changed: called once that is durable. */
+  /** Applies a node's enrolment, removal or record change. Call it after the change is durable. */
   memberChanged(record: NodeRecord): void {
     this.#fleetVersion += 1;
     if (record.state === 'removed') {
-      this.#takeMessages();
+      this.#handleMessages();
       this.#members.delete(record.id);
       this.links.close(record.id);
       return this.#input({ type: 'remove', nodeId: record.id });
     }
-    const { name: formerName = record.name } = this.#members.get(record.id) ?? {};
-    if (!this.#members.has(record.id)) this.#happened([joinedEvent(record)]);
-    if (formerName !== record.name) {
-      this.#happened([renamedEvent(record, formerName, this.#clock.wallNow())]);
+    const { name: previousName = record.name } = this.#members.get(record.id) ?? {};
+    if (!this.#members.has(record.id)) this.#emitEvents([joinedEvent(record)]);
+    if (previousName !== record.name) {
+      this.#emitEvents([renamedEvent(record, previousName, this.#clock.wallNow())]);
     }
     this.#members.set(record.id, record);
     this.#input({ type: 'member', member: record });
   }
 
   /**
-   * Where another daemon is that has the identity of this node too, and spoke just now; null: there is none.
-   * Both would take each other's place without end, and tasks would begin again with each change.
-   * @param boot of the one that opens a link
+   * Detects a second live daemon with this node's identity, and returns its address or null. Two
+   * such daemons would keep replacing each other's link, and restart the node's tasks each time.
+   * @param boot The boot id of the daemon that is opening a link.
    */
   otherDaemon(nodeId: string, boot: string | undefined): string | null {
     const open = this.links.get(nodeId);
@@ -402,16 +427,18 @@ export class Queue {
     if (!open || !live || !known?.boot || !boot || boot === known.boot) return null;
     const silentMs = this.#clock.now() - live.lastHeardMs;
     if (silentMs >= otherDaemonHeartbeats * known.heartbeat_ms) return null;
-    // What it says of itself tells more: both may come from one address.
+    // The advertised address is more useful, because both links may come from the same address.
     return known.addresses[0] ?? open.address;
   }
 
-  /** A node opened its link. False: it is no member, and the link should be closed. */
+  /**
+   * Registers a node's control link. Returns false if the link is rejected and should be closed.
+   */
   register(nodeId: string, session: LinkSession, data: DataOf<'register'>): boolean {
     if (!this.#members.has(nodeId) || this.#loop.isStopped) return false;
-    // Of a link that was overtaken by a newer one, even the registration comes too late.
+    // Ignore a late registration from a link that a newer one has superseded.
     if (session.id < (this.#dispatcher.node(nodeId)?.lastSession ?? 0)) return false;
-    this.#takeMessages();
+    this.#handleMessages();
     this.links.add(nodeId, session);
     this.#input({ type: 'register', nodeId, session: session.id, data });
     return true;
@@ -419,30 +446,30 @@ export class Queue {
 
   message(nodeId: string, sessionId: number, message: LinkMessage): void {
     const input: DispatcherInput = { type: 'message', nodeId, session: sessionId, message };
-    // A sign of life waits for no commit.
+    // Handle heartbeats immediately instead of queueing them behind a commit.
     if (isMeasurement(message)) return this.#input(input);
     this.#messages.push(input);
     this.#loop.schedule();
   }
 
   disconnect(nodeId: string, sessionId: number): void {
-    this.#takeMessages();
+    this.#handleMessages();
     this.links.forget(nodeId, sessionId);
     this.#input({ type: 'disconnect', nodeId, session: sessionId });
   }
 
-  /** The beacons of these nodes arrive, and of no others. */
+  /** Sets the complete set of nodes whose beacons are being received. */
   beaconsHeard(nodeIds: ReadonlySet<string>): void {
     this.#input({ type: 'beacons', nodeIds });
   }
 
-  /** What gossip says now, as the members of it. `ownName`: the node that listens. */
+  /** Applies the current gossip member list. `ownName` is the name of the local node. */
   gossipHeard(members: readonly Member[], ownName: string): void {
     const nameOf = (nodeId: string) => this.#members.get(nodeId)?.name;
     this.#input({ type: 'gossip', verdicts: gossipVerdicts(members, ownName, nameOf) });
   }
 
-  /** What admins grant accounts from now on. */
+  /** Replaces the per-account limits that admins have set. */
   limit(granted: ReadonlyMap<string, AccountLimits>): void {
     this.#input({ type: 'limits', limits: granted });
   }
@@ -454,9 +481,9 @@ export class Queue {
     if (refusal !== null) throw impossibleTask(refusal, spec.requirements?.node);
   }
 
-  /** Throws RESOURCE_EXHAUSTED when the queue has no place for this. */
+  /** Throws RESOURCE_EXHAUSTED if the queue has no capacity for this task. */
   refuseFull(owner: string, spec: TaskSpec): void {
-    refuseTooMany(this.#dispatcher, this.#room, owner, [spec]);
+    refuseTooMany(this.#dispatcher, this.#capacity, owner, [spec]);
   }
 
   #newId(wallMs: number): string {
@@ -475,56 +502,60 @@ export class Queue {
 
   #handle(input: DispatcherInput): void {
     const moment = this.#moment();
-    this.#excuseStall(moment);
+    this.#compensateForStall(moment);
     this.#dispatcher.handle(moment, input);
     const news = this.#dispatcher.takeNews();
     const isMeasured = input.type === 'message' && isMeasurement(input.message);
     if (news.length > 0 || !isMeasured) this.#fleetVersion += 1;
     if (news.length > 0 || input.type === 'member') this.#isFleetChanged = true;
-    this.#happened(news.flatMap(nodeEvents));
+    this.#emitEvents(news.flatMap(nodeEvents));
   }
 
-  /** In order; all of them before anything that ends what was said on a link. */
-  #takeMessages(countMax = this.#messages.length): void {
+  /** Handles queued messages in order. Drain them all before closing or replacing a link. */
+  #handleMessages(countMax = this.#messages.length): void {
     for (const message of this.#messages.splice(0, countMax)) {
       try {
         this.#handle(message);
       } catch (error) {
-        // What one node said must not cost others their words.
-        this.#failed(error);
+        // One node's bad message must not discard the messages of other nodes.
+        this.#onError(error);
       }
     }
   }
 
-  /** A controller that stood still takes its own silence for nobody else's. */
-  #excuseStall(moment: Moment): void {
+  /**
+   * After a controller stall, extends heartbeat deadlines so that healthy nodes are not marked
+   * lost.
+   */
+  #compensateForStall(moment: Moment): void {
     const ms = this.#loop.stalledMs(moment.nowMs);
     if (ms > 0) this.#dispatcher.handle(moment, { type: 'stalled', ms });
   }
 
-  /** Resolves once all that is due now was decided upon, and is durable. Rejects as `submit`. */
+  /** Resolves once all work that is due has been decided and committed. Rejects like `submit`. */
   async decided(): Promise<void> {
-    await this.#stored({ type: 'tick' });
+    await this.#inputDurably({ type: 'tick' });
   }
 
-  /** Resolves once the input and all before it are durable. */
-  async #stored(input: DispatcherInput): Promise<void> {
+  /** Resolves once this input and all earlier inputs are durable. */
+  async #inputDurably(input: DispatcherInput): Promise<void> {
     await this.#loop.durable(() => this.#input(input));
   }
 
   #turn(): Turn {
-    // Of a long backlog a part: a result that waits too long is sent again.
-    this.#takeMessages(Math.max(commitMessagesMax, this.#messages.length / 8));
-    const steered = this.#reconcile();
-    const undo = steered.map((step) => step.apply());
+    // Handle at least an eighth of a large backlog, because nodes resend results that wait too
+    // long.
+    this.#handleMessages(Math.max(commitMessagesMax, this.#messages.length / 8));
+    const reconciled = this.#reconcile();
+    const undo = reconciled.map((step) => step.apply());
     const at = this.#moment();
     const batch = this.#dispatcher.drain(at);
-    const made = [
+    const derived = [
       ...(this.#volumes?.madeFor([...batch.inserts, ...batch.updates]) ?? []),
       ...this.#reconcilers.flatMap((one) => one.counted?.(at, batch) ?? []),
     ];
-    undo.push(...made.map((step) => step.apply()));
-    const steps = [...steered, ...made];
+    undo.push(...derived.map((step) => step.apply()));
+    const steps = [...reconciled, ...derived];
     this.#sendAll(batch.promptSends);
     const writes = [...writesOf(batch), ...steps.map(({ write }) => write)];
     if (writes.length > 0) this.#fleetVersion += 1;
@@ -541,18 +572,20 @@ export class Queue {
     };
   }
 
-  /** Has tasks come and go that nobody submitted; returns what else is to be stored of that. */
+  /**
+   * Runs the reconcilers and applies their starts and stops. Returns their additional store steps.
+   */
   #reconcile(): readonly Step[] {
     if (this.#reconcilers.length === 0) return [];
     const at = this.#moment();
     const isFleetChanged = this.#isFleetChanged;
     this.#isFleetChanged = false;
     const changedGroups = this.#dispatcher.takeChangedGroups();
-    const places = new PlacesLeft(this.#dispatcher, this.#room);
+    const places = new PlacesLeft(this.#dispatcher, this.#capacity);
     const changed = { isFleetChanged, changedGroups, places };
     return this.#reconcilers.flatMap((one) => {
       const { start, stop, steps, ended = [] } = one.reconcile(at, this.#dispatcher, changed);
-      for (const over of ended) this.#dispatcher.handle(at, { type: 'ended', ...over });
+      for (const group of ended) this.#dispatcher.handle(at, { type: 'ended', ...group });
       for (const member of stop) this.#dispatcher.handle(at, { type: 'cancel', ...member });
       const tasks = start.map((member) => this.#newTask(member));
       if (tasks.length > 0) this.#dispatcher.handle(at, { type: 'submit', tasks });
@@ -562,10 +595,10 @@ export class Queue {
 
   #release(batch: Batch): void {
     this.#sendAll(batch.sends);
-    this.#tellEnded(batch.inserts).catch(this.#failed);
+    this.#reportFinishedDependencies(batch.inserts).catch(this.#onError);
     const at = this.#clock.wallNow();
     const nodeOf = ({ nodeId }: TaskRecord) => this.#members.get(nodeId ?? '')?.name ?? null;
-    this.#happened(batch.changed.map((task) => taskEvent(task, nodeOf(task), at)));
+    this.#emitEvents(batch.changed.map((task) => taskEvent(task, nodeOf(task), at)));
     if (this.#watchers.size === 0) return;
     for (const task of batch.changed) {
       for (const id of [task.id, task.group?.id ?? '']) {
@@ -589,11 +622,11 @@ function raise(error: unknown): never {
 function noSuchTask(id: string): MusterError {
   return new MusterError('NOT_FOUND', 'there is no such task', {
     details: id,
-    suggestion: 'see: muster tasks list',
+    suggestion: 'list tasks with `muster tasks list`',
   });
 }
 
-/** What of a batch is to be stored, in one commit. */
+/** The store writes for a batch, which belong in one commit. */
 export function writesOf(batch: Batch): Write[] {
   const writes: Write[] = [];
   for (const task of batch.inserts) writes.push({ kind: 'task.insert', task });
@@ -602,7 +635,10 @@ export function writesOf(batch: Batch): Write[] {
   return writes;
 }
 
-/** The end of a sentence about a task that waits between two attempts; else empty. */
+/**
+ * A summary suffix that describes the retry backoff, or an empty string if the task is not in
+ * backoff.
+ */
 function backOffOf({ state, attempt, notBefore }: TaskRecord, wallNow: number): string {
   if (state !== 'pending' || attempt === 0 || notBefore === null) return '';
   return `; attempt ${attempt} has ended, and the next is due in ${formatDuration(notBefore - wallNow)}`;

@@ -1,3 +1,4 @@
+/** Tests for the garbage collection of task files. */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { mkdtemp, rm, utimes } from 'node:fs/promises';
@@ -30,8 +31,11 @@ async function blobsOf(clock: Clock): Promise<FileBlobs> {
 const uploads = { isAwaited: () => false, release() {} };
 const log = { debug() {}, info() {}, warn() {}, error() {} };
 
-/** Files of 1 MiB that were used so many days ago, the first of which a task needs. */
-async function keptOf(
+/**
+ * Stores 1 MiB files last used `daysAgo`, runs retention, and returns the ages that remain. A task
+ * needs the first file.
+ */
+async function survivingAges(
   daysAgo: readonly number[],
   filesKept: FilesKept,
   { isDiskLow = false, isLater = false } = {},
@@ -57,50 +61,50 @@ async function keptOf(
     clock.advance(hourMs);
     await retention.run();
   }
-  const left = new Set((await blobs.list()).map(({ sha256 }) => sha256));
-  assert.equal(blobs.usage.files, left.size);
-  return daysAgo.filter((_days, index) => left.has(hashes[index] ?? ''));
+  const remaining = new Set((await blobs.list()).map(({ sha256 }) => sha256));
+  assert.equal(blobs.usage.files, remaining.size);
+  return daysAgo.filter((_days, index) => remaining.has(hashes[index] ?? ''));
 }
 
-test('files past the bytes that are kept go, the oldest first, and never one that a task needs', async () => {
-  const kept = { bytesMax: 3 * sizeBytes, accountBytesMax: null, ageMsMax: 30 * dayMs };
-  assert.deepEqual(await keptOf([9, 1, 8, 2, 7], kept), [9, 1, 2]);
-  assert.deepEqual(await keptOf([9, 1, 8], kept), [9, 1, 8]);
+test('over the size limit, the oldest files that no task needs are evicted', async () => {
+  const policy = { bytesMax: 3 * sizeBytes, accountBytesMax: null, ageMsMax: 30 * dayMs };
+  assert.deepEqual(await survivingAges([9, 1, 8, 2, 7], policy), [9, 1, 2]);
+  assert.deepEqual(await survivingAges([9, 1, 8], policy), [9, 1, 8]);
 });
 
-test('files that nobody has used for long go, however much room there is', async () => {
-  const kept = { bytesMax: null, accountBytesMax: null, ageMsMax: 5 * dayMs };
-  assert.deepEqual(await keptOf([9, 1, 8, 2, 7], kept, { isLater: true }), [9, 1, 2]);
+test('files past the maximum age are deleted even when there is free space', async () => {
+  const policy = { bytesMax: null, accountBytesMax: null, ageMsMax: 5 * dayMs };
+  assert.deepEqual(await survivingAges([9, 1, 8, 2, 7], policy, { isLater: true }), [9, 1, 2]);
 });
 
-test('what was used just now stays past every bound', async () => {
+test('recently used files are exempt from all limits', async () => {
   assert.deepEqual(
-    await keptOf([9, 0, 0, 1], { bytesMax: 0, accountBytesMax: null, ageMsMax: 0 }),
+    await survivingAges([9, 0, 0, 1], { bytesMax: 0, accountBytesMax: null, ageMsMax: 0 }),
     [9, 0, 0],
   );
 });
 
-test('a disk that is nearly full loses its oldest files, and no more than it takes', async () => {
-  const kept = { bytesMax: null, accountBytesMax: null, ageMsMax: 30 * dayMs };
-  assert.deepEqual(await keptOf([9, 1, 8, 2], kept, { isDiskLow: true }), [9, 1, 2]);
+test('low disk space evicts only as many of the oldest files as needed', async () => {
+  const policy = { bytesMax: null, accountBytesMax: null, ageMsMax: 30 * dayMs };
+  assert.deepEqual(await survivingAges([9, 1, 8, 2], policy, { isDiskLow: true }), [9, 1, 2]);
 });
 
-test('no file goes because the clock is set, at a start or later, back or ahead', async () => {
+test('a clock jump in either direction, at startup or later, deletes no files', async () => {
   const clock = new ManualClock();
   let yearsAhead = 3;
   const wallNow = () => clock.wallNow() + yearsAhead * 365 * dayMs;
-  const set = { now: () => clock.now(), after: () => () => {}, wallNow };
-  const blobs = await blobsOf(set);
+  const skewedClock = { now: () => clock.now(), after: () => () => {}, wallNow };
+  const blobs = await blobsOf(skewedClock);
   const store = createMemoryStore();
   await store.open();
   const filesKept = { bytesMax: null, accountBytesMax: null, ageMsMax: dayMs };
   const neededFiles = () => new Set<string>();
-  const parts = { store, blobs, uploads, clock: set, log, filesKept, neededFiles };
+  const deps = { store, blobs, uploads, clock: skewedClock, log, filesKept, neededFiles };
   const sha256 = createHash('sha256').update('output').digest('hex');
   const put = () => blobs.put(sha256, Readable.from([Buffer.from('output')]), sizeBytes);
   yearsAhead = 0;
   await put();
-  const retention = new Retention(parts);
+  const retention = new Retention(deps);
   for (const years of [3, 0, -3, 0, 3]) {
     yearsAhead = years;
     await retention.run();
@@ -109,13 +113,13 @@ test('no file goes because the clock is set, at a start or later, back or ahead'
   }
   clock.advance(hourMs);
   await retention.run();
-  assert.equal((await blobs.list()).length, 1, 'it counts as used when the clock was set');
+  assert.equal((await blobs.list()).length, 1, 'a clock jump marks the file as used');
   clock.advance(2 * dayMs);
   await retention.run();
   assert.equal((await blobs.list()).length, 0);
 });
 
-test('files of a deleted task go, also while others are deleted without a pause', async () => {
+test('files of a deleted task are removed even while other deletions keep arriving', async () => {
   const clock = new ManualClock();
   const blobs = await blobsOf(clock);
   const sha256 = createHash('sha256').update('output').digest('hex');
@@ -128,7 +132,7 @@ test('files of a deleted task go, also while others are deleted without a pause'
   retention.start();
   clock.advance(10_000);
   retention.release([sha256]);
-  await until('the file is gone', async () => {
+  await until('the file is deleted', async () => {
     clock.advance(500);
     retention.release(['0'.repeat(64)]);
     return (await blobs.list()).length === 0;
@@ -136,18 +140,18 @@ test('files of a deleted task go, also while others are deleted without a pause'
   retention.stop();
 });
 
-test('few tasks at a time are read to find out whose files are needed: each may be large', async () => {
+test('the scan for referenced files reads tasks in small pages', async () => {
   const clock = new ManualClock();
   const store = createMemoryStore();
   await store.open();
   const read = store.tasks.bind(store);
-  const limitsAsked: number[] = [];
+  const pageLimits: number[] = [];
   store.tasks = async (filter, page) => {
-    limitsAsked.push(page.limit);
+    pageLimits.push(page.limit);
     return await read(filter, page);
   };
   const filesKept = { bytesMax: null, accountBytesMax: null, ageMsMax: dayMs };
-  const parts = { store, blobs: await blobsOf(clock), uploads, clock, log, filesKept };
-  await new Retention({ ...parts, neededFiles: () => new Set() }).prunable();
-  assert.ok(limitsAsked.length > 0 && Math.max(...limitsAsked) <= 100, limitsAsked.join());
+  const deps = { store, blobs: await blobsOf(clock), uploads, clock, log, filesKept };
+  await new Retention({ ...deps, neededFiles: () => new Set() }).prunable();
+  assert.ok(pageLimits.length > 0 && Math.max(...pageLimits) <= 100, pageLimits.join());
 });

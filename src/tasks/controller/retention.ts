@@ -1,3 +1,7 @@
+/**
+ * Retention: prunes task history and the audit log, and garbage-collects task files in the blob
+ * store.
+ */
 import { parseDuration } from '../../lib/duration.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
@@ -10,35 +14,37 @@ import type { TaskRecord } from '../model/records.ts';
 import type { BlobFacts, Blobs } from '../ports/blobs.ts';
 import type { Uploads } from './uploads.ts';
 
-/** How often history is cut back. */
-const everyMs = 10 * 60_000;
-/** How often files are looked through while there is room for them. */
+/** Interval between pruning rounds. */
+const pruneIntervalMs = 10 * 60_000;
+/** Interval between blob sweeps while the store is within its size limit. */
 const sweepBlobsMs = 3600 * 1000;
-/** By less, no file is taken for much older than it is. */
-const clockSetMs = 3600 * 1000;
-/** Of a disk whose owner names no bound. */
+/** Smallest wall-clock change that counts as a jump. Smaller changes barely affect file ages. */
+const clockJumpMs = 3600 * 1000;
+/** Fraction of the disk that history may use, and files too unless `files.keep_max` is set. */
 const diskShare = 1 / 4;
-/** A nearly full disk loses so much of its files in each round. */
+/** Fraction of the stored bytes to delete in each round while disk space is low. */
 const lowDiskShare = 1 / 10;
 
-/** How long after a task was deleted its files go. */
+/** Minimum delay between deleting a task and deleting its files. */
 const releaseMs = 2000;
-/** To find out which ones takes at most this share of the time, however often tasks are deleted. */
+/**
+ * Maximum fraction of time spent scanning for unreferenced files, however often tasks are deleted.
+ */
 const releaseShare = 1 / 10;
-/** Tasks looked at in one query: each may take a megabyte. */
+/** Tasks per query. A single record can be 1 MB. */
 const pageSize = 100;
 
-/** How long files of tasks stay that no waiting or running task needs. */
+/** The retention policy for files that no active task needs. */
 export interface FilesKept {
-  /** The ones that were used longest ago go first; null: a quarter of the disk. */
+  /** Total size limit, enforced by LRU eviction. Null means a quarter of the disk. */
   readonly bytesMax: number | null;
-  /** Since they were used last. */
+  /** Maximum time since a file was last used. */
   readonly ageMsMax: number;
-  /** What those of one account may take that cannot be deleted yet; null: as much as they leave free. */
+  /** Per-account limit on files that cannot be deleted yet. Null means as much as remains free. */
   readonly accountBytesMax: number | null;
 }
 
-/** As the settings of the controller's machine say. */
+/** Reads the retention policy from the controller's configuration. */
 export function filesToKeep(config: Config): FilesKept {
   const sizeOf = (key: 'files.keep_max' | 'files.account_max') => {
     const { text } = config[key];
@@ -58,22 +64,25 @@ export interface RetentionDeps {
   readonly clock: Clock;
   readonly log: Log;
   readonly filesKept: FilesKept;
-  /** Hashes of the files that waiting and running tasks need, and those that are still to come. */
+  /** Hashes of the files needed by active tasks and by tasks that will be created later. */
   neededFiles(): ReadonlySet<string>;
 }
 
-/** Keeps history within its bounds: finished tasks, audit lines, files of tasks. */
+/** Keeps finished tasks, audit entries and task files within their limits. */
 export class Retention {
   readonly #deps: RetentionDeps;
   #cancel: () => void = () => {};
   #cancelRelease: () => void = () => {};
   readonly #released = new Set<string>();
   #isReleaseDue = false;
-  /** How long the last look for files that nobody names has taken. */
+  /** Duration of the last scan for unreferenced files. */
   #releaseTookMs = 0;
   #isStopped = true;
   #blobsSweptMs = Number.NEGATIVE_INFINITY;
-  /** How far the wall clock is ahead of the monotonic one, since when, and whether it was set then. */
+  /**
+   * The wall clock's offset from the monotonic clock, when that offset began, and whether by a
+   * jump.
+   */
   #wall = { aheadMs: Number.NEGATIVE_INFINITY, sinceMs: 0, wasSet: false };
 
   constructor(deps: RetentionDeps) {
@@ -82,26 +91,29 @@ export class Retention {
 
   start(): void {
     this.#isStopped = false;
-    this.#later(0);
+    this.#scheduleRun(0);
   }
 
-  /** Idempotent; legal before start. */
+  /** Idempotent, and safe to call before `start`. */
   stop(): void {
     this.#isStopped = true;
     this.#cancel();
     this.#cancelRelease();
   }
 
-  /** Tasks with these files were deleted: what no other task names goes within seconds. */
+  /**
+   * Takes the files of deleted tasks, and deletes within seconds those that no other task
+   * references.
+   */
   release(files: readonly string[]): void {
     for (const sha256 of files) this.#released.add(sha256);
     if (this.#isReleaseDue || this.#released.size === 0 || this.#isStopped) return;
     this.#isReleaseDue = true;
-    // Reading every task is dear, so that many which are deleted in a row share it.
+    // Scanning all tasks is expensive, so consecutive deletions share one scan.
     const delayMs = Math.max(releaseMs, this.#releaseTookMs / releaseShare);
     this.#cancelRelease = this.#deps.clock.after(delayMs, () => {
       void this.#deleteReleased()
-        .catch(this.#failed)
+        .catch(this.#onError)
         .finally(() => {
           this.#isReleaseDue = false;
           this.release([]);
@@ -115,28 +127,28 @@ export class Retention {
     const released = new Set(this.#released);
     this.#released.clear();
     const usedBefore = clock.wallNow() - releaseMs;
-    const named = await this.#namedFiles();
+    const referenced = await this.#referencedFiles();
     this.#releaseTookMs = clock.now() - startMs;
-    // What schedules, services and groups start later has no task yet.
+    // Schedules, services and job arrays need files for tasks that do not exist yet.
     const needed = neededFiles();
     const isFree = (sha256: string) =>
-      !named.has(sha256) && !needed.has(sha256) && !uploads.isAwaited(sha256);
+      !referenced.has(sha256) && !needed.has(sha256) && !uploads.isAwaited(sha256);
     await this.#sweep(usedBefore, (sha256) => !released.has(sha256) || !isFree(sha256));
   }
 
   /**
-   * What no waiting or running task needs, and nobody has used for so long. By default that are inputs of any
-   * age, and outputs that somebody had the time to fetch.
+   * The files that no active task needs and that have been unused for `unusedMs`. By default, these
+   * are inputs of any age, and outputs that are old enough to have been downloaded.
    */
   async prunable(unusedMs?: number): Promise<readonly BlobFacts[]> {
     const { blobs, clock, neededFiles, uploads } = this.#deps;
     const now = clock.wallNow();
     const files = await blobs.list();
-    const named = await this.#namedFiles();
+    const referenced = await this.#referencedFiles();
     const needed = neededFiles();
     return files.filter(({ sha256, usedAt }) => {
-      const name = named.get(sha256);
-      // What no task names may belong to one that is about to be submitted, or to end.
+      const name = referenced.get(sha256);
+      // An unreferenced file may belong to a task that is about to be submitted or to finish.
       const isYoung = name === undefined || (name === 'output' && unusedMs === undefined);
       const settleMs = isYoung ? limits.filesSettleMs : 0;
       const isFree = !needed.has(sha256) && !uploads.isAwaited(sha256);
@@ -144,43 +156,46 @@ export class Retention {
     });
   }
 
-  /** Deletes it. */
+  /** Deletes the files that `prunable` selects, and resolves with them. */
   async prune(unusedMs?: number): Promise<readonly BlobFacts[]> {
     const usedBefore = this.#deps.clock.wallNow() - (unusedMs ?? 0);
-    const going = new Set((await this.prunable(unusedMs)).map(({ sha256 }) => sha256));
-    return await this.#sweep(usedBefore, (sha256) => !going.has(sha256));
+    const toDelete = new Set((await this.prunable(unusedMs)).map(({ sha256 }) => sha256));
+    return await this.#sweep(usedBefore, (sha256) => !toDelete.has(sha256));
   }
 
-  async #sweep(...wanted: Parameters<Blobs['sweep']>): Promise<readonly BlobFacts[]> {
-    const gone = await this.#deps.blobs.sweep(...wanted);
-    this.#deps.uploads.release(gone.map(({ sha256 }) => sha256));
-    return gone;
+  async #sweep(...args: Parameters<Blobs['sweep']>): Promise<readonly BlobFacts[]> {
+    const deleted = await this.#deps.blobs.sweep(...args);
+    this.#deps.uploads.release(deleted.map(({ sha256 }) => sha256));
+    return deleted;
   }
 
-  /** Files of every task in the store; what is an output of one may be an input of others. */
-  async #namedFiles(): Promise<ReadonlyMap<string, 'input' | 'output'>> {
-    const named = new Map<string, 'input' | 'output'>();
+  /**
+   * The files that stored tasks reference. A file that is both an input and an output counts as an
+   * output.
+   */
+  async #referencedFiles(): Promise<ReadonlyMap<string, 'input' | 'output'>> {
+    const referenced = new Map<string, 'input' | 'output'>();
     let after: string | undefined;
     for (;;) {
       const page = { offset: 0, limit: pageSize, ...(after !== undefined && { after }) };
       const { items } = await this.#deps.store.tasks({}, page);
       for (const { spec, outcome } of items) {
         for (const { sha256 } of spec.inputs ?? [])
-          if (!named.has(sha256)) named.set(sha256, 'input');
-        for (const { sha256 } of outcome?.outputs ?? []) named.set(sha256, 'output');
+          if (!referenced.has(sha256)) referenced.set(sha256, 'input');
+        for (const { sha256 } of outcome?.outputs ?? []) referenced.set(sha256, 'output');
       }
       after = items.at(-1)?.id;
-      if (items.length < pageSize) return named;
+      if (items.length < pageSize) return referenced;
     }
   }
 
-  /** What files may take of the disk. */
+  /** The disk space that task files may use, in bytes. */
   get bytesMax(): number {
     const { blobs, filesKept } = this.#deps;
     return filesKept.bytesMax ?? Math.floor(blobs.usage.diskBytes * diskShare);
   }
 
-  /** One round; a round that has nothing to do writes nothing. */
+  /** Runs one pruning round. It writes nothing if there is nothing to prune. */
   async run(): Promise<void> {
     const { store, blobs, clock } = this.#deps;
     const { finishedTasksMax, auditLinesMax: auditMax, ownHistoryMin: ownMin } = limits;
@@ -190,37 +205,41 @@ export class Retention {
     const isFull = blobs.isDiskLow || blobs.usage.bytes > this.bytesMax;
     if (!isFull && clock.now() - this.#blobsSweptMs < sweepBlobsMs) return;
     this.#blobsSweptMs = clock.now();
-    await this.#cutFilesBack();
+    await this.#evictFiles();
   }
 
-  async #cutFilesBack(): Promise<void> {
+  async #evictFiles(): Promise<void> {
     const { blobs, clock, filesKept, log } = this.#deps;
     const isAgeKnown = await this.#isAgeKnown();
     const files = await blobs.list();
     const { bytes } = blobs.usage;
-    const room = blobs.isDiskLow ? bytes * (1 - lowDiskShare) : Infinity;
+    const lowDiskTarget = blobs.isDiskLow ? bytes * (1 - lowDiskShare) : Infinity;
     const now = clock.wallNow();
-    const going = pastBounds(files, this.#deps.neededFiles(), {
-      bytesMax: Math.min(this.bytesMax, room),
+    const toDelete = selectEvictions(files, this.#deps.neededFiles(), {
+      bytesMax: Math.min(this.bytesMax, lowDiskTarget),
       usedBefore: isAgeKnown ? now - filesKept.ageMsMax : Number.NEGATIVE_INFINITY,
       settledBefore: now - limits.filesSettleMs,
     });
-    if (going.size === 0) return;
-    // What was used since then stays.
-    const gone = await this.#sweep(now - limits.filesSettleMs, (sha256) => !going.has(sha256));
-    log.info('old files of tasks were deleted', sizeOfFiles(gone));
+    if (toDelete.size === 0) return;
+    // The sweep skips files that were used after they were listed.
+    const deleted = await this.#sweep(
+      now - limits.filesSettleMs,
+      (sha256) => !toDelete.has(sha256),
+    );
+    log.info('deleted old task files', sizeOfFiles(deleted));
   }
 
   /**
-   * A clock that jumps years ahead makes every file old. So none goes for its age before the clock has gone
-   * on steadily for a while; once it was set, all files count as used just now.
+   * Whether file ages can be trusted. A forward clock jump makes every file look old, so expiry
+   * waits until the clock has been stable for a while. After a jump, all files are marked as just
+   * used.
    */
   async #isAgeKnown(): Promise<boolean> {
     const { clock, blobs } = this.#deps;
     const nowMs = clock.now();
     const { aheadMs: before } = this.#wall;
     const aheadMs = clock.wallNow() - nowMs;
-    if (Math.abs(aheadMs - before) > clockSetMs) {
+    if (Math.abs(aheadMs - before) > clockJumpMs) {
       this.#wall = { aheadMs, sinceMs: nowMs, wasSet: Number.isFinite(before) };
     }
     if (nowMs - this.#wall.sinceMs < limits.clockSettlesMs) return false;
@@ -229,53 +248,56 @@ export class Retention {
     return true;
   }
 
-  readonly #failed = (error: unknown): void => {
+  readonly #onError = (error: unknown): void => {
     const problem = toMusterError(error).message;
-    this.#deps.log.warn('history could not be cut back', { problem });
+    this.#deps.log.warn('history pruning failed', { problem });
   };
 
-  #later(ms: number): void {
+  #scheduleRun(ms: number): void {
     this.#cancel = this.#deps.clock.after(ms, () => {
       void this.run()
-        .catch(this.#failed)
+        .catch(this.#onError)
         .finally(() => {
-          if (!this.#isStopped) this.#later(everyMs);
+          if (!this.#isStopped) this.#scheduleRun(pruneIntervalMs);
         });
     });
   }
 }
 
-/** What they take of the disk. */
+/** The number of files and their total size on disk. */
 export function sizeOfFiles(files: readonly BlobFacts[]): { files: number; bytes: number } {
   const bytes = files.reduce((sum, { diskBytes }) => sum + diskBytes, 0);
   return { files: files.length, bytes };
 }
 
-/** Hashes of its inputs and outputs. */
+/** Hashes of a task's inputs and outputs. */
 export function filesOf({ spec, outcome }: TaskRecord): readonly string[] {
   return [...(spec.inputs ?? []), ...(outcome?.outputs ?? [])].map(({ sha256 }) => sha256);
 }
 
-/** @param files the one that was used longest ago first */
-function pastBounds(
+/**
+ * Selects the files to evict.
+ * @param files Ordered from least to most recently used.
+ */
+function selectEvictions(
   files: readonly BlobFacts[],
   needed: ReadonlySet<string>,
   bounds: {
     readonly bytesMax: number;
-    /** Wall-clock ms; what was used later goes for its bytes alone. */
+    /** Wall-clock ms. Files used after this time are evicted only to meet `bytesMax`. */
     readonly usedBefore: number;
-    /** The same; what was used later stays. */
+    /** Wall-clock ms. Files used after this time are never evicted. */
     readonly settledBefore: number;
   },
 ): ReadonlySet<string> {
-  let left = files.reduce((sum, { diskBytes }) => sum + diskBytes, 0);
-  const going = new Set<string>();
+  let remainingBytes = files.reduce((sum, { diskBytes }) => sum + diskBytes, 0);
+  const toDelete = new Set<string>();
   for (const { sha256, diskBytes, usedAt } of files) {
     if (usedAt >= bounds.settledBefore) break;
-    if (usedAt >= bounds.usedBefore && left <= bounds.bytesMax) break;
+    if (usedAt >= bounds.usedBefore && remainingBytes <= bounds.bytesMax) break;
     if (needed.has(sha256)) continue;
-    going.add(sha256);
-    left -= diskBytes;
+    toDelete.add(sha256);
+    remainingBytes -= diskBytes;
   }
-  return going;
+  return toDelete;
 }

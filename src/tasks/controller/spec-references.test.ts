@@ -1,3 +1,4 @@
+/** Tests for finding the users of secrets and volumes. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { TaskRecord } from '../model/records.ts';
@@ -6,20 +7,20 @@ import { type SpecUsersDeps, specUsers } from './spec-references.ts';
 const spec = { command: ['env'], secrets: { DB: 'DB' }, volumes: { DB: '/db' } };
 const about = { owner: 'key:a', createdAt: 1, spec };
 
-/** Those that are told, of secrets and of volumes. */
+/** The ids of the secret's users and of the volume's users. */
 function usersOf(schedules: readonly string[], tasks: readonly Partial<TaskRecord>[]): string[][] {
-  const parts = {
+  const deps = {
     services: { all: [] },
     groups: { unfinished: () => [] },
     schedules: { all: schedules.map((id) => ({ ...about, id })) },
     tasks: { activeTasks: () => tasks.map((task) => ({ ...about, cancelReason: null, ...task })) },
-    // Nothing else of them is looked at.
+    // `specUsers` reads no other members.
   } as unknown as SpecUsersDeps;
   const kinds = ['secrets', 'volumes'] as const;
-  return kinds.map((kind) => [...specUsers(parts, kind, 'DB')].map(({ id }) => id));
+  return kinds.map((kind) => [...specUsers(deps, kind, 'DB')].map(({ id }) => id));
 }
 
-test('a task that has outlived its schedule keeps the name that it uses from being given to others', () => {
+test('a task that outlives its schedule still reserves its secrets and volumes', () => {
   const started = { id: 't', group: { id: 's1', generation: 1 } };
   assert.deepEqual(usersOf(['s1'], [started]), [['s1'], ['s1']]);
   assert.deepEqual(usersOf([], [started]), [['t'], ['t']]);

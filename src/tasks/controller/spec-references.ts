@@ -1,3 +1,4 @@
+/** Finds the services, job arrays, schedules and tasks that reference a secret, volume or link. */
 import type { Services } from '../../services/controller/services.ts';
 import { usesLink, usesSecret, usesVolume } from '../../services/model/service.ts';
 import type { Groups } from '../arrays/controller/arrays.ts';
@@ -5,10 +6,10 @@ import type { TaskSpec } from '../model/spec.ts';
 import type { Schedules } from '../schedules/controller.ts';
 import type { DispatcherView } from './queue.ts';
 
-/** Users of a name that are told. */
+/** Maximum number of references listed in a response. */
 export const usersToldMax = 10;
 
-/** What starts tasks by itself. */
+/** The components that create tasks automatically. */
 export interface Starters {
   readonly services: Pick<Services, 'all'>;
   readonly groups: Pick<Groups, 'unfinished'>;
@@ -19,19 +20,21 @@ export interface SpecUsersDeps extends Starters {
   readonly tasks: Pick<DispatcherView, 'activeTasks'>;
 }
 
-/** Does it have a secret or volume of that name, or get it back when its last change fails? */
+/**
+ * By kind: whether a service references the name, in its current version or its rollback target.
+ */
 export const servicesUse = { secrets: usesSecret, volumes: usesVolume, links: usesLink } as const;
 
 interface SpecUser {
-  /** Of a service its name, of others their id. */
+  /** The name of a service, or the id of anything else. */
   readonly id: string;
   readonly owner: string;
   readonly createdAt: number;
 }
 
 /**
- * Whatever names this secret or volume: services also in what they go back to, and tasks that none of those
- * has started which are told.
+ * Yields everything that references the name. A task is omitted if the service, job array or
+ * schedule that created it has already been yielded.
  */
 export function* specUsers(
   { services, groups, schedules, tasks }: SpecUsersDeps,
@@ -39,24 +42,24 @@ export function* specUsers(
   name: string,
 ): Generator<SpecUser> {
   const uses = (spec: TaskSpec | undefined) => Object.hasOwn(spec?.[kind] ?? {}, name);
-  const told = new Set<string>();
+  const yielded = new Set<string>();
   for (const service of services.all) {
     const { name: id, owner, createdAt } = service;
     if (!servicesUse[kind](service, name)) continue;
-    told.add(service.id);
+    yielded.add(service.id);
     yield { id, owner, createdAt };
   }
   for (const { id, owner, createdAt, spec } of [...groups.unfinished(), ...schedules.all]) {
     if (!uses(spec)) continue;
-    told.add(id);
+    yielded.add(id);
     yield { id, owner, createdAt };
   }
   for (const { id, owner, createdAt, spec, group, cancelReason } of tasks.activeTasks()) {
-    // What a schedule has started outlives it, and may wait for long; what is being ended starts no more.
-    // A link stays open until its task has ended.
+    // A scheduled run can outlive its schedule and stay queued for a long time. A cancelled task
+    // will not start again, but its links stay open until it ends.
     const isLive = cancelReason === null || kind === 'links';
-    const isLeft = group !== null && !told.has(group.id) && isLive;
-    if ((group === null || isLeft) && uses(spec)) yield { id, owner, createdAt };
+    const isOrphan = group !== null && !yielded.has(group.id) && isLive;
+    if ((group === null || isOrphan) && uses(spec)) yield { id, owner, createdAt };
   }
 }
 

@@ -1,3 +1,13 @@
+/**
+ * Spools streamed stdin on the controller's disk, between the submitter and the node.
+ *
+ * States of a spool: `awaited` (no sender yet), `open` (receiving), `complete` (EOF is durable),
+ * `broken` (interrupted; the task is cancelled) and `over` (the task has finished; the files are
+ * deleted).
+ *
+ * Invariants: a spool has at most one sender. It returns from `open` to `awaited` only if no byte
+ * was stored. Readers see EOF only in `complete`.
+ */
 import { type FileHandle, mkdir, open, readdir, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Readable } from 'node:stream';
@@ -12,32 +22,28 @@ import type { Sender, Uploads } from './uploads.ts';
 
 const endSuffix = '.end';
 const readBytesMax = 64 << 10;
-/** Received between two looks at what is free. */
+/** Bytes received between checks of free disk space. */
 const uncheckedBytesMax = 1 << 20;
 
-/**
- * What a task's stdin is at: nobody sends yet; somebody does; its end was sent; it broke off; or the task
- * is over and nobody needs it.
- */
+/** The state of a spool; see the file header. */
 type Phase = 'awaited' | 'open' | 'complete' | 'broken' | 'over';
 
 interface Spool {
   readonly taskId: string;
   phase: Phase;
-  /** Bytes in the file. */
+  /** Bytes written to the file. */
   sizeBytes: number;
-  /** Bytes the furthest reader has taken. */
+  /** The offset of the furthest reader. */
   takenBytes: number;
   readonly changes: Notifier;
 }
 
-/** Which the folder is on. */
+/** Space accounting for the disk that holds the spool directory. */
 export type SpoolDisk = Pick<Uploads, 'isDiskLow' | 'take' | 'release'>;
 
 /**
- * Streamed stdin on its way from the submitter to the node. It is kept in a file until the task is over,
- * because a retry reads it again from the start: `<folder>/<task id>`, with an empty `<task id>.end`
- * beside it once its end was sent.
+ * Keeps each task's stdin in `<directory>/<task id>` until the task finishes, because a retry reads
+ * it again from the start. An empty `<task id>.end` file marks EOF.
  */
 export class StdinSpool {
   readonly #directory: string;
@@ -55,8 +61,8 @@ export class StdinSpool {
   }
 
   /**
-   * Takes up the files of an earlier run. A stream of which a part had come never will be whole: its task
-   * is cancelled. One that had not begun is waited for again.
+   * Restores spools after a restart. A partly received stream cannot be completed, so its task is
+   * cancelled. A stream that had not started is awaited again.
    */
   async start(): Promise<void> {
     this.#isStopped = false;
@@ -73,26 +79,26 @@ export class StdinSpool {
     }
   }
 
-  /** Lets go of all readers and writers. */
+  /** Interrupts all readers and writers. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     for (const spool of this.#spools.values()) spool.changes.notify();
   }
 
   /**
-   * Takes the stream as the task's stdin and resolves with its size once its end is stored. Holds the
-   * sender back when it is far ahead of the readers. A stream that breaks off cancels the task, unless no
-   * byte had come: then it may be sent again.
-   * Rejects with CONFLICT (a stream was sent before; the task ended first), PAYLOAD_TOO_LARGE,
-   * STORAGE_FULL, UNAVAILABLE.
+   * Stores the stream as the task's stdin, and resolves with its size once EOF is durable. Applies
+   * backpressure when the sender is far ahead of the readers. An interrupted stream cancels the
+   * task, unless no byte had arrived, in which case the client may retry.
+   * @throws CONFLICT if stdin was already sent or the task finished first; PAYLOAD_TOO_LARGE,
+   *   STORAGE_FULL or UNAVAILABLE.
    */
   async write(taskId: string, content: Readable, sender: Sender): Promise<number> {
     const spool = await this.#spool(taskId);
-    if (spool.phase === 'over') throw endedFirst();
+    if (spool.phase === 'over') throw taskEnded();
     if (spool.phase !== 'awaited') {
       throw new MusterError('CONFLICT', 'the stdin of this task was already sent', {
-        details: `it is ${spool.phase}`,
-        suggestion: 'submit the task again to send other input',
+        details: `the stream is ${spool.phase}`,
+        suggestion: 'submit the task again to send different input',
       });
     }
     spool.phase = 'open';
@@ -101,14 +107,16 @@ export class StdinSpool {
       return spool.sizeBytes;
     } catch (error) {
       const failure = toMusterError(error);
-      await this.#breakOff(spool, failure);
+      await this.#onStreamFailure(spool, failure);
       throw failure;
     }
   }
 
   /**
-   * The stdin of the task from its start, as it comes, up to its end. Throws UNAVAILABLE when it breaks
-   * off or the signal says so, CONFLICT when the task is over. A sender that never comes cancels the task.
+   * Yields the task's stdin from the start, as it arrives, until EOF. If no sender connects in
+   * time, the task is cancelled.
+   * @throws UNAVAILABLE if the stream is interrupted or the signal aborts; CONFLICT if the task has
+   *   finished.
    */
   async *read(taskId: string, signal: AbortSignal): AsyncGenerator<Buffer> {
     const spool = await this.#spool(taskId);
@@ -130,7 +138,7 @@ export class StdinSpool {
             spool.changes.notify();
           }
         } else if (spool.phase === 'complete') return;
-        else await this.#patiently(spool, changed);
+        else await this.#waitForChange(spool, changed);
       }
     } finally {
       signal.removeEventListener('abort', wake);
@@ -138,21 +146,23 @@ export class StdinSpool {
     }
   }
 
-  /** Waits for a change. A task that waits for a sender does so only for so long. */
-  async #patiently(spool: Spool, changed: Promise<void>): Promise<void> {
-    const stopWaiting = this.#clock.after(limits.stdinSenderMs, () => this.#giveUp(spool));
+  /** Waits for a change, and enforces the timeout for a sender to connect. */
+  async #waitForChange(spool: Spool, changed: Promise<void>): Promise<void> {
+    const cancelTimeout = this.#clock.after(limits.stdinSenderMs, () =>
+      this.#onSenderTimeout(spool),
+    );
     try {
       await changed;
     } finally {
-      stopWaiting();
+      cancelTimeout();
     }
   }
 
-  async #restore(spool: Spool, isWhole: boolean): Promise<void> {
+  async #restore(spool: Spool, isComplete: boolean): Promise<void> {
     spool.sizeBytes = (await stat(join(this.#directory, spool.taskId))).size;
-    if (spool.sizeBytes === 0 && !isWhole) return;
-    spool.phase = isWhole ? 'complete' : 'broken';
-    if (!isWhole) await this.#cancel(spool, 'the controller restarted');
+    if (spool.sizeBytes === 0 && !isComplete) return;
+    spool.phase = isComplete ? 'complete' : 'broken';
+    if (!isComplete) await this.#cancel(spool, 'the controller restarted');
   }
 
   async #receive(spool: Spool, content: Readable, sender: Sender): Promise<void> {
@@ -160,21 +170,21 @@ export class StdinSpool {
     const file = await open(path, 'w', 0o600);
     let uncheckedBytes = uncheckedBytesMax;
     try {
-      const pieces = content.iterator();
+      const chunks = content.iterator();
       for (;;) {
-        const piece = await this.#nextPiece(spool, pieces);
-        if (piece === undefined) break;
-        if (spool.sizeBytes + piece.length > limits.blobBytesMax) throw tooLarge();
-        uncheckedBytes += piece.length;
+        const chunk = await this.#nextChunk(spool, chunks);
+        if (chunk === undefined) break;
+        if (spool.sizeBytes + chunk.length > limits.blobBytesMax) throw tooLarge();
+        uncheckedBytes += chunk.length;
         if (uncheckedBytes > uncheckedBytesMax) {
           uncheckedBytes = 0;
           if (this.#disk.isDiskLow) throw diskFull();
         }
-        this.#disk.take(sender, spool.taskId, piece.length);
-        await file.writeFile(piece);
-        spool.sizeBytes += piece.length;
+        this.#disk.take(sender, spool.taskId, chunk.length);
+        await file.writeFile(chunk);
+        spool.sizeBytes += chunk.length;
         spool.changes.notify();
-        await this.#holdBack(spool);
+        await this.#waitForReaders(spool);
       }
       await file.sync();
       await writeFile(path + endSuffix, '', { mode: 0o600 });
@@ -187,18 +197,19 @@ export class StdinSpool {
     spool.changes.notify();
   }
 
-  /** Names of files are durable only once their folder is flushed. */
+  /** A new file's directory entry is durable only after the directory is synced. */
   async #syncDirectory(): Promise<void> {
     await using directory = await open(this.#directory, 'r');
     await directory.sync();
   }
 
   /**
-   * Undefined at the end. Throws as soon as the task is over, also when the sender is idle; the stream is
-   * left as it is then, so that an answer can still be sent over it.
+   * Resolves with the next chunk, or undefined at EOF. Throws as soon as the task finishes, even if
+   * the sender is idle. The stream is not destroyed, so a response can still be sent on its
+   * connection.
    */
-  async #nextPiece(spool: Spool, pieces: AsyncIterator<Buffer>): Promise<Buffer | undefined> {
-    const next = pieces.next();
+  async #nextChunk(spool: Spool, chunks: AsyncIterator<Buffer>): Promise<Buffer | undefined> {
+    const next = chunks.next();
     next.catch(() => undefined);
     for (;;) {
       const changed = spool.changes.next();
@@ -208,8 +219,8 @@ export class StdinSpool {
     }
   }
 
-  /** Resolves once the readers are near enough. */
-  async #holdBack(spool: Spool): Promise<void> {
+  /** Backpressure: resolves once the readers are within `stdinAheadBytesMax` of the sender. */
+  async #waitForReaders(spool: Spool): Promise<void> {
     for (;;) {
       const changed = spool.changes.next();
       this.#checkWritable(spool);
@@ -219,38 +230,43 @@ export class StdinSpool {
   }
 
   #checkWritable(spool: Spool): void {
-    if (spool.phase === 'over') throw endedFirst();
+    if (spool.phase === 'over') throw taskEnded();
     if (this.#isStopped) throw stopping();
   }
 
-  #giveUp(spool: Spool): void {
+  #onSenderTimeout(spool: Spool): void {
     if (spool.phase !== 'awaited') return;
-    const why = `nobody sent it within ${limits.stdinSenderMs / 60_000} minutes`;
-    void this.#breakOff(spool, new MusterError('TIMEOUT', why));
+    const reason = `no input was sent within ${limits.stdinSenderMs / 60_000} minutes`;
+    void this.#onStreamFailure(spool, new MusterError('TIMEOUT', reason));
   }
 
-  /** What was lost cannot be sent again; where nothing had come, nothing is. Never rejects. */
-  async #breakOff(spool: Spool, failure: MusterError): Promise<void> {
+  /**
+   * Handles a failed stream: allows a retry if no byte arrived, and otherwise cancels the task.
+   * Never rejects.
+   */
+  async #onStreamFailure(spool: Spool, failure: MusterError): Promise<void> {
     if (spool.phase === 'over' || this.#isStopped) return;
     spool.phase = spool.phase === 'open' && spool.sizeBytes === 0 ? 'awaited' : 'broken';
     spool.changes.notify();
     if (spool.phase === 'broken') await this.#cancel(spool, failure.message);
   }
 
-  /** The task may be over by now, or the controller be stopping: then there is nothing to cancel. */
-  async #cancel(spool: Spool, why: string): Promise<void> {
-    await this.#queue.cancel(spool.taskId, `its stdin was cut off: ${why}`).catch(() => undefined);
+  /** Ignores errors, because the task may have finished or the controller may be stopping. */
+  async #cancel(spool: Spool, reason: string): Promise<void> {
+    await this.#queue
+      .cancel(spool.taskId, `its stdin was cut off: ${reason}`)
+      .catch(() => undefined);
   }
 
   #checkReadable(spool: Spool, signal: AbortSignal): void {
-    if (spool.phase === 'over') throw endedFirst();
+    if (spool.phase === 'over') throw taskEnded();
     if (signal.aborted || this.#isStopped) throw stopping();
     if (spool.phase === 'broken') {
       throw new MusterError('UNAVAILABLE', 'the stdin of this task was cut off');
     }
   }
 
-  /** The task's spool, made when first asked for; `over` when the task is. */
+  /** The task's spool, created on first use. Its phase is `over` if the task has finished. */
   async #spool(taskId: string): Promise<Spool> {
     const known = this.#spools.get(taskId);
     if (known !== undefined) return known;
@@ -278,7 +294,7 @@ export class StdinSpool {
     void this.#removeFiles(spool);
   }
 
-  /** What cannot be removed now, the next start removes. Never rejects. */
+  /** Never rejects. Files that cannot be removed now are removed at the next start. */
   async #removeFiles(spool: Spool): Promise<void> {
     const path = join(this.#directory, spool.taskId);
     for (const file of [path, path + endSuffix]) {
@@ -289,14 +305,14 @@ export class StdinSpool {
 }
 
 async function readAt(file: FileHandle, offset: number, end: number): Promise<Buffer> {
-  const wanted = Buffer.allocUnsafe(Math.min(readBytesMax, end - offset));
-  const { bytesRead } = await file.read(wanted, 0, wanted.length, offset);
-  if (bytesRead === 0) throw new MusterError('INTERNAL', 'the file of a stdin became shorter');
-  return wanted.subarray(0, bytesRead);
+  const buffer = Buffer.allocUnsafe(Math.min(readBytesMax, end - offset));
+  const { bytesRead } = await file.read(buffer, 0, buffer.length, offset);
+  if (bytesRead === 0) throw new MusterError('INTERNAL', 'the stdin spool file was truncated');
+  return buffer.subarray(0, bytesRead);
 }
 
-function endedFirst(): MusterError {
-  return new MusterError('CONFLICT', 'the task ended before its stdin did');
+function taskEnded(): MusterError {
+  return new MusterError('CONFLICT', 'the task ended before its stdin was fully received');
 }
 
 function stopping(): MusterError {
@@ -305,13 +321,13 @@ function stopping(): MusterError {
 
 function diskFull(): MusterError {
   return new MusterError('STORAGE_FULL', 'the disk is full', {
-    details: 'what little is left is kept for what else must be stored',
-    suggestion: 'free some space on the disk of the controller',
+    details: "the remaining space is reserved for the controller's own data",
+    suggestion: "free some space on the controller's disk",
   });
 }
 
 function tooLarge(): MusterError {
   return new MusterError('PAYLOAD_TOO_LARGE', 'the stdin is too large', {
-    details: `at most ${limits.blobBytesMax} bytes are taken`,
+    details: `the limit is ${limits.blobBytesMax} bytes`,
   });
 }

@@ -1,13 +1,14 @@
+/** Converts task and attempt records to their API views. */
 import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
 import type { AttemptView, TaskView } from '../api/tasks.ts';
 import type { AttemptRecord, TaskRecord } from '../model/records.ts';
 
 const priorityNames = ['normal', 'low', 'normal', 'high', 'urgent'] as const;
 
-/** The name of a node by its id; null when it is not known any more. */
+/** Returns the name of the node with this id, or null if the node is no longer known. */
 export type NodeNames = (nodeId: string) => string | null;
 
-/** The brief view: what lists and the answer to a submission show. */
+/** The summary view, used in lists and in the response to a submission. */
 export function taskView(task: TaskRecord, nodeNames: NodeNames): TaskView {
   const { spec, outcome } = task;
   return {
@@ -40,7 +41,7 @@ export function taskView(task: TaskRecord, nodeNames: NodeNames): TaskView {
   };
 }
 
-/** The whole view: with what was asked for and every attempt. */
+/** The detailed view, which adds the spec and all attempts. */
 export function taskDetailView(
   task: TaskRecord,
   attempts: readonly AttemptRecord[],
@@ -53,12 +54,12 @@ export function taskDetailView(
   };
 }
 
-/** What stands in the place of a value that is nobody else's business. */
-const hidden = '***';
+/** The placeholder for a redacted value. */
+const redacted = '***';
 
 /**
- * Without the values of its variables: passwords and keys travel in them. And without the hashes of its
- * inputs: who knows one can have the file, as the input of a task of their own.
+ * Redacts environment variable values, which may hold credentials, and input hashes, because anyone
+ * who knows a hash can read the file by using it as an input of their own task.
  */
 export function withoutSecrets(task: TaskView): TaskView {
   const { spec } = task;
@@ -73,8 +74,8 @@ export function specWithoutSecrets(spec: SpecView): SpecView {
   const names = Object.keys(env ?? {});
   return {
     ...spec,
-    ...(env && { env: Object.fromEntries(names.map((name) => [name, hidden])) }),
-    ...(inputs && { inputs: inputs.map((input) => ({ ...input, sha256: hidden })) }),
+    ...(env && { env: Object.fromEntries(names.map((name) => [name, redacted])) }),
+    ...(inputs && { inputs: inputs.map((input) => ({ ...input, sha256: redacted })) }),
   };
 }
 

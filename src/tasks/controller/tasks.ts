@@ -1,3 +1,6 @@
+/**
+ * Handlers for the task endpoints, the ownership checks on task specs, and idempotent submission.
+ */
 import { createHash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { Call } from '../../accounts/controller/audit.ts';
@@ -47,10 +50,9 @@ import { type NodeNames, taskDetailView, taskView, withoutSecrets } from './task
 import type { Uploads } from './uploads.ts';
 
 type FileSizes = Map<string, number | undefined>;
-/** Whose something is. */
+/** A resource with an owner. `createdAt` distinguishes owners that have held the same name. */
 type Owned = Pick<TaskRecord, 'owner' | 'createdAt'>;
 
-/** What the operations on tasks are made of. */
 export interface TaskOperationsDeps extends Starters {
   readonly queue: Queue;
   readonly enrolment: Pick<Enrolment, 'node' | 'listNodes'>;
@@ -68,7 +70,7 @@ export interface TaskOperationsDeps extends Starters {
   readonly notices: Pick<Notices, 'refuseUnknown'>;
 }
 
-/** What people do with tasks. */
+/** Validates, authorises and executes task requests. */
 export class TaskOperations {
   readonly #deps: TaskOperationsDeps;
   readonly #once: SubmitOnce;
@@ -78,15 +80,18 @@ export class TaskOperations {
     this.#once = new SubmitOnce(deps);
   }
 
-  /** @param key repeated submissions with the same key are one: see `SubmitOnce` */
+  /**
+   * Submits one task.
+   * @param key An idempotency key; see `SubmitOnce`.
+   */
   async submit(caller: KnownCaller, spec: TaskSpec, key?: string): Promise<TaskView> {
     await this.check(spec);
     const [task] = await this.#submit(caller, [spec], key);
-    if (task === undefined) throw new Error('the queue answered a submission with no task');
+    if (task === undefined) throw new Error('the queue returned no task for a submission');
     return this.view(task);
   }
 
-  /** All or none. Returns their ids in the order of the specs. */
+  /** Submits the tasks atomically, and returns their ids in the order of the specs. */
   async submitBatch(
     caller: KnownCaller,
     specs: readonly TaskSpec[],
@@ -98,20 +103,20 @@ export class TaskOperations {
     return tasks.map((task) => task.id);
   }
 
-  /** @param holder whose they are to be, when they are not the caller's */
+  /** @param holder The owner of the new tasks, if that is not the caller. */
   async #submit(
     caller: KnownCaller,
-    wanted: readonly TaskSpec[],
+    requested: readonly TaskSpec[],
     key: string | undefined,
     holder?: Owned,
   ) {
-    const specs = await this.withWholeIds(caller, wanted);
+    const specs = await this.withWholeIds(caller, requested);
     requireStill(caller);
     for (const spec of specs) this.refuseForeign(caller, spec, holder);
     const { actor } = caller.principal;
     const { owner, createdAt: since } = holder ?? {
       owner: actor,
-      createdAt: this.#madeAt(makerOf(caller)),
+      createdAt: this.#createdAtOf(makerOf(caller)),
     };
     const tasks = await (key === undefined
       ? this.#deps.queue.submit(owner, specs)
@@ -121,11 +126,14 @@ export class TaskOperations {
     const guarded = tasks.filter(
       ({ spec, state }) => (spec.secrets ?? spec.links) && !isTerminal(state),
     );
-    if (guarded.length > 0) await this.#refuseGone(caller, guarded, holder);
+    if (guarded.length > 0) await this.#recheckReferences(caller, guarded, holder);
     return tasks;
   }
 
-  /** Whatever they run after is there: one of them, or what was submitted before. Rejects with NOT_FOUND. */
+  /**
+   * Resolves each `after` dependency to a full id, except names of tasks in the same batch. Rejects
+   * with NOT_FOUND if a dependency does not exist.
+   */
   async withWholeIds(
     caller: KnownCaller,
     specs: readonly TaskSpec[],
@@ -137,10 +145,10 @@ export class TaskOperations {
       if (names.has(text)) continue;
       const group = isGroupId(text) ? this.#deps.groups.find(text.toLowerCase()) : undefined;
       const found = async () => {
-        const task = await this.find(text, caller).catch(noSuchBefore(text));
-        // Who names a task of many means all of them.
-        const isOfMany = task.group?.index !== undefined && task.spec.name === text;
-        return isOfMany ? task.group.id : task.id;
+        const task = await this.find(text, caller).catch(noSuchDependency(text));
+        // The name of a job array's tasks refers to the whole array.
+        const namesJobArray = task.group?.index !== undefined && task.spec.name === text;
+        return namesJobArray ? task.group.id : task.id;
       };
       ids.set(text, group?.id ?? (await found()));
     }
@@ -148,16 +156,19 @@ export class TaskOperations {
     return specs.map((spec) => {
       const after = Object.entries(spec.after ?? {});
       if (after.length === 0) return spec;
-      const whole = after.map(([text, wanted]) => [ids.get(text) ?? text, wanted] as const);
-      return { ...spec, after: Object.fromEntries(whole) };
+      const resolved = after.map(
+        ([text, condition]) => [ids.get(text) ?? text, condition] as const,
+      );
+      return { ...spec, after: Object.fromEntries(resolved) };
     });
   }
 
   /**
-   * Secrets may have been removed while the tasks were stored. They must not wait for what somebody else
-   * keeps under the same name later.
+   * Repeats the ownership checks after the commit, and cancels the tasks if they fail. A secret may
+   * have been removed meanwhile, and the tasks must not receive another user's later secret of the
+   * same name.
    */
-  async #refuseGone(
+  async #recheckReferences(
     caller: KnownCaller,
     active: readonly TaskRecord[],
     holder: Owned | undefined,
@@ -165,28 +176,28 @@ export class TaskOperations {
     try {
       for (const { spec } of active) this.refuseForeign(caller, spec, holder);
     } catch (error) {
-      const why = 'a secret or a linked service changed while the task was being submitted';
-      for (const { id } of active) await this.#deps.queue.cancel(id, why).catch(() => undefined);
+      const reason = 'a secret or a linked service changed while the task was being submitted';
+      for (const { id } of active) await this.#deps.queue.cancel(id, reason).catch(() => undefined);
       throw error;
     }
   }
 
   readonly endpoints: Operations<typeof endpoints, Call> = {
-    list: async (wanted) => {
-      const { since, after, sort: order = 'newest' } = wanted;
+    list: async (query) => {
+      const { since, after, sort: order = 'newest' } = query;
       const filter = {
-        ...taskFilterOf(wanted),
+        ...taskFilterOf(query),
         ...(since !== undefined && { createdSince: timeOf(since) }),
       };
-      const behind = after === undefined ? {} : { after };
-      return await this.read(filter, { ...sliceOf(wanted), order, ...behind });
+      const cursor = after === undefined ? {} : { after };
+      return await this.read(filter, { ...sliceOf(query), order, ...cursor });
     },
     show: async ({ id }, { caller }) => await this.#detail(caller, await this.find(id, caller)),
-    plan: (wanted, { caller }) => {
-      // Nobody changes it here.
-      const spec = wanted as TaskSpec;
-      const fault = checkSpec(spec);
-      if (fault !== undefined) throw fault;
+    plan: (request, { caller }) => {
+      // The request type is a read-only TaskSpec, and planning does not modify it.
+      const spec = request as TaskSpec;
+      const specError = checkSpec(spec);
+      if (specError !== undefined) throw specError;
       this.#deps.queue.refuseImpossible(spec);
       const { queue, clock } = this.#deps;
       return queue.dispatcher.plan(clock.wallNow(), spec, caller.principal.actor);
@@ -194,18 +205,18 @@ export class TaskOperations {
     explain: async ({ id }, { caller }) => {
       const task = await this.find(id, caller);
       const { summary, nodes } = await this.#deps.queue.explain(task.id);
-      const ending = this.#ending(task);
+      const cancellation = this.#pendingCancellation(task);
       return {
         task_id: task.id,
         state: task.state,
-        summary: ending === null ? summary : `the task is ${task.state}, ${ending}`,
+        summary: cancellation === null ? summary : `the task is ${task.state}, ${cancellation}`,
         nodes,
       };
     },
-    /** Resolves when the task is terminal, the time is over, or the caller is gone. */
+    /** Resolves when the task finishes, the timeout expires or the client disconnects. */
     wait: async ({ id, timeout_ms: timeoutMs = waitMsMax }, { caller, life }) => {
       const task = await this.find(id, caller);
-      await this.#ended(task.id, timeoutMs, life());
+      await this.#waitUntilEnded(task.id, timeoutMs, life());
       return await this.#detail(caller, await this.find(task.id));
     },
     cancel: async ({ id, signal }, { caller }) => {
@@ -218,8 +229,8 @@ export class TaskOperations {
       const task = await this.findToHandle(caller, id, endedStates);
       if (!isTerminal(task.state)) throw notEnded(task);
       const attempts = await queue.attempts(task);
-      const saying = commit.saying({ subject: task.id });
-      await saying.commit(store, [{ kind: 'task.delete', id: task.id }]);
+      const audited = commit.saying({ subject: task.id });
+      await audited.commit(store, [{ kind: 'task.delete', id: task.id }]);
       const cause = `deleted by ${caller.principal.actor}`;
       const node = this.#nodeName(task.nodeId ?? '');
       events.record([{ ...taskEvent(task, node, clock.wallNow()), what: 'deleted', cause }]);
@@ -241,7 +252,7 @@ export class TaskOperations {
     return { items: items.map((task) => this.view(task)), total };
   }
 
-  async #ended(id: string, timeoutMs: number, life: AbortSignal): Promise<void> {
+  async #waitUntilEnded(id: string, timeoutMs: number, life: AbortSignal): Promise<void> {
     const { queue, clock } = this.#deps;
     const { promise, resolve } = Promise.withResolvers<void>();
     const stopWatching = queue.watch(id, ({ state }) => {
@@ -250,7 +261,7 @@ export class TaskOperations {
     const stopTimer = clock.after(Math.min(timeoutMs, waitMsMax), resolve);
     life.addEventListener('abort', () => resolve(), { once: true });
     try {
-      // It may have ended between the look-up and the watch.
+      // The task may have finished before the watch was registered.
       const now = await queue.task(id);
       if (now !== undefined && !isTerminal(now.state) && !life.aborted) await promise;
     } finally {
@@ -260,63 +271,68 @@ export class TaskOperations {
   }
 
   /**
-   * A new task with the same spec, and of the same owner: what somebody else has it run must not get at the
-   * caches and regions of the caller. @param key as for `submit`
+   * Submits a new task with the same spec and the same owner, so that another user's program cannot
+   * access the caller's caches and regions.
+   * @param key An idempotency key, as for `submit`.
    */
   async retry(caller: KnownCaller, id: string, key?: string): Promise<TaskView> {
     const task = await this.findToHandle(caller, id);
-    const { spec, id: wholeId } = task;
+    const { spec, id: fullId } = task;
     if (spec.stdin === 'stream') {
-      throw new MusterError('CONFLICT', 'a task that read a streamed stdin cannot be repeated', {
-        details: `what was sent to ${wholeId} is not kept after its end`,
+      throw new MusterError('CONFLICT', 'a task with streamed stdin cannot be retried', {
+        details: `the stdin of ${fullId} was deleted when the task ended`,
         suggestion: 'submit it again and send its input again',
       });
     }
     if (this.isOwner(caller, task)) return await this.submit(caller, spec, key);
     await this.check(spec);
-    const [again = task] = await this.#submit(caller, [spec], key, task);
-    return this.view(again);
+    const [retried = task] = await this.#submit(caller, [spec], key, task);
+    return this.view(retried);
   }
 
   view(task: TaskRecord): TaskView {
     return taskView(task, this.#nodeName);
   }
 
-  /** See `findTask`. */
+  /** Resolves a task reference; see `findTask`. */
   async find(
     text: string,
     caller?: KnownCaller,
-    wanted?: readonly TaskState[],
+    states?: readonly TaskState[],
   ): Promise<TaskRecord> {
-    return await findTask(this.#deps, text, caller, wanted);
+    return await findTask(this.#deps, text, caller, states);
   }
 
-  /** Also rejects with PERMISSION_DENIED: a submitter handles their own tasks alone. */
+  /**
+   * Like `find`, but rejects with PERMISSION_DENIED unless the caller is the owner or an operator.
+   */
   async findToHandle(
     caller: KnownCaller,
     text: string,
-    wanted?: readonly TaskState[],
+    states?: readonly TaskState[],
   ): Promise<TaskRecord> {
-    const task = await this.find(text, caller, wanted);
+    const task = await this.find(text, caller, states);
     if (!this.isOwner(caller, task)) requireRole(caller, 'operator');
     return task;
   }
 
   /**
-   * Rejects when a spec is not sound, or names a file that is not here.
-   * @param sizes what is known of uploaded files, shared by the tasks of one batch
+   * Rejects if the spec is invalid or refers to an input file that has not been uploaded.
+   * @param sizes A cache of uploaded file sizes, shared by the tasks of one batch.
    */
   async check(spec: TaskSpec, where = '', sizes: FileSizes = new Map()): Promise<void> {
-    const fault = checkSpec(spec, where);
-    if (fault !== undefined) throw fault;
+    const specError = checkSpec(spec, where);
+    if (specError !== undefined) throw specError;
     this.#deps.notices.refuseUnknown(spec);
     for (const input of spec.inputs ?? []) await this.#checkInput(input, where, sizes);
   }
 
   /**
-   * Throws when it uses what only others may: who runs a program can have it tell what it was given.
-   * @param holder whose program it is, when it may be somebody else's than the caller's
-   * @param has what that has anyway: nobody is given it, whatever else is changed
+   * Throws if the spec uses a secret, volume, link or isolation level that the caller may not use.
+   * The program's owner must have access too, because a program can reveal whatever it receives.
+   * @param holder The program's owner, if that may differ from the caller.
+   * @param has Whether the program already uses a resource, in which case its owner gains no new
+   *   access.
    */
   refuseForeign(
     caller: KnownCaller,
@@ -324,19 +340,25 @@ export class TaskOperations {
     holder?: Owned,
     has: (kind: keyof typeof servicesUse, name: string) => boolean = () => false,
   ): void {
-    refuseBelowSandbox(caller, isolation);
+    checkIsolationRole(caller, isolation);
     const { queue, identities } = this.#deps;
-    const isHolders = (thing: Owned) =>
+    const belongsToHolder = (thing: Owned) =>
       holder !== undefined && identities.isSamePerson(holder.owner, thing.owner);
     for (const name of Object.keys(secrets)) {
       const secret = this.#deps.secrets.find(name);
       if (secret === undefined) throw noSuchSecret(name);
       if (!this.isOwner(caller, secret)) requireRole(caller, 'operator');
-      if (holder && !isHolders(secret) && !has('secrets', name))
-        this.refuseGift(caller, holder, 'what is to have it', `leave out the secret ${name}`);
+      if (holder && !belongsToHolder(secret) && !has('secrets', name))
+        this.refuseGift(
+          caller,
+          holder,
+          'the task or service',
+          `remove the secret ${name} from the spec`,
+        );
     }
     for (const name of Object.keys(volumes)) {
-      // Who waits for a volume that is not there yet will have it.
+      // A volume that does not exist yet is reserved by the first task or service that refers to
+      // it.
       const users = specUsers({ ...this.#deps, tasks: queue.dispatcher }, 'volumes', name);
       const first = this.#deps.volumes.find(name) ?? [...users.take(1)][0];
       if (first === undefined) {
@@ -344,14 +366,14 @@ export class TaskOperations {
         refuseTooMany('volumes', this.#deps.volumes.all, owner, limits.volumesMax);
       }
       if (first && !this.isOwner(caller, first)) requireRole(caller, 'operator');
-      // What a service keeps is there for whoever mounts it next.
-      if (first && lifetime === 'service' && !isHolders(first) && !has('volumes', name))
-        this.refuseGift(caller, first, `the volume ${name}`, 'take another name');
+      // The volume's owner could mount it later and read the service's data.
+      if (first && lifetime === 'service' && !belongsToHolder(first) && !has('volumes', name))
+        this.refuseGift(caller, first, `the volume ${name}`, 'choose another name');
     }
     this.checkLinks(caller, { links });
     for (const name of Object.keys(links)) {
       const target = this.#linkTarget(name);
-      if (!holder || !target || isHolders(target) || has('links', name)) continue;
+      if (!holder || !target || belongsToHolder(target) || has('links', name)) continue;
       if (this.#mayShareWith(caller, holder)) continue;
       throw new MusterError('CONFLICT', `${holder.owner} may not link to the service ${name}`, {
         details: `the service belongs to ${target.owner}`,
@@ -402,15 +424,16 @@ export class TaskOperations {
   }
 
   /**
-   * Names are free to all, and may have been taken in advance. Throws CONFLICT when the caller is about to
-   * put something where somebody gets at it who may not handle the work of others.
+   * Throws CONFLICT if the caller would put data into a resource that belongs to another
+   * non-operator. Names are first come, first served, so an attacker may have claimed one in
+   * advance.
    */
   refuseGift(caller: KnownCaller, thing: Owned, what: string, suggestion: string): void {
     const { owner } = thing;
     if (this.#mayShareWith(caller, thing)) return;
     throw new MusterError(
       'CONFLICT',
-      `${what} is of ${owner}, who would get at what you put there`,
+      `${what} belongs to ${owner}, who would gain access to your data`,
       {
         suggestion,
       },
@@ -432,11 +455,11 @@ export class TaskOperations {
     if (!sizes.has(sha256)) sizes.set(sha256, await this.#deps.uploads.stat(sha256));
     const sizeBytes = sizes.get(sha256);
     if (sizeBytes === size_bytes) return;
-    throw new MusterError('INVALID_ARGUMENT', 'an input file of the task is not here', {
+    throw new MusterError('INVALID_ARGUMENT', 'an input file of the task has not been uploaded', {
       details:
         sizeBytes === undefined
-          ? `${where}inputs ${JSON.stringify(path)}: nothing with the hash ${sha256} was uploaded`
-          : `${where}inputs ${JSON.stringify(path)}: it has ${sizeBytes} bytes, the task says ${size_bytes}`,
+          ? `${where}inputs ${JSON.stringify(path)}: no file with the hash ${sha256} was uploaded`
+          : `${where}inputs ${JSON.stringify(path)}: the file has ${sizeBytes} bytes, but the spec declares ${size_bytes}`,
       suggestion: 'upload it first with PUT /api/v1/blobs/{sha256}',
     });
   }
@@ -444,15 +467,16 @@ export class TaskOperations {
   async #detail(caller: KnownCaller, task: TaskRecord): Promise<TaskView> {
     const attempts = await this.#deps.queue.attempts(task);
     const found = taskDetailView(task, attempts, this.#nodeName);
-    const view = { ...found, reason: this.#ending(task) ?? found.reason };
+    const view = { ...found, reason: this.#pendingCancellation(task) ?? found.reason };
     const isOwn = this.isOwner(caller, task);
     const seesAll = isOwn || hasRole(caller.principal.role, 'admin');
     return { ...(seesAll ? view : withoutSecrets(view)), is_own: isOwn };
   }
 
   /**
-   * By the same key or session, or by whatever means of the same account. Names are given anew: what is
-   * older than the caller's key, account or node was submitted by an earlier holder of the name.
+   * Whether the caller owns the resource, as the same key or session or through the same account.
+   * Names can be reused, so a resource older than the caller's key, account or node belongs to an
+   * earlier holder of the name.
    */
   isOwner(
     caller: KnownCaller,
@@ -460,22 +484,22 @@ export class TaskOperations {
   ): boolean {
     const user = userOf(caller);
     if (user !== null && owner === `user:${user}`) {
-      return createdAt >= this.#madeAt({ kind: 'user', id: user });
+      return createdAt >= this.#createdAtOf({ kind: 'user', id: user });
     }
-    return owner === caller.principal.actor && createdAt >= this.#madeAt(makerOf(caller));
+    return owner === caller.principal.actor && createdAt >= this.#createdAtOf(makerOf(caller));
   }
 
-  /** Wall-clock ms; 0: it is of the machine, and was always there. */
-  #madeAt(maker: Creator | null): number {
+  /** When the key, account or node got its name, in wall-clock ms. 0 if there is no such record. */
+  #createdAtOf(creator: Creator | null): number {
     const { keys, users, enrolment } = this.#deps;
-    switch (maker?.kind) {
+    switch (creator?.kind) {
       case 'key':
-        return keys.byId(maker.id)?.createdAt ?? 0;
+        return keys.byId(creator.id)?.createdAt ?? 0;
       case 'user':
-        return users.find(maker.id)?.createdAt ?? 0;
+        return users.find(creator.id)?.createdAt ?? 0;
       case 'node': {
-        // Another machine may have had its name of now before.
-        const node = enrolment.node(maker.id);
+        // Another node may have had this name before the rename.
+        const node = enrolment.node(creator.id);
         return node?.namedAt ?? node?.joinedAt ?? 0;
       }
       case undefined:
@@ -483,15 +507,18 @@ export class TaskOperations {
     }
   }
 
-  /** Of a task that was cancelled and has not ended yet: by whom, and what keeps its node from ending it. */
-  #ending({ state, cancelReason, nodeId }: TaskRecord): string | null {
+  /**
+   * For a task whose cancellation is pending: who cancelled it, and why its node has not stopped it
+   * yet.
+   */
+  #pendingCancellation({ state, cancelReason, nodeId }: TaskRecord): string | null {
     if (cancelReason === null || isTerminal(state)) return null;
     const node = this.#deps.queue.nodes().find(({ id }) => id === nodeId);
-    const isAway = node !== undefined && node.state !== 'online';
-    return `to be ended (${cancelReason})${isAway ? `, but ${node.name} is away: ${node.cause}` : ''}`;
+    const isUnreachable = node !== undefined && node.state !== 'online';
+    return `being stopped (${cancelReason})${isUnreachable ? `, but ${node.name} is unreachable: ${node.cause}` : ''}`;
   }
 
-  /** Also of nodes that were removed. */
+  /** Also resolves nodes that have been removed. */
   readonly #nodeName: NodeNames = (id) => this.#deps.enrolment.node(id)?.name ?? null;
 
   #nodeId(nameOrId: string): string {
@@ -501,32 +528,32 @@ export class TaskOperations {
   }
 }
 
-/** `build:web` may be a name; where it is none, a condition was meant. */
 /**
- * There a task is a process of the machine like others: that is for people whom the cluster trusts. Throws
- * PERMISSION_DENIED.
+ * Throws PERMISSION_DENIED if a non-operator requests less isolation than `sandbox`. Such a task
+ * runs as an ordinary host process, so only trusted users may submit it.
  */
-function refuseBelowSandbox({ principal }: KnownCaller, isolation: IsolationName | undefined) {
+function checkIsolationRole({ principal }: KnownCaller, isolation: IsolationName | undefined) {
   if (isolation === undefined || isolationLevels[isolation] >= isolationLevels.sandbox) return;
   if (hasRole(principal.role, 'operator')) return;
   throw new MusterError(
     'PERMISSION_DENIED',
-    `only operators run tasks with isolation ${isolation}`,
+    `only operators can run tasks with isolation ${isolation}`,
     {
-      details: `${principal.actor} has the role ${principal.role}; there a task has the network of its machine`,
+      details: `${principal.actor} has the role ${principal.role}; at this level a task shares the host's network`,
       suggestion:
-        'say --isolation sandbox, or ask an admin: muster users role, muster nodes local-role',
+        'use --isolation sandbox, or ask an admin to run `muster users role` or `muster nodes local-role`',
     },
   );
 }
 
-function noSuchBefore(text: string): (error: unknown) => never {
-  const [, name, wanted] = /^(.+):([^:]*)$/s.exec(text) ?? [];
+/** Explains a missing dependency. `build:web` may be a task name; if it is not, `web` is a bad condition. */
+function noSuchDependency(text: string): (error: unknown) => never {
+  const [, name, condition] = /^(.+):([^:]*)$/s.exec(text) ?? [];
   return (error) => {
-    if (wanted === undefined || toMusterError(error).code !== 'NOT_FOUND') throw error;
-    throw new MusterError('NOT_FOUND', `there is no task ${text.slice(0, 64)} to run after`, {
-      details: `if ${name?.slice(0, 64)} is meant: its end can be ok, any or failed, not ${wanted.slice(0, 40)}`,
-      suggestion: `write --after ${name?.slice(0, 64)}:ok`,
+    if (condition === undefined || toMusterError(error).code !== 'NOT_FOUND') throw error;
+    throw new MusterError('NOT_FOUND', `the dependency ${text.slice(0, 64)} does not exist`, {
+      details: `if you meant ${name?.slice(0, 64)}: the condition must be ok, any or failed, not ${condition.slice(0, 40)}`,
+      suggestion: `use --after ${name?.slice(0, 64)}:ok`,
       cause: error,
     });
   };
@@ -535,11 +562,11 @@ function noSuchBefore(text: string): (error: unknown) => never {
 function notEnded({ id, state }: TaskRecord): MusterError {
   return new MusterError('CONFLICT', `the task is ${state}`, {
     details: 'only tasks that have ended can be deleted',
-    suggestion: `end it first: muster tasks cancel ${id}`,
+    suggestion: `cancel it first with \`muster tasks cancel ${id}\``,
   });
 }
 
-/** The filter that the fields of a query say. Throws INVALID_ARGUMENT. */
+/** Builds a task filter from query parameters. Throws INVALID_ARGUMENT. */
 export function taskFilterOf(query: {
   readonly state?: string;
   readonly node?: string;
@@ -562,7 +589,7 @@ function statesOf(text: string): TaskState[] {
   return text.split(',').map((word) => {
     if (isState(word)) return word;
     throw new MusterError('INVALID_ARGUMENT', 'the field state is not valid', {
-      details: `${JSON.stringify(word.slice(0, 40))} is none of: ${taskStates.join(', ')}`,
+      details: `${JSON.stringify(word.slice(0, 40))} is not one of: ${taskStates.join(', ')}`,
     });
   });
 }
@@ -571,20 +598,22 @@ function timeOf(text: string): number {
   const at = Date.parse(text);
   if (!Number.isNaN(at)) return at;
   throw new MusterError('INVALID_ARGUMENT', 'the field since is not valid', {
-    details: `${JSON.stringify(text)} is no time`,
-    suggestion: 'write it like 2026-01-31T12:00:00Z',
+    details: `${JSON.stringify(text)} is not a valid time`,
+    suggestion: 'use ISO 8601, such as 2026-01-31T12:00:00Z',
   });
 }
 
 /**
- * Submissions under a key of the client's choice: however often one is repeated, its tasks are queued
- * once. The ids of the tasks follow from owner and key, so that nothing has to be kept but the tasks.
+ * Idempotent submission: repeating a request with the same key queues its tasks only once. Task ids
+ * are derived from the owner and the key, so no separate record of keys is needed.
  */
 class SubmitOnce {
   readonly #queue: Queue;
   readonly #store: Store;
-  /** Submissions under way: of two that cross, the second finds the tasks of the first. */
-  readonly #underWay = new Map<string, Promise<readonly TaskRecord[]>>();
+  /**
+   * Submissions in flight. A concurrent duplicate waits for the first one and returns its tasks.
+   */
+  readonly #inFlight = new Map<string, Promise<readonly TaskRecord[]>>();
 
   constructor({ queue, store }: { readonly queue: Queue; readonly store: Store }) {
     this.#queue = queue;
@@ -592,8 +621,8 @@ class SubmitOnce {
   }
 
   /**
-   * As `Queue.submit`. Rejects with CONFLICT when the key stands for other tasks.
-   * @param since tells the owner from earlier holders of the name
+   * Like `Queue.submit`. Rejects with CONFLICT if the key was already used for different tasks.
+   * @param since Distinguishes the owner from earlier holders of the same name.
    */
   async submit(
     owner: string,
@@ -604,17 +633,17 @@ class SubmitOnce {
     const hash = createHash('sha256')
       .update(JSON.stringify([owner, key, since]))
       .digest();
-    // One more: were there others, too?
+    // Derive one extra id, to detect an earlier submission that had more tasks.
     const ids = derivedTaskIds(hash, specs.length + 1);
     const [first = ''] = ids;
     for (;;) {
-      const other = this.#underWay.get(first);
+      const other = this.#inFlight.get(first);
       if (other === undefined) break;
       await other.catch(() => undefined);
     }
     const submitted = this.#submit(owner, ids, specs);
-    this.#underWay.set(first, submitted);
-    return await submitted.finally(() => this.#underWay.delete(first));
+    this.#inFlight.set(first, submitted);
+    return await submitted.finally(() => this.#inFlight.delete(first));
   }
 
   async #submit(owner: string, idsAndNext: readonly string[], specs: readonly TaskSpec[]) {
@@ -629,8 +658,9 @@ class SubmitOnce {
     );
     if (isSame && known.length === found.length) return known;
     throw new MusterError('CONFLICT', 'this idempotency key was used for other tasks', {
-      details: `one of them is ${found[0]?.id ?? ''}`,
-      suggestion: 'use a new key for every submission, and the same only to repeat it unchanged',
+      details: `the earlier submission includes the task ${found[0]?.id ?? ''}`,
+      suggestion:
+        'use a new key for each submission, and reuse a key only to repeat the same request',
     });
   }
 }

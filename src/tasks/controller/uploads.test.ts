@@ -1,3 +1,4 @@
+/** Tests for upload quotas and for files that await their task. */
 import assert from 'node:assert/strict';
 import { createHash, randomBytes } from 'node:crypto';
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -24,21 +25,21 @@ async function uploadsOf(accountBytesMax: number | null, freeBytes = Infinity) {
   directories.push(root);
   const blobs = new FileBlobs(root, clock);
   await blobs.start();
-  let left = freeBytes;
-  Object.defineProperty(blobs, 'usage', { get: () => ({ freeBytes: left }) });
+  let remainingBytes = freeBytes;
+  Object.defineProperty(blobs, 'usage', { get: () => ({ freeBytes: remainingBytes }) });
   const needed = new Set<string>();
   const uploads = new Uploads({ blobs, clock, accountBytesMax, neededFiles: () => needed });
   const send = async (sender: typeof alice, sizeBytes: number) => {
     const bytes = randomBytes(sizeBytes);
     const sha256 = createHash('sha256').update(bytes).digest('hex');
     await uploads.store(sender, sha256, Readable.from([bytes]));
-    left -= sizeBytes;
+    remainingBytes -= sizeBytes;
     return sha256;
   };
   return { uploads, blobs, clock, needed, send };
 }
 
-test('one account fills its share of the disk, and others go on', async () => {
+test('an account that reaches its quota does not block other accounts', async () => {
   const { uploads, blobs, clock, needed, send } = await uploadsOf(3 * mib);
   const first = await send(alice, mib);
   await send(alice, mib);
@@ -46,7 +47,7 @@ test('one account fills its share of the disk, and others go on', async () => {
   assert.equal((await blobs.list()).length, 2);
   await send(bob, 2 * mib);
   for (let count = 0; count < 5; count++) await send(admin, mib);
-  // What was deleted, or nobody needs any more, counts no longer.
+  // Deleted files and files that are no longer needed stop counting.
   uploads.release([first]);
   const running = await send(alice, mib);
   needed.add(running);
@@ -55,7 +56,7 @@ test('one account fills its share of the disk, and others go on', async () => {
   await assert.rejects(send(alice, 1.5 * mib), { code: 'STORAGE_FULL' });
 });
 
-test('small files add up, and what failed does not', async () => {
+test('small files count towards the quota, and failed uploads do not', async () => {
   const { uploads, send } = await uploadsOf(mib);
   const broken = Readable.from([Buffer.alloc(mib / 2, 1)]);
   await assert.rejects(uploads.store(alice, '0'.repeat(64), broken), { code: 'INVALID_ARGUMENT' });
@@ -63,14 +64,14 @@ test('small files add up, and what failed does not', async () => {
   await assert.rejects(send(alice, 1), { code: 'STORAGE_FULL' });
 });
 
-test('without a bound an account leaves as much as it takes', async () => {
+test('by default an account may use as much space as remains free', async () => {
   const { send } = await uploadsOf(null, 10 * mib);
   for (let count = 0; count < 5; count++) await send(alice, mib);
   await assert.rejects(send(alice, 2 * mib), { code: 'STORAGE_FULL' });
   await send(bob, mib);
 });
 
-test('a file waits for each task that somebody is about to submit with it', async () => {
+test('a file is awaited until every expected submission arrives or times out', async () => {
   const { uploads, clock } = await uploadsOf(null);
   uploads.expect(alice.account, 'file');
   uploads.expect(alice.account, 'file');

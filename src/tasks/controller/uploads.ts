@@ -1,3 +1,4 @@
+/** Per-account disk quotas for uploads, and tracking of files that await their task. */
 import type { Readable } from 'node:stream';
 import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
@@ -5,56 +6,62 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { BlobStored, Blobs } from '../ports/blobs.ts';
 
-/** A small file takes a block of the disk all the same. */
+/** Overhead charged per file, because even a small file occupies a disk block. */
 const blockBytes = 4096;
-/** Received between two looks at what is free. */
+/** Bytes received between quota checks. */
 const uncheckedBytesMax = 1 << 20;
 
 export interface UploadsDeps {
   readonly blobs: Blobs;
   readonly clock: Clock;
-  /** What one account may take; null: as much as it leaves free. */
+  /** The quota per account. Null means that an account may use as much space as remains free. */
   readonly accountBytesMax: number | null;
-  /** Hashes of the files that waiting and running tasks need. */
+  /** Hashes of the files that active tasks need. */
   neededFiles(): ReadonlySet<string>;
 }
 
-/** Who sends something. */
+/** The account that an upload is charged to. */
 export interface Sender {
-  /** As the owner of a task is written. */
+  /** In the same format as a task's owner. */
   readonly account: string;
-  /** An admin may fill the disk. */
+  /** Whether the quota applies. Admins are exempt. */
   readonly isBounded: boolean;
 }
 
 interface Share {
   readonly account: string;
   bytes: number;
-  /** Bytes since the last look at the disk. */
+  /** Bytes received since the last quota check. */
   uncheckedBytes: number;
-  /** Monotonic ms. */
+  /** When the file was last used, in monotonic ms. */
   usedMs: number;
 }
 
-/** How often an account has asked for a file, or sent it, without submitting a task with it. */
+/**
+ * How many times an account has checked or uploaded a file without yet submitting a task that uses
+ * it.
+ */
 interface Awaited {
   count: number;
-  /** Monotonic ms. */
+  /** When the account last did so, in monotonic ms. */
   readonly askedMs: number;
 }
 
 /**
- * Who has sent the files that cannot be deleted yet, so that one account cannot fill the disk, and which of
- * them wait for their task. All of it is soft: a restart forgets it.
+ * Charges files that cannot be deleted yet to their uploader, so that one account cannot fill the
+ * disk. Also tracks which files await a submission. All state is in memory and is lost on restart.
  */
 export class Uploads {
   readonly #deps: UploadsDeps;
-  /** By the hash of the file, or by what else is kept; the one that was used longest ago first. */
+  /**
+   * By file hash, or by the name of an upload in progress or a stdin spool. Least recently used
+   * first.
+   */
   readonly #shares = new Map<string, Share>();
   readonly #accountBytes = new Map<string, number>();
-  /** By hash, then by account. */
+  /** Keyed by file hash, then by account. */
   readonly #awaited = new Map<string, Map<string, Awaited>>();
-  #comingCount = 0;
+  #uploadCount = 0;
 
   constructor(deps: UploadsDeps) {
     this.#deps = deps;
@@ -64,39 +71,44 @@ export class Uploads {
     return this.#deps.blobs.isDiskLow;
   }
 
-  /** What an account that has sent nothing yet may take. */
+  /** The quota of an account that has not uploaded anything yet. */
   get accountBytesMax(): number {
     return this.#deps.accountBytesMax ?? Math.floor(this.#deps.blobs.usage.freeBytes / 2);
   }
 
-  /** Size in bytes; undefined: it is not here. It stays for a while. */
+  /**
+   * The file's size in bytes, or undefined if it is not stored. Marks the file as recently used.
+   */
   async stat(sha256: string): Promise<number | undefined> {
     const share = this.#shares.get(sha256);
-    if (share !== undefined) this.#use(sha256, share);
+    if (share !== undefined) this.#touch(sha256, share);
     return await this.#deps.blobs.stat(sha256);
   }
 
-  /** See `Blobs.put`; also rejects with STORAGE_FULL when the sender has taken too much. */
+  /** Like `Blobs.put`, but also rejects with STORAGE_FULL if the sender exceeds its quota. */
   async store(sender: Sender, sha256: string, content: Readable): Promise<BlobStored> {
-    this.#comingCount += 1;
-    const coming = `coming ${this.#comingCount}`;
+    this.#uploadCount += 1;
+    const uploadName = `coming ${this.#uploadCount}`;
     try {
-      this.take(sender, coming, blockBytes);
+      this.take(sender, uploadName, blockBytes);
       const stored = await this.#deps.blobs.put(sha256, content, limits.blobBytesMax, (bytes) =>
-        this.take(sender, coming, bytes),
+        this.take(sender, uploadName, bytes),
       );
-      const share = this.#shares.get(coming);
+      const share = this.#shares.get(uploadName);
       if (stored.created && share !== undefined) {
-        this.release([sha256, coming]);
-        this.#hold(sha256, share);
+        this.release([sha256, uploadName]);
+        this.#charge(sha256, share);
       }
       return stored;
     } finally {
-      this.release([coming]);
+      this.release([uploadName]);
     }
   }
 
-  /** It is about to submit a task with this file, which until then is not deleted with another task. */
+  /**
+   * Records that the account is about to submit a task with this file. Until then, deleting another
+   * task does not delete the file.
+   */
   expect(account: string, sha256: string): void {
     const awaited = this.#awaited.get(sha256) ?? new Map<string, Awaited>();
     const count = (awaited.get(account)?.count ?? 0) + 1;
@@ -107,25 +119,28 @@ export class Uploads {
     if (this.#awaited.size > limits.uploadsCountedMax) this.#awaited.delete(oldest);
   }
 
-  /** It has submitted a task with these files. */
+  /** Records that the account has submitted a task with these files. */
   submitted(account: string, files: ReadonlySet<string>): void {
     for (const sha256 of files) {
       const awaited = this.#awaited.get(sha256);
-      const own = awaited?.get(account);
-      if (own === undefined) continue;
-      own.count -= 1;
-      if (own.count === 0) awaited?.delete(account);
+      const entry = awaited?.get(account);
+      if (entry === undefined) continue;
+      entry.count -= 1;
+      if (entry.count === 0) awaited?.delete(account);
       if (awaited?.size === 0) this.#awaited.delete(sha256);
     }
   }
 
-  /** Is somebody about to submit a task with this file? */
+  /** Whether any account is about to submit a task with this file. */
   isAwaited(sha256: string): boolean {
     const since = this.#deps.clock.now() - limits.filesSettleMs;
     return [...(this.#awaited.get(sha256)?.values() ?? [])].some(({ askedMs }) => askedMs > since);
   }
 
-  /** The sender has written so many more bytes of it. Throws STORAGE_FULL. */
+  /**
+   * Charges additional bytes of `name` to the sender. Throws STORAGE_FULL if that exceeds the
+   * quota.
+   */
   take({ account, isBounded }: Sender, name: string, bytes: number): void {
     if (!isBounded) return;
     const share = this.#shares.get(name) ?? {
@@ -137,25 +152,25 @@ export class Uploads {
     this.release([name]);
     share.bytes += bytes;
     share.uncheckedBytes += bytes;
-    this.#hold(name, share);
+    this.#charge(name, share);
     if (share.uncheckedBytes < uncheckedBytesMax) return;
     share.uncheckedBytes = 0;
     this.#check(account);
   }
 
-  /** They are gone from the disk. */
+  /** Removes the charges for files that have been deleted. */
   release(names: Iterable<string>): void {
     for (const name of names) {
       const share = this.#shares.get(name);
       if (share === undefined) continue;
       this.#shares.delete(name);
-      const left = (this.#accountBytes.get(share.account) ?? 0) - share.bytes;
-      if (left > 0) this.#accountBytes.set(share.account, left);
+      const remaining = (this.#accountBytes.get(share.account) ?? 0) - share.bytes;
+      if (remaining > 0) this.#accountBytes.set(share.account, remaining);
       else this.#accountBytes.delete(share.account);
     }
   }
 
-  #hold(name: string, share: Share): void {
+  #charge(name: string, share: Share): void {
     share.usedMs = this.#deps.clock.now();
     this.#shares.set(name, share);
     const before = this.#accountBytes.get(share.account) ?? 0;
@@ -164,9 +179,9 @@ export class Uploads {
     if (this.#shares.size > limits.uploadsCountedMax) this.release([oldest]);
   }
 
-  #use(name: string, share: Share): void {
+  #touch(name: string, share: Share): void {
     this.release([name]);
-    this.#hold(name, share);
+    this.#charge(name, share);
   }
 
   #check(account: string): void {
@@ -174,32 +189,36 @@ export class Uploads {
     this.#forgetSettled();
     const excess = this.#excess(account);
     if (excess === null) return;
-    throw new MusterError('STORAGE_FULL', 'your files take too much of the controller’s disk', {
-      details: `${excess}; they count while a task needs them, and for half an hour after`,
-      suggestion: 'wait, or have an admin raise files.account_max in its muster.toml',
+    throw new MusterError('STORAGE_FULL', 'your files exceed the storage quota on the controller', {
+      details: `${excess}; files count while a task needs them and for 30 minutes afterwards`,
+      suggestion:
+        "wait, or ask an admin to raise files.account_max in the controller's muster.toml",
     });
   }
 
-  /** What it has taken, when that is too much. */
+  /** Describes the account's usage if it exceeds the quota. Otherwise returns null. */
   #excess(account: string): string | null {
     const { blobs, accountBytesMax } = this.#deps;
-    const taken = this.#accountBytes.get(account) ?? 0;
+    const usedBytes = this.#accountBytes.get(account) ?? 0;
     const bytesMax = accountBytesMax ?? blobs.usage.freeBytes;
-    if (taken <= bytesMax) return null;
-    const bound = accountBytesMax === null ? 'more than is left for others' : 'the most is';
-    return `${formatSize(taken)}, ${bound}: ${formatSize(bytesMax)}`;
+    if (usedBytes <= bytesMax) return null;
+    const bound = accountBytesMax === null ? 'free space' : 'limit';
+    return `${formatSize(usedBytes)} in use, ${bound}: ${formatSize(bytesMax)}`;
   }
 
-  /** What nobody needs and has used for a while goes when there is no room: it counts no more. */
+  /**
+   * Stops charging for files that are neither needed nor recently used, since retention can evict
+   * them.
+   */
   #forgetSettled(): void {
     const settledMs = this.#deps.clock.now() - limits.filesSettleMs;
     let needed: ReadonlySet<string> | undefined;
     for (const [name, share] of this.#shares) {
       if (share.usedMs > settledMs) return;
       needed ??= this.#deps.neededFiles();
-      // What is no stored file yet is released by who takes it.
+      // Uploads in progress and stdin spools are released by the code that charged them.
       const isFile = /^[0-9a-f]{64}$/.test(name);
-      if (!isFile || needed.has(name)) this.#use(name, share);
+      if (!isFile || needed.has(name)) this.#touch(name, share);
       else this.release([name]);
     }
   }

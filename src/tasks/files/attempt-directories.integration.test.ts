@@ -1,3 +1,6 @@
+/**
+ * Integration tests for attempt directories: retention, output collection, inputs and log reading.
+ */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -55,7 +58,7 @@ const assignment = (taskId: string, attempt = 1) => ({
   leaseMs: 30_000,
 });
 
-test('an archive of files with holes takes no more than they do, and one that nobody would take is not begun', async () => {
+test('an archive of sparse files stays sparse, and an oversized archive is rejected before writing', async () => {
   const directories = await started();
   const directory = await directories.create(assignment('a'));
   const produced = async (path: string, sizeBytes: number) => {
@@ -77,7 +80,7 @@ test('an archive of files with holes takes no more than they do, and one that no
   assert.equal((await stat(archive)).size, size);
 });
 
-test('an attempt that was not retired is found again by the next daemon', async () => {
+test('the next daemon finds attempts that were not retired', async () => {
   const first = await started();
   const directory = await first.create(assignment('a'));
   await first.create(assignment('b', 3));
@@ -87,15 +90,15 @@ test('an attempt that was not retired is found again by the next daemon', async 
   assert.deepEqual(found, [{ assignment: assignment('a'), directory, pauses }]);
 });
 
-test('the progress of a task is its last whole line, whatever it puts there', async () => {
+test('progress is the last complete line of the progress file, and hostile content is harmless', async () => {
   const directories = new FileAttemptDirectories({ root, clock });
   await mkdir(join(root, 'a', 'work'), { recursive: true });
   const path = join(root, 'a', 'work', progressFile);
   const progress = () => directories.progressOf(join(root, 'a'));
   assert.equal(await progress(), null);
   await writeFile(path, `${'x'.repeat(9000)}\n1% one\n20% \u001b[31mtwo\n\n30% thr`);
-  const said = (await progress()) ?? '';
-  assert.ok(said.startsWith('20% ') && said.endsWith('two') && !said.includes('\u001b'), said);
+  const line = (await progress()) ?? '';
+  assert.ok(line.startsWith('20% ') && line.endsWith('two') && !line.includes('\u001b'), line);
   await rm(path);
   await symlink('/etc/passwd', path);
   assert.equal(await progress(), null);
@@ -104,7 +107,7 @@ test('the progress of a task is its last whole line, whatever it puts there', as
   assert.equal(await progress(), null);
 });
 
-test('how long an attempt was paused is known to the next daemon', async () => {
+test("an attempt's paused time survives a daemon restart", async () => {
   const first = await started();
   const pauses = { totalMs: 5000, ranMs: 60_000 };
   await first.savePauses(await first.create(assignment('a')), pauses);
@@ -112,14 +115,14 @@ test('how long an attempt was paused is known to the next daemon', async () => {
   assert.deepEqual(found?.pauses, pauses);
 });
 
-test('a folder whose creation was cut short counts as never started and goes', async () => {
+test('a partly created directory counts as never started and is deleted', async () => {
   await started();
   await mkdir(join(root, 'active', 'half.1', 'work'), { recursive: true });
   assert.deepEqual(await (await started()).unfinished(), []);
   assert.deepEqual(await readdir(join(root, 'active')), []);
 });
 
-test('history keeps the newest and the output of a retired attempt is still found', async () => {
+test('the newest retired attempts are retained and can be located', async () => {
   const directories = await started({ endedMax: 2 });
   for (const id of ['a', 'b', 'c']) {
     await directories.create(assignment(id));
@@ -129,7 +132,7 @@ test('history keeps the newest and the output of a retired attempt is still foun
   assert.equal(await directories.locate({ taskId: 'c', attempt: 1 }), join(root, 'ended', 'c.1'));
 });
 
-test('a task that ends again and again takes no history from others', async () => {
+test('a crash-looping task does not evict the logs of other tasks', async () => {
   const directories = await started({ endedMax: 3 });
   const retire = async (id: string, attempt: number) => {
     await directories.create({ ...assignment(id), attempt });
@@ -141,7 +144,7 @@ test('a task that ends again and again takes no history from others', async () =
   assert.deepEqual(kept, ['bad.8', 'bad.9', 'neighbour.1']);
 });
 
-test('history is bounded by bytes, too, across daemons, and the newest stays whatever its size', async () => {
+test('the byte limit on logs holds across restarts, and the newest is always retained', async () => {
   const bounds = { endedBytesMax: 10 };
   const retire = async (directories: FileAttemptDirectories, id: string, bytes: number) => {
     await writeFile(join(await directories.create(assignment(id)), 'stdout'), Buffer.alloc(bytes));
@@ -155,7 +158,7 @@ test('history is bounded by bytes, too, across daemons, and the newest stays wha
   assert.deepEqual(await kept(), ['d.1']);
 });
 
-test('ended attempts have a tenth of a small disk at most, and all of it goes when the disk is low', {
+test('retained logs use at most a tenth of the disk, and are evicted when space is low', {
   skip: whyNoSmallDisks,
 }, async (t) => {
   const disk = createSmallDisk(100);
@@ -171,14 +174,14 @@ test('ended attempts have a tenth of a small disk at most, and all of it goes wh
   while ((await readdir(join(disk.directory, 'trash'))).length > 0) await nextTurn();
   disk.fill(14 << 20);
   await directories.create(assignment('e'));
-  assert.deepEqual(await kept(), ['d.1'], 'no more than it takes');
+  assert.deepEqual(await kept(), ['d.1'], 'evicts no more than necessary');
   disk.clear();
   disk.fill();
   await directories.create(assignment('f'));
   assert.deepEqual(await kept(), []);
 });
 
-test('what an attempt has filled the disk with is gone once it has retired', {
+test('retiring an attempt that filled the disk frees the space', {
   skip: whyNoSmallDisks,
 }, async (t) => {
   const disk = createSmallDisk(48);
@@ -195,10 +198,10 @@ test('what an attempt has filled the disk with is gone once it has retired', {
   }
 });
 
-test('a node that can make no folder says so as its own fault', async (t) => {
+test('a failure to create a directory is reported as a node error', async (t) => {
   const directories = await started();
   await rm(join(root, 'active'), { recursive: true });
-  await writeFile(join(root, 'active'), 'no folder');
+  await writeFile(join(root, 'active'), 'not a directory');
   await assert.rejects(directories.create(assignment('a')), { code: 'UNAVAILABLE' });
   await directories.makeRoom();
   assert.equal(directories.isWritable, false);
@@ -213,11 +216,11 @@ test('a node that can make no folder says so as its own fault', async (t) => {
   assert.ok((await readDiskSpace(disk.directory)).freeBytes > 0);
   disk.makeReadOnly();
   await assert.rejects(onDisk.create(assignment('a')), { code: 'STORAGE_FULL' });
-  // So it is given no tasks.
+  // With no free space reported, the node receives no tasks.
   assert.equal((await readDiskSpace(disk.directory)).freeBytes, 0);
 });
 
-test('of a retired attempt only its output stays, and the rest is deleted soon', async () => {
+test('retiring an attempt keeps its logs and deletes the other files', async () => {
   const directories = await started();
   const directory = await directories.create(assignment('a'));
   await writeFile(join(directory, 'work', 'scratch'), 'large');
@@ -225,17 +228,17 @@ test('of a retired attempt only its output stays, and the rest is deleted soon',
   await directories.retire({ taskId: 'a', attempt: 1 }, keepsOutput);
   const kept = await readdir(join(root, 'ended', 'a.1'));
   assert.deepEqual(kept.sort(), ['assignment.json', 'stdout']);
-  // The uid of the attempt, which owns `work`, is used again.
+  // The trash is private, because the uid that owns `work` is reused.
   assert.equal((await stat(join(root, 'trash'))).mode & 0o777, 0o700);
   while ((await readdir(join(root, 'trash'))).length > 0) await nextTurn();
 });
 
-test('a task id that could lead out of the folder is refused', async () => {
+test('a task id with path traversal is rejected', async () => {
   const directories = await started();
   await assert.rejects(directories.create(assignment('../../etc')), /task id/);
 });
 
-test('the tail of an output stream is its last bytes and its whole size', async () => {
+test('the tail of a log has its last bytes and its total size', async () => {
   const directories = await started();
   const directory = await directories.create(assignment('a'));
   assert.deepEqual(await directories.tail(directory, 'stdout'), { size_bytes: 0, tail_base64: '' });
@@ -249,7 +252,7 @@ test('the tail of an output stream is its last bytes and its whole size', async 
   );
 });
 
-test('outputs are regular files inside the work folder, and nothing outside that a link leads to', async () => {
+test('only regular files inside the working directory are collected', async () => {
   const directories = await started();
   const directory = await directories.create(assignment('a'));
   const work = join(directory, 'work');
@@ -257,17 +260,17 @@ test('outputs are regular files inside the work folder, and nothing outside that
   await writeFile(join(work, 'out', 'one'), '1');
   await writeFile(join(work, 'out', 'deep', 'two'), '22');
   await symlink('/etc/hostname', join(work, 'out', 'file-link'));
-  await symlink('/etc', join(work, 'out', 'folder-link'));
+  await symlink('/etc', join(work, 'out', 'dir-link'));
   const paths = async (...globs: string[]) =>
     (await directories.collect(directory, globs)).map(({ path }) => path);
   assert.deepEqual(await paths('out/o*'), ['out/one']);
   assert.deepEqual(await paths('out/**'), ['out/deep/two', 'out/one']);
-  assert.deepEqual(await paths('out/folder-link/*', 'out/folder-link/passwd'), []);
+  assert.deepEqual(await paths('out/dir-link/*', 'out/dir-link/passwd'), []);
   assert.deepEqual(await paths('out/file-link'), []);
   assert.deepEqual(await paths('../assignment.json', '/etc/passwd', '../../**'), []);
 });
 
-test('outputs have their names as bytes, and one that is too long comes with the reason', async () => {
+test('non-UTF-8 output names are escaped, and an overlong path is reported', async () => {
   const directories = await started();
   const directory = await directories.create(assignment('a'));
   const work = join(directory, 'work');
@@ -275,7 +278,7 @@ test('outputs have their names as bytes, and one that is too long comes with the
   await mkdir(join(work, 'd', long), { recursive: true });
   const names = ['good', 'a\\b', `d/${long}/y`];
   for (const name of names) await writeFile(join(work, name), '1');
-  // In Latin-1, as older programs write it.
+  // Latin-1 names, as older programs write them.
   await writeFile(Buffer.from(`${work}/caf\xe9`, 'latin1'), '1');
   await mkdir(Buffer.from(`${work}/d\xe9`, 'latin1'));
   await writeFile(Buffer.from(`${work}/d\xe9/\xff`, 'latin1'), '22');
@@ -292,20 +295,20 @@ test('outputs have their names as bytes, and one that is too long comes with the
   );
 });
 
-test('folders that a task has closed are deleted, also by a daemon that is not root', async (t) => {
+test('a non-root daemon deletes directories that a task made read-only', async (t) => {
   const program = `
     import { existsSync, mkdirSync, chmodSync, writeFileSync, readdirSync } from 'node:fs';
     import { FileAttemptDirectories } from ${JSON.stringify(join(import.meta.dirname, 'attempt-directories.ts'))};
     import { createSystemClock } from ${JSON.stringify(join(import.meta.dirname, '../../lib/system/clock.ts'))};
     const root = ${JSON.stringify(join(root, 'own'))};
-    const folders = new FileAttemptDirectories({ root, clock: createSystemClock() });
-    await folders.start();
-    const folder = await folders.create({ taskId: 'a', attempt: 1, spec: { command: ['x'] }, leaseMs: 1 });
-    const inner = folder + '/work/module';
+    const directories = new FileAttemptDirectories({ root, clock: createSystemClock() });
+    await directories.start();
+    const directory = await directories.create({ taskId: 'a', attempt: 1, spec: { command: ['x'] }, leaseMs: 1 });
+    const inner = directory + '/work/module';
     mkdirSync(inner);
     writeFileSync(inner + '/file', '');
-    for (const path of [inner, folder + '/work']) chmodSync(path, 0o555);
-    await folders.retire({ taskId: 'a', attempt: 1 }, { output: true, work: false });
+    for (const path of [inner, directory + '/work']) chmodSync(path, 0o555);
+    await directories.retire({ taskId: 'a', attempt: 1 }, { output: true, work: false });
     while (existsSync(root + '/ended/a.1/work') || readdirSync(root + '/trash').length > 0) await Bun.sleep(20);`;
   await chmod(root, 0o777);
   const ids = process.getuid?.() === 0 ? { uid: 65_534, gid: 65_534 } : {};
@@ -322,7 +325,7 @@ test('folders that a task has closed are deleted, also by a daemon that is not r
   assert.deepEqual([daemon.status, daemon.stderr], [0, '']);
 });
 
-test('a link to a file or a folder of the task stands for what it leads to', async () => {
+test('symlinks to files and directories inside the working directory are followed', async () => {
   const directories = await started();
   const directory = await directories.create(assignment('a'));
   const work = join(directory, 'work');
@@ -343,7 +346,7 @@ test('a link to a file or a folder of the task stands for what it leads to', asy
   );
 });
 
-test('a link with the whole path that a task sees in its sandbox leads there, and nowhere else', async () => {
+test('absolute symlinks under /work resolve as in the sandbox and cannot escape', async () => {
   const directories = await started();
   const directory = await directories.create(assignment('a'));
   const work = join(directory, 'work');
@@ -372,11 +375,14 @@ test('a link with the whole path that a task sees in its sandbox leads there, an
     ['best', 'latest/w.pt', 'other'].map((path) => [path, 7]),
   );
   const [missing = ''] = await directories.missing(directory, ['latest/*.txt'], []);
-  assert.match(missing, /but there is latest\/w\.pt/);
-  assert.match((await directories.missing(directory, ['gone'], []))[0] ?? '', /a link to nothing/);
+  assert.match(missing, /; found latest\/w\.pt/);
+  assert.match(
+    (await directories.missing(directory, ['gone'], []))[0] ?? '',
+    /symlink is dangling/,
+  );
 });
 
-test('why a command did not begin is said in words that help', async () => {
+test('a command that fails to start is diagnosed with a suggested fix', async () => {
   const directories = await started();
   const directory = await directories.create(assignment('a'));
   const elf = (machine: number) => {
@@ -394,33 +400,45 @@ test('why a command did not begin is said in words that help', async () => {
   };
   for (const [name, content] of Object.entries(files))
     await writeFile(join(directory, 'work', name), content);
-  const why = (program: string, exitCode: number, neverRan = true) =>
+  const diagnose = (program: string, exitCode: number, neverRan = true) =>
     directories.whyNotStarted(directory, {
       command: [program],
       files: ['windows'],
       exitCode,
       neverRan,
     });
-  const alone = (program: string, exitCode = 127) =>
+  const diagnoseAlone = (program: string, exitCode = 127) =>
     directories.whyNotStarted(directory, {
       command: [program],
       files: [],
       exitCode,
       neverRan: true,
     });
-  assert.match((await why('make', 127, false)) ?? '', /^windows has the line ends of Windows/);
-  assert.match((await why('./other', 2, false)) ?? '', /is made for (arm64|x64), .*: --arch /);
-  assert.match((await alone('./own')) ?? '', /another C library/);
-  assert.match((await alone('./own', 126)) ?? '', /chmod \+x/);
-  assert.match((await alone('./old')) ?? '', /run by \/usr\/bin\/python2\.7, which is not there/);
-  assert.match((await alone('./job.sh')) ?? '', /there is no \.\/job\.sh; --input/);
-  assert.match((await alone('ls -la')) ?? '', /sh -c/);
-  assert.match((await alone('cargo')) ?? '', /no program cargo/);
-  assert.equal(await why('./own', 2, false), undefined);
-  assert.equal(await why('make', 1, false), undefined);
+  assert.match(
+    (await diagnose('make', 127, false)) ?? '',
+    /^windows has Windows \(CRLF\) line endings/,
+  );
+  assert.match(
+    (await diagnose('./other', 2, false)) ?? '',
+    /is built for (arm64|x64), .*; use --arch /,
+  );
+  assert.match((await diagnoseAlone('./own')) ?? '', /different C library/);
+  assert.match((await diagnoseAlone('./own', 126)) ?? '', /chmod \+x/);
+  assert.match(
+    (await diagnoseAlone('./old')) ?? '',
+    /interpreter \/usr\/bin\/python2\.7, which was not found/,
+  );
+  assert.match(
+    (await diagnoseAlone('./job.sh')) ?? '',
+    /\.\/job\.sh does not exist; upload it with --input/,
+  );
+  assert.match((await diagnoseAlone('ls -la')) ?? '', /sh -c/);
+  assert.match((await diagnoseAlone('cargo')) ?? '', /command not found: cargo/);
+  assert.equal(await diagnose('./own', 2, false), undefined);
+  assert.equal(await diagnose('make', 1, false), undefined);
 });
 
-test('of what was asked for and is not there, the near miss is told, and nothing from outside', async () => {
+test('a missing output reports similar names and reveals nothing outside the directory', async () => {
   const directories = await started();
   const directory = await directories.create(assignment('a'));
   const work = join(directory, 'work');
@@ -437,17 +455,17 @@ test('of what was asked for and is not there, the near miss is told, and nothing
   };
   assert.deepEqual(await missing('results/*', 'results/deep'), []);
   const no = 'no output file matches';
-  assert.deepEqual(await missing('resluts/*'), [`${no} resluts/*, but there is results`]);
+  assert.deepEqual(await missing('resluts/*'), [`${no} resluts/*; found results`]);
   assert.deepEqual(await missing('results/*.txt'), [
-    `${no} results/*.txt, but there is results/deep, results/one.csv`,
+    `${no} results/*.txt; found results/deep, results/one.csv`,
   ]);
   for (const glob of ['etc/passwd', 'etc'])
-    assert.match((await missing(glob))[0] ?? '', /a link to/);
-  // To compare thousands of them with thousands of files would hold up the whole node.
+    assert.match((await missing(glob))[0] ?? '', /symlink is dangling or points outside/);
+  // Comparing thousands of globs with thousands of files would block the daemon.
   assert.equal((await missing(...Array.from({ length: 100 }, (_, at) => `no${at}`))).length, 10);
 });
 
-test('the files of an attempt that were not stored stay for a day, also over a restart', async () => {
+test('files that could not be stored are retained for a day, across restarts', async () => {
   const timers: { ms: number; act: () => void }[] = [];
   const later = (ms: number, act: () => void) => {
     timers.push({ ms, act });
@@ -464,12 +482,12 @@ test('the files of an attempt that were not stored stay for a day, also over a r
   timers.length = 0;
   const wrong = { ...slow, wallNow: () => slow.wallNow() + 10 * limits.keptWorkMs };
   await new FileAttemptDirectories({ root, clock: wrong }).start();
-  assert.equal(timers.shift()?.ms, limits.clockSettlesMs, 'the clock may be set by then');
+  assert.equal(timers.shift()?.ms, limits.clockSettlesMs, 'expiry waits for the clock to settle');
   await new FileAttemptDirectories({ root, clock: slow }).start();
   const [end] = timers;
   assert.ok(end && end.ms > limits.keptWorkMs - 3_600_000 && end.ms <= limits.keptWorkMs);
   end.act();
-  await until('it is gone', () =>
+  await until('the file is deleted', () =>
     stat(kept).then(
       () => false,
       () => true,
@@ -477,7 +495,7 @@ test('the files of an attempt that were not stored stay for a day, also over a r
   );
 });
 
-test('a folder stands for all files below it, also hidden ones, and links go round in no circles', async () => {
+test('a directory matches all files under it, including hidden ones, despite symlink cycles', async () => {
   const directories = await started();
   const directory = await directories.create(assignment('a'));
   const work = join(directory, 'work');
@@ -498,7 +516,7 @@ test('a folder stands for all files below it, also hidden ones, and links go rou
   assert.equal(two?.path, 'out/deep/two');
 });
 
-test('a pattern that fits in very many ways is looked for in no time, and braces mean themselves', async () => {
+test('pathological globs match quickly, and braces are literal', async () => {
   const directories = await started();
   const directory = await directories.create(assignment('a'));
   for (const name of ['a'.repeat(200), 'x{1,2}'])
@@ -511,18 +529,18 @@ test('a pattern that fits in very many ways is looked for in no time, and braces
   );
 });
 
-test('outputs that twice were the end of a daemon are looked for no third time', async () => {
+test('output collection is abandoned after it crashes the daemon twice', async () => {
   const directories = await started();
   const directory = await directories.create(assignment('a'));
   for (let i = 0; i < 500; i++) await writeFile(join(directory, 'work', `${i}`), '');
   assert.equal((await directories.collect(directory, ['*'])).length, 500);
-  // A daemon that ends while it looks, as if what it sees were the cause.
+  // Simulate a daemon that crashes during collection.
   const program = `
     import { statSync } from 'node:fs';
     import { FileAttemptDirectories } from ${JSON.stringify(join(import.meta.dirname, 'attempt-directories.ts'))};
-    const [root, folder] = ${JSON.stringify([root, directory])};
-    new FileAttemptDirectories({ root }).collect(folder, ['*']).then(() => process.exit(1));
-    const begun = () => statSync(folder + '/collecting', { throwIfNoEntry: false })?.size ?? 0;
+    const [root, directory] = ${JSON.stringify([root, directory])};
+    new FileAttemptDirectories({ root }).collect(directory, ['*']).then(() => process.exit(1));
+    const begun = () => statSync(directory + '/collecting', { throwIfNoEntry: false })?.size ?? 0;
     while (begun() < Number(process.argv[1])) await new Promise(setImmediate);
     process.kill(process.pid, 'SIGKILL');`;
   for (const time of ['1', '2']) {
@@ -530,12 +548,12 @@ test('outputs that twice were the end of a daemon are looked for no third time',
     assert.equal(daemon.signal, 'SIGKILL', daemon.stderr);
   }
   await assert.rejects(directories.collect(directory, ['*']), {
-    message: /this node ended 2 times/,
+    message: /the daemon crashed 2 times/,
   });
 });
 
-test("another user's file under a second name is no output", async (t) => {
-  if (process.getuid?.() !== 0) return t.skip('only root can give files away');
+test("a hard link to another user's file is not collected", async (t) => {
+  if (process.getuid?.() !== 0) return t.skip('only root can change file ownership');
   const directories = await started();
   const directory = await directories.create(assignment('a'));
   await writeFile(join(root, 'secret'), '');
@@ -545,7 +563,7 @@ test("another user's file under a second name is no output", async (t) => {
   assert.equal(file?.problem, 'it belongs to another user');
 });
 
-test('a file that a daemon without the rights of root may not read keeps the others from nobody', async (t) => {
+test('an unreadable file does not stop a non-root daemon from collecting the others', async (t) => {
   const work = join(root, 'work');
   await mkdir(work);
   for (const name of ['open', 'closed']) await writeFile(join(work, name), name);
@@ -566,7 +584,7 @@ test('a file that a daemon without the rights of root may not read keeps the oth
   );
 });
 
-test('what was left of an attempt is found for as long as it is kept, without what was sent along', async () => {
+test('retained files can be listed until they are deleted, and globs skip inputs', async () => {
   const directories = await started();
   const key = { taskId: 'a', attempt: 1 };
   const inputs = ['in/data', '[x]*'].map((path) => ({ path, sha256: '', size_bytes: 1 }));
@@ -580,21 +598,28 @@ test('what was left of an attempt is found for as long as it is kept, without wh
   }
   const found = async (path: string, isPattern: boolean) =>
     (await directories.kept(key, path, isPattern)).map((file) => file.path);
-  const notKept = { code: 'NOT_FOUND', message: /keeps no files/ };
-  await assert.rejects(found('*', true), notKept, 'before its end it may still write there');
+  const notRetained = { code: 'NOT_FOUND', message: /has no retained files/ };
+  await assert.rejects(
+    found('*', true),
+    notRetained,
+    'a running attempt may still write its files',
+  );
   await directories.retire(key, { output: false, work: true });
   assert.deepEqual(await found('*', true), ['in/result', 'x']);
   assert.deepEqual(await found('in', true), ['in/result']);
   assert.deepEqual(await found('in/data', true), ['in/data']);
   assert.deepEqual(await found('[x]*', false), ['[x]*']);
   assert.deepEqual(await found('.hidden', false), ['.hidden']);
-  await assert.rejects(found('in', false), { code: 'NOT_FOUND', message: /no such file/ });
+  await assert.rejects(found('in', false), {
+    code: 'NOT_FOUND',
+    message: /did not produce this file/,
+  });
   await directories.delete(key);
-  await assert.rejects(found('*', true), notKept);
+  await assert.rejects(found('*', true), notRetained);
   assert.deepEqual(await readdir(join(root, 'ended')), []);
 });
 
-test('a folder with too many files is not listed, but what is named in it is found', async () => {
+test('an oversized directory is not listed, but exact names in it are found', async () => {
   const directory = await (await started()).create(assignment('a'));
   const work = join(directory, 'work');
   await writeFile(join(work, 'a'), '');
@@ -602,7 +627,7 @@ test('a folder with too many files is not listed, but what is named in it is fou
   assert.equal((await collectFiles(work, ['a'], 1)).length, 1);
 });
 
-test('inputs are copies with their mode and never replace what is there', async () => {
+test('inputs are copied with their mode and never overwrite existing files', async () => {
   const directories = await started();
   const directory = await directories.create(assignment('a'));
   const source = join(root, 'source');
@@ -615,11 +640,11 @@ test('inputs are copies with their mode and never replace what is there', async 
   for (const path of ['../data', 'in/../../data'])
     await assert.rejects(
       directories.placeInput(directory, path, source, 0o600),
-      /in the work folder/,
+      /inside the working directory/,
     );
 });
 
-test('following a file gives every byte, also of one that does not exist yet, and ends with it', async () => {
+test('following a log yields every byte, even if the file is created later', async () => {
   const directories = await started();
   const directory = await directories.create(assignment('a'));
   const ended = Promise.withResolvers<void>();
@@ -638,15 +663,15 @@ test('following a file gives every byte, also of one that does not exist yet, an
   assert.equal(Buffer.concat(seen).toString(), '234567');
 });
 
-test('without following, what is there is read and the stream ends', async () => {
+test('without following, the stream ends after the existing content', async () => {
   const directories = await started();
   const directory = await directories.create(assignment('a'));
   await writeFile(join(directory, 'stderr'), 'oops');
-  const pieces = await directories.read(directory, 'stderr', 1, null).toArray();
-  assert.equal(Buffer.concat(pieces).toString(), 'ops');
+  const chunks = await directories.read(directory, 'stderr', 1, null).toArray();
+  assert.equal(Buffer.concat(chunks).toString(), 'ops');
 });
 
-test('a follower that goes away lets go of the file', async () => {
+test('destroying a follower closes the file', async () => {
   const directories = await started();
   const directory = await directories.create(assignment('a'));
   await writeFile(join(directory, 'stdout'), 'x');
@@ -662,7 +687,7 @@ test('a follower that goes away lets go of the file', async () => {
   while (await isOpen()) await new Promise((resolve) => setImmediate(resolve));
 });
 
-test('output is read whole also when its attempt is retired before the file is open', async () => {
+test('a log is read in full even if its attempt is retired before the file is opened', async () => {
   const directories = await started();
   const directory = await directories.create(assignment('quick'));
   await writeFile(join(directory, 'stdout'), 'all of it');

@@ -1,3 +1,4 @@
+/** The on-disk directories of attempts on a node: inputs, working files, logs and their cleanup. */
 import { constants, lstatSync } from 'node:fs';
 import {
   appendFile,
@@ -42,11 +43,11 @@ import { beginOfOutput, type OutputStream } from './oldest-output.ts';
 import { openUntrusted } from './open-untrusted.ts';
 import { EndedOutputs, KeptWork } from './retained-outputs.ts';
 
-/** One process deletes all folders that came to the trash within this time. */
+/** Delay before the trash is emptied, so that one process deletes many directories. */
 const trashMs = 1000;
 
-/** How often a daemon may end while it looks for the outputs of one attempt, before none does any more. */
-const endsWhileCollectingMax = 2;
+/** Daemon crashes during output collection after which an attempt's outputs are abandoned. */
+const collectCrashesMax = 2;
 
 export interface FileAttemptDirectoriesDeps {
   readonly root: string;
@@ -56,9 +57,9 @@ export interface FileAttemptDirectoriesDeps {
 }
 
 /**
- * `<root>/active/<task>.<attempt>/` while it runs or its result is not acknowledged, `ended/` when its
- * output is more than what went with the result, `trash/` on the way out. Moves are renames, so that
- * a crash leaves a folder in exactly one of them.
+ * Stores each attempt in `<root>/<state>/<task>.<attempt>/`. The state is `active` until the result
+ * is acknowledged, `ended` while logs or working files are retained, and `trash` until deletion.
+ * Every move is a rename, so after a crash a directory is in exactly one state.
  */
 export class FileAttemptDirectories implements AttemptDirectories {
   readonly #root: string;
@@ -67,9 +68,9 @@ export class FileAttemptDirectories implements AttemptDirectories {
   readonly #keptWork: KeptWork;
   #isWritable = true;
   #moveCount = 0;
-  /** Null: nothing waits in the trash. */
+  /** Cancels the timer that empties the trash. Null if no emptying is scheduled. */
   #cancelEmptying: (() => void) | null = null;
-  #makingRoom: Promise<void> = Promise.resolve();
+  #cleanup: Promise<void> = Promise.resolve();
 
   constructor(deps: FileAttemptDirectoriesDeps) {
     this.#root = deps.root;
@@ -93,12 +94,12 @@ export class FileAttemptDirectories implements AttemptDirectories {
   }
 
   async start(): Promise<void> {
-    // 0711: an attempt's own uid must be able to reach its folder, and see no other.
+    // Mode 0711 lets an attempt's uid reach its own directory without listing the others.
     await mkdir(this.#root, { recursive: true, mode: 0o711 });
     for (const place of ['active', 'ended', 'trash']) {
       await mkdir(join(this.#root, place), { recursive: true, mode: 0o711 });
     }
-    // A work folder still belongs to its uid, and a later attempt may have the same.
+    // A discarded working directory is still owned by its uid, which a later attempt may reuse.
     await chmod(join(this.#root, 'trash'), 0o700);
     await this.#ended.start();
     await this.#keptWork.start();
@@ -116,30 +117,33 @@ export class FileAttemptDirectories implements AttemptDirectories {
   }
 
   async makeRoom(): Promise<boolean> {
-    if (!this.#isWritable) await this.#tryToWrite();
+    if (!this.#isWritable) await this.#probeWritable();
     if (!this.#ended.isDiskLow()) return true;
-    // One after the other: each sees what the one before has freed.
-    const before = this.#makingRoom.catch(() => {});
-    this.#makingRoom = (async () => {
+    // Serialise cleanups, so that each one sees the space that the previous one freed.
+    const before = this.#cleanup.catch(() => {});
+    this.#cleanup = (async () => {
       await before;
       if (this.#cancelEmptying) await this.#emptyTrash();
       if (await this.#keptWork.discardAll()) await this.#emptyTrash();
       if (await this.#ended.makeRoom()) await this.#emptyTrash();
     })();
-    await this.#makingRoom;
+    await this.#cleanup;
     return !this.#ended.isDiskLow();
   }
 
-  /** A disk may fail, or a file stand in the way, while there seems to be room. Never rejects. */
-  async #tryToWrite(): Promise<void> {
-    const trial = join(this.#root, 'active', 'trial');
+  /**
+   * Probes whether writes work again. They can fail despite free space, as on a faulty disk. Never
+   * rejects.
+   */
+  async #probeWritable(): Promise<void> {
+    const probe = join(this.#root, 'active', 'trial');
     try {
-      // What a daemon left that was killed just here is as good.
-      await mkdir(trial).catch(() => undefined);
-      await rmdir(trial);
+      // The directory may already exist if a previous daemon was killed at this point.
+      await mkdir(probe).catch(() => undefined);
+      await rmdir(probe);
       this.#isWritable = true;
     } catch {
-      // Not yet.
+      // Still not writable.
     }
   }
 
@@ -173,7 +177,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
   }
 
   async savePauses(directory: string, pauses: Pauses): Promise<void> {
-    // In one go, so that a crash leaves the old ones or the new.
+    // Write and rename, so that a crash leaves either the old or the new file.
     const path = join(directory, 'pauses.json');
     await writeFile(`${path}.new`, JSON.stringify(pauses), { mode: 0o600 });
     await rename(`${path}.new`, path);
@@ -186,7 +190,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
     const end = Buffer.alloc(Math.min(size, limits.progressBytesMax));
     const { bytesRead } = await file.read(end, 0, end.length, size - end.length);
     const lines = end.toString('utf8', 0, bytesRead).split(/[\r\n]+/);
-    // What is being written has no end yet.
+    // Skip the last line, which may be incomplete.
     const line = lines.slice(0, -1).findLast((one) => one.trim() !== '');
     return line === undefined ? null : printable(line.trim());
   }
@@ -201,36 +205,42 @@ export class FileAttemptDirectories implements AttemptDirectories {
   async placeInput(directory: string, path: string, source: string, mode: number): Promise<void> {
     const work = join(directory, 'work');
     const target = localPath(work, path);
-    // Whoever has let it pass: this daemon writes there with all its rights.
-    if (String(target).slice(work.length).split('/').includes('..')) throw leadsOut(path);
+    // Check the path again regardless of earlier validation, because the daemon writes with full
+    // privileges.
+    if (String(target).slice(work.length).split('/').includes('..')) throw pathEscapes(path);
     await mkdir(localPath(work, posix.dirname(path)), { recursive: true });
     await copyFile(source, target, constants.COPYFILE_FICLONE | constants.COPYFILE_EXCL);
     await chmod(target, mode);
   }
 
   /**
-   * What a task left may be made to bring down who looks at it, and the next daemon would look again. An end
-   * at just this moment is no accident when it comes twice; one while the task runs says nothing about it.
+   * Finds the output files. A task could leave files crafted to crash the daemon, and each restart
+   * would scan them again. A marker file counts crashes during collection, and collection is
+   * abandoned after two. Crashes while the task is running do not count.
    */
   async collect(directory: string, globs: readonly string[]): Promise<readonly ProducedFile[]> {
-    const mark = join(directory, 'collecting');
-    const { length: ends } = await readFile(mark, 'latin1').catch(() => '');
-    if (ends >= endsWhileCollectingMax) {
-      throw new MusterError('CONFLICT', `this node ended ${ends} times while it looked for them`, {
-        details: globs.join(' ').slice(0, 1000),
-      });
+    const marker = join(directory, 'collecting');
+    const { length: crashes } = await readFile(marker, 'latin1').catch(() => '');
+    if (crashes >= collectCrashesMax) {
+      throw new MusterError(
+        'CONFLICT',
+        `the daemon crashed ${crashes} times while collecting the output files`,
+        {
+          details: globs.join(' ').slice(0, 1000),
+        },
+      );
     }
-    // On a full disk it goes without.
-    await appendFile(mark, '.').catch(() => undefined);
+    // If the disk is full, continue without the marker.
+    await appendFile(marker, '.').catch(() => undefined);
     try {
       return await collectFiles(join(directory, 'work'), globs);
     } finally {
-      await rm(mark, { force: true });
+      await rm(marker, { force: true });
     }
   }
 
   sizeBytes(directory: string, stream: 'stdout' | 'stderr'): number {
-    // No disk is asked: it was written a moment ago.
+    // A synchronous call is cheap here, because the recently written inode is cached.
     const found = lstatSync(join(directory, stream), { throwIfNoEntry: false });
     return found?.isFile() ? found.size : 0;
   }
@@ -241,7 +251,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
 
   async tail(directory: string, stream: OutputStream): Promise<OutputTail> {
     const size = this.sizeBytes(directory, stream);
-    // Most attempts leave one of the two empty.
+    // Most attempts leave stdout or stderr empty.
     if (size === 0) return { size_bytes: 0, tail_base64: '' };
     await using file = await openUntrusted(join(directory, stream));
     if (!file) return { size_bytes: size, tail_base64: '' };
@@ -258,17 +268,17 @@ export class FileAttemptDirectories implements AttemptDirectories {
 
   async retire(key: AttemptKey, keep: KeptParts): Promise<void> {
     await this.#retire(key, keep);
-    // It may have filled the disk, and who submits the next task is not to be refused for that.
+    // The attempt may have filled the disk. Free space now, so that the next task is not rejected.
     await this.makeRoom();
   }
 
   async #retire(key: AttemptKey, keep: KeptParts): Promise<void> {
     const directory = this.#active(key);
     if (!keep.output && !keep.work) return this.#discard(directory);
-    // Its files are of no use to anybody any more, and may be large.
-    const passing = ['tmp', ownDirectory, 'outputs.tar'];
-    const useless = keep.work ? passing : [...passing, 'work'];
-    await Promise.all(useless.map((name) => this.#discard(join(directory, name))));
+    // Delete temporary files early, because they may be large.
+    const temporary = ['tmp', ownDirectory, 'outputs.tar'];
+    const unneeded = keep.work ? temporary : [...temporary, 'work'];
+    await Promise.all(unneeded.map((name) => this.#discard(join(directory, name))));
     const ended = this.#endedDirectory(key);
     await rename(directory, ended);
     if (keep.work) await this.#keptWork.add(ended);
@@ -291,19 +301,20 @@ export class FileAttemptDirectories implements AttemptDirectories {
 
   async kept(key: AttemptKey, path: string, isPattern: boolean): Promise<readonly ProducedFile[]> {
     const directory = this.#endedDirectory(key);
-    if (!this.#keptWork.has(directory) || !(await exists(join(directory, 'work')))) throw notKept();
+    if (!this.#keptWork.has(directory) || !(await exists(join(directory, 'work'))))
+      throw notRetained();
     const pattern = isPattern ? path : exactPattern(path);
     const found = await collectFiles(join(directory, 'work'), [pattern]);
     const assignment = await readAssignment(directory, nameOf(key));
-    const sent = new Set(assignment?.spec.inputs?.map((input) => input.path));
-    const isMeant = (file: ProducedFile) =>
-      file.path === path || (isPattern && !sent.has(file.path));
-    const files = found.filter((file) => file.problem === undefined && isMeant(file));
+    const inputPaths = new Set(assignment?.spec.inputs?.map((input) => input.path));
+    const isSelected = (file: ProducedFile) =>
+      file.path === path || (isPattern && !inputPaths.has(file.path));
+    const files = found.filter((file) => file.problem === undefined && isSelected(file));
     if (files.length > 0) return files;
     const problem = found.find((file) => file.path === path)?.problem;
-    const [instead] = await this.missing(directory, [path], []);
-    throw new MusterError('NOT_FOUND', 'the task left no such file', {
-      details: problem === undefined ? (instead ?? path) : `${path} (${problem})`,
+    const [hint] = await this.missing(directory, [path], []);
+    throw new MusterError('NOT_FOUND', 'the task did not produce this file', {
+      details: problem === undefined ? (hint ?? path) : `${path} (${problem})`,
     });
   }
 
@@ -326,7 +337,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
     offsetBytes: number,
     ended: Promise<void> | null,
   ): Readable {
-    // Its attempt may be retired before the file is open.
+    // The attempt may be moved to `ended` before the file is opened.
     const later = join(this.#root, 'ended', basename(directory));
     const begin = () => Math.max(...[directory, later].map((each) => beginOfOutput(each, stream)));
     const paths = [join(directory, stream), join(later, stream)] as const;
@@ -345,7 +356,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
     this.#moveCount += 1;
     const target = join(this.#root, 'trash', `${process.pid}-${this.#moveCount}`);
     await rename(directory, target).catch(async (error: unknown) => {
-      // A folder that its owner may not write to cannot be moved either.
+      // Moving a directory requires write permission on the directory itself.
       if (!(error instanceof Error && 'code' in error && error.code === 'EACCES')) return;
       await chmod(directory, 0o700).catch(() => {});
       await rename(directory, target).catch(() => {});
@@ -353,7 +364,10 @@ export class FileAttemptDirectories implements AttemptDirectories {
     this.#cancelEmptying ??= this.#clock.after(trashMs, () => void this.#emptyTrash());
   }
 
-  /** One process for many folders: cheaper than deleting file by file, and off the event loop. */
+  /**
+   * One subprocess deletes all directories, which is faster than per-file calls and off the event
+   * loop.
+   */
   #emptyTrash(): Promise<void> {
     this.#cancelEmptying?.();
     this.#cancelEmptying = null;
@@ -363,31 +377,31 @@ export class FileAttemptDirectories implements AttemptDirectories {
 
 function nameOf({ taskId, attempt }: AttemptKey): string {
   if (!/^[A-Za-z0-9_-]{1,64}$/.test(taskId)) {
-    throw new MusterError('INVALID_ARGUMENT', 'a task id may not be used as a file name', {
+    throw new MusterError('INVALID_ARGUMENT', 'the task id is not a valid file name', {
       details: JSON.stringify(taskId.slice(0, 80)),
     });
   }
   return `${taskId}.${attempt}`;
 }
 
-function leadsOut(path: string): MusterError {
-  return new MusterError('INVALID_ARGUMENT', 'an input file must lie in the work folder', {
+function pathEscapes(path: string): MusterError {
+  return new MusterError('INVALID_ARGUMENT', 'an input path must be inside the working directory', {
     details: JSON.stringify(path.slice(0, 200)),
   });
 }
 
-function notKept(): MusterError {
-  return new MusterError('NOT_FOUND', 'its node keeps no files of this task', {
+function notRetained(): MusterError {
+  return new MusterError('NOT_FOUND', 'the node has no retained files for this task', {
     details:
-      'they stay for a day, where output files could not be stored, unless the disk is nearly full',
+      'files are retained for one day if outputs could not be stored, unless the disk is nearly full',
   });
 }
 
-/** Whatever keeps this node from making a folder is no fault of the task. */
+/** Reports a failure to create a directory as an error of the node, not of the task. */
 function notWritable(error: unknown): MusterError {
   const { code, message, details = '' } = toMusterError(error);
   if (code === 'STORAGE_FULL' || code === 'RESOURCE_EXHAUSTED') return toMusterError(error);
-  return new MusterError('UNAVAILABLE', 'this node cannot write to its folder of tasks', {
+  return new MusterError('UNAVAILABLE', 'this node cannot write to its task directory', {
     details: `${message}: ${details}`,
     cause: error,
   });
@@ -397,10 +411,10 @@ async function exists(path: string): Promise<boolean> {
   return (await stat(path).catch(() => undefined)) !== undefined;
 }
 
-/** Undefined for a folder whose creation was cut short, or which a failing disk has damaged. */
+/** Returns undefined if the directory is incomplete or corrupt. */
 async function readAssignment(directory: string, name: string): Promise<Assignment | undefined> {
   try {
-    // Written by `create`, in a folder that belongs to this daemon.
+    // `create` wrote this file, in a directory that the daemon owns.
     const found = JSON.parse(
       await readFile(join(directory, 'assignment.json'), 'utf8'),
     ) as Assignment;

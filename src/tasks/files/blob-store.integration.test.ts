@@ -1,3 +1,4 @@
+/** Integration tests for the file-backed blob store. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
@@ -27,18 +28,18 @@ async function setup() {
   return { root, blobs, incoming: () => readdir(join(root, 'incoming')) };
 }
 
-test('what is put under its hash comes back byte for byte, in whatever pieces it came', async () => {
+test('a stored blob is read back unchanged, however it was chunked', async () => {
   const { blobs, incoming } = await setup();
   await fc.assert(
     fc.asyncProperty(
       fc.array(fc.uint8Array({ maxLength: 5000 }), { maxLength: 8 }),
-      async (pieces) => {
-        const whole = Buffer.concat(pieces);
+      async (chunks) => {
+        const whole = Buffer.concat(chunks);
         const sha256 = hashOf(whole);
         const known = (await blobs.stat(sha256)) !== undefined;
         const stored = await blobs.put(
           sha256,
-          Readable.from(pieces.map((p) => Buffer.from(p))),
+          Readable.from(chunks.map((p) => Buffer.from(p))),
           plenty,
         );
         assert.deepEqual(stored, { sizeBytes: whole.length, created: !known });
@@ -53,25 +54,25 @@ test('what is put under its hash comes back byte for byte, in whatever pieces it
   assert.deepEqual(await incoming(), []);
 });
 
-test('a file takes no more of the disk than it took where it was made, however its holes are spread', async () => {
+test('a sparse file stays sparse wherever its holes are', async () => {
   const { blobs } = await setup();
-  const pieceBytes = 64 << 10;
+  const chunkBytes = 64 << 10;
   const count = 64;
-  const whole = Buffer.alloc(pieceBytes * count);
-  for (let at = 5000; at < whole.length; at += pieceBytes) whole[at] = 1;
+  const whole = Buffer.alloc(chunkBytes * count);
+  for (let at = 5000; at < whole.length; at += chunkBytes) whole[at] = 1;
   const sha256 = hashOf(whole);
-  // As they come over a connection: with other bounds than those of the blocks.
-  const pieces = Array.from({ length: count + 1 }, (_, index) =>
-    whole.subarray(Math.max(0, index * pieceBytes - 1000), (index + 1) * pieceBytes - 1000),
+  // As on a network connection, the chunks are not aligned to blocks.
+  const chunks = Array.from({ length: count + 1 }, (_, index) =>
+    whole.subarray(Math.max(0, index * chunkBytes - 1000), (index + 1) * chunkBytes - 1000),
   );
-  await blobs.put(sha256, Readable.from(pieces), plenty);
+  await blobs.put(sha256, Readable.from(chunks), plenty);
   const content = await blobs.get(sha256);
   assert.ok(content && whole.equals(await buffer(content.stream)));
   const [stored] = await blobs.list();
   assert.ok(stored && stored.diskBytes <= 2 * 4096 * count, `${stored?.diskBytes}`);
 });
 
-test('bytes with another hash are refused and leave nothing', async () => {
+test('content with the wrong hash is rejected and leaves no file', async () => {
   const { blobs, incoming } = await setup();
   const sha256 = hashOf(Buffer.from('right'));
   await assert.rejects(blobs.put(sha256, Readable.from([Buffer.from('wrong')]), plenty), {
@@ -82,7 +83,7 @@ test('bytes with another hash are refused and leave nothing', async () => {
   assert.deepEqual(await incoming(), []);
 });
 
-test('too many bytes are refused and leave nothing, also under a hash that is here', async () => {
+test('oversized content is rejected and leaves no file, even if the hash is already stored', async () => {
   const { blobs, incoming } = await setup();
   const bytes = Buffer.alloc(1000);
   const sha256 = hashOf(bytes);
@@ -98,7 +99,7 @@ test('too many bytes are refused and leave nothing, also under a hash that is he
   assert.deepEqual(await incoming(), []);
 });
 
-test('a sender that goes away leaves nothing', async () => {
+test('an interrupted upload leaves no file', async () => {
   const { blobs, incoming } = await setup();
   const content = new PassThrough();
   const put = blobs.put(hashOf(Buffer.from('ab')), content, plenty);
@@ -107,7 +108,7 @@ test('a sender that goes away leaves nothing', async () => {
   assert.deepEqual(await incoming(), []);
 });
 
-test('many puts of one hash at once leave one whole file', async () => {
+test('concurrent puts of one hash leave one complete file', async () => {
   const { root, blobs, incoming } = await setup();
   const bytes = Buffer.alloc(200_000, 7);
   const sha256 = hashOf(bytes);
@@ -117,7 +118,7 @@ test('many puts of one hash at once leave one whole file', async () => {
   assert.deepEqual(await incoming(), []);
 });
 
-test('a name that is no hash never becomes a path', async () => {
+test('a malformed hash is never used as a path', async () => {
   const { blobs } = await setup();
   for (const name of ['../../etc/passwd', '', 'A'.repeat(64), `${'a'.repeat(63)}/`, 'incoming']) {
     await assert.rejects(blobs.get(name), { code: 'INVALID_ARGUMENT' });
@@ -127,14 +128,14 @@ test('a name that is no hash never becomes a path', async () => {
   }
 });
 
-test('what a crash left half written is gone after the next start', async () => {
+test('partial files from a crash are deleted at the next start', async () => {
   const { root, blobs, incoming } = await setup();
   await writeFile(join(root, 'incoming', 'half'), 'x');
   await blobs.start();
   assert.deepEqual(await incoming(), []);
 });
 
-test('files and folders are private', async () => {
+test('files and directories are private', async () => {
   const { root, blobs } = await setup();
   const sha256 = hashOf(Buffer.from('x'));
   await blobs.put(sha256, Readable.from([Buffer.from('x')]), plenty);
@@ -143,7 +144,7 @@ test('files and folders are private', async () => {
   assert.equal(await mode(join(sha256.slice(0, 2), sha256)), 0o600);
 });
 
-test('a sweep takes what is old and not kept; looking at a file makes it young', async () => {
+test('a sweep deletes old blobs that are not kept, and stat refreshes a blob', async () => {
   const { root, blobs } = await setup();
   const put = async (text: string, ageMs: number) => {
     const sha256 = hashOf(Buffer.from(text));
@@ -166,7 +167,7 @@ test('a sweep takes what is old and not kept; looking at a file makes it young',
   for (const sha256 of [young, kept, used]) assert.notEqual(await blobs.stat(sha256), undefined);
 });
 
-test('a full disk is STORAGE_FULL, leaves nothing, and the next small file is stored', async () => {
+test('a full disk rejects with STORAGE_FULL, leaves no file, and still accepts a small blob', async () => {
   const script = `
     import { createHash } from 'node:crypto';
     import { readdirSync } from 'node:fs';
@@ -196,20 +197,20 @@ test('a full disk is STORAGE_FULL, leaves nothing, and the next small file is st
   });
 });
 
-test('files leave the space free that they are told to', { skip: whyNoSmallDisks }, async (t) => {
+test('blobs leave the reserved space free', { skip: whyNoSmallDisks }, async (t) => {
   const disk = createSmallDisk(32);
   t.after(() => disk.remove());
   const blobs = new FileBlobs(disk.directory, createSystemClock(), 8 << 20);
   await blobs.start();
   assert.equal(blobs.isDiskLow, false);
-  const pieces = Array.from({ length: 1000 }, () => Buffer.alloc(64 << 10, 1));
-  const put = blobs.put('0'.repeat(64), Readable.from(pieces), 1 << 30);
-  await assert.rejects(put, { code: 'STORAGE_FULL', details: /is kept/ });
+  const chunks = Array.from({ length: 1000 }, () => Buffer.alloc(64 << 10, 1));
+  const put = blobs.put('0'.repeat(64), Readable.from(chunks), 1 << 30);
+  await assert.rejects(put, { code: 'STORAGE_FULL', details: /is reserved/ });
   disk.fill(1 << 20);
   assert.equal(blobs.isDiskLow, true);
 });
 
-test('a disk that has room for no more files is full, however much of it is free', {
+test('a disk without free inodes counts as full despite free space', {
   skip: whyNoSmallDisks,
 }, async (t) => {
   const disk = createSmallDisk(32, 400);
@@ -222,6 +223,6 @@ test('a disk that has room for no more files is full, however much of it is free
       await blobs.put(hashOf(content), Readable.from([content]), plenty);
     }
   };
-  await assert.rejects(fill(), { code: 'STORAGE_FULL', details: /is kept/ });
-  assert.equal(blobs.isDiskLow, true, 'old files make room');
+  await assert.rejects(fill(), { code: 'STORAGE_FULL', details: /is reserved/ });
+  assert.equal(blobs.isDiskLow, true, 'low inodes trigger eviction');
 });

@@ -1,3 +1,4 @@
+/** A content-addressed file store for task inputs and outputs. */
 import { createHash, randomUUID } from 'node:crypto';
 import { statfsSync } from 'node:fs';
 import { type FileHandle, mkdir, open, readdir, rename, rm, stat, utimes } from 'node:fs/promises';
@@ -10,14 +11,14 @@ import type { BlobContent, BlobFacts, BlobStored, Blobs, BlobUsage } from '../po
 const hashPattern = /^[0-9a-f]{64}$/;
 const privateFile = 0o600;
 const privateDirectory = 0o700;
-/** Received between two looks at what is free. */
+/** Bytes received between checks of free disk space. */
 const uncheckedBytesMax = 1 << 20;
-/** What a file takes at least. */
+/** The minimum disk usage of a file. */
 const smallFileBytes = 4096;
 
 /**
- * Blobs as plain files: `<root>/ab/abcd…`, written under `<root>/incoming` first and renamed when
- * whole, so that what stands under a hash always has that hash.
+ * Stores blobs as plain files at `<root>/ab/abcd…`. Each is written to `<root>/incoming` and
+ * renamed after verification, so a file's content always matches its name.
  */
 export class FileBlobs implements Blobs {
   readonly #root: string;
@@ -27,7 +28,7 @@ export class FileBlobs implements Blobs {
   #files = 0;
   #bytes = 0;
 
-  /** @param keepFreeBytes of the disk, which files that are stored never take */
+  /** @param keepFreeBytes Disk space that blobs must leave free. */
   constructor(root: string, clock: Clock, keepFreeBytes = 0) {
     this.#root = root;
     this.#clock = clock;
@@ -55,7 +56,7 @@ export class FileBlobs implements Blobs {
     sha256: string,
     content: Readable,
     bytesMax: number,
-    wrote?: (bytes: number) => void,
+    onWrite?: (bytes: number) => void,
   ): Promise<BlobStored> {
     const path = this.pathOf(sha256);
     const known = await this.stat(sha256);
@@ -65,7 +66,12 @@ export class FileBlobs implements Blobs {
     }
     const temporary = join(this.#incoming, randomUUID());
     try {
-      const received = await receive(this.#whileThereIsRoom(content), temporary, bytesMax, wrote);
+      const received = await receive(
+        this.#checkingFreeSpace(content),
+        temporary,
+        bytesMax,
+        onWrite,
+      );
       if (received.sha256 !== sha256) throw wrongHash(sha256, received.sha256);
       const directory = join(this.#root, sha256.slice(0, 2));
       await mkdir(directory, { recursive: true, mode: privateDirectory });
@@ -90,12 +96,12 @@ export class FileBlobs implements Blobs {
   }
 
   get isDiskLow(): boolean {
-    return roomBytes(this.#root, this.#keepFreeBytes, 2) < 0;
+    return spareBytes(this.#root, this.#keepFreeBytes, 2) < 0;
   }
 
   get usage(): BlobUsage {
     const { blocks, frsize } = statfsSync(this.#root);
-    const freeBytes = Math.max(0, roomBytes(this.#root, this.#keepFreeBytes));
+    const freeBytes = Math.max(0, spareBytes(this.#root, this.#keepFreeBytes));
     return { files: this.#files, bytes: this.#bytes, diskBytes: blocks * frsize, freeBytes };
   }
 
@@ -104,24 +110,24 @@ export class FileBlobs implements Blobs {
     this.#bytes = Math.max(0, this.#bytes + bytes);
   }
 
-  async *#whileThereIsRoom(content: Readable): AsyncIterable<Buffer> {
+  async *#checkingFreeSpace(content: Readable): AsyncIterable<Buffer> {
     let uncheckedBytes = Number.POSITIVE_INFINITY;
-    for await (const piece of piecesOf(content)) {
-      uncheckedBytes += piece.length;
+    for await (const chunk of chunksOf(content)) {
+      uncheckedBytes += chunk.length;
       if (uncheckedBytes > uncheckedBytesMax) {
         uncheckedBytes = 0;
-        if (roomBytes(this.#root, this.#keepFreeBytes) < 0) throw diskFull();
+        if (spareBytes(this.#root, this.#keepFreeBytes) < 0) throw diskFull();
       }
-      yield piece;
+      yield chunk;
     }
   }
 
   async list(): Promise<readonly BlobFacts[]> {
     const found: BlobFacts[] = [];
     for await (const sha256 of this.#hashes()) {
-      // It may have gone since its folder was read.
-      const facts = await stat(this.pathOf(sha256)).catch(undefinedIfMissing);
-      if (facts) found.push({ sha256, diskBytes: diskBytesOf(facts), usedAt: facts.mtimeMs });
+      // The file may have been deleted since the directory was listed.
+      const stats = await stat(this.pathOf(sha256)).catch(undefinedIfMissing);
+      if (stats) found.push({ sha256, diskBytes: diskBytesOf(stats), usedAt: stats.mtimeMs });
     }
     this.#files = found.length;
     this.#bytes = found.reduce((sum, { diskBytes }) => sum + diskBytes, 0);
@@ -142,23 +148,25 @@ export class FileBlobs implements Blobs {
   }
 
   async sweep(olderThan: number, keep: (sha256: string) => boolean): Promise<readonly BlobFacts[]> {
-    const gone: BlobFacts[] = [];
+    const deleted: BlobFacts[] = [];
     for await (const sha256 of this.#hashes()) {
       if (keep(sha256)) continue;
       const path = this.pathOf(sha256);
-      const facts = await stat(path).catch(undefinedIfMissing);
-      if (!facts || facts.mtimeMs >= olderThan) continue;
+      const stats = await stat(path).catch(undefinedIfMissing);
+      if (!stats || stats.mtimeMs >= olderThan) continue;
       await rm(path, { force: true });
-      gone.push({ sha256, diskBytes: diskBytesOf(facts), usedAt: facts.mtimeMs });
+      deleted.push({ sha256, diskBytes: diskBytesOf(stats), usedAt: stats.mtimeMs });
     }
-    this.#count(-gone.length, -gone.reduce((sum, { diskBytes }) => sum + diskBytes, 0));
-    return gone;
+    this.#count(-deleted.length, -deleted.reduce((sum, { diskBytes }) => sum + diskBytes, 0));
+    return deleted;
   }
 
-  /** Where the blob stands, whether it is here or not. Throws INVALID_ARGUMENT when it is no hash. */
+  /**
+   * The blob's path, whether or not it exists. Throws INVALID_ARGUMENT if the hash is malformed.
+   */
   pathOf(sha256: string): string {
     if (!hashPattern.test(sha256)) {
-      throw new MusterError('INVALID_ARGUMENT', 'this is no SHA-256 hash', {
+      throw new MusterError('INVALID_ARGUMENT', 'invalid SHA-256 hash', {
         details: 'a hash is 64 characters of 0-9 and a-f',
       });
     }
@@ -166,21 +174,21 @@ export class FileBlobs implements Blobs {
   }
 }
 
-/** Leaves the stream intact when it is not read to its end, so that an answer can still be sent over it. */
-function piecesOf(content: Readable): AsyncIterable<Buffer> {
+/** Iterates without destroying the stream on early exit, so that a response can still be sent. */
+function chunksOf(content: Readable): AsyncIterable<Buffer> {
   return content.iterator({ destroyOnReturn: false });
 }
 
-/** Writes the stream to a new file, flushed to the disk, hashing and counting on the way. */
+/** Writes the stream to a new file and syncs it. Resolves with its hash and size. */
 async function receive(
   content: AsyncIterable<Buffer>,
   path: string,
   bytesMax: number,
-  wrote?: (bytes: number) => void,
+  onWrite?: (bytes: number) => void,
 ): Promise<{ sha256: string; sizeBytes: number }> {
   const hash = createHash('sha256');
   let sizeBytes = 0;
-  // Opened before the bytes flow, so that what fails early cannot be created after it was removed.
+  // Open the file first. Otherwise it could be created after the cleanup of an early failure.
   const handle = await open(path, 'wx', privateFile);
   const checked = async function* (chunks: AsyncIterable<Buffer>) {
     for await (const chunk of chunks) {
@@ -191,7 +199,7 @@ async function receive(
     }
   };
   try {
-    await writeWithHoles(handle, checked(content), wrote);
+    await writeWithHoles(handle, checked(content), onWrite);
     await handle.sync();
   } finally {
     await handle.close();
@@ -202,7 +210,7 @@ async function receive(
 async function drain(content: Readable, bytesMax: number): Promise<void> {
   let sizeBytes = 0;
   try {
-    for await (const chunk of piecesOf(content)) {
+    for await (const chunk of chunksOf(content)) {
       sizeBytes += chunk.length;
       if (sizeBytes > bytesMax) throw tooLarge(bytesMax);
     }
@@ -211,7 +219,7 @@ async function drain(content: Readable, bytesMax: number): Promise<void> {
   }
 }
 
-/** A rename is durable only once its folder is flushed. */
+/** A rename is durable only after its directory is synced. */
 async function syncDirectory(directory: string): Promise<void> {
   await using handle = await open(directory, 'r');
   await handle.sync();
@@ -226,73 +234,76 @@ function diskBytesOf({ blocks }: { readonly blocks: number }): number {
   return blocks * 512;
 }
 
-/** What is free beyond so many times that, or a twentieth of a small disk; less than 0: too little is. */
-function roomBytes(directory: string, keepFreeBytes: number, times = 1): number {
+/**
+ * Free bytes beyond a reserve of `times * keepFreeBytes`, capped at 5% of the disk. Negative if
+ * space or inodes are low.
+ */
+function spareBytes(directory: string, keepFreeBytes: number, times = 1): number {
   const { blocks, bavail, frsize, files, ffree } = statfsSync(directory);
-  const room = bavail * frsize - Math.min(times * keepFreeBytes, (blocks * frsize) / 20);
-  // Most file systems have room for a fixed number of files, which small ones use up first.
-  const isShortOfFiles = ffree < times * Math.min(keepFreeBytes / smallFileBytes, files / 40);
-  return isShortOfFiles ? Math.min(room, -1) : room;
+  const spare = bavail * frsize - Math.min(times * keepFreeBytes, (blocks * frsize) / 20);
+  // Most file systems have a fixed number of inodes, which small files exhaust first.
+  const isLowOnInodes = ffree < times * Math.min(keepFreeBytes / smallFileBytes, files / 40);
+  return isLowOnInodes ? Math.min(spare, -1) : spare;
 }
 
 function diskFull(): MusterError {
   return new MusterError('STORAGE_FULL', 'the disk is full', {
-    details: 'what little is left is kept for what else must be stored',
-    suggestion: 'free some space on the disk of the controller',
+    details: "the remaining space is reserved for the controller's own data",
+    suggestion: "free some space on the controller's disk",
   });
 }
 
 function tooLarge(bytesMax: number): MusterError {
   return new MusterError('PAYLOAD_TOO_LARGE', 'the file is too large', {
-    details: `at most ${bytesMax} bytes are taken`,
+    details: `the limit is ${bytesMax} bytes`,
   });
 }
 
 function wrongHash(expected: string, actual: string): MusterError {
-  return new MusterError(
-    'INVALID_ARGUMENT',
-    'the bytes do not have the hash they were sent under',
-    {
-      details: `expected ${expected}, received ${actual}`,
-      suggestion: 'the file may have changed while it was read: send it again',
-    },
-  );
+  return new MusterError('INVALID_ARGUMENT', 'the content does not match its SHA-256 hash', {
+    details: `expected ${expected}, received ${actual}`,
+    suggestion: 'the file may have changed while it was being read; upload it again',
+  });
 }
 
-/** A block, as most file systems have them. */
+/** One zeroed block, at the block size of most file systems. */
 const zeros = Buffer.alloc(4096);
 
 /**
- * Zeros are left out, block by block: a file takes what it took where it was made, so that nobody fills this
- * disk with holes that cost them nothing.
- * @param wrote is told of the bytes that are no holes; what it throws ends the writing
+ * Writes a sparse file by skipping all-zero blocks. Otherwise, a sparse file that costs its sender
+ * nothing could fill this disk.
+ * @param onWrite Receives the number of bytes before each write, excluding holes. It may throw to
+ *   abort.
  */
 export async function writeWithHoles(
   file: FileHandle,
-  pieces: AsyncIterable<Uint8Array>,
-  wrote: (bytes: number) => void = () => {},
+  chunks: AsyncIterable<Uint8Array>,
+  onWrite: (bytes: number) => void = () => {},
 ): Promise<void> {
   let at = 0;
-  for await (const piece of pieces) {
-    for (const [from, to] of dataOf(piece, at)) {
-      wrote(to - from);
+  for await (const chunk of chunks) {
+    for (const [from, to] of dataRanges(chunk, at)) {
+      onWrite(to - from);
       for (let done = from; done < to; ) {
-        done += (await file.write(piece, done, to - done, at + done)).bytesWritten;
+        done += (await file.write(chunk, done, to - done, at + done)).bytesWritten;
       }
     }
-    at += piece.length;
+    at += chunk.length;
   }
   await file.truncate(at);
 }
 
-/** From where to where a piece, which stands there in its file, has blocks that are not all zeros. */
-function* dataOf(piece: Uint8Array, at: number): Iterable<readonly [from: number, to: number]> {
+/**
+ * Yields the ranges of a chunk that are not all-zero blocks. `at` is the chunk's offset in the
+ * file.
+ */
+function* dataRanges(chunk: Uint8Array, at: number): Iterable<readonly [from: number, to: number]> {
   let from = 0;
-  for (let start = 0, end = 0; start < piece.length; start = end) {
-    end = Math.min(piece.length, start + zeros.length - ((at + start) % zeros.length));
-    if (zeros.compare(piece, start, end, 0, end - start) !== 0) continue;
+  for (let start = 0, end = 0; start < chunk.length; start = end) {
+    end = Math.min(chunk.length, start + zeros.length - ((at + start) % zeros.length));
+    if (zeros.compare(chunk, start, end, 0, end - start) !== 0) continue;
     if (from < start) yield [from, start];
     from = end;
   }
-  if (from < piece.length) yield [from, piece.length];
+  if (from < chunk.length) yield [from, chunk.length];
 }

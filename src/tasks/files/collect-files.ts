@@ -1,3 +1,7 @@
+/**
+ * Finds a task's output files by glob and packs them into archives. The working directory is
+ * untrusted, so the search has a work limit and never follows a symlink out of it.
+ */
 import type { Stats } from 'node:fs';
 import { lstat, open, opendir, readdir, readlink, realpath } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -21,16 +25,18 @@ import type { ProducedFile } from '../ports/attempt-directories.ts';
 import { writeWithHoles } from './blob-store.ts';
 import { openUntrusted } from './open-untrusted.ts';
 
-/** What it costs to look at a file, in comparisons of letters. */
+/** The cost of visiting a directory entry, in character comparisons. */
 const stepsPerEntry = 100;
-/** Comparisons in one go: a few milliseconds, in which nothing else happens in this process. */
+/** Steps between yields to the event loop. They take a few milliseconds. */
 const stepsPerTurn = 100_000;
 
 /**
- * Regular files below `root` that match, or stand in a folder that does; also those that cannot be stored,
- * with the reason. The daemon may read more than the task could, so a link is followed only to what is
- * inside for real, and a file must not be another's under a second name. Nothing changes underneath: the
- * process tree is gone.
+ * Lists the regular files under `root` that match a glob or are inside a matching directory. Files
+ * that cannot be stored are included, with a `problem`.
+ *
+ * The daemon can read more than the task could, so symlinks must resolve inside `root`, and hard
+ * links to other users' files are rejected. There is no race, because the task's processes have
+ * exited.
  */
 export async function collectFiles(
   root: string,
@@ -47,54 +53,56 @@ export async function collectFiles(
     if (files.length > limits.outputFilesMax) {
       throw new MusterError('PAYLOAD_TOO_LARGE', 'the task produced too many output files', {
         details: `more than ${limits.outputFilesMax} files match ${globs.join(' ')}`,
-        suggestion: 'pack them into one archive, or name fewer',
+        suggestion: 'pack them into one archive, or use a narrower pattern',
       });
     }
   }
   return files.sort((a, b) => (a.path < b.path ? -1 : 1));
 }
 
-/** A folder to look through. */
-interface AccessRecord {
-  /** Relative to the root; empty: the root itself. */
+/** A directory that remains to be searched. */
+interface PendingDirectory {
+  /** Relative to the root. Empty for the root itself. */
   readonly directory: string;
   readonly places: readonly PatternPlace[];
   /**
-   * Where it really is below the root, behind the folders that it was come through: links may go round in
-   * circles.
+   * The resolved paths of the directories that led here, ending with this one. Used to detect
+   * symlink cycles.
    */
-  readonly way: readonly string[];
+  readonly ancestors: readonly string[];
 }
 
-/** Both relative to the root. */
+/** A possible output file. Both paths are relative to the root. */
 interface Candidate {
   readonly path: string;
-  /** The same without links. */
+  /** The path with symlinks resolved. */
   readonly realPath: string;
 }
 
-/** Paths, relative to `root`, of what matches and is no folder, and of what is below a folder that does. */
+/** Yields the non-directory entries that match a glob or are inside a matching directory. */
 async function* candidates(
   root: string,
   globs: readonly string[],
   directoryBytesMax: number,
 ): AsyncGenerator<Candidate> {
-  const todo: AccessRecord[] = [{ directory: '', places: startPatterns(globs), way: [''] }];
+  const todo: PendingDirectory[] = [
+    { directory: '', places: startPatterns(globs), ancestors: [''] },
+  ];
   const effort = { steps: 0 };
   let pauseAt = stepsPerTurn;
   for (let visit = todo.pop(); visit !== undefined; visit = todo.pop()) {
     const isAll = visit.places.some(isReached);
-    const realDirectory = visit.way.at(-1) ?? '';
+    const realDirectory = visit.ancestors.at(-1) ?? '';
     const directory = localPath(root, realDirectory);
     const names = plainNames(visit.places);
-    // A folder is listed as a whole, in one go.
+    // Listing reads the whole directory at once, so reject very large ones.
     const found = names ? undefined : await lstat(directory).catch(() => undefined);
-    if (found && found.size > directoryBytesMax) throw tooMuch(globs);
-    for await (const entry of names ? named(directory, names) : listed(directory)) {
+    if (found && found.size > directoryBytesMax) throw searchTooLarge(globs);
+    for await (const entry of names ? namedEntries(directory, names) : listEntries(directory)) {
       const { name } = entry;
       effort.steps += stepsPerEntry;
       const places = isAll ? visit.places : followPatterns(visit.places, name, effort);
-      if (effort.steps > limits.outputSearchStepsMax) throw tooMuch(globs);
+      if (effort.steps > limits.outputSearchStepsMax) throw searchTooLarge(globs);
       if (effort.steps > pauseAt) {
         await nextTurn();
         pauseAt = effort.steps + stepsPerTurn;
@@ -106,28 +114,32 @@ async function* candidates(
         ? await followLink(root, inside)
         : { realPath: inside, isDirectory: entry.isDirectory };
       if (target === undefined) continue;
-      if (entry.isLink && visit.way.includes(target.realPath)) continue;
+      if (entry.isLink && visit.ancestors.includes(target.realPath)) continue;
       const { realPath, isDirectory } = target;
-      if (isDirectory) todo.push({ directory: path, places, way: [...visit.way, realPath] });
+      if (isDirectory)
+        todo.push({ directory: path, places, ancestors: [...visit.ancestors, realPath] });
       else if (places.some(isReached)) yield { path, realPath };
     }
   }
 }
 
-/** Where a sandbox has shown the work folder. Links that a task makes often have its whole path. */
+/**
+ * The working directory's path inside a sandbox. Tasks often create absolute symlinks that use it.
+ */
 const sandboxDirectory = '/work';
-/** Names looked at for one link, those of the links on its way too. */
+/** Maximum path components visited to resolve one symlink, including nested symlinks. */
 const linkNamesMax = 200;
 
-/** What is behind a link: its place below the root, without links. */
+/** A symlink's resolved target, relative to the root. */
 interface LinkTarget {
   readonly realPath: string;
   readonly isDirectory: boolean;
 }
 
 /**
- * Follows a path below `root` as the task would have. Undefined: it leads to nothing, or out.
- * @param root a real path
+ * Resolves a path under `root` as the task would have. Undefined if it is dangling or leaves
+ * `root`.
+ * @param root A path without symlinks.
  */
 async function followLink(root: string, path: string): Promise<LinkTarget | undefined> {
   const target = await realpath(localPath(root, path), { encoding: 'buffer' }).catch(() => null);
@@ -139,11 +151,11 @@ async function followLink(root: string, path: string): Promise<LinkTarget | unde
 }
 
 async function followInSandbox(root: string, path: string): Promise<LinkTarget | undefined> {
-  const left = path.split('/').reverse();
+  const remaining = path.split('/').reverse();
   const real: string[] = [];
   let isDirectory = true;
-  for (let seen = 0; left.length > 0; seen++) {
-    const name = left.pop() ?? '';
+  for (let seen = 0; remaining.length > 0; seen++) {
+    const name = remaining.pop() ?? '';
     if (seen > linkNamesMax || (name === '..' && real.length === 0)) return undefined;
     if (name === '..') real.pop();
     if (['', '.', '..'].includes(name)) continue;
@@ -152,12 +164,12 @@ async function followInSandbox(root: string, path: string): Promise<LinkTarget |
     if (!found) return undefined;
     if (found.isSymbolicLink()) {
       const target = textOfName(await readlink(place, { encoding: 'buffer' }));
-      const isWhole = target.startsWith('/');
-      if (isWhole && !`${target}/`.startsWith(`${sandboxDirectory}/`)) return undefined;
-      if (isWhole) real.length = 0;
-      left.push(
+      const isAbsolute = target.startsWith('/');
+      if (isAbsolute && !`${target}/`.startsWith(`${sandboxDirectory}/`)) return undefined;
+      if (isAbsolute) real.length = 0;
+      remaining.push(
         ...target
-          .slice(isWhole ? sandboxDirectory.length : 0)
+          .slice(isAbsolute ? sandboxDirectory.length : 0)
           .split('/')
           .reverse(),
       );
@@ -169,36 +181,42 @@ async function followInSandbox(root: string, path: string): Promise<LinkTarget |
   return { realPath: real.join('/'), isDirectory: real.length === 0 || isDirectory };
 }
 
-function below(directory: string | Buffer, name: string): string | Buffer {
+function childPath(directory: string | Buffer, name: string): string | Buffer {
   if (typeof directory === 'string') return localPath(directory, name);
   return Buffer.concat([directory, Buffer.from('/'), bytesOfPath(name)]);
 }
 
-/** Those of these names that are there. */
-async function* named(directory: string | Buffer, names: Iterable<string>): AsyncGenerator<Entry> {
+/** Yields an entry for each of the names that exists. */
+async function* namedEntries(
+  directory: string | Buffer,
+  names: Iterable<string>,
+): AsyncGenerator<Entry> {
   for (const name of names) {
-    const found = await lstat(below(directory, name)).catch(() => undefined);
+    const found = await lstat(childPath(directory, name)).catch(() => undefined);
     if (found) yield { name, isDirectory: found.isDirectory(), isLink: found.isSymbolicLink() };
   }
 }
 
-/** Everything in the folder; the folder itself when it cannot be read. */
-async function* listed(directory: string | Buffer): AsyncGenerator<Entry> {
-  // Its type knows no bytes, but it takes them like all others.
+/** Yields the directory's entries. If it is unreadable, yields one entry with an empty name. */
+async function* listEntries(directory: string | Buffer): AsyncGenerator<Entry> {
+  // `opendir` accepts a Buffer at run time, although its type does not.
   const entries = await opendir(directory as string).catch(() => undefined);
   if (!entries) yield { name: '', isDirectory: false, isLink: false };
-  let hasOthers = false;
+  let hasInvalidNames = false;
   for await (const entry of entries ?? []) {
-    // Stands for what was no UTF-8.
-    if (entry.name.includes('\ufffd')) hasOthers = true;
+    // U+FFFD replaces invalid UTF-8. Such names are read again below as bytes.
+    if (entry.name.includes('\ufffd')) hasInvalidNames = true;
     else {
       const name = entry.name.replaceAll('\\', '\\x5C');
       yield { name, isDirectory: entry.isDirectory(), isLink: entry.isSymbolicLink() };
     }
   }
-  if (!hasOthers) return;
+  if (!hasInvalidNames) return;
   const names = await readdir(directory, { encoding: 'buffer' });
-  yield* named(directory, names.filter((name) => String(name).includes('\ufffd')).map(textOfName));
+  yield* namedEntries(
+    directory,
+    names.filter((name) => String(name).includes('\ufffd')).map(textOfName),
+  );
 }
 
 interface Entry {
@@ -207,10 +225,10 @@ interface Entry {
   readonly isLink: boolean;
 }
 
-function tooMuch(globs: readonly string[]): MusterError {
+function searchTooLarge(globs: readonly string[]): MusterError {
   return new MusterError('PAYLOAD_TOO_LARGE', 'the search for output files took too long', {
-    details: `there are too many files for ${globs.join(' ').slice(0, 1000)}`,
-    suggestion: 'name files or folders without * or ?, or pack them into one archive',
+    details: `too many files to search for ${globs.join(' ').slice(0, 1000)}`,
+    suggestion: 'specify files or directories without * or ?, or pack them into one archive',
   });
 }
 
@@ -228,38 +246,39 @@ async function inspect(
 }
 
 /**
- * @param found undefined: there is nothing of that name, though it was listed
- * @param uid of all that the task made
+ * Why the file cannot be stored, or undefined if there is no problem.
+ * @param found Undefined if the listed file cannot be found.
+ * @param uid The owner of the files that the task created.
  */
 function problemOf(path: string, found: Stats | undefined, uid: number): string | undefined {
   if (found === undefined || found.isDirectory()) return 'it cannot be read';
   if (!found.isFile()) return undefined;
-  // Where the kernel allows it, a second name can be given to a file that only its owner may read.
+  // Some kernels let a task create a hard link to a file that it cannot read.
   if (found.uid !== uid) return 'it belongs to another user';
-  // Without the rights of root, its own user is who closes it to this daemon.
+  // A daemon that is not root is subject to the owner's permission bits.
   if (process.geteuid?.() !== 0 && (found.mode & 0o400) === 0) return 'it cannot be read';
   return matches(FileRef.properties.path, path) ? undefined : 'its path is too long';
 }
 
-/** Names of a folder that are compared, and that are told. */
+/** Maximum directory entries to compare for a suggestion, and to list in the message. */
 const namesMax = 1000;
-const namesTold = 5;
-/** Globs that are told to match nothing. */
-const globsTold = 10;
+const namesReportedMax = 5;
+/** Maximum number of unmatched globs to report. */
+const globsReportedMax = 10;
 
-/** For the first globs that none of the paths matches, what there is instead of them. */
+/** Returns a message for each of the first unmatched globs, with similar files that do exist. */
 export async function missingOutputs(
   root: string,
   globs: readonly string[],
   paths: readonly string[],
 ): Promise<readonly string[]> {
   const unmatched = await withoutMatch(globs, paths);
-  const told: string[] = [];
+  const messages: string[] = [];
   for (const glob of unmatched) {
-    const instead = await whatIsThere(await realpath(root), glob);
-    if (instead !== undefined) told.push(`no output file matches ${glob}${instead}`);
+    const hint = await describeMismatch(await realpath(root), glob);
+    if (hint !== undefined) messages.push(`no output file matches ${glob}${hint}`);
   }
-  return told;
+  return messages;
 }
 
 async function withoutMatch(globs: readonly string[], paths: readonly string[]): Promise<string[]> {
@@ -279,12 +298,12 @@ async function withoutMatch(globs: readonly string[], paths: readonly string[]):
       if (isMatched) break;
     }
     if (!isMatched) found.push(glob);
-    if (found.length === globsTold) break;
+    if (found.length === globsReportedMax) break;
   }
   return found;
 }
 
-/** Some of them, where there are very many. */
+/** The sorted names in a directory, up to `namesMax`. */
 async function namesIn(directory: string): Promise<readonly string[]> {
   const names: string[] = [];
   for await (const { name } of (await opendir(directory).catch(() => undefined)) ?? []) {
@@ -294,31 +313,36 @@ async function namesIn(directory: string): Promise<readonly string[]> {
   return names.toSorted();
 }
 
-/** Undefined: a folder of that name, which is empty, and may well be. */
-async function whatIsThere(root: string, glob: string): Promise<string | undefined> {
+/**
+ * A message suffix that explains a missing match. Undefined for an empty directory, which is no
+ * error.
+ */
+async function describeMismatch(root: string, glob: string): Promise<string | undefined> {
   let directory = '';
   let shown = '';
   for (const name of glob.split('/')) {
     const names = await namesIn(join(root, directory));
     if (!names.includes(name)) {
       const similar = mostSimilar(name, names);
-      const near = similar === undefined ? names.slice(0, namesTold) : [similar];
+      const near = similar === undefined ? names.slice(0, namesReportedMax) : [similar];
       if (near.length === 0) return '';
-      return `, but there is ${near.map((one) => shown + one).join(', ')}`;
+      return `; found ${near.map((one) => shown + one).join(', ')}`;
     }
     const next = await followLink(root, join(directory, name));
-    // What is outside is nobody's business.
-    if (!next) return ': it is a link to nothing, or out of the work folder';
+    // Do not reveal anything outside the working directory.
+    if (!next) return ': the symlink is dangling or points outside the working directory';
     directory = next.realPath;
     shown += `${name}/`;
   }
-  return (await lstat(join(root, directory))).isDirectory() ? undefined : ': it is no regular file';
+  return (await lstat(join(root, directory))).isDirectory()
+    ? undefined
+    : ': it is not a regular file';
 }
 
-/** Bun's client of HTTP takes larger pieces one at a time, and is five times as slow with them. */
-const pieceBytes = 64 << 10;
+/** Bun's HTTP client sends larger chunks one at a time, which is five times slower. */
+const chunkBytes = 64 << 10;
 
-/** Writes one archive of these files. Resolves with its size. */
+/** Writes the files to a tar archive, and resolves with its size in bytes. */
 export async function packFiles(files: readonly ProducedFile[], target: string): Promise<number> {
   const { sizeBytes, content } = archiveOf(files);
   if (sizeBytes > limits.blobBytesMax) throw tooLarge(sizeBytes);
@@ -331,7 +355,10 @@ export async function packFiles(files: readonly ProducedFile[], target: string):
   return sizeBytes;
 }
 
-/** One archive of these files. Nothing changes underneath: their process tree is gone. */
+/**
+ * Streams the files as a tar archive. Their sizes are stable, because the task's processes have
+ * exited.
+ */
 export function archiveOf(files: readonly ProducedFile[]) {
   const sizes = files.map(({ path, sizeBytes, mode }) => {
     return tarHeader({ name: bytesOfPath(path), sizeBytes, mode }).length + paddedBytes(sizeBytes);
@@ -341,17 +368,18 @@ export function archiveOf(files: readonly ProducedFile[]) {
 }
 
 function tooLarge(packedBytes: number): MusterError {
-  return new MusterError('PAYLOAD_TOO_LARGE', 'the output files are too large together', {
-    details: `as one archive they have ${packedBytes} bytes; at most ${limits.blobBytesMax} are taken`,
+  return new MusterError('PAYLOAD_TOO_LARGE', 'the combined output files are too large', {
+    details: `the archive would have ${packedBytes} bytes; the limit is ${limits.blobBytesMax}`,
   });
 }
 
-/** The bytes of one of them. */
+/** Yields a file's content in chunks. */
 export async function* piecesOf({ path, absolutePath }: ProducedFile): AsyncGenerator<Uint8Array> {
   await using file = await openUntrusted(absolutePath);
-  if (!file) throw new MusterError('INTERNAL', 'an output file is gone', { details: path });
+  if (!file)
+    throw new MusterError('INTERNAL', 'an output file no longer exists', { details: path });
   for (;;) {
-    const { buffer, bytesRead } = await file.read(Buffer.allocUnsafe(pieceBytes));
+    const { buffer, bytesRead } = await file.read(Buffer.allocUnsafe(chunkBytes));
     if (bytesRead === 0) return;
     yield buffer.subarray(0, bytesRead);
   }

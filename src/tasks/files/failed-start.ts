@@ -1,18 +1,19 @@
+/** Diagnoses why a task's command could not be executed. */
 import { posix } from 'node:path';
 import type { FailedStart } from '../ports/attempt-directories.ts';
 import { openUntrusted } from './open-untrusted.ts';
 
-/** Longest first line that a kernel reads. */
+/** The maximum length of a shebang line that the kernel reads. */
 const headBytes = 256;
 const namesMax = 100;
 
-/** What a shell says of a program that may not be executed, and of one that is not there. */
+/** A shell's exit codes for "not executable" and "command not found". */
 const notExecutable = 126;
 const notFound = 127;
-/** What a shell makes of a program for other processors, which it takes for a script. */
+/** A shell's exit code when it interprets a binary for another architecture as a script. */
 const syntaxError = 2;
 
-/** By the number in the head of an ELF file (e_machine). */
+/** Architectures by the `e_machine` field of the ELF header. */
 const elfMachines = new Map([
   [3, 'ia32'],
   [40, 'arm'],
@@ -21,7 +22,7 @@ const elfMachines = new Map([
   [243, 'riscv64'],
 ]);
 
-/** Why, and what helps, in words for who has sent it; undefined when nothing is found. */
+/** Returns the cause and a suggested fix for the submitter, or undefined if no cause is found. */
 export async function whyNotStarted(
   root: string,
   { command, files, exitCode, neverRan }: FailedStart,
@@ -31,30 +32,30 @@ export async function whyNotStarted(
   const head = await headOf(root, program);
   const machine = head && machineOf(head);
   if (machine !== undefined && machine !== process.arch)
-    return `${program} is made for ${machine}, and this machine is ${process.arch}: --arch ${machine}`;
+    return `${program} is built for ${machine}, but this node is ${process.arch}; use --arch ${machine}`;
   if (exitCode === notFound) {
     const script = await findWindowsScript(root, [...command, ...files]);
     if (script !== undefined)
-      return `${script} has the line ends of Windows, so that its interpreter is not found: sed -i 's/\\r$//' ${script}`;
+      return `${script} has Windows (CRLF) line endings; fix it with: sed -i 's/\\r$//' ${script}`;
   }
   if (!neverRan) return undefined;
   if (exitCode === notExecutable && head)
-    return `${program} may not be executed: chmod +x ${program}, or name what runs it, e.g. sh ${program}`;
+    return `${program} is not executable; run chmod +x ${program}, or use an interpreter: sh ${program}`;
   if (exitCode !== notFound) return undefined;
   if (machine !== undefined)
-    return `${program} is made for another C library (glibc or musl) than this machine has`;
+    return `${program} is built for a different C library (glibc or musl) than this node has`;
   const [, interpreter] = /^#!\s*(\S+)/.exec(head?.toString('latin1') ?? '') ?? [];
   if (interpreter !== undefined)
-    return `${program} is to be run by ${interpreter}, which is not there`;
-  if (program.includes('/')) return `there is no ${program}; --input sends files along`;
+    return `${program} needs the interpreter ${interpreter}, which was not found`;
+  if (program.includes('/')) return `${program} does not exist; upload it with --input`;
   if (/\s/.test(program))
-    return `no program is called '${program}'; a shell takes a line apart: sh -c '…'`;
-  return `there is no program ${program}, or only in somebody's home`;
+    return `command not found: '${program}'; to run a command line, use a shell: sh -c '…'`;
+  return `command not found: ${program}; programs in home directories are not available`;
 }
 
 /**
- * The first of these files whose first line names an interpreter and ends as on Windows. The kernel then
- * looks for an interpreter with a carriage return in its name, and says that the script itself is not there.
+ * The first file whose shebang line ends in CRLF. The kernel then looks for an interpreter whose
+ * name ends in a carriage return, and the error misleadingly names the script as missing.
  */
 async function findWindowsScript(
   root: string,
@@ -67,7 +68,7 @@ async function findWindowsScript(
   return undefined;
 }
 
-/** The first bytes of a file in the work folder. */
+/** The first bytes of a file in the working directory. */
 async function headOf(root: string, name: string): Promise<Buffer | undefined> {
   const path = posix.normalize(name);
   if (/^(\/|\.\.(\/|$))|\0/.test(path)) return undefined;
@@ -77,7 +78,10 @@ async function headOf(root: string, name: string): Promise<Buffer | undefined> {
   return buffer.subarray(0, bytesRead);
 }
 
-/** The processors that a program is made for; undefined when it is no program. */
+/**
+ * The architecture of an ELF executable, or undefined if the file is not ELF or the value is
+ * unknown.
+ */
 function machineOf(head: Buffer): string | undefined {
   if (head.length < 20 || head.toString('latin1', 0, 4) !== '\x7fELF') return undefined;
   return elfMachines.get(head[5] === 2 ? head.readUInt16BE(18) : head.readUInt16LE(18));

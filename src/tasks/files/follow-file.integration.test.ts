@@ -1,3 +1,4 @@
+/** Integration tests for following and truncating log files. */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -10,7 +11,7 @@ import { createSystemClock } from '../../lib/system/clock.ts';
 import { followFile } from './follow-file.ts';
 import { beginOfOutput, forgetOldest } from './oldest-output.ts';
 
-test('lines that come one right after the other are all followed, also when nothing comes after', async (t) => {
+test('lines written in quick succession are all delivered without a further write', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'muster-follow-'));
   t.after(() => rmSync(directory, { recursive: true }));
   const never = new Promise<void>(() => {});
@@ -29,7 +30,7 @@ test('lines that come one right after the other are all followed, also when noth
   }
 });
 
-test('what a sandbox says of a command that it cannot start is not shown while that can still be known', async (t) => {
+test('a sandbox start error is withheld until the attempt ends or more output arrives', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'muster-follow-'));
   t.after(() => rmSync(directory, { recursive: true }));
   const path = join(directory, 'stderr');
@@ -39,19 +40,19 @@ test('what a sandbox says of a command that it cannot start is not shown while t
     const { promise, resolve } = Promise.withResolvers<void>();
     const stream = followFile(path, 0, promise, createSystemClock());
     const text = stream.reduce((all, bytes) => all + String(bytes), '');
-    // Until what was asked for later has come, this was read, too.
+    // Once this later read has delivered data, the first stream has read its file too.
     await once(followFile(join(directory, 'stdout'), 0, promise, createSystemClock()), 'data');
     settle();
     resolve();
     return await text;
   };
   assert.equal(await seen('bwrap: execvp ./x', () => writeFileSync(path, '')), '');
-  // A command that runs may print the same.
+  // A running command may print the same text.
   assert.equal(await seen('bwrap: 1\n', () => {}), 'bwrap: 1\n');
   assert.equal(await seen('bwrap: 1\n', () => appendFileSync(path, '2\n')), 'bwrap: 1\n2\n');
 });
 
-test('of an output that is too long the oldest lines are lost, and whoever reads on notices nothing', async (t) => {
+test('an oversized log loses its oldest lines without disturbing a reader at the end', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'muster-follow-'));
   t.after(() => rmSync(directory, { recursive: true }));
   const lines = Array.from({ length: 300_000 }, (_, index) => `line ${index}\n`);
@@ -61,7 +62,7 @@ test('of an output that is too long the oldest lines are lost, and whoever reads
   const before = statSync(join(directory, 'stdout'));
   const begin = () => beginOfOutput(directory, 'stdout');
   assert.equal(begin(), 0);
-  if (!(await forgetOldest(directory, bound))) return t.skip('this file system keeps all');
+  if (!(await forgetOldest(directory, bound))) return t.skip('this file system cannot punch holes');
   const after = statSync(join(directory, 'stdout'));
   assert.equal(after.size, before.size);
   assert.ok(after.blocks * 512 < bound, `${after.blocks} blocks`);
@@ -75,7 +76,7 @@ test('of an output that is too long the oldest lines are lost, and whoever reads
   };
   const whole = lines.join('');
   const left = await read(0);
-  // From the beginning of a line to the end, and at the same place as before.
+  // The remainder starts at a line boundary, runs to the end and keeps its offsets.
   assert.match(left, /^line \d+\n/);
   assert.ok(left.length >= bound / 2 && whole.endsWith(`\n${left}`));
   assert.equal(begin(), whole.length - left.length);

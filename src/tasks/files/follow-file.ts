@@ -1,3 +1,4 @@
+/** Streams a growing log file, like `tail -f`. */
 import { watch } from 'node:fs';
 import type { FileHandle } from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
@@ -8,24 +9,25 @@ import { openUntrusted } from './open-untrusted.ts';
 
 const chunkBytes = 64 << 10;
 /**
- * Bun's `watch` keeps a change to itself that comes within two milliseconds of the one that it has told:
- * after each, there is one more look.
+ * Bun's `watch` drops a change that occurs within 2 ms of the previous event, so the file is read
+ * once more this long after each event.
  */
 const settleMs = 20;
 
 /**
- * What a shell or a sandbox says of a command that it cannot start, as far as it has come. When the
- * attempt has ended it is gone: see `settleAttempt`. What a command says of this kind comes a little later.
+ * Matches the possibly incomplete error that a shell or sandbox prints when it cannot start a
+ * command. It is withheld, because `settleAttempt` removes it when the attempt ends. Similar output
+ * from the command itself is only delayed.
  */
-const startComplaint = /^(bwrap|\S*runner\.sh|\S*\/start): [^\n]*\n?$/;
+const startErrorPattern = /^(bwrap|\S*runner\.sh|\S*\/start): [^\n]*\n?$/;
 
 /**
- * The bytes of a growing file from an offset. Without `ended` what is there now; with it, follows the
- * file (which may not exist yet) until that resolves and then reads on to its end. Destroying the
- * stream lets go of the file.
+ * Streams a file from an offset. If `ended` is null, reads only the current content. Otherwise
+ * follows the file, which may not exist yet, until `ended` resolves, and then reads to EOF.
+ * Destroying the stream closes the file.
  *
- * @param path or two: where the file is, and where it may have been moved before it is opened
- * @param beginBytes the first byte that is still there: in front of it there are only zeros
+ * @param path The path, or a pair: the current path and the path to which the file may be moved.
+ * @param beginBytes Returns the offset of the first retained byte. Earlier bytes read as zeros.
  */
 export function followFile(
   path: string | readonly [now: string, later: string],
@@ -38,7 +40,7 @@ export function followFile(
   const stop = new AbortController();
   const stream = new PassThrough();
   stream.once('close', () => stop.abort());
-  // What goes wrong is seen on the stream.
+  // Errors are reported on the returned stream.
   pipeline(
     chunks(now, offsetBytes, ended, { stop: stop.signal, clock, beginBytes, laterPath: later }),
     stream,
@@ -60,7 +62,7 @@ async function* chunks(
 ): AsyncGenerator<Buffer> {
   const { stop, clock, beginBytes, laterPath } = deps;
   let hasEnded = ended === null;
-  // A change that comes while we read is remembered, so that none is missed.
+  // A change during a read resolves this promise, so no change is missed.
   let change = Promise.withResolvers<void>();
   const wake = () => change.resolve();
   stop.addEventListener('abort', wake);
@@ -91,15 +93,15 @@ async function* chunks(
           continue;
         }
         const isFirst = position === 0 && !wasEnded;
-        if (isFirst && startComplaint.test(buffer.toString('latin1', 0, bytesRead))) break;
+        if (isFirst && startErrorPattern.test(buffer.toString('latin1', 0, bytesRead))) break;
         position += bytesRead;
         yield buffer.subarray(0, bytesRead);
       }
       if (wasEnded) return;
-      const told = change.promise.then(() => false);
+      const notified = change.promise.then(() => false);
       isSettled = await (isSettled
-        ? told
-        : Promise.race([told, pause(clock, settleMs).then(() => true)]));
+        ? notified
+        : Promise.race([notified, pause(clock, settleMs).then(() => true)]));
     }
   } finally {
     watcher?.close();

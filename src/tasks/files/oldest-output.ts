@@ -1,3 +1,4 @@
+/** Limits the disk usage of a running attempt's logs by punching a hole over the oldest lines. */
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -5,14 +6,14 @@ import { openCLibrary } from '../../lib/system/libc.ts';
 
 export type OutputStream = 'stdout' | 'stderr';
 
-/** Beside an output whose oldest lines were lost: where what is left of it begins. */
+/** The file that holds the offset of the first retained byte of a truncated log. */
 const beginFile = (directory: string, stream: OutputStream) => join(directory, `${stream}.begins`);
-/** How far the end of a line is looked for. */
+/** Maximum distance to search for the end of a line. */
 const lineBytesMax = 64 << 10;
 /** FALLOC_FL_PUNCH_HOLE, FALLOC_FL_KEEP_SIZE. */
 const punchHole = 2 | 1;
 
-/** The first byte that is still there. */
+/** The offset of the first retained byte. */
 export function beginOfOutput(directory: string, stream: OutputStream): number {
   try {
     return Number(readFileSync(beginFile(directory, stream), 'latin1')) || 0;
@@ -22,18 +23,17 @@ export function beginOfOutput(directory: string, stream: OutputStream): number {
 }
 
 /**
- * Of an output that has become longer than the bound, loses the oldest lines, so that the newer half of the
- * bound is left. Its bytes stay where they are, so whoever reads on, reads on; only the disk gets its blocks
- * back.
+ * Discards the oldest lines of each log that exceeds `outputBytes`, and keeps about half of that
+ * limit. Only disk blocks are freed and offsets do not change, so readers can continue.
  *
- * @returns false: this file system cannot do that
+ * @returns False if the file system does not support hole punching.
  */
 export async function forgetOldest(directory: string, outputBytes: number): Promise<boolean> {
   for (const stream of ['stdout', 'stderr'] as const) {
     const path = join(directory, stream);
     const { size } = statSync(path);
     if (size - beginOfOutput(directory, stream) <= outputBytes) continue;
-    // The attempt can put nothing in its place.
+    // A plain open is safe, because the attempt cannot replace this file.
     await using file = await open(path, 'r+');
     const middle = size - Math.floor(outputBytes / 2);
     const { buffer, bytesRead } = await file.read(
@@ -46,7 +46,7 @@ export async function forgetOldest(directory: string, outputBytes: number): Prom
     const { fallocate } = openCLibrary({
       fallocate: { args: ['int', 'int', 'u64', 'u64'], returns: 'int' },
     });
-    // Who reads from the start meanwhile is to know first that it is gone.
+    // Record the offset first, so that a concurrent reader skips the hole.
     writeFileSync(beginFile(directory, stream), String(begin));
     if (fallocate(file.fd, punchHole, 0, begin) !== 0) return false;
   }

@@ -1,9 +1,10 @@
+/** Safe reading of files that a task controls. */
 import { constants } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
 
 /**
- * Opens a file that a task could have put where it is: no link is followed, a FIFO keeps nobody waiting, and
- * all but a regular file that may be read counts as missing. For reading only.
+ * Opens a file read-only, without following a final symlink or blocking on a FIFO. Resolves with
+ * undefined for anything but a readable regular file.
  */
 export async function openUntrusted(path: string | Buffer): Promise<FileHandle | undefined> {
   const flags = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;

@@ -1,41 +1,42 @@
+/** Retention of the logs and working directories of finished attempts on a node. */
 import { statfsSync } from 'node:fs';
 import { readdir, stat } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 
-/** The most that ended attempts may have of the disk, as a share of its size. */
+/** Maximum fraction of the disk that the logs of finished attempts may use. */
 const shareMax = 1 / 10;
-/** Below this share of free space, and these bounds of it, all of their output may go. */
+/** The low-disk threshold is this fraction of the disk, clamped to the two bounds below. */
 const lowShare = 1 / 20;
 const lowBytesMin = 2 * limits.diskFreeBytesMin;
 const lowBytesMax = 128 << 20;
 
 export interface EndedOutputsDeps {
-  /** The folder that holds a folder for each. */
+  /** The directory that holds one subdirectory per finished attempt. */
   readonly place: string;
   readonly countMax: number;
   readonly bytesMax: number;
-  /** Of the output in such a folder. */
+  /** The size of the logs in an attempt's directory. */
   sizeBytes(directory: string): number;
   discard(directory: string): Promise<void>;
 }
 
 /**
- * The outputs of ended attempts that a node keeps: bounded by number, by bytes and by a share of the disk;
- * the oldest goes first. They never take the room of what is still to run.
+ * The retained logs of finished attempts, limited by count, bytes and fraction of the disk. The
+ * oldest are evicted first. All may be evicted when disk space is low, so that new tasks can run.
  */
 export class EndedOutputs {
   readonly #deps: EndedOutputsDeps;
-  /** Bytes by the name of the folder, `TASK.ATTEMPT`; oldest first. */
-  readonly #kept = new Map<string, number>();
+  /** Sizes by directory name (`TASK.ATTEMPT`), oldest first. */
+  readonly #retained = new Map<string, number>();
   #bytes = 0;
 
   constructor(deps: EndedOutputsDeps) {
     this.#deps = deps;
   }
 
-  /** Takes up what an earlier daemon has kept. */
+  /** Loads the directories that a previous daemon retained. */
   async start(): Promise<void> {
     for (const directory of await byAge(this.#deps.place)) this.#remember(directory);
   }
@@ -45,58 +46,61 @@ export class EndedOutputs {
     while (this.#isFull()) await this.#discardOldest(this.#earlierThan(basename(directory)));
   }
 
-  /** Somebody else discards it. */
+  /** Stops tracking a directory that the caller deletes. */
   forget(directory: string): void {
     const name = basename(directory);
-    this.#bytes -= this.#kept.get(name) ?? 0;
-    this.#kept.delete(name);
+    this.#bytes -= this.#retained.get(name) ?? 0;
+    this.#retained.delete(name);
   }
 
-  /** Is so little of the disk free that these outputs should go? */
+  /** Whether free disk space is below the eviction threshold. */
   isDiskLow(): boolean {
     return this.roomBytes() < 0;
   }
 
-  /** What may be written before they should. */
+  /** Bytes that can be written before the eviction threshold is reached. */
   roomBytes(): number {
     return -this.#missingBytes();
   }
 
-  /** Discards as many as it takes to have enough of the disk free. Resolves to whether any had to go. */
+  /** Evicts logs until enough disk space is free. Resolves with whether any were evicted. */
   async makeRoom(): Promise<boolean> {
     let missingBytes = this.#missingBytes();
-    const isAnyToGo = missingBytes > 0 && this.#kept.size > 0;
-    while (missingBytes > 0 && this.#kept.size > 0) missingBytes -= await this.#discardOldest();
-    return isAnyToGo;
+    const willEvict = missingBytes > 0 && this.#retained.size > 0;
+    while (missingBytes > 0 && this.#retained.size > 0) missingBytes -= await this.#discardOldest();
+    return willEvict;
   }
 
   #remember(directory: string): void {
     const bytes = this.#deps.sizeBytes(directory);
     this.forget(directory);
-    // A copy: a part of a text keeps all of it in memory.
-    this.#kept.set(Buffer.from(basename(directory)).toString(), bytes);
+    // Copy the string, because a substring keeps its whole parent string in memory.
+    this.#retained.set(Buffer.from(basename(directory)).toString(), bytes);
     this.#bytes += bytes;
   }
 
-  /** The newest stays, however long it is. */
+  /** Whether a limit is exceeded. The newest entry is always retained, whatever its size. */
   #isFull(): boolean {
-    if (this.#kept.size > this.#deps.countMax) return true;
-    if (this.#kept.size <= 1) return false;
+    if (this.#retained.size > this.#deps.countMax) return true;
+    if (this.#retained.size <= 1) return false;
     return this.#bytes > Math.min(this.#deps.bytesMax, shareMax * this.#disk().sizeBytes);
   }
 
-  /** The oldest of the same task: one that ends again and again takes no room from others. */
+  /**
+   * The same task's oldest attempt. Evicting it first stops a crash loop from displacing other
+   * tasks.
+   */
   #earlierThan(newest: string): string | undefined {
-    // Nearly all are the first of their task, and each would look through all that is kept.
+    // Fast path: most attempts are a task's first, and would otherwise scan every entry.
     if (newest.endsWith('.1')) return undefined;
-    const ofTask = newest.slice(0, newest.lastIndexOf('.') + 1);
-    return this.#kept.keys().find((name) => name !== newest && name.startsWith(ofTask));
+    const taskPrefix = newest.slice(0, newest.lastIndexOf('.') + 1);
+    return this.#retained.keys().find((name) => name !== newest && name.startsWith(taskPrefix));
   }
 
-  /** Resolves to its bytes. @param name default: the oldest of all */
-  async #discardOldest(name = this.#kept.keys().next().value): Promise<number> {
+  /** Evicts an entry, by default the oldest, and resolves with its size in bytes. */
+  async #discardOldest(name = this.#retained.keys().next().value): Promise<number> {
     if (name === undefined) return 0;
-    const bytes = this.#kept.get(name) ?? 0;
+    const bytes = this.#retained.get(name) ?? 0;
     const directory = join(this.#deps.place, name);
     this.forget(directory);
     await this.#deps.discard(directory);
@@ -105,14 +109,14 @@ export class EndedOutputs {
 
   #missingBytes(): number {
     const { sizeBytes, freeBytes } = this.#disk();
-    const wanted = Math.min(Math.max(lowShare * sizeBytes, lowBytesMin), lowBytesMax);
-    return wanted - freeBytes;
+    const thresholdBytes = Math.min(Math.max(lowShare * sizeBytes, lowBytesMin), lowBytesMax);
+    return thresholdBytes - freeBytes;
   }
 
-  /** No disk is asked: the kernel knows it. */
+  /** A synchronous call is cheap here, because the kernel responds without disk I/O. */
   #disk(): { readonly sizeBytes: number; readonly freeBytes: number } {
     const { blocks, bavail, frsize } = statfsSync(this.#deps.place);
-    // Some file systems have no size.
+    // Some file systems report a size of 0.
     if (blocks === 0) return { sizeBytes: Infinity, freeBytes: Infinity };
     return { sizeBytes: blocks * frsize, freeBytes: bavail * frsize };
   }
@@ -129,82 +133,86 @@ async function byAge(place: string): Promise<string[]> {
 }
 
 export interface RetainedWorkDeps {
-  /** The folder that holds a folder for each ended attempt. */
+  /** The directory that holds one subdirectory per finished attempt. */
   readonly place: string;
   readonly clock: Clock;
-  /** Takes the files out of such a folder. */
+  /** Deletes the working files in an attempt's directory. */
   discard(directory: string): Promise<void>;
 }
 
 /**
- * Work folders of ended attempts whose files were asked for and are nowhere else. They stay for a while, for
- * somebody to look; but never when the disk is nearly full, and only the newest of many.
+ * Working directories of finished attempts whose declared outputs could not be stored. They are
+ * retained for a limited time so that users can fetch the files. The oldest are evicted at the
+ * count limit, and all of them when the disk is nearly full.
  */
 export class KeptWork {
   readonly #deps: RetainedWorkDeps;
-  /** Oldest first, each with what calls its end off. */
-  readonly #kept = new Map<string, () => void>();
+  /** The function that cancels each directory's expiry timer, oldest first. */
+  readonly #retained = new Map<string, () => void>();
 
   constructor(deps: RetainedWorkDeps) {
     this.#deps = deps;
   }
 
-  /** Takes up what an earlier daemon has kept. */
+  /** Loads the directories that a previous daemon retained. */
   async start(): Promise<void> {
     const { place } = this.#deps;
     for (const name of await readdir(place)) {
       const directory = join(place, name);
       const work = await stat(join(directory, 'work')).catch(() => undefined);
       if (!work) continue;
-      // It was renamed, and that is what changed it last.
+      // The ctime is the time of the rename into `ended`, which was the last change.
       const { ctimeMs } = await stat(directory);
       this.#keepSince(directory, ctimeMs);
     }
   }
 
-  /** The clock may be wrong after a start, and set soon: what seems too old is looked at once more. */
+  /**
+   * The clock may be wrong just after boot, so a directory that appears expired is checked again
+   * later.
+   */
   #keepSince(directory: string, sinceMs: number): void {
     const { clock } = this.#deps;
-    const leftMs = () => Math.max(0, sinceMs + limits.keptWorkMs - clock.wallNow());
-    if (leftMs() > 0) return this.#keep(directory, leftMs());
-    const cancel = clock.after(limits.clockSettlesMs, () => this.#keep(directory, leftMs()));
-    this.#kept.set(directory, cancel);
+    const remainingMs = () => Math.max(0, sinceMs + limits.keptWorkMs - clock.wallNow());
+    if (remainingMs() > 0) return this.#keep(directory, remainingMs());
+    const cancel = clock.after(limits.clockSettlesMs, () => this.#keep(directory, remainingMs()));
+    this.#retained.set(directory, cancel);
   }
 
   stop(): void {
-    for (const cancel of this.#kept.values()) cancel();
-    this.#kept.clear();
+    for (const cancel of this.#retained.values()) cancel();
+    this.#retained.clear();
   }
 
   async add(directory: string): Promise<void> {
     this.#keep(directory, limits.keptWorkMs);
-    const [oldest = directory] = this.#kept.keys();
-    if (this.#kept.size > limits.keptWorkMax) await this.#discard(oldest);
+    const [oldest = directory] = this.#retained.keys();
+    if (this.#retained.size > limits.keptWorkMax) await this.#discard(oldest);
   }
 
-  /** Resolves to whether there was any. */
+  /** Deletes all retained working directories, and resolves with whether there were any. */
   async discardAll(): Promise<boolean> {
-    const directories = [...this.#kept.keys()];
+    const directories = [...this.#retained.keys()];
     for (const directory of directories) await this.#discard(directory);
     return directories.length > 0;
   }
 
   has(directory: string): boolean {
-    return this.#kept.has(directory);
+    return this.#retained.has(directory);
   }
 
-  /** Somebody else discards it. */
+  /** Stops tracking a directory that the caller deletes. */
   forget(directory: string): void {
-    this.#kept.get(directory)?.();
-    this.#kept.delete(directory);
+    this.#retained.get(directory)?.();
+    this.#retained.delete(directory);
   }
 
   #keep(directory: string, forMs: number): void {
     const cancel = this.#deps.clock.after(forMs, () => {
-      // What does not go now goes at the next start.
+      // If the deletion fails, it is retried at the next start.
       void this.#discard(directory).catch(() => {});
     });
-    this.#kept.set(directory, cancel);
+    this.#retained.set(directory, cancel);
   }
 
   async #discard(directory: string): Promise<void> {

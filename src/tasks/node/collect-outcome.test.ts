@@ -1,3 +1,4 @@
+/** Tests for collecting an attempt's outcome and uploading its outputs. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { test } from 'node:test';
@@ -6,24 +7,26 @@ import { limits } from '../../lib/limits.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { collectOutcome } from './collect-outcome.ts';
 
-/** Of an attempt that has ended well. All that is handed in is only what is used. */
-function collect(parts: object, stopping: AbortSignal, spec: object = {}, ended: object = {}) {
+/**
+ * Collects the outcome of an attempt, by default a successful one. The casts allow partial stubs.
+ */
+function collect(deps: object, stopping: AbortSignal, spec: object = {}, ended: object = {}) {
   type Arguments = Parameters<typeof collectOutcome>;
-  const wanted = { command: ['x'], outputs: ['out'], ...spec };
-  const assignment = { taskId: 'a', attempt: 1, spec: wanted };
+  const fullSpec = { command: ['x'], outputs: ['out'], ...spec };
+  const assignment = { taskId: 'a', attempt: 1, spec: fullSpec };
   const exit = { exitCode: 0, startedAt: 0, endedAt: 1, isolationLevel: 0, usage: {}, ...ended };
   return collectOutcome(
-    { nodeName: () => 'nas', ...parts } as unknown as Arguments[0],
+    { nodeName: () => 'nas', ...deps } as unknown as Arguments[0],
     assignment as unknown as Arguments[1],
-    '/folder',
+    '/directory',
     exit as unknown as Arguments[3],
     stopping,
   );
 }
 
-test('an output that cannot be stored is named, and keeps no other from being stored', async () => {
+test('an output that cannot be stored is reported, and the others are still stored', async () => {
   const file = { absolutePath: '/file', sizeBytes: 1, mode: 0o644 };
-  const parts = {
+  const deps = {
     directories: {
       tail: async () => ({ size_bytes: 0, tail_base64: '' }),
       collect: async () => [
@@ -34,20 +37,20 @@ test('an output that cannot be stored is named, and keeps no other from being st
     },
     files: { storeFile: async () => 'hash' },
   };
-  const { outcome } = await collect(parts, new AbortController().signal);
+  const { outcome } = await collect(deps, new AbortController().signal);
   assert.deepEqual(
     outcome.outputs?.map(({ path }) => path),
     ['ok'],
   );
   assert.match(
     outcome.reason ?? '',
-    /not be stored: a\\b \(its name has a backslash\); its files stay on/,
+    /not be stored: a\\b \(its name has a backslash\); its files are retained on/,
   );
   assert.equal(outcome.lacks_outputs, true);
 });
 
-test('who has failed for want of a network is told how to have one', async () => {
-  const told = async (stderr: string, spec: object = {}, isolationLevel = 2) => {
+test('a failure caused by missing network access suggests --network', async () => {
+  const reasonFor = async (stderr: string, spec: object = {}, isolationLevel = 2) => {
     const directories = {
       tail: async () => ({
         size_bytes: stderr.length,
@@ -62,18 +65,18 @@ test('who has failed for want of a network is told how to have one', async () =>
     return (await collect({ directories }, signal, spec, exit)).outcome.reason;
   };
   const curl = 'curl: (6) Could not resolve host: example.org';
-  assert.match((await told(curl)) ?? '', /--network gives it one/);
-  assert.match((await told('Temporary failure in name resolution')) ?? '', /--network/);
-  assert.equal(await told(curl, { network: true }), undefined);
-  assert.equal(await told(curl, { ports: {} }), undefined);
-  assert.equal(await told(curl, {}, 1), undefined);
-  assert.equal(await told('no such option'), undefined);
+  assert.match((await reasonFor(curl)) ?? '', /enable it with --network/);
+  assert.match((await reasonFor('Temporary failure in name resolution')) ?? '', /--network/);
+  assert.equal(await reasonFor(curl, { network: true }), undefined);
+  assert.equal(await reasonFor(curl, { ports: {} }), undefined);
+  assert.equal(await reasonFor(curl, {}, 1), undefined);
+  assert.equal(await reasonFor('no such option'), undefined);
 });
 
-test('an output waits for space at the controller', async () => {
+test("an output upload is retried while the controller's disk is full", async () => {
   const full = new MusterError('STORAGE_FULL', 'the disk is full');
-  const answers = [Promise.reject(full), Promise.resolve('hash')];
-  const parts = {
+  const responses = [Promise.reject(full), Promise.resolve('hash')];
+  const deps = {
     clock: {
       now: () => 0,
       after(_ms: number, act: () => void) {
@@ -87,18 +90,18 @@ test('an output waits for space at the controller', async () => {
       collect: async () => [{ path: 'out', absolutePath: '/out', sizeBytes: 1, mode: 0o644 }],
       missing: async () => [],
     },
-    files: { storeFile: () => answers.shift() },
+    files: { storeFile: () => responses.shift() },
   };
-  const { outcome } = await collect(parts, new AbortController().signal);
+  const { outcome } = await collect(deps, new AbortController().signal);
   assert.deepEqual([outcome.outputs?.length, outcome.reason], [1, undefined]);
 });
 
-test('an output that waits for the controller does not hold the daemon when it stops', async () => {
-  const away = new EventTarget();
-  const waits = once(away, 'waits');
-  const parts = {
+test('an upload that is being retried does not block daemon shutdown', async () => {
+  const events = new EventTarget();
+  const waits = once(events, 'waits');
+  const deps = {
     clock: createSystemClock(),
-    log: { warn: () => away.dispatchEvent(new Event('waits')) },
+    log: { warn: () => events.dispatchEvent(new Event('waits')) },
     directories: {
       tail: async () => ({ size_bytes: 0, tail_base64: '' }),
       collect: async () => [{ path: 'out', absolutePath: '/out', sizeBytes: 1, mode: 0o644 }],
@@ -106,13 +109,13 @@ test('an output that waits for the controller does not hold the daemon when it s
     files: { storeFile: () => Promise.reject(new MusterError('UNAVAILABLE', 'it is away')) },
   };
   const stopping = new AbortController();
-  const collected = collect(parts, stopping.signal);
+  const collected = collect(deps, stopping.signal);
   await waits;
   stopping.abort();
   assert.match((await collected).outcome.reason ?? '', /could not be stored: it is away/);
 });
 
-test('more files than a result can list are stored as one, and that is said', async () => {
+test('outputs that are too many to list are packed into one archive', async () => {
   const file = { absolutePath: '/file', sizeBytes: 1, mode: 0o644 };
   const stored: string[] = [];
   const collected = (count: number, name: string) =>

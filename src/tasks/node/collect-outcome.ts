@@ -1,3 +1,7 @@
+/**
+ * Builds the outcome of a finished attempt on a node, uploads its outputs, and serves retained
+ * files.
+ */
 import { Readable } from 'node:stream';
 import type { DriverExit } from '../../drivers/ports.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
@@ -11,21 +15,20 @@ import type { ProducedFile } from '../ports/attempt-directories.ts';
 import { isAway, pauseBeforeRetry } from './feed-stdin.ts';
 import type { WorkerDeps } from './worker.ts';
 
-/** A file as JSON, without its name. */
+/** The JSON size of one entry in the output list, excluding its path. */
 const listedFileBytes = 140;
 
 export interface Collected {
   readonly outcome: AttemptOutcome;
-  /** Everything it wrote to stdout and stderr is in the outcome. */
+  /** The outcome contains all of stdout and stderr. */
   readonly isOutputComplete: boolean;
-  /** Its work is done, but files that were asked for are not at the controller. */
+  /** The command succeeded, but some declared outputs are missing or could not be stored. */
   readonly lacksOutputs: boolean;
 }
 
 /**
- * What an ended attempt leaves: exit, ends of its output, output files stored at the controller. Once
- * `stopping` is aborted nobody waits for them, and neither a controller that is away nor a machine that takes
- * a region without end holds it up.
+ * Collects a finished attempt's exit status and log tails, and uploads its output files. Once
+ * `stopping` aborts, it no longer waits for an unreachable controller or a stalled region transfer.
  */
 export async function collectOutcome(
   deps: WorkerDeps,
@@ -34,41 +37,43 @@ export async function collectOutcome(
   exit: DriverExit,
   stopping: AbortSignal,
 ): Promise<Collected> {
-  let unread: string | undefined;
+  let readError: string | undefined;
   const tail = (stream: 'stdout' | 'stderr') =>
     deps.directories.tail(directory, stream).catch((error: unknown): OutputTail => {
-      unread = `its output could not be read: ${toMusterError(error).message}`;
+      readError = `its output could not be read: ${toMusterError(error).message}`;
       return { size_bytes: 0, tail_base64: '' };
     });
   const [stdout, stderr] = await Promise.all([tail('stdout'), tail('stderr')]);
   const globs = assignment.spec.outputs ?? [];
-  // Also of a failed attempt: what it produced often says why.
+  // Collect the outputs of a failed attempt too, because they often explain the failure.
   const stored =
     globs.length > 0 && !exit.interrupted
       ? await storeOutputs(deps, assignment.taskId, directory, stopping, globs)
       : {};
-  // Who ends with 0 gives a reason only when a part of it was killed for memory.
-  const isForgiven = exit.exitCode === 0 && assignment.spec.on_oom === 'continue';
-  const ownReason = isForgiven
+  // With exit code 0, the driver reports a reason only if a child process was OOM-killed.
+  const ignoresOom = exit.exitCode === 0 && assignment.spec.on_oom === 'continue';
+  const ownReason = ignoresOom
     ? undefined
-    : ((await whyItFailed(deps, assignment, directory, exit, stderr)) ?? exit.reason);
+    : ((await diagnoseFailure(deps, assignment, directory, exit, stderr)) ?? exit.reason);
   const isDone = exit.exitCode === 0 && ownReason === undefined;
-  // Who has failed need not have made them.
+  // Missing outputs are an error only if the command succeeded.
   const missing = isDone ? stored.missing : undefined;
-  const unkept = isDone ? await keepInMemory(deps, assignment, directory, stopping) : undefined;
-  const lacking = stored.problem ?? missing ?? unkept;
+  const memoryError = isDone
+    ? await storeInMemory(deps, assignment, directory, stopping)
+    : undefined;
+  const lacking = stored.problem ?? missing ?? memoryError;
   const lacksOutputs = isDone && lacking !== undefined;
-  const kept = lacksOutputs
-    ? `; its files stay on ${deps.nodeName()} for a day: muster fetch ${assignment.taskId}`
+  const retentionNote = lacksOutputs
+    ? `; its files are retained on ${deps.nodeName()} for a day: muster fetch ${assignment.taskId}`
     : '';
-  const told = lacking === undefined ? undefined : lacking.slice(0, 3900) + kept;
-  const reason = ownReason ?? told ?? unread;
-  // Its result may have to wait for space on this very disk.
+  const outputError = lacking === undefined ? undefined : lacking.slice(0, 3900) + retentionNote;
+  const reason = ownReason ?? outputError ?? readError;
+  // Free the working directory now, because storing the result may need space on this same disk.
   if (globs.length === 0 && !lacksOutputs && !(await deps.directories.makeRoom()))
     await deps.directories.clearWork(directory);
   return {
     lacksOutputs,
-    isOutputComplete: unread === undefined && isWhole(stdout) && isWhole(stderr),
+    isOutputComplete: readError === undefined && isComplete(stdout) && isComplete(stderr),
     outcome: {
       exit_code: exit.exitCode,
       execution_ms: Math.max(0, exit.endedAt - exit.startedAt),
@@ -84,12 +89,12 @@ export async function collectOutcome(
   };
 }
 
-function isWhole({ size_bytes: sizeBytes, tail_base64: tail }: OutputTail): boolean {
+function isComplete({ size_bytes: sizeBytes, tail_base64: tail }: OutputTail): boolean {
   return Buffer.byteLength(tail, 'base64') === sizeBytes;
 }
 
-/** Files that stay in the memory of the cluster. Resolves with what went wrong. */
-async function keepInMemory(
+/** Copies the `memory_outputs` to memory regions. Resolves with an error message, or undefined. */
+async function storeInMemory(
   deps: WorkerDeps,
   assignment: Assignment,
   directory: string,
@@ -100,22 +105,23 @@ async function keepInMemory(
   if (paths.length === 0) return undefined;
   try {
     const found = await deps.directories.collect(directory, paths);
-    const left: string[] = [];
+    const skipped: string[] = [];
     for (const { path, absolutePath, sizeBytes, problem } of found) {
       if (problem !== undefined) {
-        left.push(`${path} (${problem})`);
+        skipped.push(`${path} (${problem})`);
         continue;
       }
-      const way = await deps.wayToRegion(assignment, { size_bytes: sizeBytes });
+      const access = await deps.wayToRegion(assignment, { size_bytes: sizeBytes });
       const file = { path: absolutePath, sizeBytes };
-      await (await deps.regionFiles()).store(way, file, `${taskId} ${path}`, stopping);
+      await (await deps.regionFiles()).store(access, file, `${taskId} ${path}`, stopping);
     }
-    if (left.length > 0) return `some outputs could not be kept in memory: ${left.join(', ')}`;
+    if (skipped.length > 0)
+      return `some outputs could not be stored in memory: ${skipped.join(', ')}`;
     const places = found.map(({ path }) => path);
     return (await deps.directories.missing(directory, paths, places)).join('; ') || undefined;
   } catch (error) {
     const { message, details = '' } = toMusterError(error);
-    return `its outputs could not be kept in memory: ${message} (${details})`;
+    return `its outputs could not be stored in memory: ${message} (${details})`;
   }
 }
 
@@ -127,41 +133,42 @@ async function storeOutputs(
   globs: readonly string[],
 ): Promise<{ outputs?: OutputFile[]; problem?: string; missing?: string }> {
   const outputs: OutputFile[] = [];
-  const left: string[] = [];
+  const skipped: string[] = [];
   try {
     const found = await deps.directories.collect(directory, globs);
-    const good = found.filter(({ problem }) => problem === undefined);
+    const storable = found.filter(({ problem }) => problem === undefined);
     for (const { path, problem } of found)
-      if (problem !== undefined) left.push(`${path} (${problem})`);
-    // A file each would be too many questions to the controller, and too long a list.
-    const isPacked = !canBeListed(good);
-    for (const file of isPacked ? [await deps.directories.pack(directory, good)] : good) {
-      const sha256 = await storeWithPatience(deps, taskId, file, stopping);
+      if (problem !== undefined) skipped.push(`${path} (${problem})`);
+    // Pack large sets, which would otherwise need too many requests and too long a list.
+    const isPacked = !canBeListed(storable);
+    for (const file of isPacked ? [await deps.directories.pack(directory, storable)] : storable) {
+      const sha256 = await storeWithRetry(deps, taskId, file, stopping);
       outputs.push({
         path: file.path,
         sha256,
         size_bytes: file.sizeBytes,
         mode: file.mode,
-        ...(isPacked ? { packed_files: good.length } : {}),
+        ...(isPacked ? { packed_files: storable.length } : {}),
       });
     }
     const paths = found.map(({ path }) => path);
-    const missing = left.length > 0 ? [] : await deps.directories.missing(directory, globs, paths);
+    const missing =
+      skipped.length > 0 ? [] : await deps.directories.missing(directory, globs, paths);
     if (missing.length > 0) return { outputs, missing: missing.join('; ') };
-    if (left.length === 0) return { outputs };
-    return { outputs, problem: `some outputs could not be stored: ${left.join(', ')}` };
+    if (skipped.length === 0) return { outputs };
+    return { outputs, problem: `some outputs could not be stored: ${skipped.join(', ')}` };
   } catch (error) {
     const { message, details } = toMusterError(error);
     return { outputs, problem: `its outputs could not be stored: ${message} (${details ?? ''})` };
   }
 }
 
-/** What programs say that look for a name or an address and have no network. */
+/** Common error messages of programs that have no network access. */
 const offline =
   /could ?n[o']t resolve|name resolution|name or service not known|network is unreachable|temporary failure resolving|EAI_AGAIN|ENOTFOUND|no such host|failed to lookup address|dns error/i;
 
-/** Of a command that failed: what its sender may not know, and would have to. */
-async function whyItFailed(
+/** Diagnoses a failed command, for causes that the submitter could not see in its output. */
+async function diagnoseFailure(
   { directories }: WorkerDeps,
   { spec }: Assignment,
   directory: string,
@@ -172,13 +179,13 @@ async function whyItFailed(
   const { command, inputs = [], image, ports } = spec;
   const { network = ports !== undefined } = spec;
   const files = inputs.map(({ path }) => path);
-  const why =
+  const diagnosis =
     image === undefined &&
     (await directories.whyNotStarted(directory, { command, files, exitCode, neverRan }));
-  if (why) return neverRan ? notStarted + why : why;
+  if (diagnosis) return neverRan ? notStarted + diagnosis : diagnosis;
   if (reason !== undefined || network || isolationLevel < isolationLevels.sandbox) return undefined;
   const isOffline = offline.test(Buffer.from(stderr.tail_base64, 'base64').toString());
-  return isOffline ? 'it had no network: --network gives it one' : undefined;
+  return isOffline ? 'the task had no network access; enable it with --network' : undefined;
 }
 
 function canBeListed(files: readonly ProducedFile[]): boolean {
@@ -187,8 +194,11 @@ function canBeListed(files: readonly ProducedFile[]): boolean {
   return names + files.length * listedFileBytes <= limits.outputListBytesMax;
 }
 
-/** A controller that is away comes back, and one whose disk is full may be helped; a refusal is final. */
-async function storeWithPatience(
+/**
+ * Uploads a file. Retries while the controller is unreachable, and for a limited time while its
+ * disk is full. Other errors are final.
+ */
+async function storeWithRetry(
   deps: WorkerDeps,
   taskId: string,
   { absolutePath, sizeBytes }: ProducedFile,
@@ -205,13 +215,13 @@ async function storeWithPatience(
         if (deps.clock.now() >= fullUntilMs) throw problem;
       } else if (!isAway(problem)) throw problem;
       if (stopping.aborted) throw problem;
-      deps.log.warn('an output waits for the controller', { problem: problem.message });
+      deps.log.warn('output upload failed; retrying', { problem: problem.message });
       await pauseBeforeRetry(deps.clock, stopping);
     }
   }
 }
 
-/** Files of ended attempts that are only here, for whom a controller asks. */
+/** Serves the controller's requests for files of finished attempts that exist only on this node. */
 export class KeptFileSender {
   readonly #deps: Pick<WorkerDeps, 'directories' | 'files' | 'log'>;
   #count = 0;
@@ -220,25 +230,27 @@ export class KeptFileSender {
     this.#deps = deps;
   }
 
-  /** Answers a `kept_asked`. Rejects with NOT_FOUND, RESOURCE_EXHAUSTED. */
-  async list(wanted: DataOf<'kept_asked'>): Promise<KeptFiles> {
-    return await this.#during(async () => {
-      const found = await this.#find(wanted);
-      const { sizeBytes } = this.#deps.directories.stream(found, wanted.packed);
-      return { files: listed(found), files_total: found.length, stream_bytes: sizeBytes };
+  /** Handles a `kept_asked` request. Rejects with NOT_FOUND or RESOURCE_EXHAUSTED. */
+  async list(query: DataOf<'kept_asked'>): Promise<KeptFiles> {
+    return await this.#withReaderSlot(async () => {
+      const found = await this.#find(query);
+      const { sizeBytes } = this.#deps.directories.stream(found, query.packed);
+      return { files: boundedList(found), files_total: found.length, stream_bytes: sizeBytes };
     });
   }
 
-  /** Answers a `kept_request`. Never rejects: who waits for the bytes sees that they end early. */
+  /**
+   * Handles a `kept_request`. Never rejects; on failure, the receiver sees the stream end early.
+   */
   async send(request: DataOf<'kept_request'>): Promise<void> {
     const { directories, files, log } = this.#deps;
     try {
-      await this.#during(async () => {
+      await this.#withReaderSlot(async () => {
         const { content } = directories.stream(await this.#find(request), request.packed);
         await files.sendOutput(request.stream_id, Readable.from(content), 0);
       });
     } catch (error) {
-      log.debug('kept files could not be sent', { problem: toMusterError(error).message });
+      log.debug('failed to send retained files', { problem: toMusterError(error).message });
     }
   }
 
@@ -246,9 +258,12 @@ export class KeptFileSender {
     return await this.#deps.directories.kept({ taskId, attempt }, path, packed);
   }
 
-  /** A folder may have very many files, whose names are in memory until the last of them is sent. */
-  async #during<Result>(work: () => Promise<Result>): Promise<Result> {
-    if (this.#count >= limits.keptReadersMax) throw tooMany();
+  /**
+   * Limits concurrent readers, because each holds a possibly long file list in memory until it
+   * finishes.
+   */
+  async #withReaderSlot<Result>(work: () => Promise<Result>): Promise<Result> {
+    if (this.#count >= limits.keptReadersMax) throw tooManyReaders();
     this.#count += 1;
     try {
       return await work();
@@ -258,8 +273,8 @@ export class KeptFileSender {
   }
 }
 
-/** As many of them as fit on a line of the link. */
-function listed(found: readonly ProducedFile[]): KeptFiles['files'] {
+/** As many of the files as fit in one control link message. */
+function boundedList(found: readonly ProducedFile[]): KeptFiles['files'] {
   const files: KeptFiles['files'] = [];
   let bytes = 0;
   for (const { path, sizeBytes } of found.slice(0, limits.outputsListedMax)) {
@@ -271,9 +286,13 @@ function listed(found: readonly ProducedFile[]): KeptFiles['files'] {
   return files;
 }
 
-function tooMany(): MusterError {
-  return new MusterError('RESOURCE_EXHAUSTED', 'too many read what this node keeps of tasks', {
-    details: `at most ${limits.keptReadersMax} at once`,
-    suggestion: 'try again in a few seconds',
-  });
+function tooManyReaders(): MusterError {
+  return new MusterError(
+    'RESOURCE_EXHAUSTED',
+    'too many concurrent reads of retained files on this node',
+    {
+      details: `the limit is ${limits.keptReadersMax}`,
+      suggestion: 'try again in a few seconds',
+    },
+  );
 }

@@ -1,3 +1,4 @@
+/** Tests for feeding streamed stdin to a process. */
 import assert from 'node:assert/strict';
 import { PassThrough, Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
@@ -7,15 +8,17 @@ import type { Assignment } from '../model/executor.ts';
 import { feedStdin } from './feed-stdin.ts';
 import type { WorkerDeps } from './worker.ts';
 
-// Only what is used.
+// `feedStdin` reads only these fields.
 const assignment = { taskId: 'a', attempt: 1 } as unknown as Assignment;
 
-/** A worker whose controller answers with these, one after the other. Pauses take no time. */
-function setUp(answers: readonly (() => Readable)[]) {
-  const left = [...answers];
+/**
+ * Stub dependencies whose controller returns these responses in order. Retry delays take no time.
+ */
+function setUp(responses: readonly (() => Readable)[]) {
+  const remaining = [...responses];
   const target = new PassThrough();
   const signals: string[] = [];
-  const parts = {
+  const deps = {
     clock: {
       after: (_delayMs: number, wake: () => void) => {
         setImmediate(wake);
@@ -28,74 +31,86 @@ function setUp(answers: readonly (() => Readable)[]) {
     },
     files: {
       openStdin: async () => {
-        const answer = left.shift();
-        assert.ok(answer, 'it was asked too often');
-        return answer();
+        const respond = remaining.shift();
+        assert.ok(respond, 'too many requests');
+        return respond();
       },
     },
   } as unknown as WorkerDeps;
-  return { parts, target, signals };
+  return { parts: deps, target, signals };
 }
 
-function away(): never {
+function unavailable(): never {
   throw new MusterError('UNAVAILABLE', 'the controller is away');
 }
 
-/** A stream that breaks behind these pieces. */
-const broken = (...pieces: readonly string[]) =>
+/** A stream that fails after these chunks. */
+const broken = (...chunks: readonly string[]) =>
   Readable.from(
     (async function* () {
-      for (const piece of pieces) yield Buffer.from(piece);
+      for (const chunk of chunks) yield Buffer.from(chunk);
       throw new Error('the connection was cut');
     })(),
   );
-const whole = (...pieces: readonly string[]) =>
-  Readable.from(pieces.map((piece) => Buffer.from(piece)));
+const complete = (...chunks: readonly string[]) =>
+  Readable.from(chunks.map((chunk) => Buffer.from(chunk)));
 
-test('a process gets every byte once, though the controller goes away before and in between', async () => {
-  const { parts, target, signals } = setUp([
-    away,
+test('a process receives every byte once despite repeated disconnects', async () => {
+  const {
+    parts: deps,
+    target,
+    signals,
+  } = setUp([
+    unavailable,
     () => broken('one ', 'tw'),
-    away,
+    unavailable,
     () => broken('on'),
-    () => whole('o', 'ne two ', 'three'),
+    () => complete('o', 'ne two ', 'three'),
   ]);
   const received = text(target);
-  await feedStdin(parts, assignment, new AbortController().signal);
+  await feedStdin(deps, assignment, new AbortController().signal);
   assert.deepEqual([await received, signals], ['one two three', []]);
 });
 
-test('a refusal ends the process, which must not take the part for the whole', async () => {
-  const { parts, target, signals } = setUp([
+test('a rejected request kills the process without closing its stdin', async () => {
+  const {
+    parts: deps,
+    target,
+    signals,
+  } = setUp([
     () => broken('part'),
     () => {
       throw new MusterError('CONFLICT', 'the task is over');
     },
   ]);
-  await assert.rejects(feedStdin(parts, assignment, new AbortController().signal), {
+  await assert.rejects(feedStdin(deps, assignment, new AbortController().signal), {
     code: 'CONFLICT',
   });
   assert.deepEqual([signals, target.writableEnded], [['SIGKILL'], false]);
 });
 
-test('a worker that stops leaves the input open, and the process alone', async () => {
+test('a stopping worker neither closes stdin nor signals the process', async () => {
   const stopping = new AbortController();
-  const { parts, target, signals } = setUp([
+  const {
+    parts: deps,
+    target,
+    signals,
+  } = setUp([
     () => {
       stopping.abort();
       return broken('part');
     },
   ]);
-  await feedStdin(parts, assignment, stopping.signal);
+  await feedStdin(deps, assignment, stopping.signal);
   assert.deepEqual([signals, target.writableEnded], [[], false]);
 });
 
-test('a process that closed its input is fed no more', async () => {
-  const { parts, target } = setUp([
+test('feeding stops when the process closes its stdin', async () => {
+  const { parts: deps, target } = setUp([
     () => {
       target.destroy();
-      return whole('late');
+      return complete('late');
     },
   ]);
-  await feedStdin(parts, assignment, new AbortController().signal);
+  await feedStdin(deps, assignment, new AbortController().signal);
 });

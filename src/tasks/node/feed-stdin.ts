@@ -1,3 +1,4 @@
+/** Streams a task's stdin from the controller to its process, and reconnects when interrupted. */
 import type { Readable, Writable } from 'node:stream';
 import { type MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -5,10 +6,10 @@ import type { Assignment } from '../model/executor.ts';
 import type { WorkerDeps } from './worker.ts';
 
 /**
- * Streams the task's standard input to its process. A controller that goes away half-way is waited for,
- * and what was handed over already is skipped then. When it refuses for good the process is ended, and
- * this rejects: it must never take the part it got for the whole. Once `stopping` is aborted the rest is
- * left undone; the next daemon finds the attempt cut off.
+ * Feeds stdin to the attempt's process. After a disconnect, it retries and skips the bytes already
+ * written. If the controller rejects the request, it kills the process and rejects, so that the
+ * process never mistakes partial input for complete input. Once `stopping` aborts, it stops, and
+ * the next daemon finds the attempt's stdin interrupted.
  */
 export async function feedStdin(
   deps: WorkerDeps,
@@ -17,17 +18,19 @@ export async function feedStdin(
 ): Promise<void> {
   const target = await deps.driver.stdin(assignment);
   let fedBytes = 0;
-  // A process may stop reading, and end, whenever it likes.
+  // The process may close its stdin or exit at any time.
   while (target.writable && !stopping.aborted) {
     const source = await open(deps, assignment);
-    const poured = source ? await pour(source, fedBytes, target) : { fedBytes, isWhole: false };
-    if (poured.isWhole) return void target.end();
-    fedBytes = poured.fedBytes;
+    const copied = source
+      ? await copyStream(source, fedBytes, target)
+      : { fedBytes, isComplete: false };
+    if (copied.isComplete) return void target.end();
+    fedBytes = copied.fedBytes;
     await pauseBeforeRetry(deps.clock, stopping);
   }
 }
 
-/** Null when no controller answers. */
+/** Opens the stdin stream. Resolves with null if the controller is unreachable. */
 async function open(
   { driver, files }: WorkerDeps,
   assignment: Assignment,
@@ -42,42 +45,45 @@ async function open(
   }
 }
 
-/** Hands over what comes behind the first bytes, until the source ends or breaks, or the target closes. */
-async function pour(
+/**
+ * Copies the source after its first `skipBytes`, until the source ends or fails, or the target
+ * closes.
+ */
+async function copyStream(
   source: Readable,
   skipBytes: number,
   target: Writable,
-): Promise<{ fedBytes: number; isWhole: boolean }> {
+): Promise<{ fedBytes: number; isComplete: boolean }> {
   const closed = new Promise<void>((resolve) => {
     target.once('close', resolve).once('error', () => resolve());
   });
   let seenBytes = 0;
   let fedBytes = skipBytes;
   try {
-    // A byte stream: its pieces are buffers.
-    for await (const piece of source as AsyncIterable<Buffer>) {
-      const rest = piece.subarray(Math.max(0, skipBytes - seenBytes));
-      seenBytes += piece.length;
-      if (!target.writable) return { fedBytes, isWhole: false };
+    // A stream without an encoding yields buffers.
+    for await (const chunk of source as AsyncIterable<Buffer>) {
+      const rest = chunk.subarray(Math.max(0, skipBytes - seenBytes));
+      seenBytes += chunk.length;
+      if (!target.writable) return { fedBytes, isComplete: false };
       fedBytes += rest.length;
       if (target.write(rest)) continue;
       await Promise.race([closed, new Promise((resolve) => target.once('drain', resolve))]);
     }
-    return { fedBytes, isWhole: true };
+    return { fedBytes, isComplete: true };
   } catch {
-    return { fedBytes, isWhole: false };
+    return { fedBytes, isComplete: false };
   }
 }
 
-/** Between two tries to reach a controller that does not answer. */
+/** Delay between retries to reach the controller. */
 const retryMs = 2000;
 
-/** Is it worth another try? A refusal is final. */
+/** Whether the error means that the controller is unreachable, so that a retry may succeed. */
 export function isAway({ code }: MusterError): boolean {
   return code === 'UNAVAILABLE' || code === 'TIMEOUT';
 }
 
-/** Until the next try, or until `stopping` is aborted. */
+/** Waits for the retry delay, or until `stopping` aborts. */
 export async function pauseBeforeRetry(clock: Clock, stopping: AbortSignal): Promise<void> {
   if (stopping.aborted) return;
   const { promise, resolve } = Promise.withResolvers<void>();

@@ -1,3 +1,10 @@
+/**
+ * Health checks and progress polling for running attempts.
+ *
+ * An attempt starts unready and becomes ready at its first successful probe. It fails if it is not
+ * ready within `start_ms`, or if three consecutive probes fail after it was ready. At most one
+ * probe runs at a time.
+ */
 import type { Driver } from '../../drivers/ports.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { OwnPorts } from '../../lib/ports/network.ts';
@@ -10,32 +17,32 @@ interface HealthWatchDeps {
   readonly clock: Clock;
   readonly ports: OwnPorts;
   readonly driver: Pick<Driver, 'check'>;
-  /** Of the attempt. */
+  /** The attempt's directory. */
   readonly directory: string;
-  /** It can be used from now on, or not any more. */
+  /** Called when readiness or its reason changes. */
   changed(readiness: Readiness): void;
-  /** It is to be ended, and begun anew. */
+  /** Called when the attempt is unhealthy and must be restarted. */
   failed(reason: string): void;
 }
 
-/** Asks an attempt that listens whether it can be used, for as long as it runs. */
+/** Probes an attempt's health by TCP, HTTP or command, for as long as it runs. */
 export class HealthWatch {
   readonly #deps: HealthWatchDeps;
   readonly #assignment: Assignment;
-  /** An attempt that was taken up has the same time to answer as one that begins. */
+  /** An attempt adopted from a previous daemon gets the same startup period as a new one. */
   readonly #startedMs: number;
   #health: Health = unknownHealth;
-  #cancelAsk: () => void = () => {};
+  #cancelProbe: () => void = () => {};
   #isStopped = false;
 
   constructor(deps: HealthWatchDeps, assignment: Assignment) {
     this.#deps = deps;
     this.#assignment = assignment;
     this.#startedMs = deps.clock.now();
-    void this.#ask();
+    void this.#probe();
   }
 
-  /** Null: it has not answered yet. */
+  /** Null until the first probe completes. */
   get readiness(): Readiness | null {
     if (this.#health === unknownHealth) return null;
     const { isReady, problem } = this.#health;
@@ -49,11 +56,11 @@ export class HealthWatch {
 
   stop(): void {
     this.#isStopped = true;
-    this.#cancelAsk();
+    this.#cancelProbe();
   }
 
-  /** Never rejects. */
-  async #ask(): Promise<void> {
+  /** Runs one probe and schedules the next. Never rejects. */
+  async #probe(): Promise<void> {
     const { taskId, attempt, spec, ports = {} } = this.#assignment;
     const settings = healthSettings(spec);
     const [[name, port] = ['', 0]] = Object.entries(ports);
@@ -64,34 +71,34 @@ export class HealthWatch {
       (command
         ? await driver.check({ taskId, attempt }, command, timeoutMs)
         : await ownPorts.ask(port, timeoutMs, http));
-    // As the program calls it.
-    const known = spec.ports?.[name]?.number ?? port;
-    const problem = found?.replace(`port ${port}`, `port ${known}`) ?? null;
+    // Report the port number that the program listens on, not the mapped host port.
+    const programPort = spec.ports?.[name]?.number ?? port;
+    const problem = found?.replace(`port ${port}`, `port ${programPort}`) ?? null;
     if (this.#isStopped) return;
     const { clock, changed, failed } = this.#deps;
     const before = this.#health;
-    const verdict = judge(before, problem, clock.now() - this.#startedMs, settings);
+    const verdict = applyProbe(before, problem, clock.now() - this.#startedMs, settings);
     this.#health = verdict;
     const isNew = before === unknownHealth || verdict.isReady !== before.isReady;
     const { readiness } = this;
     if (readiness && (isNew || verdict.problem !== before.problem)) changed(readiness);
-    if (verdict.endBecause !== null) return failed(verdict.endBecause);
-    this.#cancelAsk = clock.after(verdict.askAgainMs, () => void this.#ask());
+    if (verdict.stopReason !== null) return failed(verdict.stopReason);
+    this.#cancelProbe = clock.after(verdict.nextProbeMs, () => void this.#probe());
   }
 }
 
-/** How soon a change is told. While there is none, it is looked for half as often each time. */
-const firstLookMs = 5000;
-const lastLookMs = 60_000;
+/** Bounds of the progress poll interval. It doubles after each poll that finds no change. */
+const pollMsMin = 5000;
+const pollMsMax = 60_000;
 
-/** Tells what a task says of its progress: the last line that it wrote into a file for that. */
+/** Polls a task's progress file and reports its last line whenever that changes. */
 export class ProgressWatch {
   readonly #clock: Clock;
   readonly #read: () => Promise<string | null>;
   readonly #changed: (line: string) => void;
   #line: string | null = null;
-  #lookMs = firstLookMs;
-  #cancelLook: () => void = () => {};
+  #pollMs = pollMsMin;
+  #cancelPoll: () => void = () => {};
   #isStopped = false;
 
   constructor(
@@ -102,67 +109,68 @@ export class ProgressWatch {
     this.#clock = clock;
     this.#read = () => directories.progressOf(directory);
     this.#changed = changed;
-    this.#lookLater();
+    this.#schedulePoll();
   }
 
   stop(): void {
     this.#isStopped = true;
-    this.#cancelLook();
+    this.#cancelPoll();
   }
 
-  #lookLater(): void {
+  #schedulePoll(): void {
     if (this.#isStopped) return;
-    this.#cancelLook = this.#clock.after(this.#lookMs, () => void this.#look());
+    this.#cancelPoll = this.#clock.after(this.#pollMs, () => void this.#poll());
   }
 
   /** Never rejects. */
-  async #look(): Promise<void> {
+  async #poll(): Promise<void> {
     const line = await this.#read().catch(() => null);
     const isNew = line !== null && line !== this.#line && !this.#isStopped;
-    this.#lookMs = isNew ? firstLookMs : Math.min(lastLookMs, this.#lookMs * 2);
+    this.#pollMs = isNew ? pollMsMin : Math.min(pollMsMax, this.#pollMs * 2);
     if (isNew) {
       this.#line = line;
       this.#changed(line);
     }
-    this.#lookLater();
+    this.#schedulePoll();
   }
 }
 
-/** What was found of an attempt that others use, until now. */
+/** The health of an attempt after the probes so far. */
 interface Health {
   readonly isReady: boolean;
-  /** One after the other, until now. */
+  /** Number of consecutive failed probes. */
   readonly failures: number;
-  /** Why the last question had no good answer; null: it had. */
+  /** Why the last probe failed, or null if it succeeded. */
   readonly problem: string | null;
 }
 
-/** What follows from an answer. */
+/** The new health and the action that follow from a probe result. */
 export interface Verdict extends Health {
-  /** Why it is to be ended; null: it may go on. */
-  readonly endBecause: string | null;
-  /** When to ask again. */
-  readonly askAgainMs: number;
+  /** Why the attempt must be stopped, or null if it may continue. */
+  readonly stopReason: string | null;
+  /** Delay before the next probe. */
+  readonly nextProbeMs: number;
 }
 
 const unknownHealth: Health = { isReady: false, failures: 0, problem: null };
 
 const defaults = { interval_ms: 5000, timeout_ms: 5000, start_ms: 120_000 } as const;
 
-/** So many questions without a good answer, and what was ready is not any more, and is begun anew. */
+/** Consecutive failed probes after which a ready attempt becomes unready and is restarted. */
 const failuresMax = 3;
-/** How soon a program that starts is asked again at first. */
-const firstAskMs = 100;
+/** The minimum probe interval during startup. */
+const startupProbeMsMin = 100;
 
 function healthSettings({ health }: TaskSpec) {
   return { ...defaults, ...health };
 }
 
 /**
- * @param problem why it gave no good answer; null: it did
- * @param ageMs for how long it has been running
+ * Applies a probe result.
+ * @param problem Why the probe failed, or null if it succeeded.
+ * @param ageMs How long the attempt has been running.
  */
-function judge(
+function applyProbe(
   before: Health,
   problem: string | null,
   ageMs: number,
@@ -170,21 +178,23 @@ function judge(
 ): Verdict {
   const { interval_ms: intervalMs, start_ms: startMs } = settings;
   if (problem === null) {
-    return { isReady: true, failures: 0, problem, endBecause: null, askAgainMs: intervalMs };
+    return { isReady: true, failures: 0, problem, stopReason: null, nextProbeMs: intervalMs };
   }
   const failures = before.failures + 1;
   const isReady = before.isReady && failures < failuresMax;
   const isLate = !before.isReady && ageMs >= startMs;
-  const wasGood = before.isReady && !isReady;
-  const endBecause = wasGood
-    ? `it was not healthy any more: ${problem}`
-    : `it was not healthy within ${startMs / 1000} s: ${problem}`;
+  const becameUnhealthy = before.isReady && !isReady;
+  const stopReason = becameUnhealthy
+    ? `health check failed: ${problem}`
+    : `health check did not pass within ${startMs / 1000} s: ${problem}`;
   return {
     isReady,
     failures,
     problem,
-    endBecause: wasGood || isLate ? endBecause : null,
-    // Who starts is waited for; the longer it takes, the less it matters when exactly.
-    askAgainMs: before.isReady ? intervalMs : Math.min(intervalMs, Math.max(firstAskMs, ageMs / 4)),
+    stopReason: becameUnhealthy || isLate ? stopReason : null,
+    // During startup, probe often at first and back off in proportion to the attempt's age.
+    nextProbeMs: before.isReady
+      ? intervalMs
+      : Math.min(intervalMs, Math.max(startupProbeMsMin, ageMs / 4)),
   };
 }

@@ -1,3 +1,7 @@
+/**
+ * Prepares an attempt on a node: fetches inputs, image and secrets, builds the launch spec and
+ * starts it.
+ */
 import { createHash } from 'node:crypto';
 import { posix } from 'node:path';
 import type { ImageSource, Launch } from '../../drivers/ports.ts';
@@ -12,24 +16,24 @@ export interface Preparation {
   readonly assignment: Assignment;
   readonly directory: string;
   readonly isolationLevel: number;
-  /** Its ports are in a network where it is alone. */
+  /** The attempt has its own network namespace for its ports. */
   readonly hasOwnNetwork: boolean;
-  /** Aborted when the attempt is to end before its process was started. */
+  /** Aborted when the attempt is stopped before its process has started. */
   readonly abort: AbortSignal;
   /** Aborted when the worker stops. */
   readonly stopping: AbortSignal;
-  /** What is left of its lease now; Infinity: it needs none. */
+  /** The remaining lease time, or Infinity if the attempt needs no lease. */
   leaseLeftMs(): number;
 }
 
-/** Brings the inputs and starts the process. Rejects when it must not or cannot be started. */
+/** Fetches the inputs and starts the process. Rejects if the attempt is aborted or cannot start. */
 export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation): Promise<void> {
   const { directories, files, driver, log } = deps;
   const { assignment, directory, abort } = preparation;
   const { inputs = [], image: imageName } = assignment.spec;
   let archive: ImageSource['archive'];
   for (const input of inputs) {
-    refuseIfAborted(abort);
+    throwIfAborted(abort);
     const fetch = () => files.fetchBlob(input.sha256, input.size_bytes);
     if (imageName !== undefined && input.path === inputOfImage(imageName)) {
       archive = { sha256: input.sha256, fetch };
@@ -39,16 +43,19 @@ export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation)
     }
   }
   for (const [path, handle] of Object.entries(assignment.spec.memory_inputs ?? {})) {
-    refuseIfAborted(abort);
-    const way = await deps.wayToRegion(assignment, { handle, size_bytes: 0 });
+    throwIfAborted(abort);
+    const regionAccess = await deps.wayToRegion(assignment, { handle, size_bytes: 0 });
     const place = async (source: string) => {
-      refuseIfAborted(abort);
+      throwIfAborted(abort);
       await directories.placeInput(directory, path, source, 0o644);
     };
     const where = { directory, signal: abort, roomBytes: () => directories.roomBytes() };
-    await unlessAborted(abort, (await deps.regionFiles()).fetch(way, handle, where, place));
+    await unlessAborted(
+      abort,
+      (await deps.regionFiles()).fetch(regionAccess, handle, where, place),
+    );
   }
-  const tell = (message: string) => {
+  const reportProgress = (message: string) => {
     const { taskId: task_id, attempt } = assignment;
     deps.send({ message_type: 'task_progress', data: { task_id, attempt, message } });
   };
@@ -61,13 +68,15 @@ export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation)
       return errorText(error);
     }
   };
-  const how = archive ? { archive } : { fromMember };
+  const origin = archive ? { archive } : { fromMember };
   const { account = '' } = assignment;
-  const source = { name: imageName ?? '', isolationLevel, abort, account, ...how };
+  const source = { name: imageName ?? '', isolationLevel, abort, account, ...origin };
   const image =
-    imageName === undefined ? undefined : await unlessAborted(abort, driver.bring(source, tell));
+    imageName === undefined
+      ? undefined
+      : await unlessAborted(abort, driver.bring(source, reportProgress));
   const secrets = await secretsOf(deps, assignment);
-  refuseIfAborted(abort);
+  throwIfAborted(abort);
   const mounts = await mountsOf(deps, preparation);
   const launch = {
     ...launchOf(deps, preparation, image),
@@ -76,7 +85,7 @@ export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation)
     ...(mounts && { mounts }),
   };
   await driver.launch(launch);
-  // A signal that came while the driver was starting it may have found nothing to end.
+  // A signal sent during the launch may have arrived before the process existed.
   if (abort.aborted) await driver.signal(launch.key, 'SIGTERM');
   if (assignment.spec.stdin !== 'stream') return;
   const { taskId, attempt } = assignment;
@@ -89,13 +98,16 @@ export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation)
   });
 }
 
-/** By where the program finds them. Asked for now, so that they are kept nowhere. */
+/**
+ * Secret values by destination. They are fetched just before the launch, so the worker never stores
+ * them.
+ */
 async function secretsOf(
-  { secretsOf: ask }: WorkerDeps,
+  { secretsOf: fetchSecrets }: WorkerDeps,
   { spec: { secrets }, ...key }: Assignment,
 ): Promise<Launch['secrets']> {
   if (secrets === undefined) return undefined;
-  const values = await ask(key);
+  const values = await fetchSecrets(key);
   return Object.fromEntries(
     Object.entries(secrets).map(([name, place]) => [place, values[name] ?? '']),
   );
@@ -103,60 +115,66 @@ async function secretsOf(
 
 const cacheDirectory = '/work/.cache';
 
-/** As the driver calls it: names of accounts may hold what no name of a folder can. */
+/**
+ * The driver's name for a cache. The account is hashed, because it may not be a valid directory
+ * name.
+ */
 export function cacheOf(account: string, name: string): string {
   return `${createHash('sha256').update(account).digest('hex').slice(0, 32)}.${name}`;
 }
 
-/** By where the program finds them. */
+/** Cache names by mount path. */
 function cachesOf({ account = '', spec }: Assignment): Readonly<Record<string, string>> {
   return Object.fromEntries(
     (spec.caches ?? []).map((name) => [`${cacheDirectory}/${name}`, cacheOf(account, name)]),
   );
 }
 
-/** Looked up now: their owner has the last word. */
+/** Resolves mounts at launch time, so that the node owner's current sharing settings apply. */
 async function mountsOf(
   { sharedDirectory }: WorkerDeps,
   { assignment, isolationLevel }: Preparation,
 ): Promise<Launch['mounts']> {
   const { mounts } = assignment.spec;
   if (mounts === undefined) return undefined;
-  const isWhole = isolationLevel >= isolationLevels.container;
+  const isContainer = isolationLevel >= isolationLevels.container;
   const found = Object.entries(mounts).map(
-    async ([path, place]) => [place, await sharedDirectory(path, isWhole)] as const,
+    async ([path, place]) => [place, await sharedDirectory(path, isContainer)] as const,
   );
   return Object.fromEntries(await Promise.all(found));
 }
 
-/** Who sends what an attempt needs may do so for ever: it can be ended meanwhile. */
+/**
+ * Rejects as soon as the signal aborts, because a remote sender can prolong a transfer
+ * indefinitely.
+ */
 async function unlessAborted<Result>(abort: AbortSignal, work: Promise<Result>): Promise<Result> {
   const { promise: aborted, resolve } = Promise.withResolvers<void>();
   const stop = () => resolve();
   abort.addEventListener('abort', stop, { once: true });
   try {
-    refuseIfAborted(abort);
+    throwIfAborted(abort);
     const done = await Promise.race([work.then((result) => ({ result })), aborted]);
-    refuseIfAborted(abort);
+    throwIfAborted(abort);
     if (done) return done.result;
-    throw new Error('a race ends with one of the two');
+    throw new Error('unreachable: the race settled without a result or an abort');
   } finally {
     abort.removeEventListener('abort', stop);
   }
 }
 
-function refuseIfAborted(abort: AbortSignal): void {
+function throwIfAborted(abort: AbortSignal): void {
   if (!abort.aborted) return;
-  throw new MusterError('CONFLICT', 'it was ended before its process was started');
+  throw new MusterError('CONFLICT', 'the attempt was stopped before its process started');
 }
 
-/** Tells programs that count processors how many threads to start, where it has reserved some. */
+/** Environment variables that size common thread pools to the attempt's CPU reservation. */
 function cpuVariables(cpus: number | undefined): Readonly<Record<string, string>> {
   if (cpus === undefined) return {};
   const threads = String(Math.ceil(cpus));
   return {
     MUSTER_CPUS: String(cpus),
-    // OpenMP, and with it OpenBLAS, MKL, BLIS, NumExpr and nproc.
+    // Read by OpenMP, OpenBLAS, MKL, BLIS, NumExpr and nproc.
     OMP_NUM_THREADS: threads,
     GOMAXPROCS: threads,
     RAYON_NUM_THREADS: threads,
@@ -165,7 +183,9 @@ function cpuVariables(cpus: number | undefined): Readonly<Record<string, string>
   };
 }
 
-/** Says a program where to listen: in its environment, and where its arguments name such a variable. */
+/**
+ * Environment variables that specify where to listen. They are also expanded in command arguments.
+ */
 function portVariables(ports: readonly Port[]): Readonly<Record<string, string>> {
   const [first] = ports;
   if (first === undefined) return {};
@@ -178,9 +198,11 @@ function portVariables(ports: readonly Port[]): Readonly<Record<string, string>>
 
 interface Port {
   readonly name: string;
-  /** As this node calls it. */
+  /** The port on the node. */
   readonly host: number;
-  /** Where the program listens: the same, unless it has a network of its own. */
+  /**
+   * The port that the program listens on. It equals `host` unless the attempt has its own network.
+   */
   readonly container: number;
 }
 
@@ -199,14 +221,16 @@ function withPorts(argument: string, ports: Readonly<Record<string, string>>): s
   );
 }
 
-/** Names by paths, which are what a sandbox is made of. */
-function placesOf(volumes: Readonly<Record<string, string>>): Readonly<Record<string, string>> {
+/** Inverts the map to volume names by mount path, the form that drivers use. */
+function volumesByPath(
+  volumes: Readonly<Record<string, string>>,
+): Readonly<Record<string, string>> {
   return Object.fromEntries(Object.entries(volumes).map(([name, path]) => [path, name]));
 }
 
 /**
- * Does what listens there need a way out of its network? Images are made for engines, where there always is
- * one.
+ * Whether a task with ports needs outbound network access. It is the default for images, because
+ * Docker and Podman always provide it.
  */
 export function needsWayOut({ network, image }: TaskSpec): boolean {
   return network ?? image !== undefined;
@@ -214,7 +238,7 @@ export function needsWayOut({ network, image }: TaskSpec): boolean {
 
 function mayUseNetwork(spec: TaskSpec, isContainer: boolean, hasOwnNetwork: boolean): boolean {
   if (spec.ports === undefined) return spec.network ?? (spec.links !== undefined && isContainer);
-  // In the network of this machine, who listens has to be reached.
+  // Without its own network namespace, a listener needs the host's network to be reachable.
   return isContainer || !hasOwnNetwork || needsWayOut(spec);
 }
 
@@ -228,15 +252,15 @@ function launchOf(
   const access = gpus.access(reserved, isolationLevel >= isolationLevels.sandbox);
   const isContainer = isolationLevel >= isolationLevels.container;
   const ports = portsOf(preparation.assignment, hasOwnNetwork);
-  // What is open to the network is the gateway's business.
+  // Programs listen on loopback. Only the gateway exposes them to the network.
   const portNames = portVariables(ports);
   const leaseMs = preparation.leaseLeftMs();
   if (leaseMs <= 0) {
-    throw new MusterError('UNAVAILABLE', 'its lease ended before its process was started');
+    throw new MusterError('UNAVAILABLE', "the attempt's lease expired before its process started");
   }
   const { memory_bytes: memoryBytes, cpus, disk_bytes: diskBytes } = spec.resources ?? {};
   const { pids, output_bytes: outputBytes } = spec.limits ?? {};
-  // The kernel sees a single file that is too large at once.
+  // Cap the file size at the disk limit, so that the kernel stops an oversized file immediately.
   const fileSizeBytes = spec.limits?.file_size_bytes ?? diskBytes;
   return {
     key: { taskId, attempt },
@@ -245,7 +269,7 @@ function launchOf(
     ...(image === undefined ? {} : { image }),
     ...(spec.entrypoint && { entrypoint: spec.entrypoint }),
     env: {
-      // An image has a PATH of its own.
+      // An image defines its own PATH.
       ...(image === undefined && baseEnv),
       MUSTER_TASK: taskId,
       MUSTER_ATTEMPT_NUMBER: String(attempt),
@@ -255,14 +279,15 @@ function launchOf(
         'work',
         progressFile,
       ),
-      // Else what it prints is seen when it ends, or never.
+      // Otherwise Python buffers its output, which then appears only at exit, or never.
       PYTHONUNBUFFERED: '1',
-      // Where images have another home, too.
+      // Set explicitly, because an image may use a different home directory.
       ...(spec.caches && { XDG_CACHE_HOME: cacheDirectory }),
       ...cpuVariables(cpus),
       ...portNames,
       ...spec.env,
-      // Last: what is reserved is not for the task to say. A container has no others.
+      // Last, so that a task cannot override its GPU reservation. A container sees only its own
+      // GPUs.
       ...(!isContainer && access.env),
     },
     stdin: spec.stdin === 'stream' || spec.terminal === true,
@@ -270,7 +295,7 @@ function launchOf(
     isolationLevel,
     network: mayUseNetwork(spec, isContainer, hasOwnNetwork),
     devices: access.devices,
-    ...(spec.volumes && { volumes: placesOf(spec.volumes) }),
+    ...(spec.volumes && { volumes: volumesByPath(spec.volumes) }),
     ...(spec.caches && { caches: cachesOf(preparation.assignment) }),
     ...(spec.workdir !== undefined && { workdir: posix.resolve('/work', spec.workdir) }),
     ...(hasOwnNetwork && spec.ports && { ports }),

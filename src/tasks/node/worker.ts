@@ -1,3 +1,11 @@
+/**
+ * The worker: runs this node's attempts. The pure `Executor` makes the decisions, and this file
+ * performs the I/O.
+ *
+ * An attempt is launched (or adopted from a previous daemon), starts, exits, has its outcome
+ * collected, and is retired once the controller acknowledges the result. Attempts keep running when
+ * the daemon stops. An error in one attempt does not affect the others.
+ */
 import { type Duplex, Readable } from 'node:stream';
 import type { GpuProbe } from '../../cluster/inventory/ports.ts';
 import type { AttemptKey, Driver, DriverCapabilities, DriverExit } from '../../drivers/ports.ts';
@@ -27,47 +35,49 @@ import { collectOutcome } from './collect-outcome.ts';
 import { HealthWatch, ProgressWatch } from './health-checks.ts';
 import { needsWayOut, prepareAttempt } from './prepare-attempt.ts';
 
-/** An attempt between its assignment and its retirement, as the worker's I/O needs it. */
-interface Ongoing {
+/** The I/O state of an attempt, from its assignment until it is retired. */
+interface ActiveAttempt {
   assignment: Assignment;
-  /** Of one that listens, while it runs. */
+  /** The health checker of a running attempt that has ports. */
   health: HealthWatch | null;
   progress: ProgressWatch | null;
   directory: string | null;
-  /** Aborted when it is to end before its process was started. */
+  /** Aborted to cancel the launch before the process has started. */
   readonly abort: AbortController;
-  /** Aborted when its process has ended, and what it left is not to be waited for; null: it has not. */
+  /** Aborted to stop waiting for output uploads. Null until the process has exited. */
   storing: AbortController | null;
   readonly ended: PromiseWithResolvers<void>;
-  /** Does the controller have all of its output with the result? */
+  /** Whether the result contains all of stdout and stderr. */
   isOutputComplete: boolean;
-  /** Files that were asked for are here, and not at the controller. */
+  /** Whether some declared outputs are missing or exist only on this node. */
   lacksOutputs: boolean;
-  /** When its process was started, on the monotonic clock; that may have been before this daemon. */
+  /** When the process started, on the monotonic clock. This may predate the current daemon. */
   startedMs: number;
   pauses: Pauses;
-  /** One pause or continuation after the other. */
+  /** Serialises pause and resume operations. */
   pausing: Promise<void>;
 }
 
 /**
- * What keeps an attempt from being started and is not the task's fault: no answer from the controller, a
- * full disk, too many open files. The task deserves another try, on another node if there is one.
+ * Launch errors that are not the task's fault: an unreachable controller, a full disk, too many
+ * open files. The attempt counts as lost, and the task is retried, on another node if possible.
  */
-const blamelessCodes: ReadonlySet<ErrorCode> = new Set([
+const retryableCodes: ReadonlySet<ErrorCode> = new Set([
   'UNAVAILABLE',
   'TIMEOUT',
   'STORAGE_FULL',
   'RESOURCE_EXHAUSTED',
 ]);
 
-/** How long attempts may take to go when all are ended: a busy engine removes a container in 10 s. */
-const endMsMax = 20_000;
+/**
+ * How long `endAll` waits for attempts to exit. A busy container engine can take 10 s per removal.
+ */
+const endAllTimeoutMs = 20_000;
 
-/** Drives the executor: folders, inputs, processes, outputs and results of this node's attempts. */
+/** Manages the directories, inputs, processes, outputs and results of this node's attempts. */
 export class Worker {
   readonly #deps: WorkerDeps;
-  readonly #ongoing = new Map<string, Ongoing>();
+  readonly #ongoing = new Map<string, ActiveAttempt>();
   #executor: Executor | null = null;
   #capabilities: DriverCapabilities | null = null;
   #cancelTimer: () => void = () => {};
@@ -80,32 +90,34 @@ export class Worker {
     this.#deps = deps;
   }
 
-  /** Tests the driver and takes up the attempts of an earlier daemon. */
+  /** Probes the driver's capabilities and adopts the attempts of a previous daemon. */
   async start(): Promise<void> {
     const { driver, directories, log } = this.#deps;
-    // From here on there is something to stop, also when the rest of the start fails.
+    // Set this first, so that `stop` cleans up even if the rest of the start fails.
     this.#isStopped = false;
     this.#stopping = new AbortController();
     await directories.start();
     this.#capabilities = await driver.start({
       started: (key, startedAt, ageMs) => this.#started(key, startedAt, ageMs),
-      exited: (key, exit) => void this.#contain(key, this.#exited(key, exit)),
+      exited: (key, exit) => void this.#logErrors(key, this.#exited(key, exit)),
       changed: (capabilities) => {
-        log.info('the driver can do something else now', { capabilities });
+        log.info('driver capabilities changed', { capabilities });
         this.#capabilities = capabilities;
         this.#handle({ type: 'lent', lent: this.#deps.lend(capabilities) });
         this.#deps.register();
       },
     });
     for (const note of this.#capabilities.notes)
-      log.warn('the driver cannot do everything', { note });
+      log.warn('driver capabilities are limited', { note });
     this.#executor = new Executor(this.#deps.lend(this.#capabilities));
     for (const unfinished of await directories.unfinished()) {
-      await this.#contain(unfinished.assignment, this.#adopt(unfinished));
+      await this.#logErrors(unfinished.assignment, this.#adopt(unfinished));
     }
   }
 
-  /** Lets go of the attempts; they keep running. Idempotent; legal before start. */
+  /**
+   * Detaches from the attempts, which keep running. Idempotent, and safe to call before `start`.
+   */
   async stop(): Promise<void> {
     if (this.#isStopped) return;
     this.#isStopped = true;
@@ -120,24 +132,26 @@ export class Worker {
   }
 
   /**
-   * Ends every attempt, and takes no new one: its task goes back, as when the owner wants the machine.
-   * Resolves when all are gone, or have had time to go: who waits in the kernel for a disk cannot be ended.
+   * Kills every attempt and accepts no new ones. Their tasks are requeued, as when the owner
+   * reclaims the machine. Resolves when all have exited or after a timeout, because a process in
+   * uninterruptible disk sleep cannot be killed.
    */
   async endAll(): Promise<void> {
     const { driver, directories, clock } = this.#deps;
     const closedBecause = 'its node is being stopped';
     const lent = { capacity: noResources, closedBecause, whenClosed: 'return' } as const;
     this.#handle({ type: 'lent', lent });
-    const late = Promise.withResolvers<void>();
-    const cancel = clock.after(endMsMax, late.resolve);
-    const gone = [...this.#ongoing.values()].map(async ({ assignment, ended }) => {
-      // What it cannot be sent is sent again by the executor.
+    const timeout = Promise.withResolvers<void>();
+    const cancel = clock.after(endAllTimeoutMs, timeout.resolve);
+    const exits = [...this.#ongoing.values()].map(async ({ assignment, ended }) => {
+      // The executor resends a signal that could not be delivered.
       await driver.signal(assignment, 'SIGKILL').catch(() => undefined);
       await ended.promise;
     });
-    await Promise.race([late.promise, Promise.all(gone)]);
+    await Promise.race([timeout.promise, Promise.all(exits)]);
     cancel();
-    // If no controller hears of it, the next daemon must not take those that were killed for failures.
+    // Retire them now. If no controller receives the results, the next daemon would report
+    // failures.
     for (const assignment of this.#executor?.returned ?? []) {
       await directories.retire(assignment, { output: true, work: false }).catch(() => undefined);
     }
@@ -151,7 +165,7 @@ export class Worker {
     return this.#executor?.activeCount ?? 0;
   }
 
-  /** Those of them that end with their lease. */
+  /** The number of active attempts that are killed when their lease expires. */
   get exclusiveCount(): number {
     return this.#executor?.exclusiveCount ?? 0;
   }
@@ -168,20 +182,24 @@ export class Worker {
     });
   }
 
-  /** Attempts with a folder: those whose process runs, or is about to. */
+  /**
+   * The attempts that have a directory, which means that their process is running or about to
+   * start.
+   */
   running(): readonly AttemptKey[] {
     return [...this.#ongoing.values()]
       .filter(({ directory }) => directory !== null)
       .map(({ assignment: { taskId, attempt } }) => ({ taskId, attempt }));
   }
 
-  /** To a port of a running attempt, by its name. Rejects with NOT_FOUND, UNAVAILABLE. */
+  /** Connects to a named port of a running attempt. Rejects with NOT_FOUND or UNAVAILABLE. */
   async connect(to: { task_id: string; attempt: number; port: string }): Promise<Duplex> {
     const { assignment, directory = null } =
       this.#find({ taskId: to.task_id, attempt: to.attempt }) ?? {};
     const { ports = {} } = assignment ?? {};
     const port = Object.hasOwn(ports, to.port) ? ports[to.port] : undefined;
-    if (port === undefined) throw new MusterError('NOT_FOUND', 'nobody listens there any more');
+    if (port === undefined)
+      throw new MusterError('NOT_FOUND', 'the attempt no longer listens on that port');
     const problem = await this.#deps.ports.strangerAt([port], directory ?? '');
     if (problem !== null) throw new MusterError('UNAVAILABLE', problem);
     return await this.#deps.ports.connect(port);
@@ -191,7 +209,7 @@ export class Worker {
     this.#handle({ type: 'connected' });
   }
 
-  /** The owner lends this machine like this from now on. */
+  /** Applies a change in the resources that the owner lends. */
   lent(lent: LentNow): void {
     this.#handle({ type: 'lent', lent });
   }
@@ -203,7 +221,7 @@ export class Worker {
   message(message: LinkMessage): void {
     if (message.message_type === 'error') {
       const { code, message: what, detail } = message.data;
-      this.#deps.log.warn('the controller refused a message', { code, what, detail });
+      this.#deps.log.warn('the controller rejected a message', { code, what, detail });
     }
     if (message.message_type === 'task_cancel') {
       const { task_id: taskId, attempt } = message.data;
@@ -241,7 +259,7 @@ export class Worker {
         send(command.draft);
         return;
       case 'launch':
-        return void this.#contain(command.assignment, this.#launch(command.assignment));
+        return void this.#logErrors(command.assignment, this.#launch(command.assignment));
       case 'signal':
         this.#ongoing.get(command.taskId)?.abort.abort();
         return void driver.signal(command, command.signal).catch(report);
@@ -255,16 +273,16 @@ export class Worker {
     }
   }
 
-  /** What should never go wrong with one attempt, and does, is no reason to let go of all the others. */
-  #contain({ taskId, attempt }: AttemptKey, work: Promise<void>): Promise<void> {
+  /** Logs an unexpected error in one attempt, so that it does not affect the others. */
+  #logErrors({ taskId, attempt }: AttemptKey, work: Promise<void>): Promise<void> {
     return work.catch((error: unknown) => {
       const { message, details } = toMusterError(error);
-      this.#deps.log.error('an attempt is in trouble', { taskId, attempt, message, details });
+      this.#deps.log.error('unexpected error in an attempt', { taskId, attempt, message, details });
     });
   }
 
-  #track(assignment: Assignment): Ongoing {
-    const ongoing: Ongoing = {
+  #track(assignment: Assignment): ActiveAttempt {
+    const ongoing: ActiveAttempt = {
       assignment,
       health: null,
       progress: null,
@@ -289,7 +307,7 @@ export class Worker {
     try {
       const isolationLevel = this.#levelOf(assigned);
       const hasOwnNetwork = this.#hasOwnNetwork(assigned, isolationLevel);
-      const ports = portsHere(assigned, hasOwnNetwork);
+      const ports = hostPortsOf(assigned, hasOwnNetwork);
       const others = hasOwnNetwork ? this.#portsInUse() : undefined;
       if (ports) assignment = { ...assigned, ports: await this.#deps.ports.choose(ports, others) };
       ongoing.assignment = assignment;
@@ -304,7 +322,7 @@ export class Worker {
         leaseLeftMs: () => this.#executor?.leaseLeftMs(this.#deps.clock.now(), assignment) ?? 0,
       });
     } catch (error) {
-      this.#unprepared(assignment, toMusterError(error));
+      this.#launchFailed(assignment, toMusterError(error));
     }
   }
 
@@ -313,7 +331,10 @@ export class Worker {
     return new Set(all.flatMap(({ assignment: { ports = {} } }) => Object.values(ports)));
   }
 
-  /** The level asked for, or the best this node has: for an image a container, else a sandbox. */
+  /**
+   * The requested isolation level, or else the best available: up to container for an image,
+   * otherwise up to sandbox.
+   */
   #levelOf({ spec }: Assignment): number {
     if (spec.isolation !== undefined) return isolationLevels[spec.isolation];
     const known = this.#capabilities?.isolationLevels ?? [];
@@ -322,24 +343,24 @@ export class Worker {
   }
 
   #hasOwnNetwork({ spec }: Assignment, isolationLevel: number): boolean {
-    const isReached = spec.ports !== undefined || spec.links !== undefined;
-    if (!isReached || isolationLevel < isolationLevels.sandbox) return false;
+    const usesPortsOrLinks = spec.ports !== undefined || spec.links !== undefined;
+    if (!usesPortsOrLinks || isolationLevel < isolationLevels.sandbox) return false;
     const { ownNetworks } = this.#capabilities ?? {};
     const isPossible = ownNetworks === 'all' || (ownNetworks === 'offline' && !needsWayOut(spec));
     return isPossible || isolationLevel >= isolationLevels.container;
   }
 
-  #unprepared({ taskId, attempt }: Assignment, problem: MusterError): void {
-    const lost = blamelessCodes.has(problem.code);
+  #launchFailed({ taskId, attempt }: Assignment, problem: MusterError): void {
+    const lost = retryableCodes.has(problem.code);
     const reason = [problem.message, problem.details].filter(Boolean).join(': ').slice(0, 4000);
-    // Else it would get one task after the other until its next heartbeat.
+    // Report this immediately, or the node would keep receiving tasks until its next heartbeat.
     if (problem.code === 'STORAGE_FULL' || !this.#deps.directories.isWritable)
       this.#deps.cannotWrite();
     this.#ongoing.get(taskId)?.ended.resolve();
     this.#handle({ type: 'unprepared', taskId, attempt, reason, lost });
   }
 
-  #find({ taskId, attempt }: AttemptKey): Ongoing | undefined {
+  #find({ taskId, attempt }: AttemptKey): ActiveAttempt | undefined {
     const ongoing = this.#ongoing.get(taskId);
     return ongoing?.assignment.attempt === attempt ? ongoing : undefined;
   }
@@ -365,7 +386,7 @@ export class Worker {
     });
   }
 
-  #watchHealth({ assignment, directory }: Ongoing): HealthWatch {
+  #watchHealth({ assignment, directory }: ActiveAttempt): HealthWatch {
     const { clock, ports, driver, send } = this.#deps;
     const { taskId, attempt } = assignment;
     const changed = (readiness: Readiness) => {
@@ -388,7 +409,7 @@ export class Worker {
     const totalMs = pauses.ranMs === null ? pauses.totalMs : Math.max(0, ageMs - pauses.ranMs);
     const next = { totalMs, ranMs: isPaused ? Math.max(0, ageMs - totalMs) : null };
     ongoing.pauses = next;
-    // Written first: a daemon that takes up a stopped process must know that it is one.
+    // Persist first, because a daemon that adopts a stopped process must know that it is paused.
     ongoing.pausing = ongoing.pausing
       .then(() => directories.savePauses(directory, next))
       .then(() => driver.setPaused(key, isPaused))
@@ -404,7 +425,7 @@ export class Worker {
     try {
       if ((await this.#deps.driver.adopt(assignment, directory)) === 'running') return;
     } catch (error) {
-      reason = `it could not be taken up again: ${toMusterError(error).message}`;
+      reason = `the attempt could not be adopted after a daemon restart: ${toMusterError(error).message}`;
     }
     const { taskId, attempt } = assignment;
     ongoing.ended.resolve();
@@ -430,7 +451,12 @@ export class Worker {
     this.#ended(key, ongoing, outcome, exit.interrupted);
   }
 
-  #ended(key: AttemptKey, ongoing: Ongoing, outcome: AttemptOutcome, interrupted: boolean): void {
+  #ended(
+    key: AttemptKey,
+    ongoing: ActiveAttempt,
+    outcome: AttemptOutcome,
+    interrupted: boolean,
+  ): void {
     this.#lastActivityAt = this.#deps.clock.wallNow();
     ongoing.ended.resolve();
     const { taskId, attempt } = key;
@@ -448,21 +474,21 @@ export class Worker {
     );
   }
 
-  /** The task was deleted: nothing of the attempt stays. Never rejects. */
+  /** Deletes all files of an attempt whose task was deleted. Never rejects. */
   async forget(key: AttemptKey): Promise<void> {
     const ongoing = this.#find(key);
-    // Its result is not acknowledged yet.
+    // The result is not acknowledged yet. Make sure that retirement retains nothing.
     if (ongoing) {
       ongoing.isOutputComplete = true;
       ongoing.lacksOutputs = false;
     }
     await this.#deps.directories.delete(key).catch((error: unknown) => {
       const problem = toMusterError(error).message;
-      this.#deps.log.warn('what is kept of a task could not be deleted', { ...key, problem });
+      this.#deps.log.warn('failed to delete the retained files of a task', { ...key, problem });
     });
   }
 
-  /** Never rejects. */
+  /** Handles a `log_request` by streaming the log to the controller. Never rejects. */
   async sendOutput(request: DataOf<'log_request'>): Promise<void> {
     const { directories, files, log } = this.#deps;
     const { task_id: taskId, attempt, stream, tail_bytes: tailBytes, follow } = request;
@@ -482,7 +508,7 @@ export class Worker {
           : directories.read(directory, stream, offsetBytes, ended);
       await files.sendOutput(request.stream_id, body, offsetBytes);
     } catch (error) {
-      log.debug('output could not be sent', {
+      log.debug('failed to send task output', {
         taskId,
         attempt,
         problem: toMusterError(error).message,
@@ -492,14 +518,14 @@ export class Worker {
 }
 
 /**
- * Ports to choose on this node. In a network of its own all are free: the program has the one that it knows.
+ * The host ports to allocate. With its own network namespace, the program keeps its port numbers,
+ * so any free host port will do.
  */
-function portsHere({ spec: { ports } }: Assignment, hasOwnNetwork: boolean) {
+function hostPortsOf({ spec: { ports } }: Assignment, hasOwnNetwork: boolean) {
   if (ports === undefined || !hasOwnNetwork) return ports;
   return Object.fromEntries(Object.keys(ports).map((name) => [name, {}]));
 }
 
-/** What a worker is made of. */
 export interface WorkerDeps {
   readonly driver: Driver;
   readonly gpus: Pick<GpuProbe, 'access'>;
@@ -508,26 +534,30 @@ export interface WorkerDeps {
   readonly files: ControllerFiles;
   readonly clock: Clock;
   readonly log: Log;
-  /** Name of this node, for `MUSTER_NODE`. */
+  /** The name of this node, for `MUSTER_NODE`. */
   nodeName(): string;
-  /** Variables every attempt gets unless its task sets them: PATH, LANG. */
+  /** Default environment variables of every attempt, such as PATH and LANG. */
   readonly baseEnv: Readonly<Record<string, string>>;
-  /** What it lends, given what the driver has just seen working. */
+  /** The resources that this node lends, given the driver's current capabilities. */
   lend(capabilities: DriverCapabilities): Lending;
-  /** What an attempt of this node is told in secret, by name. Rejects with UNAVAILABLE without a link. */
+  /**
+   * Fetches an attempt's secrets, by name. Rejects with UNAVAILABLE if the control link is down.
+   */
   secretsOf(key: AttemptKey): Promise<Readonly<Record<string, string>>>;
-  /** See `SharedFolders.find`. */
+  /** Resolves a host directory that the node's owner shares; see `SharedDirectories.find`. */
   sharedDirectory(path: string, isWhole: boolean): Promise<string>;
   regionFiles(): Promise<RegionFiles>;
-  /** The way to a region that its task names, or to room for what it leaves. Rejects with UNAVAILABLE. */
+  /**
+   * Requests access to an input region, or to a new region for an output. Rejects with UNAVAILABLE.
+   */
   wayToRegion(
     key: AttemptKey,
-    wanted: { readonly handle?: string; readonly size_bytes: number },
+    region: { readonly handle?: string; readonly size_bytes: number },
   ): Promise<RegionWay>;
-  /** An attempt had no room here, or could have no folder. */
+  /** Called when an attempt cannot start because the disk is full or not writable. */
   cannotWrite(): void;
-  /** Controllers have to hear anew what it can do. */
+  /** Registers with the controllers again, to report changed capabilities. */
   register(): void;
-  /** False when there is no link now: the executor sends it again. */
+  /** Returns false if the control link is down. The executor then resends the message later. */
   send(draft: OutgoingMessage): boolean;
 }

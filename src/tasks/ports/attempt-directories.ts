@@ -1,131 +1,135 @@
+/** The interface to a node's on-disk storage for attempts. */
 import type { Readable } from 'node:stream';
 import type { AttemptKey } from '../../drivers/ports.ts';
 import type { Assignment } from '../model/executor.ts';
 import type { OutputTail } from '../model/outcome.ts';
 
-/** A file that a task produced, seen after its whole process tree was gone. */
+/** A file that a task produced, found after all of its processes have exited. */
 export interface ProducedFile {
-  /** Relative to the work folder, with `/`. */
+  /** Relative to the working directory, separated by `/`. */
   readonly path: string;
-  /** Where it stands on this machine; bytes when its name is no UTF-8. */
+  /** The path on this machine. A Buffer if the name is not valid UTF-8. */
   readonly absolutePath: string | Buffer;
   readonly sizeBytes: number;
   /** Permission bits. */
   readonly mode: number;
-  /** Why it cannot be stored, e.g. for its name; else absent. */
+  /** Why the file cannot be stored, for example because of its name. Absent if it can. */
   readonly problem?: string;
 }
 
-/** How long an attempt did not run because the owner of the machine wanted it back. */
+/** The time that an attempt has spent paused because the machine's owner reclaimed it. */
 export interface Pauses {
-  /** Those that are over. */
+  /** The total duration of completed pauses. */
   readonly totalMs: number;
-  /** While one lasts: how long the attempt had run before, all pauses taken off; null: it runs. */
+  /** While paused: the attempt's run time so far, excluding pauses. Null while it is running. */
   readonly ranMs: number | null;
 }
 
-/** An attempt that an earlier daemon has left. */
+/** An attempt left by a previous daemon. */
 export interface UnfinishedAttempt {
   readonly assignment: Assignment;
   readonly directory: string;
   readonly pauses: Pauses;
 }
 
-/** What of an ended attempt somebody may still want. */
+/** The parts of a finished attempt to retain. */
 export interface KeptParts {
-  /** What it has printed: the controller has only the end of it. */
+  /** Its logs, because the controller has only their tails. */
   readonly output: boolean;
-  /** Its work folder, for a day: files were asked for, and are not stored. */
+  /** Its working directory, for one day, because declared outputs were not stored. */
   readonly work: boolean;
 }
 
-/** A command that ended at once, or never began. */
+/** A command that exited immediately or never started. */
 export interface FailedStart {
   readonly command: readonly string[];
-  /** Other files that it could have called, by their place in the work folder. */
+  /** Other files that the command may have run, relative to the working directory. */
   readonly files: readonly string[];
   readonly exitCode: number | null;
-  /** It never began. */
+  /** The command was never executed. */
   readonly neverRan: boolean;
 }
 
-/** Bytes of files, on their way to somebody. */
+/** The streamed content of retained files. */
 export interface KeptStream {
   readonly sizeBytes: number;
   readonly content: AsyncIterable<Uint8Array>;
 }
 
-/** What a node keeps on its disk of the attempts it runs and ran. */
+/** Stores the files of a node's running and finished attempts. */
 export interface AttemptDirectories {
-  /** Makes the places, and clears what earlier daemons left to be thrown away. */
+  /** Creates the directory layout, and empties the trash left by previous daemons. */
   start(): Promise<void>;
-  /** What is to be thrown away goes now. */
+  /** Cancels timers and starts emptying the trash immediately. */
   stop(): void;
   /**
-   * When little of the disk is free, the outputs of ended attempts go, the oldest first. Resolves to whether
-   * there is enough.
+   * If disk space is low, evicts the files of finished attempts, oldest first. Resolves with
+   * whether there is enough space.
    */
   makeRoom(): Promise<boolean>;
-  /** Could the last folder be made? If not, `makeRoom` tries again. */
+  /** Whether the last directory creation succeeded. If not, `makeRoom` probes again. */
   readonly isWritable: boolean;
-  /** What may be written now before there is not enough; below 0: so much is missing. */
+  /** Bytes that can be written before disk space is low. A negative value is the shortfall. */
   roomBytes(): number;
-  /** A new folder with an empty `work/`; remembers the assignment in it. Makes room before. */
+  /**
+   * Frees space if needed, then creates the attempt's directory with its assignment and an empty
+   * `work/`.
+   */
   create(assignment: Assignment): Promise<string>;
-  /** Every attempt whose result was not acknowledged, from earlier daemons too. */
+  /** Every attempt whose result was not acknowledged, including those of previous daemons. */
   unfinished(): Promise<readonly UnfinishedAttempt[]>;
-  /** For the daemon that takes it up. */
+  /** Persists the pause state for a daemon that later adopts the attempt. */
   savePauses(directory: string, pauses: Pauses): Promise<void>;
-  /** The last line that a running attempt wrote into `progressFile`; null: none. */
+  /** The last complete line that a running attempt wrote to `progressFile`, or null. */
   progressOf(directory: string): Promise<string | null>;
-  /** Where the attempt's folder is, running or ended; undefined when it is not kept any more. */
+  /** The directory of a running or finished attempt, or undefined if it is no longer retained. */
   locate(key: AttemptKey): Promise<string | undefined>;
-  /** Puts an input at its place in `work/`, copied from a local file. Rejects paths that lead out. */
+  /** Copies a local file to `path` in `work/`. Rejects paths that escape the directory. */
   placeInput(directory: string, path: string, source: string, mode: number): Promise<void>;
   /**
-   * Regular files below `work/` that match the globs, also by links that do not lead out.
-   * Rejects with PAYLOAD_TOO_LARGE past `limits.outputFilesMax`.
+   * The regular files under `work/` that match the globs, following symlinks that stay inside it.
+   * Rejects with PAYLOAD_TOO_LARGE if there are more than `limits.outputFilesMax`.
    */
   collect(directory: string, globs: readonly string[]): Promise<readonly ProducedFile[]>;
-  /** Makes one file of many: an archive, beside the work folder. */
+  /** Packs the files into one archive next to the working directory. */
   pack(directory: string, files: readonly ProducedFile[]): Promise<ProducedFile>;
   /**
-   * For each glob that none of these files matches, what is there instead: `no output file matches resluts/*,
-   * but there is results`.
+   * A message for each glob that none of the paths matches, such as `no output file matches
+   * resluts/*; found results`.
    */
   missing(
     directory: string,
     globs: readonly string[],
     paths: readonly string[],
   ): Promise<readonly string[]>;
-  /** Why a command did not begin, in words for who has sent it; undefined: nothing is found. */
+  /** Explains to the submitter why a command did not start. Undefined if no cause is found. */
   whyNotStarted(directory: string, failed: FailedStart): Promise<string | undefined>;
-  /** Size of an output stream now; 0 when there is none yet. */
+  /** The current size of an output stream, or 0 if it does not exist yet. */
   sizeBytes(directory: string, stream: 'stdout' | 'stderr'): number;
-  /** Its first byte that is still there: more than 0 when the oldest lines were lost. */
+  /** The offset of the stream's first retained byte. Greater than 0 if old lines were discarded. */
   beginBytes(directory: string, stream: 'stdout' | 'stderr'): number;
-  /** Size and last bytes of an output stream. */
+  /** The size and the last bytes of an output stream. */
   tail(directory: string, stream: 'stdout' | 'stderr'): Promise<OutputTail>;
-  /** An ended attempt needs its work folder no more: it goes before its result is acknowledged. */
+  /** Deletes a finished attempt's working directory before its result is acknowledged. */
   clearWork(directory: string): Promise<void>;
   /**
-   * The result is acknowledged: what is to be kept moves to history, everything else of the attempt goes.
-   * History is bounded; the oldest go first.
+   * Call this once the result is acknowledged. Retains the parts in `keep` and deletes the rest.
+   * Retention is limited, and the oldest attempts are evicted first.
    */
   retire(key: AttemptKey, keep: KeptParts): Promise<void>;
   /**
-   * The same files of an ended attempt whose work folder is kept, without those that were sent along; these
-   * are found by their own names only. Rejects with NOT_FOUND.
-   * @param isPattern the path stands for all that match it
+   * Like `collect`, for a finished attempt whose working directory is retained. Input files match
+   * only by their exact path. Rejects with NOT_FOUND.
+   * @param isPattern Whether `path` is a glob.
    */
   kept(key: AttemptKey, path: string, isPattern: boolean): Promise<readonly ProducedFile[]>;
-  /** Files as they were found, one after the other: in an archive, or the only one as it is. */
+  /** Streams the files as an archive, or a single file as it is. */
   stream(files: readonly ProducedFile[], isPacked: boolean): KeptStream;
-  /** Nobody wants anything of an ended attempt any more. */
+  /** Deletes everything that is retained of a finished attempt. */
   delete(key: AttemptKey): Promise<void>;
   /**
-   * Bytes of an output stream from an offset. With `ended` it follows the file until that resolves,
-   * and then to its end.
+   * Reads an output stream from an offset. If `ended` is given, follows the file until that promise
+   * resolves, and then reads to EOF.
    */
   read(
     directory: string,

@@ -1,3 +1,4 @@
+/** The interface to the content-addressed store for task files. */
 import type { Readable } from 'node:stream';
 
 /** An open content-addressed file. The stream must be read to its end or destroyed. */
@@ -8,59 +9,60 @@ export interface BlobContent {
 
 /** Task inputs and outputs, each stored once under the SHA-256 (lower-case hex) of its bytes. */
 export interface Blobs {
-  /** Is there so little space that files will soon be refused? */
+  /** Whether disk space is so low that files will soon be rejected. */
   readonly isDiskLow: boolean;
-  /** As listed last, with what has come and gone since. */
+  /** Usage as of the last `list`, adjusted for files added and swept since. */
   readonly usage: BlobUsage;
-  /** Makes the folder, removes what an earlier crash left half written. */
+  /** Creates the directory, and removes partial files left by a crash. */
   start(): Promise<void>;
-  /** Size in bytes, or undefined when it is not here. Counts as a use for `sweep`. */
+  /** The size in bytes, or undefined if the blob is not stored. Counts as a use for `sweep`. */
   stat(sha256: string): Promise<number | undefined>;
   /**
-   * Stores the stream and resolves with its size once it is durable. Rejects, leaving nothing behind,
-   * with INVALID_ARGUMENT (the bytes have another hash), PAYLOAD_TOO_LARGE, STORAGE_FULL, UNAVAILABLE
-   * (the sender went away), and with what `wrote` throws.
-   * @param wrote is told how many bytes more the disk has taken
+   * Stores the stream, and resolves with its size once it is durable. A failure leaves no file
+   * behind.
+   * @param onWrite Receives the additional bytes of disk used. Its errors propagate.
+   * @throws INVALID_ARGUMENT (hash mismatch), PAYLOAD_TOO_LARGE, STORAGE_FULL, or UNAVAILABLE (the
+   *   sender disconnected).
    */
   put(
     sha256: string,
     content: Readable,
     bytesMax: number,
-    wrote?: (bytes: number) => void,
+    onWrite?: (bytes: number) => void,
   ): Promise<BlobStored>;
-  /** Undefined when it is not here. */
+  /** Opens the blob. Resolves with undefined if it is not stored. */
   get(sha256: string): Promise<BlobContent | undefined>;
-  /** All of them, the one that was used longest ago first. */
+  /** All blobs, least recently used first. */
   list(): Promise<readonly BlobFacts[]>;
-  /** Resolves also when it was not here. */
+  /** Deletes the blob. Succeeds even if it is not stored. */
   remove(sha256: string): Promise<void>;
   /**
-   * Removes what was stored and last used before `olderThan` (wall-clock ms) and is not kept; resolves with
-   * what went.
+   * Deletes the blobs last used before `olderThan` (wall-clock ms) for which `keep` returns false.
+   * Resolves with the deleted blobs.
    */
   sweep(olderThan: number, keep: (sha256: string) => boolean): Promise<readonly BlobFacts[]>;
 }
 
 export interface BlobStored {
   readonly sizeBytes: number;
-  /** False when it was here already. */
+  /** False if the blob was already stored. */
   readonly created: boolean;
 }
 
 export interface BlobFacts {
   readonly sha256: string;
-  /** What it takes of the disk: less than its size when it has holes. */
+  /** Disk usage, which is less than the size for a sparse file. */
   readonly diskBytes: number;
-  /** Wall-clock ms. */
+  /** When the blob was last used, in wall-clock ms. */
   readonly usedAt: number;
 }
 
 export interface BlobUsage {
   readonly files: number;
-  /** What they take of the disk. */
+  /** The disk usage of all blobs. */
   readonly bytes: number;
-  /** Size of the disk. */
+  /** The total size of the disk. */
   readonly diskBytes: number;
-  /** What files may still take of it. */
+  /** The disk space that is still available for blobs. */
   readonly freeBytes: number;
 }

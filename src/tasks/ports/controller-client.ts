@@ -1,3 +1,4 @@
+/** Interfaces of the HTTPS clients that a node uses to call a controller. */
 import type { Readable } from 'node:stream';
 import type {
   JoinByApproval,
@@ -10,62 +11,63 @@ import type { SentImage } from '../../drivers/ports.ts';
 import type { Channel } from '../../lib/ports/network.ts';
 
 /**
- * Bulk data between a worker and its controller, over HTTPS that the worker opens. Rejects with
- * UNAVAILABLE or TIMEOUT when no controller answers (worth another try), with other codes for good.
+ * Bulk transfers between a worker and its controller, over HTTPS connections that the worker opens.
+ * UNAVAILABLE and TIMEOUT mean that no controller responded, and can be retried. Other errors are
+ * final.
  */
 export interface ControllerFiles {
-  /** A local path that holds the content; it may be read until the next `sweep` of the cache. */
+  /** Resolves with a local path to the blob, which is valid until the next `sweep` of the cache. */
   fetchBlob(sha256: string, sizeBytes: number): Promise<string>;
-  /** Stores a local file that the task made at the controller, and answers its SHA-256. */
+  /** Uploads a file that the task produced, and resolves with its SHA-256. */
   storeFile(path: string | Buffer, sizeBytes: number, taskId: string): Promise<string>;
-  /** The task's standard input from its start; ends when the sender has ended it. */
+  /** Streams the task's stdin from the start, until the sender closes it. */
   openStdin(taskId: string, attempt: number): Promise<Readable>;
-  /** The image of an attempt, from a machine that has it. Rejects with NOT_FOUND: none has. */
+  /** Streams an attempt's image from another node. Rejects with NOT_FOUND if no node has it. */
   openImage(taskId: string, attempt: number): Promise<SentImage>;
-  /** Answers a `log_request`; the offset is where in the stream the body begins. */
+  /** Responds to a `log_request`. `offsetBytes` is the position of the body in the stream. */
   sendOutput(streamId: string, body: Readable, offsetBytes: number): Promise<void>;
 }
 
-/** The HTTPS door of a controller. */
+/** The address of a controller's API server. */
 export interface ControllerTarget {
   readonly nodeId: string;
   readonly host: string;
   readonly port: number;
 }
 
-/** The same door, for all that a worker needs of it. */
+/** Everything that a worker requests from a controller's API server. */
 export interface ControllerClient extends ControllerFiles {
-  /** Answers a `terminal_request` or a `connection_request`. */
+  /** Responds to a `terminal_request` or a `connection_request`. */
   openChannel(kind: 'terminals' | 'connections', id: string): Promise<Channel>;
-  /** Ends the membership of this node for good. */
+  /** Permanently removes this node from the cluster. */
   leave(): Promise<void>;
   stop(): Promise<void>;
 }
 
-/** The requests of a joining node, by the step they are for. */
+/** The request bodies of a joining node, by step. */
 export interface JoinSteps {
-  /** Answered with JoinAnswer. */
+  /** The response is a `JoinAnswer`. */
   readonly code: JoinByCode;
-  /** Answered with JoinOffer. */
+  /** The response is a `JoinOffer`. */
   readonly open: JoinByApproval;
-  /** Answered with nothing. */
+  /** The response is empty. */
   readonly reveal: JoinReveal;
-  /** Answered with JoinProgress. */
+  /** The response is a `JoinProgress`. */
   readonly poll: JoinPoll;
-  /** Of a member whose certificate does not hold. Answered with MemberRenewed. */
+  /** Sent by a member whose certificate is no longer valid. The response is a `MemberRenewed`. */
   readonly renew: MemberRenewal;
 }
 
-/** How a joining node reaches the HTTPS door of one controller. */
+/** The client with which a joining node calls one controller's API server. */
 export interface JoinClient {
-  /** `host:port`, for people. */
+  /** `host:port`, for display. */
   readonly address: string;
-  /** `/ca.pem`, over a connection that is not verified. */
+  /** Fetches `/ca.pem` without verifying the server's certificate. */
   fetchCa(): Promise<string>;
   /**
-   * Sends one step and resolves with the data of the answer, or rejects with the error it holds.
-   * @param caPem the CA that must have signed the server's certificate, whatever address it names;
-   * null: anyone may answer
+   * Sends one step. Resolves with the response's data, or rejects with its error.
+   * @param caPem The CA that must have signed the server's certificate; the host name is not
+   *   checked. Null disables verification.
    */
   send<Step extends keyof JoinSteps>(
     step: Step,

@@ -57,7 +57,7 @@ test('a file whose bytes have another hash is refused', async () => {
   const path = blobPath('0'.repeat(64));
   const answer = await client.call('PUT', path, { key, body: randomBytes(100_000) });
   assert.equal(answer.status, 400);
-  assert.match(answer.text, /do not have the hash/);
+  assert.match(answer.text, /does not match its SHA-256 hash/);
   assert.equal((await client.call('GET', path, { key })).status, 404);
 });
 
@@ -81,7 +81,7 @@ test('an input must be here, with its size, before a task can name it', async ()
   await client.call('PUT', blobPath(sha256), { key, body: bytes });
   const wrongSize = { ...json, inputs: [{ path: 'a/b', sha256, size_bytes: 6 }] };
   const refused = await client.call('POST', '/api/v1/tasks', { key, json: wrongSize });
-  assert.match(refused.text, /it has 5 bytes, the task says 6/);
+  assert.match(refused.text, /the file has 5 bytes, but the spec declares 6/);
   const id = await submit({ inputs: json.inputs });
   worker.end(await worker.run());
   assert.equal((await client.call('GET', `/api/v1/tasks/${id}/wait`, { key })).status, 200);
@@ -321,7 +321,7 @@ test('a stdin that nobody sends cancels its task, and one that comes in time doe
   clock.advance(limits.stdinSenderMs);
   await assert.rejects(never);
   const task = await stateOf(unsent);
-  assert.match(task.reason ?? '', /nobody sent it within 5 minutes/);
+  assert.match(task.reason ?? '', /no input was sent within 5 minutes/);
   content.end();
   assert.equal(await writing, 1);
   await reading.return(undefined);

@@ -133,7 +133,7 @@ test('what a task left on its node is for its owner and operators, and goes with
   const { id }: TaskView = submitted.json.data;
   const path = `tasks/${id}/kept`;
   const running = await worker.run();
-  assert.match((await call('GET', path)).text, /no node keeps files of this task/);
+  assert.match((await call('GET', path)).text, /no node has retained files for this task/);
   worker.end(running, { lacks_outputs: true, reason: 'nothing matches modle.pt' }, 'failed');
   await call('GET', `tasks/${id}/wait`);
   const viewer = await cluster.key('viewer');
@@ -168,7 +168,7 @@ test('what a task left on its node is for its owner and operators, and goes with
   };
   assert.equal(await download('weight'), 'weight');
   assert.equal(await download('less'), 'cut');
-  assert.match(await download('much more'), /other bytes than it said/);
+  assert.match(await download('much more'), /different number of bytes/);
 
   worker.disconnect();
   assert.equal((await call('DELETE', `tasks/${id}`)).status, 200);

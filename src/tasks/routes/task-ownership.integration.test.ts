@@ -66,7 +66,7 @@ test('below the sandbox, tasks are for operators', async () => {
     ] as const) {
       const refused = await client.call('POST', `/api/v1/${path}`, { key: ours, json: body });
       assert.equal(refused.status, 403, refused.text);
-      assert.match(refused.text, /only operators.*say --isolation sandbox/);
+      assert.match(refused.text, /only operators.*use --isolation sandbox/);
     }
     await submit(operator, { isolation });
   }

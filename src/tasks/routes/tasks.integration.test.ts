@@ -79,7 +79,7 @@ test('a task is found by a prefix of its id, if only one has it', async () => {
   await cluster.store.commit([{ kind: 'task.insert', task: alike }]);
   const ambiguous = await get(`/tasks/${id.slice(0, 6)}`);
   assert.equal(ambiguous.status, 409);
-  assert.match(ambiguous.text, /more than one task/);
+  assert.match(ambiguous.text, /ambiguous task id prefix/);
   assert.equal((await get(`/tasks/${id.slice(0, 5)}`)).status, 404);
 });
 
@@ -136,7 +136,7 @@ test('whoever misspells how a task is to end is told how it can', async () => {
     post('/tasks', { command: ['true'], after: { [text]: 'ok' }, queue_if_unsatisfiable: true });
   const { status, text } = await behind('before:maybe');
   assert.equal(status, 404);
-  assert.match(text, /if before is meant: its end can be ok, any or failed, not maybe/);
+  assert.match(text, /if you meant before: the condition must be ok, any or failed, not maybe/);
   assert.equal((await behind('before')).status, 201);
 });
 
@@ -194,7 +194,7 @@ test('a cancelled task whose node is away says that it is to be ended, and what 
   const running = await worker.run();
   worker.disconnect();
   const answer = await post(`/tasks/${id}/cancel`);
-  const pattern = /to be ended \(cancelled by key:admin-.*\), but nas is away: ./;
+  const pattern = /being stopped \(cancelled by key:admin-.*\), but nas is unreachable: ./;
   assert.match((answer.json.data as TaskView).reason ?? '', pattern);
   assert.match(((await get(`/tasks/${id}/why`)).json.data as ExplanationView).summary, pattern);
   worker.connect([{ ...running, state: 'running' }]);

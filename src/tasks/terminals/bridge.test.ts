@@ -1,3 +1,4 @@
+/** Tests for the controller's relay between a terminal client and a node. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
@@ -5,12 +6,12 @@ import { limits } from '../../lib/limits.ts';
 import type { Channel, ChannelMessage } from '../../lib/ports/network.ts';
 import { bridge } from './controller.ts';
 
-/** One end of a channel, played by the test. */
-class Played implements Channel {
+/** One end of a channel, controlled by the test. */
+class FakeChannel implements Channel {
   readonly sent: ChannelMessage[] = [];
   readonly closed: Promise<void>;
   readonly #close: () => void;
-  #take: (message: ChannelMessage) => Promise<void> = async () => {};
+  #onMessage: (message: ChannelMessage) => Promise<void> = async () => {};
 
   constructor() {
     const { promise, resolve } = Promise.withResolvers<void>();
@@ -22,71 +23,71 @@ class Played implements Channel {
     this.sent.push(message);
   }
 
-  receive(take: (message: ChannelMessage) => Promise<void>): void {
-    this.#take = take;
+  receive(onMessage: (message: ChannelMessage) => Promise<void>): void {
+    this.#onMessage = onMessage;
   }
 
   close(): void {
     this.#close();
   }
 
-  /** The other side says this. */
-  async says(message: ChannelMessage): Promise<void> {
-    await this.#take(message);
+  /** Simulates a message from the peer. */
+  async inject(message: ChannelMessage): Promise<void> {
+    await this.#onMessage(message);
   }
 }
 
 function bridged() {
   const clock = new ManualClock();
-  const person = new Played();
-  const node = new Played();
-  return { clock, person, node, end: bridge(person, node, clock) };
+  const client = new FakeChannel();
+  const node = new FakeChannel();
+  return { clock, person: client, node, end: bridge(client, node, clock) };
 }
 
-test('bytes go both ways; of what is said beside them only what belongs to a terminal', async () => {
-  const { person, node, end } = bridged();
+test('bytes are relayed both ways, and invalid control messages are dropped', async () => {
+  const { person: client, node, end } = bridged();
   const typed = Uint8Array.of(1);
   const shown = Uint8Array.of(2);
-  await person.says(typed);
-  await person.says('{"type":"resize","columns":80,"rows":24,"evil":1}');
-  await person.says('{"type":"exit","exit_code":0}');
-  await person.says('nonsense');
-  await node.says(shown);
-  await node.says('{"type":"resize","columns":80,"rows":24}');
-  await node.says('{"type":"exit","exit_code":3,"signal":null,"evil":1}');
+  await client.inject(typed);
+  await client.inject('{"type":"resize","columns":80,"rows":24,"evil":1}');
+  await client.inject('{"type":"exit","exit_code":0}');
+  await client.inject('nonsense');
+  await node.inject(shown);
+  await node.inject('{"type":"resize","columns":80,"rows":24}');
+  await node.inject('{"type":"exit","exit_code":3,"signal":null,"evil":1}');
   assert.deepEqual(node.sent, [typed, '{"type":"resize","columns":80,"rows":24}']);
-  assert.deepEqual(person.sent, [shown, '{"type":"exit","exit_code":3,"signal":null}']);
+  assert.deepEqual(client.sent, [shown, '{"type":"exit","exit_code":3,"signal":null}']);
   node.close();
   const { last } = await end;
   assert.deepEqual(last, { type: 'exit', exit_code: 3, signal: null });
-  await person.closed;
+  await client.closed;
 });
 
-test('a person who is gone ends the terminal on the node', async () => {
-  const { person, node, end } = bridged();
-  person.close();
+test('a client disconnect closes the terminal on the node', async () => {
+  const { person: client, node, end } = bridged();
+  client.close();
   await node.closed;
   assert.equal((await end).last, null);
 });
 
-test('a terminal in which nothing happens is closed, and says so; a key keeps it open', async () => {
-  const { clock, person, end } = bridged();
+test('an idle terminal is closed with an error, and input resets the timeout', async () => {
+  const { clock, person: client, end } = bridged();
   clock.advance(limits.terminalIdleMs - 1);
-  await person.says(Uint8Array.of(13));
+  await client.inject(Uint8Array.of(13));
   clock.advance(limits.terminalIdleMs - 1);
-  assert.deepEqual(person.sent, []);
+  assert.deepEqual(client.sent, []);
   clock.advance(1);
   const { last } = await end;
   assert.equal(last?.type === 'error' && last.error_code, 'TIMEOUT');
-  assert.match(String(person.sent[0]), /nothing happened/);
+  assert.match(String(client.sent[0]), /idle for too long/);
 });
 
-test('no terminal is open for longer than its life', async () => {
-  const { clock, person, node, end } = bridged();
+test('an active terminal is closed at its maximum lifetime', async () => {
+  const { clock, person: client, node, end } = bridged();
   for (let elapsedMs = 0; elapsedMs < limits.terminalLifeMs; elapsedMs += 600_000) {
-    await node.says(Uint8Array.of(10));
+    await node.inject(Uint8Array.of(10));
     clock.advance(600_000);
   }
   await end;
-  assert.match(String(person.sent.at(-1)), /the time is over/);
+  assert.match(String(client.sent.at(-1)), /maximum lifetime/);
 });

@@ -1,3 +1,7 @@
+/**
+ * The controller's side of terminals and port forwarding: authorises each session, records it in
+ * the audit log, and relays it between the client and the node.
+ */
 import type { Audit } from '../../accounts/controller/audit.ts';
 import type { ApiRole } from '../../accounts/model/roles.ts';
 import { findNode } from '../../cluster/nodes/controller.ts';
@@ -23,7 +27,7 @@ import { errorControl, parseControl, type TerminalEnd } from './model/control.ts
 
 export type TerminalAsked = Omit<DataOf<'terminal_request'>, 'terminal_id'>;
 
-/** Terminals on nodes, for people at this controller. */
+/** Relays terminals between this controller's clients and the nodes. */
 export class Terminals {
   readonly #calls: Calls<Channel>;
   readonly #clock: Clock;
@@ -35,59 +39,65 @@ export class Terminals {
   }
 
   /**
-   * Connects a person with a terminal on the node until either is gone. Rejects with UNAVAILABLE (the node
-   * is not connected, or does not call), RESOURCE_EXHAUSTED.
+   * Connects a client to a terminal on the node until either side closes. Rejects with UNAVAILABLE
+   * (the node is not connected or does not call back) or RESOURCE_EXHAUSTED.
    */
-  async connect(nodeId: string, asked: TerminalAsked, person: Channel): Promise<BridgeEnd> {
-    if (this.#count >= limits.terminalsMax) throw tooMany();
+  async connect(nodeId: string, params: TerminalAsked, client: Channel): Promise<BridgeEnd> {
+    if (this.#count >= limits.terminalsMax) throw tooManyTerminals();
     this.#count += 1;
     try {
-      const node = await this.#call(nodeId, asked, person);
-      return await bridge(person, node, this.#clock);
+      const node = await this.#call(nodeId, params, client);
+      return await bridge(client, node, this.#clock);
     } finally {
       this.#count -= 1;
     }
   }
 
-  /** Does somebody wait for this terminal of the node? Throws NOT_FOUND. */
+  /** Throws NOT_FOUND unless a client is waiting for this terminal from this node. */
   expect(terminalId: string, nodeId: string): void {
     this.#calls.expect(terminalId, nodeId);
   }
 
-  /** A node's call. Nobody may wait for it any more. */
+  /** Accepts a node's callback. Closes the channel if the client is no longer waiting. */
   deliver(terminalId: string, nodeId: string, channel: Channel): void {
     if (!this.#calls.deliver(terminalId, nodeId, channel)) channel.close();
   }
 
-  async #call(nodeId: string, asked: TerminalAsked, person: Channel): Promise<Channel> {
-    const gone = new AbortController();
-    void person.closed.then(() => gone.abort());
-    const ask = (id: string) =>
-      ({ message_type: 'terminal_request', data: { ...asked, terminal_id: id } }) as const;
-    return await this.#calls.from(nodeId, ask, gone.signal);
+  async #call(nodeId: string, params: TerminalAsked, client: Channel): Promise<Channel> {
+    const disconnected = new AbortController();
+    void client.closed.then(() => disconnected.abort());
+    const buildRequest = (id: string) =>
+      ({ message_type: 'terminal_request', data: { ...params, terminal_id: id } }) as const;
+    return await this.#calls.from(nodeId, buildRequest, disconnected.signal);
   }
 }
 
-function tooMany(): MusterError {
-  return new MusterError('RESOURCE_EXHAUSTED', 'this controller carries too many terminals', {
-    details: `at most ${limits.terminalsMax}`,
-    suggestion: 'close one of them',
+function tooManyTerminals(): MusterError {
+  return new MusterError('RESOURCE_EXHAUSTED', 'too many terminals on this controller', {
+    details: `the limit is ${limits.terminalsMax}`,
+    suggestion: 'close a terminal and try again',
   });
 }
 
-/** What a person wants to sit at. */
+/** A client's request to open a terminal. */
 export interface TerminalWanted {
   readonly target:
     | { readonly kind: 'node'; readonly node: string }
     | { readonly kind: 'task'; readonly task: string };
-  /** Program and arguments; empty: a shell. */
+  /** The program and its arguments. Empty means a shell. */
   readonly command: readonly string[];
   readonly columns: number;
   readonly rows: number;
 }
 
-/** A node as a whole is its owner's; in an attempt, whoever may handle the task may look around. */
-const neededRoles = { node: 'admin', task: 'submitter' } as const satisfies Record<string, ApiRole>;
+/**
+ * A shell on a node requires an admin. A shell in a task also requires being its owner or an
+ * operator.
+ */
+const requiredRoles = { node: 'admin', task: 'submitter' } as const satisfies Record<
+  string,
+  ApiRole
+>;
 
 interface TerminalOperationsDeps {
   readonly audit: Audit;
@@ -96,64 +106,72 @@ interface TerminalOperationsDeps {
   readonly terminals: Terminals;
 }
 
-/** Shells in attempts and on nodes. The audit log has who, when, where and how long, and no keystrokes. */
+/**
+ * Opens shells in attempts and on nodes. The audit log records user, time, target and duration, but
+ * no keystrokes.
+ */
 export class TerminalOperations {
   readonly #deps: TerminalOperationsDeps;
-  readonly #places = new CallerQuota(limits.terminalsMax);
-  readonly #placesOfNodes = new CallerQuota(limits.terminalsPerNodeMax);
+  readonly #quota = new CallerQuota(limits.terminalsMax);
+  readonly #quotaPerNode = new CallerQuota(limits.terminalsPerNodeMax);
 
   constructor(deps: TerminalOperationsDeps) {
     this.#deps = deps;
   }
 
   /**
-   * Before there is a connection: may the caller? A refusal is in the audit log. Rejects with
+   * Checks the caller's role before the WebSocket upgrade, and audits a denial. Rejects with
    * UNAUTHENTICATED or PERMISSION_DENIED.
    */
-  async authorise(caller: Caller, wanted: TerminalWanted): Promise<void> {
-    const { target } = wanted;
-    const change = changeOf('terminal.open', wanted, subjectOf(target));
-    await this.#deps.audit.require(caller, neededRoles[target.kind], change);
+  async authorise(caller: Caller, options: TerminalWanted): Promise<void> {
+    const { target } = options;
+    const change = changeOf('terminal.open', options, subjectOf(target));
+    await this.#deps.audit.require(caller, requiredRoles[target.kind], change);
   }
 
-  /** A door that turned somebody away: for the audit log. */
-  async refused(caller: Caller, wanted: TerminalWanted): Promise<void> {
-    const change = changeOf('terminal.open', wanted, subjectOf(wanted.target));
+  /** Records in the audit log that the API server rejected the request. */
+  async refused(caller: Caller, options: TerminalWanted): Promise<void> {
+    const change = changeOf('terminal.open', options, subjectOf(options.target));
     await this.#deps.audit.denied(caller, change);
   }
 
-  /** Carries the terminal until it ends. What goes wrong, the person is told over the channel. */
-  async run(caller: Caller, wanted: TerminalWanted, person: Channel): Promise<void> {
+  /** Relays the terminal until it ends. Errors are sent to the client over the channel. */
+  async run(caller: Caller, options: TerminalWanted, client: Channel): Promise<void> {
     const { audit } = this.#deps;
-    const role = neededRoles[wanted.target.kind];
-    const change = changeOf('terminal.open', wanted, subjectOf(wanted.target));
+    const role = requiredRoles[options.target.kind];
+    const change = changeOf('terminal.open', options, subjectOf(options.target));
     try {
-      const { known, nodeId, asked } = await audit.change(
-        caller,
-        role,
-        change,
-        async (_commit, sure) => ({ known: sure, ...(await this.#find(sure, wanted)) }),
+      const {
+        known,
+        nodeId,
+        asked: params,
+      } = await audit.change(caller, role, change, async (_commit, authenticated) => ({
+        known: authenticated,
+        ...(await this.#find(authenticated, options)),
+      }));
+      const connect = () => this.#deps.terminals.connect(nodeId, params, client);
+      const { last, elapsedMs } = await this.#quota.during(known, () =>
+        this.#quotaPerNode.during(known, connect, nodeId),
       );
-      const connect = () => this.#deps.terminals.connect(nodeId, asked, person);
-      const { last, elapsedMs } = await this.#places.during(known, () =>
-        this.#placesOfNodes.during(known, connect, nodeId),
-      );
-      const how = last?.type === 'error' ? `${last.error_code}: ${last.message}` : 'closed';
-      const details = `${how}, after ${formatDuration(Math.round(elapsedMs / 1000) * 1000)}`;
+      const outcome = last?.type === 'error' ? `${last.error_code}: ${last.message}` : 'closed';
+      const details = `${outcome}, after ${formatDuration(Math.round(elapsedMs / 1000) * 1000)}`;
       await audit.note(caller, { ...change, action: 'terminal.close', details });
     } catch (error) {
-      await person.send(JSON.stringify(errorControl(toMusterError(error))));
+      await client.send(JSON.stringify(errorControl(toMusterError(error))));
     } finally {
-      person.close();
+      client.close();
     }
   }
 
-  /** Before a node's call is taken. Throws PERMISSION_DENIED, or NOT_FOUND when nobody waits for it. */
+  /**
+   * Validates a node's callback before the upgrade. Throws PERMISSION_DENIED, or NOT_FOUND if
+   * unexpected.
+   */
   expect(caller: Caller, terminalId: string): void {
     this.#deps.terminals.expect(terminalId, requireNode(caller));
   }
 
-  /** A node brings the terminal that it was asked for. */
+  /** Accepts the terminal channel that a node opens in response to a request. */
   deliver(caller: Caller, terminalId: string, channel: Channel): void {
     this.#deps.terminals.deliver(terminalId, requireNode(caller), channel);
   }
@@ -169,7 +187,7 @@ export class TerminalOperations {
     }
     const { id, attempt, nodeId, state } = await this.#deps.tasks.findToHandle(caller, target.task);
     if (nodeId === null || state !== 'running') {
-      throw new MusterError('CONFLICT', `the task is ${state}, so there is no place to attach to`, {
+      throw new MusterError('CONFLICT', `cannot open a terminal: the task is ${state}`, {
         suggestion: isTerminal(state) ? `see: muster logs ${id}` : `see: muster why ${id}`,
       });
     }
@@ -188,20 +206,20 @@ function changeOf(action: string, { command }: TerminalWanted, subject: string):
 
 /** How a terminal ended. */
 interface BridgeEnd {
-  /** What was said last; null: the connection was closed. */
+  /** The final control message, or null if the connection closed without one. */
   readonly last: TerminalEnd | null;
   readonly elapsedMs: number;
 }
 
 /**
- * Carries what is typed to the node and what is shown to the person, until either closes, or the time is
- * over. Neither can say anything that is not of a terminal.
+ * Relays input to the node and output to the client, until either side closes or a timeout expires.
+ * Control messages are parsed and re-encoded, so neither side can inject anything else.
  */
-export async function bridge(person: Channel, node: Channel, clock: Clock): Promise<BridgeEnd> {
+export async function bridge(client: Channel, node: Channel, clock: Clock): Promise<BridgeEnd> {
   const startMs = clock.now();
   let last: BridgeEnd['last'] = null;
   let usedMs = startMs;
-  person.receive(async (message) => {
+  client.receive(async (message) => {
     usedMs = clock.now();
     if (typeof message !== 'string') return await node.send(message);
     const control = parseControl(message);
@@ -209,46 +227,46 @@ export async function bridge(person: Channel, node: Channel, clock: Clock): Prom
   });
   node.receive(async (message) => {
     usedMs = clock.now();
-    if (typeof message !== 'string') return await person.send(message);
+    if (typeof message !== 'string') return await client.send(message);
     const control = parseControl(message);
     if (control === null || control.type === 'resize') return;
     last = control;
-    await person.send(JSON.stringify(control));
+    await client.send(JSON.stringify(control));
   });
-  const { promise: late, resolve: end } = Promise.withResolvers<void>();
+  const { promise: expired, resolve: end } = Promise.withResolvers<void>();
   let stopTimer = () => {};
-  const look = () => {
-    const leftMs = Math.min(
+  const checkTimeouts = () => {
+    const remainingMs = Math.min(
       usedMs + limits.terminalIdleMs - clock.now(),
       startMs + limits.terminalLifeMs - clock.now(),
     );
-    if (leftMs <= 0) end();
-    else stopTimer = clock.after(leftMs, look);
+    if (remainingMs <= 0) end();
+    else stopTimer = clock.after(remainingMs, checkTimeouts);
   };
-  look();
-  const isLate = await Promise.race([
-    late.then(() => true),
-    person.closed.then(() => false),
+  checkTimeouts();
+  const isExpired = await Promise.race([
+    expired.then(() => true),
+    client.closed.then(() => false),
     node.closed.then(() => false),
   ]);
   stopTimer();
-  if (isLate) {
-    last = errorControl(tooLong(clock.now() - usedMs));
-    await person.send(JSON.stringify(last));
+  if (isExpired) {
+    last = errorControl(terminalTimeout(clock.now() - usedMs));
+    await client.send(JSON.stringify(last));
   }
-  person.close();
+  client.close();
   node.close();
   return { last, elapsedMs: clock.now() - startMs };
 }
 
-function tooLong(idleMs: number): MusterError {
+function terminalTimeout(idleMs: number): MusterError {
   const isIdle = idleMs >= limits.terminalIdleMs;
   return new MusterError(
     'TIMEOUT',
-    isIdle ? 'nothing happened in this terminal' : 'the time is over',
+    isIdle ? 'the terminal was idle for too long' : 'the terminal reached its maximum lifetime',
     {
-      details: `for ${formatDuration(isIdle ? limits.terminalIdleMs : limits.terminalLifeMs)}`,
-      suggestion: 'open another one',
+      details: `the limit is ${formatDuration(isIdle ? limits.terminalIdleMs : limits.terminalLifeMs)}`,
+      suggestion: 'open a new terminal',
     },
   );
 }
@@ -259,11 +277,11 @@ interface ConnectionOperationsDeps {
   readonly tasks: TaskOperations;
 }
 
-/** Connections of people to the ports of tasks, carried over those that nodes open. */
+/** Forwards client connections to the ports of tasks, over channels that the nodes open. */
 export class ConnectionOperations {
   readonly #deps: ConnectionOperationsDeps;
   readonly #calls: Calls<Channel>;
-  readonly #places = new CallerQuota(limits.connectionsMax);
+  readonly #quota = new CallerQuota(limits.connectionsMax);
 
   constructor(deps: ConnectionOperationsDeps) {
     this.#deps = deps;
@@ -271,10 +289,11 @@ export class ConnectionOperations {
   }
 
   /**
-   * Carries a connection until either side closes it. What goes wrong, the person is told as text.
-   * @param port its name in the spec of the task; absent: the first
+   * Relays a connection until either side closes it. Errors are sent to the client as a text
+   * message.
+   * @param port The port's name in the task's spec. Default: the first port.
    */
-  async run(caller: Caller, id: string, port: string | undefined, person: Channel): Promise<void> {
+  async run(caller: Caller, id: string, port: string | undefined, client: Channel): Promise<void> {
     const { audit } = this.#deps;
     try {
       requireRole(caller, 'submitter');
@@ -292,44 +311,47 @@ export class ConnectionOperations {
           return { nodeId: task.nodeId, data: { task_id: taskId, attempt, port: name } };
         },
       );
-      await this.#places.during(caller, async () => {
-        const gone = new AbortController();
-        void person.closed.then(() => gone.abort());
-        const ask = (callId: string) =>
+      await this.#quota.during(caller, async () => {
+        const disconnected = new AbortController();
+        void client.closed.then(() => disconnected.abort());
+        const buildRequest = (callId: string) =>
           ({
             message_type: 'connection_request',
             data: { ...data, connection_id: callId },
           }) as const;
-        const node = await this.#calls.from(nodeId, ask, gone.signal);
-        person.receive((message) => node.send(message));
-        node.receive((message) => person.send(message));
-        await Promise.race([person.closed, node.closed]);
+        const node = await this.#calls.from(nodeId, buildRequest, disconnected.signal);
+        client.receive((message) => node.send(message));
+        node.receive((message) => client.send(message));
+        await Promise.race([client.closed, node.closed]);
         node.close();
       });
     } catch (error) {
-      await person.send(errorText(error));
+      await client.send(errorText(error));
     } finally {
-      person.close();
+      client.close();
     }
   }
 
-  /** Before a node's call is taken. Throws PERMISSION_DENIED, or NOT_FOUND when nobody waits for it. */
+  /**
+   * Validates a node's callback before the upgrade. Throws PERMISSION_DENIED, or NOT_FOUND if
+   * unexpected.
+   */
   expect(caller: Caller, connectionId: string): void {
     this.#calls.expect(connectionId, requireNode(caller));
   }
 
-  /** A node brings the connection that it was asked for. */
+  /** Accepts the connection channel that a node opens in response to a request. */
   deliver(caller: Caller, connectionId: string, channel: Channel): void {
     if (!this.#calls.deliver(connectionId, requireNode(caller), channel)) channel.close();
   }
 }
 
 function notRunning(state: string): MusterError {
-  return new MusterError('CONFLICT', `the task is ${state}, so nobody listens there`);
+  return new MusterError('CONFLICT', `cannot connect: the task is ${state}`);
 }
 
 function noSuchPort(names: readonly string[]): MusterError {
   return new MusterError('NOT_FOUND', 'the task has no such port', {
-    details: names.length === 0 ? 'it listens nowhere' : `it has: ${names.join(', ')}`,
+    details: names.length === 0 ? 'it declares no ports' : `available ports: ${names.join(', ')}`,
   });
 }

@@ -1,3 +1,7 @@
+/**
+ * The node's side of terminals and port forwarding: opens a PTY or socket on request and connects
+ * it to a channel to the controller.
+ */
 import { constants } from 'node:os';
 import type { Duplex } from 'node:stream';
 import { finished } from 'node:stream/promises';
@@ -16,7 +20,7 @@ import type { Channel } from '../../lib/ports/network.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import { endOfBytes, errorControl, parseControl, type TerminalControl } from './model/control.ts';
 
-/** The exit status of what could not be started, as shells have it. */
+/** A shell's exit status for a command that cannot be executed. */
 const cannotRun = 126;
 
 type Request = DataOf<'terminal_request'>;
@@ -24,73 +28,86 @@ type Request = DataOf<'terminal_request'>;
 interface NodeTerminalsDeps {
   readonly ptys: PtyOpener;
   readonly driver: Pick<Driver, 'enter' | 'stdin'>;
-  /** A command, or with none a shell, of the node itself. Null: its owner does not allow that. */
+  /**
+   * How to run a command, or a shell if it is empty, on the host. Null if the owner forbids that.
+   */
   nodeCommand(command: readonly string[]): TerminalCommand | null;
-  /** Calls the controller that asked. */
+  /** Opens a channel back to the requesting controller. */
   dial(terminalId: string): Promise<Channel>;
   readonly log: Log;
 }
 
-/** The terminals of this node: opened when a controller asks, ended with their connections. */
+/**
+ * This node's terminals. Each opens on a controller's request and, unless it is a `TaskTerminal`,
+ * ends with its channel.
+ */
 export class NodeTerminals {
   readonly #deps: NodeTerminalsDeps;
   readonly #open = new Set<Channel>();
-  /** Those that tasks are for, by attempt. Who has just ended is still here. */
-  readonly #ofTasks = new Map<string, Promise<TaskTerminal>>();
+  /**
+   * The terminals of terminal tasks, by attempt. An entry remains briefly after its command exits.
+   */
+  readonly #taskTerminals = new Map<string, Promise<TaskTerminal>>();
   #count = 0;
-  readonly #ending = new Set<Promise<void>>();
+  readonly #sessions = new Set<Promise<void>>();
   #isStopped = false;
 
   constructor(deps: NodeTerminalsDeps) {
     this.#deps = deps;
   }
 
-  /** Answers a controller. What goes wrong, the person at the terminal is told. */
+  /** Handles a `terminal_request`. Errors are sent to the client over the channel. */
   serve(request: Request): void {
     if (this.#isStopped) return;
     const work = this.#serve(request).catch((error: unknown) => {
-      this.#deps.log.warn('a terminal failed', { problem: toMusterError(error).message });
+      this.#deps.log.warn('terminal failed', { problem: toMusterError(error).message });
     });
-    this.#ending.add(work);
-    void work.finally(() => this.#ending.delete(work));
+    this.#sessions.add(work);
+    void work.finally(() => this.#sessions.delete(work));
   }
 
-  /** Resolves when all of them are gone. */
+  /** Closes all terminals and waits for them to end. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     for (const channel of this.#open) channel.close();
     const close = (terminal: TaskTerminal) => terminal.close();
-    await Promise.allSettled([...this.#ofTasks.values()].map((opened) => opened.then(close)));
-    await Promise.all(this.#ending);
+    await Promise.allSettled([...this.#taskTerminals.values()].map((opened) => opened.then(close)));
+    await Promise.all(this.#sessions);
   }
 
   async #serve(request: Request): Promise<void> {
     const channel = await this.#deps.dial(request.terminal_id);
     this.#open.add(channel);
     try {
-      const exit = await this.#carry(request, channel);
-      if (exit) await say(channel, { type: 'exit', exit_code: exit.exitCode, signal: exit.signal });
+      const exit = await this.#runSession(request, channel);
+      if (exit)
+        await sendControl(channel, { type: 'exit', exit_code: exit.exitCode, signal: exit.signal });
     } catch (error) {
-      await say(channel, errorControl(toMusterError(error)));
+      await sendControl(channel, errorControl(toMusterError(error)));
     } finally {
       this.#open.delete(channel);
       channel.close();
     }
   }
 
-  /** Null: whoever sat there has gone, and it goes on. */
-  async #carry(request: Request, channel: Channel): Promise<PtyExit | null> {
+  /**
+   * Resolves with the command's exit, or null if the client detached while the command keeps
+   * running.
+   */
+  async #runSession(request: Request, channel: Channel): Promise<PtyExit | null> {
     const { task_id: taskId, attempt = 0 } = request;
     const target = taskId === undefined ? null : { taskId, attempt };
-    const ask = () => this.#commandFor(target, request.command);
-    const command = await ask();
+    const resolveCommand = () => this.#commandFor(target, request.command);
+    const command = await resolveCommand();
     if (command.isWhole && target !== null) {
-      const terminal = await this.#ofTask(target, () => this.#openPty(request, command, ask));
+      const terminal = await this.#taskTerminal(target, () =>
+        this.#openPty(request, command, resolveCommand),
+      );
       return await terminal.serve(channel, request);
     }
-    const pty = await this.#openPty(request, command, ask);
+    const pty = await this.#openPty(request, command, resolveCommand);
     try {
-      await carry(pty, channel);
+      await relay(pty, channel);
     } finally {
       await pty.close();
     }
@@ -100,10 +117,10 @@ export class NodeTerminals {
   async #openPty(
     { actor, source, columns, rows, task_id: task }: Request,
     command: TerminalCommand,
-    askAgain: () => Promise<unknown>,
+    recheck: () => Promise<unknown>,
   ): Promise<Pty> {
     if (this.#isStopped) throw new MusterError('UNAVAILABLE', 'this node is stopping');
-    if (this.#count >= limits.terminalsPerNodeMax) throw tooMany();
+    if (this.#count >= limits.terminalsPerNodeMax) throw tooManyTerminals();
     const free = () => {
       this.#count -= 1;
     };
@@ -113,10 +130,11 @@ export class NodeTerminals {
       throw error;
     });
     void pty.ended.then(free);
-    this.#deps.log.info('a terminal was opened', { actor, source, task });
+    this.#deps.log.info('terminal opened', { actor, source, task });
     try {
-      // The user of an attempt that has ended meanwhile may soon be that of another one.
-      await askAgain();
+      // Check that the attempt still runs. If it ended meanwhile, its uid may be reused by another
+      // attempt.
+      await recheck();
       return pty;
     } catch (error) {
       await pty.close();
@@ -124,20 +142,27 @@ export class NodeTerminals {
     }
   }
 
-  /** The one that the attempt is for: opened for who comes first. */
-  async #ofTask(key: AttemptKey, open: () => Promise<Pty>): Promise<TaskTerminal> {
+  /** The attempt's shared terminal, which is opened when the first client attaches. */
+  async #taskTerminal(key: AttemptKey, open: () => Promise<Pty>): Promise<TaskTerminal> {
     const name = `${key.taskId}/${key.attempt}`;
-    const known = this.#ofTasks.get(name);
+    const known = this.#taskTerminals.get(name);
     if (known) return await known;
-    const opened = this.#begin(key, name, open);
-    this.#ofTasks.set(name, opened);
+    const opened = this.#openTaskTerminal(key, name, open);
+    this.#taskTerminals.set(name, opened);
     return await opened;
   }
 
-  /** What the attempt waits for is said on its stdin: see `Launch.terminal`. */
-  async #begin(key: AttemptKey, name: string, open: () => Promise<Pty>): Promise<TaskTerminal> {
+  /**
+   * Opens the terminal, and reports its start and exit status on the attempt's stdin; see
+   * `Launch.terminal`.
+   */
+  async #openTaskTerminal(
+    key: AttemptKey,
+    name: string,
+    open: () => Promise<Pty>,
+  ): Promise<TaskTerminal> {
     const stdin = await this.#deps.driver.stdin(key);
-    stdin.once('close', () => this.#ofTasks.delete(name));
+    stdin.once('close', () => this.#taskTerminals.delete(name));
     try {
       const terminal = new TaskTerminal(await open());
       stdin.write('\n');
@@ -146,7 +171,7 @@ export class NodeTerminals {
       });
       return terminal;
     } catch (error) {
-      // It could wait for ever.
+      // Without an exit status, the attempt would wait forever.
       stdin.end(`\n${cannotRun}\n`);
       throw error;
     }
@@ -159,48 +184,50 @@ export class NodeTerminals {
     if (target !== null) return await this.#deps.driver.enter(target, command);
     const allowed = this.#deps.nodeCommand(command);
     if (allowed !== null) return allowed;
-    throw new MusterError('PERMISSION_DENIED', 'the owner of this node allows no shell on it', {
+    throw new MusterError('PERMISSION_DENIED', 'shell access is disabled on this node', {
       suggestion:
-        'on that machine: write shell = "on" under [worker] in muster.toml, and restart it',
+        'on that node, set shell = "on" under [worker] in muster.toml and restart the daemon',
     });
   }
 }
 
-/** Resolves when the command has ended and all it showed has left, or nobody looks any more. */
-async function carry(pty: Pty, channel: Channel): Promise<void> {
-  typeInto(pty, channel);
-  await Promise.race([show(pty, channel), channel.closed]);
+/**
+ * Resolves when the command has exited and all of its output is sent, or when the channel closes.
+ */
+async function relay(pty: Pty, channel: Channel): Promise<void> {
+  forwardInput(pty, channel);
+  await Promise.race([sendOutput(pty, channel), channel.closed]);
 }
 
-async function show(pty: Pty, channel: Channel): Promise<void> {
+async function sendOutput(pty: Pty, channel: Channel): Promise<void> {
   // A pipe without an encoding yields buffers.
   for await (const bytes of pty.output as AsyncIterable<Buffer>) await channel.send(bytes);
 }
 
-async function say(channel: Channel, control: TerminalControl): Promise<void> {
+async function sendControl(channel: Channel, control: TerminalControl): Promise<void> {
   await channel.send(JSON.stringify(control));
 }
 
-/** As shells have it. */
+/** The exit status that shells report for a signal: 128 plus its number. */
 function signalStatus(signal: string | null): number {
   const numbers: Readonly<Record<string, number>> = constants.signals;
   return 128 + (numbers[signal ?? ''] ?? 0);
 }
 
-function tooMany(): MusterError {
-  return new MusterError('RESOURCE_EXHAUSTED', 'there are too many terminals on this node', {
-    details: `at most ${limits.terminalsPerNodeMax}`,
-    suggestion: 'close one of them',
+function tooManyTerminals(): MusterError {
+  return new MusterError('RESOURCE_EXHAUSTED', 'too many terminals on this node', {
+    details: `the limit is ${limits.terminalsPerNodeMax}`,
+    suggestion: 'close a terminal and try again',
   });
 }
 
 /**
- * Carries a connection over a channel, both directions each by itself, until both have ended or the channel
- * is closed. Never rejects.
+ * Relays a socket over a channel, with half-close, until both directions end or the channel closes.
+ * Never rejects.
  */
-async function carryConnection(socket: Duplex, channel: Channel): Promise<void> {
+async function relayConnection(socket: Duplex, channel: Channel): Promise<void> {
   channel.receive(async (message) => {
-    // Text says that nothing more comes.
+    // A text message signals EOF.
     if (typeof message === 'string') return void socket.end();
     await new Promise<void>((resolve) => socket.write(message, () => resolve()));
   });
@@ -209,20 +236,20 @@ async function carryConnection(socket: Duplex, channel: Channel): Promise<void> 
     for await (const bytes of socket as AsyncIterable<Buffer>) await channel.send(bytes);
     await channel.send(endOfBytes);
   })().catch(() => undefined);
-  const over = Promise.all([sent, finished(socket).catch(() => undefined)]);
-  await Promise.race([over, channel.closed]);
+  const done = Promise.all([sent, finished(socket).catch(() => undefined)]);
+  await Promise.race([done, channel.closed]);
   socket.destroy();
   channel.close();
 }
 
-/** Opens what a controller asks for. What goes wrong, the person at the other end is told. */
+/** Handles a `connection_request`. Errors are sent to the client as a text message. */
 export async function serveConnection(
   dial: () => Promise<Channel>,
   connect: () => Promise<Duplex>,
 ): Promise<void> {
   const channel = await dial();
   try {
-    await carryConnection(await connect(), channel);
+    await relayConnection(await connect(), channel);
   } catch (error) {
     await channel.send(toMusterError(error).message);
     channel.close();
@@ -230,36 +257,35 @@ export async function serveConnection(
 }
 
 /**
- * The terminal that an attempt is for. It goes on while nobody looks: whoever opens it sees what it has shown
- * last, and several may sit there at once.
+ * The terminal that runs a terminal task's command. It keeps running while detached, replays recent
+ * output to each new client, and supports several clients at once.
  */
 class TaskTerminal {
   readonly #pty: Pty;
-  readonly #watchers = new Set<Channel>();
+  readonly #clients = new Set<Channel>();
   readonly #recent: Buffer[] = [];
   #recentBytes = 0;
-  /** Resolves when its command has ended, and all that it showed has left. Never rejects. */
+  /** Resolves when the command has exited and all of its output is sent. Never rejects. */
   readonly ended: Promise<PtyExit>;
 
   constructor(pty: Pty) {
     this.#pty = pty;
-    this.ended = this.#show().then(async () => await pty.ended);
+    this.ended = this.#broadcastOutput().then(async () => await pty.ended);
   }
 
-  /** Resolves with the end of the command; null: the channel was closed before. */
+  /** Attaches a client. Resolves with the command's exit, or null if the channel closes first. */
   async serve(channel: Channel, size: TerminalSize): Promise<PtyExit | null> {
     this.#pty.resize(size);
-    // Before anything newer, which goes the same way.
-    // Never rejects.
+    // Send the replay first, so that it precedes newer output on the channel. `send` never rejects.
     const recent = channel.send(Buffer.concat(this.#recent));
-    this.#watchers.add(channel);
-    typeInto(this.#pty, channel);
+    this.#clients.add(channel);
+    forwardInput(this.#pty, channel);
     try {
       const exit = await Promise.race([this.ended, channel.closed.then(() => null)]);
       await recent;
       return exit;
     } finally {
-      this.#watchers.delete(channel);
+      this.#clients.delete(channel);
     }
   }
 
@@ -267,11 +293,11 @@ class TaskTerminal {
     return this.#pty.close();
   }
 
-  async #show(): Promise<void> {
+  async #broadcastOutput(): Promise<void> {
     // A pipe without an encoding yields buffers.
     for await (const bytes of this.#pty.output as AsyncIterable<Buffer>) {
       this.#remember(bytes);
-      await Promise.all([...this.#watchers].map((channel) => channel.send(bytes)));
+      await Promise.all([...this.#clients].map((channel) => channel.send(bytes)));
     }
   }
 
@@ -284,8 +310,8 @@ class TaskTerminal {
   }
 }
 
-/** From now on the terminal gets what is typed at the other end, and the size of the window there. */
-function typeInto(pty: Pty, channel: Channel): void {
+/** Forwards the client's input and window size changes to the terminal. */
+function forwardInput(pty: Pty, channel: Channel): void {
   channel.receive(async (message) => {
     if (typeof message !== 'string') return await write(pty, message);
     const control = parseControl(message);
@@ -293,7 +319,7 @@ function typeInto(pty: Pty, channel: Channel): void {
   });
 }
 
-/** Resolves when there is room for more; a terminal that is gone takes everything. */
+/** Resolves when the terminal can take more input. Input to a closed terminal is discarded. */
 function write(pty: Pty, bytes: Uint8Array): Promise<void> {
   return new Promise((resolve) => pty.input.write(bytes, () => resolve()));
 }

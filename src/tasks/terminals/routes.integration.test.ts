@@ -153,7 +153,7 @@ test('an admin sits at a node, where its owner allows it', async () => {
   const refused = await session({ query: 'node=pi', headers }, look);
   isAllowed = true;
   assert.equal(refused.last['error_code'], 'PERMISSION_DENIED');
-  assert.match(String(refused.last['message']), /owner of this node/);
+  assert.match(String(refused.last['message']), /shell access is disabled/);
   assert.match(String((await audit())[0]?.details), /PERMISSION_DENIED/);
 });
 

@@ -1,3 +1,7 @@
+/**
+ * Reads and follows a task's output. Bytes come from the tail stored with an attempt's result if
+ * that suffices, and otherwise from the node that ran the attempt.
+ */
 import { MusterError } from '../../../lib/errors.ts';
 import type { OutputTail } from '../../model/outcome.ts';
 import type { TaskRecord } from '../../model/records.ts';
@@ -11,30 +15,35 @@ export interface OutputEvent {
   readonly kind: 'output';
   readonly stream: OutputStream;
   readonly attempt: number;
-  /** Where the bytes stand in the attempt's stream. A step over the end of the last event is a gap. */
+  /**
+   * The offset in the attempt's stream. An offset beyond the end of the previous event indicates a
+   * gap.
+   */
   readonly offsetBytes: number;
   readonly bytes: Buffer;
 }
 
 export interface TaskEvent {
   readonly kind: 'task';
-  /** As it is after its state or attempt changed. */
+  /** The task after its state or attempt changed. */
   readonly task: TaskRecord;
 }
 
 export type LogEvent = OutputEvent | TaskEvent;
 
-/** What a reader wants to see of a task. */
+/** Selects the output to read. */
 export interface LogWanted {
   readonly taskId: string;
   readonly streams: readonly OutputStream[];
-  /** Only this attempt; null: the current one, and those after it. */
+  /** Read only this attempt. Null means the current attempt and later ones. */
   readonly attempt: number | null;
-  /** Until the task (or the attempt asked for) ends; otherwise what is there now. */
+  /**
+   * Keep reading until the task or the selected attempt ends. If false, read only existing output.
+   */
   readonly follow: boolean;
-  /** Only the last bytes of what is there at the start; null: everything. */
+  /** Read only this many trailing bytes of the existing output. Null means all of it. */
   readonly tailBytes: number | null;
-  /** Where an earlier reading broke off; null: from the start. */
+  /** The position at which an earlier read was interrupted, or null to read from the start. */
   readonly resume: LogPosition | null;
 }
 
@@ -44,33 +53,33 @@ export interface LogPosition {
   readonly offsets: Readonly<Record<OutputStream, number>>;
 }
 
-/** Takes one event; resolves when there is room for the next. */
+/** Consumes one event, and resolves when the consumer is ready for the next. */
 export type Emit = (event: LogEvent) => Promise<void>;
 
 /**
- * Live output is asked of a node only this long after the start: most tasks are over by then, and their
- * result brings all of it.
+ * Delay before requesting live output from a node. Most tasks finish within this time, and their
+ * result contains all of their output.
  */
 const settleMs = 25;
 
-/** Sends what there is now. */
-export async function readPresent(deps: AttemptOutputDeps, wanted: LogWanted): Promise<void> {
+/** Emits the output that exists now. */
+export async function readPresent(deps: AttemptOutputDeps, query: LogWanted): Promise<void> {
   const { watch } = deps;
-  const attempt = wanted.attempt ?? watch.task.attempt;
+  const attempt = query.attempt ?? watch.task.attempt;
   if (attempt > watch.task.attempt) throw noSuchAttempt(watch.task, attempt);
   if (!watch.hasStarted(attempt)) return;
-  for (const stream of wanted.streams) {
-    const output = outputOf(deps, wanted, attempt, stream);
-    if (wanted.tailBytes !== null) await output.skipToTail(wanted.tailBytes);
+  for (const stream of query.streams) {
+    const output = outputOf(deps, query, attempt, stream);
+    if (query.tailBytes !== null) await output.skipToTail(query.tailBytes);
     await output.sendPresent();
   }
 }
 
-/** Sends states and output until the task, or the one attempt asked for, has ended. */
-export async function readFollowing(deps: AttemptOutputDeps, wanted: LogWanted): Promise<void> {
+/** Emits state changes and output until the task or the selected attempt ends. */
+export async function readFollowing(deps: AttemptOutputDeps, query: LogWanted): Promise<void> {
   const { watch, signal, emit } = deps;
-  let attempt = wanted.attempt ?? wanted.resume?.attempt ?? Math.max(1, watch.task.attempt);
-  let { tailBytes } = wanted;
+  let attempt = query.attempt ?? query.resume?.attempt ?? Math.max(1, watch.task.attempt);
+  let { tailBytes } = query;
   let shown = '';
   while (!signal.aborted) {
     const { version, task } = watch;
@@ -79,12 +88,12 @@ export async function readFollowing(deps: AttemptOutputDeps, wanted: LogWanted):
     shown = now;
     if (watch.hasStarted(attempt)) {
       if (task.state === 'running') await watch.changedSince(version, settleMs);
-      await followAttempt(deps, { ...wanted, tailBytes }, attempt);
-      if (wanted.attempt !== null) return;
+      await followAttempt(deps, { ...query, tailBytes }, attempt);
+      if (query.attempt !== null) return;
       tailBytes = null;
       attempt += 1;
     } else if (isTerminal(task.state)) {
-      if (wanted.attempt !== null) throw noSuchAttempt(task, wanted.attempt);
+      if (query.attempt !== null) throw noSuchAttempt(task, query.attempt);
       return;
     } else {
       await watch.changedSince(version);
@@ -92,22 +101,22 @@ export async function readFollowing(deps: AttemptOutputDeps, wanted: LogWanted):
   }
 }
 
-/** Both streams at once; when one fails, the other ends. */
+/** Follows the streams concurrently. If one fails, the other is aborted. */
 async function followAttempt(
   deps: AttemptOutputDeps,
-  wanted: LogWanted,
+  query: LogWanted,
   attempt: number,
 ): Promise<void> {
   const failed = new AbortController();
   const signal = AbortSignal.any([deps.signal, failed.signal]);
   const follow = async (stream: OutputStream) => {
-    const output = outputOf({ ...deps, signal }, wanted, attempt, stream);
-    // Without a tail there is still everything to show.
-    if (wanted.tailBytes !== null) await output.skipToTail(wanted.tailBytes).catch(() => undefined);
+    const output = outputOf({ ...deps, signal }, query, attempt, stream);
+    // If the tail cannot be located, fall back to the entire output.
+    if (query.tailBytes !== null) await output.skipToTail(query.tailBytes).catch(() => undefined);
     await output.sendAll();
   };
   try {
-    await Promise.all(wanted.streams.map(follow));
+    await Promise.all(query.streams.map(follow));
   } finally {
     failed.abort();
   }
@@ -125,34 +134,34 @@ function outputOf(
 
 function noSuchAttempt(task: TaskRecord, attempt: number): MusterError {
   return new MusterError('NOT_FOUND', 'the task has no such attempt', {
-    details: `attempt ${attempt} was asked for, the last one is ${task.attempt}`,
-    suggestion: `see: muster tasks show ${task.id}`,
+    details: `attempt ${attempt} was requested, but the latest is ${task.attempt}`,
+    suggestion: `list its attempts with \`muster tasks show ${task.id}\``,
   });
 }
 
-/** Pause between two tries to reach the node that holds the output. */
+/** Delay between retries to reach the node that holds the output. */
 const retryMs = 1000;
-/** How long an ended attempt's output is asked for while its node cannot be reached. */
-const nodeBackMsMax = 10_000;
-/** How long a node may take to end its stream by itself when the rest of it is known already. */
-const farewellMs = 100;
-/** How long an ended attempt's stream may stand still while bytes of it are missing. */
-const standstillMsMax = 10_000;
+/** How long to keep retrying an unreachable node after the attempt has ended. */
+const unreachableTimeoutMs = 10_000;
+/** Grace period for a node to close its stream once the remaining bytes are known. */
+const closeGraceMs = 100;
+/** How long a finished attempt's stream may stall while bytes are still missing. */
+const stallTimeoutMs = 10_000;
 
 interface AttemptOutputDeps {
   readonly watch: TaskWatch;
   readonly nodeStreams: NodeStreams;
   readonly emit: Emit;
-  /** Aborts everything. */
+  /** Aborts the whole read. */
   readonly signal: AbortSignal;
 }
 
-/** One stream of one attempt, sent on from wherever its bytes are: the result's tail, or the node. */
+/** Emits one stream of one attempt, from the tail in its result or from its node. */
 class AttemptOutput {
   readonly #deps: AttemptOutputDeps;
   readonly #attempt: number;
   readonly #stream: OutputStream;
-  /** Next byte to send. */
+  /** The offset of the next byte to send. */
   #offset: number;
 
   constructor(deps: AttemptOutputDeps, attempt: number, stream: OutputStream, offset: number) {
@@ -162,7 +171,7 @@ class AttemptOutput {
     this.#offset = offset;
   }
 
-  /** Sends what there is now. Rejects with UNAVAILABLE when nothing of it can be had. */
+  /** Emits the output that exists now. Rejects with UNAVAILABLE if none of it can be retrieved. */
   async sendPresent(): Promise<void> {
     const end = await this.#end();
     const known = tailOf(end, this.#stream);
@@ -172,13 +181,13 @@ class AttemptOutput {
       () => undefined,
       (error: unknown) => ({ error }),
     );
-    // When the end came meanwhile, the node may have thrown away what the result brought.
+    // If the attempt ended meanwhile, the node may have deleted output that the result contains.
     const tail = tailOf(await this.#end(), this.#stream);
     if (tail !== undefined) await this.#sendTail(tail);
     else if (failure) throw failure.error;
   }
 
-  /** Sends what there is and what comes, until the attempt has ended and all of it is sent. */
+  /** Emits existing and new output until the attempt has ended and all of its output is sent. */
   async sendAll(): Promise<void> {
     const { watch, signal } = this.#deps;
     let unreachableMs = 0;
@@ -188,14 +197,14 @@ class AttemptOutput {
       const tail = tailOf(end, this.#stream);
       if (end !== undefined && tail === undefined) return;
       if (tail !== undefined && reaches(tail, this.#offset)) return await this.#sendTail(tail);
-      const answer = await this.#sendFromNode(end === undefined).catch(() => 'broken');
-      if (answer === 'stopped') continue;
-      if (answer === 'ended' && end === undefined) {
-        // With an attempt whose end is on its way here, its node may have nothing any more.
+      const status = await this.#sendFromNode(end === undefined).catch(() => 'broken');
+      if (status === 'stopped') continue;
+      if (status === 'ended' && end === undefined) {
+        // The attempt's result is in transit, and the node may already have deleted its output.
         await this.#untilEnd();
         continue;
       }
-      if (answer === 'ended' || unreachableMs >= nodeBackMsMax) {
+      if (status === 'ended' || unreachableMs >= unreachableTimeoutMs) {
         if (tail !== undefined) await this.#sendTail(tail);
         return;
       }
@@ -204,7 +213,7 @@ class AttemptOutput {
     }
   }
 
-  /** Goes to where the last bytes of what is there begin. Rejects with UNAVAILABLE. */
+  /** Seeks to the last `tailBytes` of the existing output. Rejects with UNAVAILABLE. */
   async skipToTail(tailBytes: number): Promise<void> {
     const end = await this.#end();
     const tail = tailOf(end, this.#stream);
@@ -225,7 +234,10 @@ class AttemptOutput {
     }
   }
 
-  /** When the tail begins past what was sent, the step in the offset shows the gap. */
+  /**
+   * Emits the stored tail. If it starts beyond the current offset, the jump in offsets marks the
+   * gap.
+   */
   async #sendTail(tail: OutputTail): Promise<void> {
     const bytes = Buffer.from(tail.tail_base64, 'base64');
     const tailOffset = tail.size_bytes - bytes.length;
@@ -236,26 +248,27 @@ class AttemptOutput {
   }
 
   async #sendFromNode(follow: boolean): Promise<'ended' | 'stopped'> {
-    return await this.#receive({ follow }, (piece) => this.#send(piece));
+    return await this.#receive({ follow }, (chunk) => this.#send(chunk));
   }
 
-  /** Of a running attempt nobody but its node knows the size. */
+  /** Only the node knows the output size of a running attempt, so the node selects the tail. */
   async #sendTailFromNode(tailBytes: number): Promise<void> {
-    await this.#receive({ follow: false, tailBytes }, async (piece, offsetBytes) => {
+    await this.#receive({ follow: false, tailBytes }, async (chunk, offsetBytes) => {
       this.#offset = offsetBytes;
-      await this.#send(piece);
+      await this.#send(chunk);
     });
   }
 
-  /** Rejects when the node cannot be reached or breaks off. */
+  /** Rejects if the node is unreachable or the stream is interrupted. */
   async #receive(
     { follow, tailBytes }: { readonly follow: boolean; readonly tailBytes?: number },
-    take: (piece: Buffer, offsetBytes: number) => Promise<void>,
+    onChunk: (chunk: Buffer, offsetBytes: number) => Promise<void>,
   ): Promise<'ended' | 'stopped'> {
     const { watch, nodeStreams, signal } = this.#deps;
     const nodeId = await watch.nodeOf(this.#attempt);
-    if (nodeId === null) throw new MusterError('UNAVAILABLE', 'nobody knows who ran this attempt');
-    const wanted = {
+    if (nodeId === null)
+      throw new MusterError('UNAVAILABLE', 'the node that ran this attempt is unknown');
+    const query = {
       task_id: watch.task.id,
       attempt: this.#attempt,
       stream: this.#stream,
@@ -266,15 +279,16 @@ class AttemptOutput {
     const stop = new AbortController();
     const finished = new AbortController();
     if (follow) {
-      // Where nobody knows whether it has ended, who asked is told so, and does not wait for ever.
+      // If the attempt's state cannot be read, stop the stream so that the client does not wait
+      // forever.
       void this.#stopAfterEnd(stop, finished.signal).catch(() => stop.abort());
     }
     try {
-      const either = AbortSignal.any([signal, stop.signal]);
-      const ask = (id: string) =>
-        ({ message_type: 'log_request', data: { ...wanted, stream_id: id } }) as const;
-      // Also where nothing came: what follows is asked for from there.
-      this.#offset = await nodeStreams.receive(nodeId, ask, either, take);
+      const combined = AbortSignal.any([signal, stop.signal]);
+      const buildRequest = (id: string) =>
+        ({ message_type: 'log_request', data: { ...query, stream_id: id } }) as const;
+      // Update the offset even if no bytes arrived, so that the next request starts there.
+      this.#offset = await nodeStreams.receive(nodeId, buildRequest, combined, onChunk);
       return 'ended';
     } catch (error) {
       if (stop.signal.aborted) return 'stopped';
@@ -285,8 +299,8 @@ class AttemptOutput {
   }
 
   /**
-   * Stops a followed stream when its attempt is over and the node does not end the stream, though the
-   * rest is known, will never come (the attempt was lost), or does not come.
+   * Stops a followed stream that the node leaves open after the attempt has ended: when the
+   * remaining bytes are already known, when the attempt was lost, or when the stream stalls.
    */
   async #stopAfterEnd(stop: AbortController, finished: AbortSignal): Promise<void> {
     const { watch, signal } = this.#deps;
@@ -300,7 +314,7 @@ class AttemptOutput {
       const offset = this.#offset;
       const tail = tailOf(end, this.#stream);
       const needsMore = tail !== undefined && !reaches(tail, offset);
-      await watch.changedSince(version, needsMore ? standstillMsMax : farewellMs);
+      await watch.changedSince(version, needsMore ? stallTimeoutMs : closeGraceMs);
       if (!needsMore || this.#offset === offset) stop.abort();
     }
   }
@@ -322,7 +336,7 @@ function tailOf(end: KnownOutcome | undefined, stream: OutputStream): OutputTail
   return end?.outcome?.[stream];
 }
 
-/** Does the tail begin at or before this offset, so that nothing more is needed? */
+/** Whether the tail starts at or before this offset, so that no bytes are needed from the node. */
 function reaches(tail: OutputTail, offset: number): boolean {
   return Buffer.byteLength(tail.tail_base64, 'base64') >= tail.size_bytes - offset;
 }

@@ -1,3 +1,4 @@
+/** Entry points for reading task logs on the controller, with limits on concurrent readers. */
 import { MusterError } from '../../../lib/errors.ts';
 import { limits } from '../../../lib/limits.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
@@ -13,7 +14,7 @@ import { type Emit, type LogWanted, readFollowing, readPresent } from './log-rea
 import { NodeStreams, type StreamCall } from './node-streams.ts';
 import { TaskWatch } from './task-watch.ts';
 
-/** The output of tasks, wherever its bytes are. */
+/** Reads task output from stored results and from nodes. */
 export class Logs {
   readonly #queue: Queue;
   readonly #clock: Clock;
@@ -27,22 +28,23 @@ export class Logs {
   }
 
   /**
-   * Emits the output (and when following, the states) of the task; resolves with the task as it is then,
-   * early when the signal aborts. Rejects with RESOURCE_EXHAUSTED (too many readers), NOT_FOUND (no such
-   * attempt), UNAVAILABLE (only the node has it, and it cannot be reached), and as `emit` does.
+   * Emits the task's output, and its state changes when following. Resolves with the latest task
+   * record, early if the signal aborts. Errors from `emit` propagate.
+   * @throws RESOURCE_EXHAUSTED (too many readers), NOT_FOUND (no such attempt), or UNAVAILABLE (the
+   *   output is only on an unreachable node).
    */
   async read(
     task: TaskRecord,
-    wanted: LogWanted,
+    options: LogWanted,
     emit: Emit,
     signal: AbortSignal,
   ): Promise<TaskRecord> {
-    this.#begin();
+    this.#acquireReader();
     const watch = new TaskWatch(task, this.#queue, this.#clock, signal);
     try {
       await watch.refresh();
-      const parts = { watch, nodeStreams: this.#nodeStreams, emit, signal };
-      await (wanted.follow ? readFollowing(parts, wanted) : readPresent(parts, wanted));
+      const deps = { watch, nodeStreams: this.#nodeStreams, emit, signal };
+      await (options.follow ? readFollowing(deps, options) : readPresent(deps, options));
       return watch.task;
     } finally {
       watch.close();
@@ -50,62 +52,65 @@ export class Logs {
     }
   }
 
-  /** Bytes that a node has: see `NodeStreams.receive`. Rejects with RESOURCE_EXHAUSTED, too. */
-  async receive(...asked: Parameters<NodeStreams['receive']>): Promise<void> {
-    this.#begin();
+  /**
+   * Like `NodeStreams.receive`, but counts as a reader, so it can also reject with
+   * RESOURCE_EXHAUSTED.
+   */
+  async receive(...args: Parameters<NodeStreams['receive']>): Promise<void> {
+    this.#acquireReader();
     try {
-      await this.#nodeStreams.receive(...asked);
+      await this.#nodeStreams.receive(...args);
     } finally {
       this.#readers -= 1;
     }
   }
 
-  #begin(): void {
+  #acquireReader(): void {
     if (this.#readers >= limits.logFollowersMax) throw tooManyReaders();
     this.#readers += 1;
   }
 
-  /** A node's call with the output it was asked for; see `NodeStreams.deliver`. */
+  /** Accepts a stream that a node sends in response to a request; see `NodeStreams.deliver`. */
   async deliver(streamId: string, nodeId: string, call: StreamCall): Promise<void> {
     await this.#nodeStreams.deliver(streamId, nodeId, call);
   }
 }
 
 function tooManyReaders(): MusterError {
-  return new MusterError('RESOURCE_EXHAUSTED', 'too many logs are being read', {
-    details: `at most ${limits.logFollowersMax} at once`,
+  return new MusterError('RESOURCE_EXHAUSTED', 'too many concurrent log readers', {
+    details: `the limit is ${limits.logFollowersMax}`,
     suggestion: 'try again in a few seconds',
   });
 }
 
-/** Reading the output of tasks. */
+/** Handlers for the log endpoints. */
 export class LogOperations {
   readonly #logs: Logs;
   readonly #tasks: TaskOperations;
-  readonly #places: CallerQuota;
+  readonly #quota: CallerQuota;
 
-  /** @param places for all who read logs */
-  constructor(logs: Logs, tasks: TaskOperations, places: CallerQuota) {
+  /** @param quota Limits concurrent log reads per caller. */
+  constructor(logs: Logs, tasks: TaskOperations, quota: CallerQuota) {
     this.#logs = logs;
     this.#tasks = tasks;
-    this.#places = places;
+    this.#quota = quota;
   }
 
-  /** The task whose log is to be read. */
+  /** Resolves the reference to the task whose log is requested. */
   async find(taskId: string, caller: KnownCaller): Promise<TaskRecord> {
     return await this.#tasks.find(taskId, caller);
   }
 
-  /** See `Logs.read`; resolves with the task as it is at the end. */
+  /** Like `Logs.read`, within the caller's quota. Resolves with the latest view of the task. */
   async read(
     caller: KnownCaller,
     task: TaskRecord,
-    wanted: LogWanted,
+    options: LogWanted,
     emit: Emit,
     signal: AbortSignal,
   ): Promise<TaskView> {
-    return await this.#places.during(caller, async () =>
-      this.#tasks.view(await this.#logs.read(task, wanted, emit, signal)),
+    return await this.#quota.during(caller, async () =>
+      this.#tasks.view(await this.#logs.read(task, options, emit, signal)),
     );
   }
 
@@ -114,7 +119,7 @@ export class LogOperations {
     return { state, attempt, node, reason };
   }
 
-  /** A node sends output that it was asked for. */
+  /** Accepts requested output from a node. Only nodes may call this. */
   async deliver(caller: Caller, streamId: string, call: StreamCall): Promise<void> {
     await this.#logs.deliver(streamId, requireNode(caller), call);
   }

@@ -1,14 +1,18 @@
+/**
+ * Byte streams from nodes. The controller sends a request over the control link, and the node calls
+ * back with the data, because the controller never connects to a worker.
+ */
 import type { Readable } from 'node:stream';
 import { type Calls, type Links, nobodyWaits } from '../../../platform/link/controller/links.ts';
 import type { OutgoingMessage } from '../../../platform/link/model/messages.ts';
 
 export interface StreamCall {
   readonly body: Readable;
-  /** Where in the stream that was asked for it begins. */
+  /** The offset of the body's first byte in the requested stream. */
   readonly offsetBytes: number;
 }
 
-/** Output that nodes send on request. */
+/** Matches stream requests with the callbacks from nodes. */
 export class NodeStreams {
   readonly #calls: Calls<StreamCall>;
 
@@ -17,22 +21,22 @@ export class NodeStreams {
   }
 
   /**
-   * Asks the node for a stream of that id, and hands every piece of its answer to `take`, one after the
-   * other. Resolves with the offset where the answer ended; rejects with UNAVAILABLE when it cannot be
-   * reached, does not call, or breaks off, and when the signal says so.
+   * Requests a stream from a node, and passes each chunk to `onChunk` in order. Resolves with the
+   * end offset. Rejects with UNAVAILABLE if the node is unreachable or does not call back, if the
+   * stream is interrupted, or if the signal aborts.
    */
   async receive(
     nodeId: string,
-    ask: (streamId: string) => OutgoingMessage,
+    buildRequest: (streamId: string) => OutgoingMessage,
     signal: AbortSignal,
-    take: (piece: Buffer, offsetBytes: number) => Promise<void>,
+    onChunk: (chunk: Buffer, offsetBytes: number) => Promise<void>,
   ): Promise<number> {
-    return await readAll(await this.#calls.from(nodeId, ask, signal), signal, take);
+    return await readAll(await this.#calls.from(nodeId, buildRequest, signal), signal, onChunk);
   }
 
   /**
-   * A node's call. Resolves when it was read to its end; rejects with NOT_FOUND when nobody waits for it
-   * or nobody reads any more.
+   * Accepts a node's callback, and resolves once its body is fully read. Rejects with NOT_FOUND if
+   * no request is waiting for it or the reader stops early.
    */
   async deliver(streamId: string, nodeId: string, call: StreamCall): Promise<void> {
     const { body } = call;
@@ -48,16 +52,16 @@ export class NodeStreams {
 async function readAll(
   { body, offsetBytes }: StreamCall,
   signal: AbortSignal,
-  take: (piece: Buffer, offsetBytes: number) => Promise<void>,
+  onChunk: (chunk: Buffer, offsetBytes: number) => Promise<void>,
 ): Promise<number> {
   let offset = offsetBytes;
   const stop = () => body.destroy();
   signal.addEventListener('abort', stop, { once: true });
   try {
     // A body without an encoding yields buffers.
-    for await (const piece of body as AsyncIterable<Buffer>) {
-      await take(piece, offset);
-      offset += piece.length;
+    for await (const chunk of body as AsyncIterable<Buffer>) {
+      await onChunk(chunk, offset);
+      offset += chunk.length;
     }
     return offset;
   } finally {

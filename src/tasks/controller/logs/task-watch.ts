@@ -1,3 +1,4 @@
+/** Tracks the state of one task for a log reader. */
 import { Notifier } from '../../../lib/notifier.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { AttemptOutcome } from '../../model/outcome.ts';
@@ -5,12 +6,12 @@ import type { TaskRecord } from '../../model/records.ts';
 import { isTerminal } from '../../model/states.ts';
 import type { Queue } from '../queue.ts';
 
-/** How an attempt ended; the outcome is null when nobody knows (lost, rejected). */
+/** The end of an attempt. `outcome` is null if the attempt was lost or rejected. */
 export interface KnownOutcome {
   readonly outcome: AttemptOutcome | null;
 }
 
-/** One task as it changes. */
+/** Holds the latest record of a task, and lets callers wait for changes. */
 export class TaskWatch {
   readonly #queue: Queue;
   readonly #clock: Clock;
@@ -20,7 +21,7 @@ export class TaskWatch {
   #task: TaskRecord;
   #version = 0;
 
-  /** @param signal aborts every wait */
+  /** @param signal Ends all waits when it aborts. */
   constructor(task: TaskRecord, queue: Queue, clock: Clock, signal: AbortSignal) {
     this.#task = task;
     this.#queue = queue;
@@ -38,17 +39,17 @@ export class TaskWatch {
     this.#stop = () => {
       stopWatching();
       signal.removeEventListener('abort', wake);
-      // Nobody is left waiting, and no timer left running.
+      // Release any waiters, which also cancels their timers.
       wake();
     };
   }
 
-  /** As it is now. */
+  /** The latest record of the task. */
   get task(): TaskRecord {
     return this.#task;
   }
 
-  /** Asks the queue, for what changed before the watch began. */
+  /** Reloads the task, to pick up changes made before the watch began. */
   async refresh(): Promise<void> {
     this.#task = (await this.#queue.task(this.#task.id)) ?? this.#task;
   }
@@ -57,12 +58,14 @@ export class TaskWatch {
     this.#stop();
   }
 
-  /** Counts changes: take it before looking at the task, and wait with `changedSince`. */
+  /** A change counter. Read it before inspecting the task, then pass it to `changedSince`. */
   get version(): number {
     return this.#version;
   }
 
-  /** Resolves when the task has changed since then, the signal aborts, or the time is over. */
+  /**
+   * Resolves when the task has changed since `version`, the signal aborts, or the delay expires.
+   */
   async changedSince(version: number, delayMs: number | null = null): Promise<void> {
     if (this.#version !== version || this.#signal.aborted) return;
     const { promise, resolve } = Promise.withResolvers<void>();
@@ -71,18 +74,18 @@ export class TaskWatch {
     stopTimer?.();
   }
 
-  /** Is there, or was there, output of this attempt? */
+  /** Whether the attempt has started, and so may have produced output. */
   hasStarted(attempt: number): boolean {
     const { attempt: current, state } = this.#task;
     return attempt < current || (attempt === current && attempt > 0 && state !== 'assigned');
   }
 
-  /** Undefined while the attempt runs or has not begun. */
+  /** How the attempt ended, or undefined if it is running or has not started. */
   async endOf(attempt: number): Promise<KnownOutcome | undefined> {
     const { state, attempt: current, outcome } = this.#task;
-    const isNow = attempt === current;
-    if (isNow && (state === 'assigned' || state === 'running')) return undefined;
-    if (isNow && isTerminal(state)) return { outcome };
+    const isCurrent = attempt === current;
+    if (isCurrent && (state === 'assigned' || state === 'running')) return undefined;
+    if (isCurrent && isTerminal(state)) return { outcome };
     if (attempt > current) return isTerminal(state) ? { outcome: null } : undefined;
     const ended = (await this.#queue.attempts(this.#task)).find(
       (record) => record.attempt === attempt,
@@ -90,7 +93,7 @@ export class TaskWatch {
     return { outcome: ended?.outcome ?? null };
   }
 
-  /** The node that holds the attempt's output; null when nobody knows. */
+  /** The id of the node that holds the attempt's output, or null if it is unknown. */
   async nodeOf(attempt: number): Promise<string | null> {
     if (attempt === this.#task.attempt) return this.#task.nodeId;
     const records = await this.#queue.attempts(this.#task);

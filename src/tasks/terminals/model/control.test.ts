@@ -1,10 +1,11 @@
+/** Tests for parsing terminal control messages. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { errorControl, errorOfControl, parseControl } from './control.ts';
 
-test('what one side says, the other understands', () => {
+test('control messages survive a round trip', () => {
   const resize = { type: 'resize', columns: 80, rows: 24 } as const;
   const exit = { type: 'exit', exit_code: 3, signal: null } as const;
   const error = errorControl(new MusterError('NOT_FOUND', 'no such node', { suggestion: 'look' }));
@@ -14,7 +15,7 @@ test('what one side says, the other understands', () => {
   assert.equal(error.type === 'error' && errorOfControl(error).suggestion, 'look');
 });
 
-test('sizes that no terminal has, and other nonsense, are nothing', () => {
+test('invalid sizes and malformed messages parse as null', () => {
   for (const text of [
     '',
     'null',
@@ -28,7 +29,7 @@ test('sizes that no terminal has, and other nonsense, are nothing', () => {
   assert.equal(parseControl('{"type":"resize","columns":1e9,"rows":1}'), null);
 });
 
-test('a stranger’s error has a known code and bounded texts', () => {
+test('an untrusted error gets a known code and truncated text', () => {
   const long = JSON.stringify({
     type: 'error',
     error_code: '__proto__',
@@ -39,6 +40,6 @@ test('a stranger’s error has a known code and bounded texts', () => {
   assert.equal(parsed?.type === 'error' && parsed.message.length, 4096);
 });
 
-test('no text makes it throw', () => {
+test('parsing never throws', () => {
   fc.assert(fc.property(fc.oneof(fc.string(), fc.json()), (text) => void parseControl(text)));
 });

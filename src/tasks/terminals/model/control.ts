@@ -1,16 +1,17 @@
+/** The control messages of the terminal protocol. */
 import { type ErrorCode, errorMeanings, MusterError } from '../../../lib/errors.ts';
 import { limits } from '../../../lib/limits.ts';
 
 /**
- * What is said on a terminal's channel beside its bytes, as JSON in text frames; binary frames are what is
- * typed, and what is shown.
+ * A control message, sent as JSON in a text frame. Binary frames carry the terminal's input and
+ * output.
  */
 export type TerminalControl =
-  /** To the terminal: its size in characters. */
+  /** To the terminal: the new window size, in characters. */
   | { readonly type: 'resize'; readonly columns: number; readonly rows: number }
-  /** From the terminal: how its command ended. Nothing comes after it. */
+  /** From the terminal: the command's exit status. This is the final message. */
   | { readonly type: 'exit'; readonly exit_code: number | null; readonly signal: string | null }
-  /** From the terminal: it could not be opened, or was closed. Nothing comes after it. */
+  /** From the terminal: it failed to open or was closed. This is the final message. */
   | {
       readonly type: 'error';
       readonly error_code: ErrorCode;
@@ -21,7 +22,7 @@ export type TerminalControl =
 
 const textMax = 4096;
 
-/** The last word of a terminal. */
+/** The final message of a terminal. */
 export type TerminalEnd = Extract<TerminalControl, { type: 'exit' | 'error' }>;
 type ErrorControl = Extract<TerminalControl, { type: 'error' }>;
 
@@ -38,12 +39,12 @@ export function errorOfControl(control: ErrorControl): MusterError {
   });
 }
 
-/** Is it a number of columns or rows that a terminal can have? */
+/** Whether the value is a valid number of columns or rows. */
 export function isTerminalLength(value: unknown): value is number {
   return Number.isInteger(value) && Number(value) >= 1 && Number(value) <= limits.terminalLengthMax;
 }
 
-/** Null: it is none. */
+/** Parses an untrusted text frame. Returns null if it is not a valid control message. */
 export function parseControl(text: string): TerminalControl | null {
   if (text.length > 4 * textMax) return null;
   const value = parseObject(text);
@@ -59,7 +60,7 @@ export function parseControl(text: string): TerminalControl | null {
   const code = textOf(value['error_code']) ?? '';
   return {
     type,
-    // An own key of the table is a code.
+    // Every own key of `errorMeanings` is an ErrorCode.
     error_code: Object.hasOwn(errorMeanings, code) ? (code as ErrorCode) : 'INTERNAL',
     message: textOf(value['message']) ?? 'the terminal was closed',
     details: textOf(value['details']),
@@ -80,12 +81,12 @@ function textOf(value: unknown): string | null {
 function parseObject(text: string): Readonly<Record<string, unknown>> | null {
   try {
     const value: unknown = JSON.parse(text);
-    // Its fields are looked at one by one.
+    // The caller validates each field.
     return typeof value === 'object' && value !== null ? (value as Record<string, unknown>) : null;
   } catch {
     return null;
   }
 }
 
-/** Said, as text, after the last byte that one side of a carried connection sends. */
+/** The text message that signals EOF in one direction of a forwarded connection. */
 export const endOfBytes = 'end';
