@@ -1,523 +1,738 @@
 /**
- * Every bound of the system, with what happens at it. `docs/reference/limits.md` is generated from this table:
- * the comment above a line is its description there.
+ * Muster's resource limits and the behaviour at each limit. `docs/reference/limits.md` is generated
+ * from this table: the doc comment above each entry becomes its description.
  */
 export const limits = {
-  /** A line on the link. A longer one is refused with an error and the connection is closed. */
+  /**
+   * Size of one message on the control link. A larger message is rejected with an error and the
+   * connection is closed.
+   */
   linkLineBytesMax: 1 << 20,
-  /** Questions of one node that are not answered yet. Past it they are refused, and soon the link is cut. */
+  /**
+   * Pending requests from one node. Further requests are rejected, and the control link is closed
+   * if they continue.
+   */
   linkQuestionsMax: 2000,
-  /** Bytes waiting for one slow link peer. Past it nothing more is assigned to the peer until it drains. */
+  /**
+   * Send backlog of one control link. Above the limit, the node is assigned no work until the
+   * backlog drains.
+   */
   linkBacklogBytesMax: 4 << 20,
   /**
-   * Connections to the port for links that have not shown yet who they are. Past it the address that has
-   * most of them loses its oldest.
+   * Unauthenticated connections to the control link port. At the limit, the oldest connection from
+   * the address with the most connections is closed.
    */
   linkHandshakesMax: 256,
-  /** Links of members. Past it the node that has most of them loses its oldest. */
+  /**
+   * Authenticated control links. At the limit, the oldest link of the node with the most links is
+   * closed.
+   */
   linksMax: 2000,
-  /** Links of one member: one, while it is renewed two. Past it the member loses its oldest. */
+  /**
+   * Control links per node. A node normally has one, or two during renewal. At the limit, its
+   * oldest link is closed.
+   */
   linksPerNodeMax: 8,
   /**
-   * Milliseconds of each second in which a controller reads what one member says, after a burst. Past it the
-   * links of the member are not read for a while: what it says is late, not lost, and others have their turn.
+   * Milliseconds per second that a controller spends processing one node's messages, after an
+   * initial burst. Above this rate, the node's links are paused so that other nodes are served.
+   * Messages are delayed, not lost.
    */
   linkReadingMsPerSecond: 500,
-  /** How long a member may be read at once before that counts. */
+  /** Burst allowance, in milliseconds, for `linkReadingMsPerSecond`. */
   linkReadingBurstMs: 50,
   /**
-   * Streams of gossip that others have opened. Past it the address that has most of them loses its
-   * oldest.
+   * Inbound gossip streams. At the limit, the oldest stream from the address with the most streams
+   * is closed.
    */
   gossipStreamsMax: 256,
-  /** Bytes on them that are not a whole message yet. Past it the address that sent most loses its oldest. */
+  /**
+   * Total size of incomplete messages on inbound gossip streams. At the limit, the oldest stream
+   * from the address that sent the most is closed.
+   */
   gossipUnreadBytesMax: 24 << 20,
   /**
-   * Tasks that are not finished, over the whole cluster; those of more than 4 KiB count as several. Past it a
-   * submission is refused with 429, and schedules and groups start one task at a time. Services have as many
-   * places again. A controller with less than 4 GB of memory has fewer: they never take more than a quarter.
+   * Unfinished tasks in the cluster. A task larger than 4 KiB counts as several. At the limit,
+   * submissions are rejected with HTTP 429, and schedules and job arrays start one task at a time.
+   * Services have a separate allowance of the same size. On a controller with less than 4 GB of
+   * memory the limit is lower, so that tasks use at most a quarter of its memory.
    */
   activeTasksMax: 250_000,
-  /** The same of one owner: others get the rest. */
+  /** Unfinished tasks per owner. The rest of `activeTasksMax` is left for other owners. */
   ownActiveTasksMax: 225_000,
-  /** One task as JSON. It travels on one line of the link. Past it: 413. */
+  /**
+   * Size of a task specification as JSON, which must fit in one control link message. A larger
+   * specification is rejected with HTTP 413.
+   */
   specBytesMax: 512 << 10,
   /** Tasks in one batch submission. */
   batchTasksMax: 1000,
   /**
-   * Groups of tasks that are kept. Past it the oldest that has ended goes of who has most of these; where
-   * none has: 429.
+   * Stored job arrays. At the limit, the oldest finished array of the owner with the most finished
+   * arrays is deleted. If none has finished, the request is rejected with HTTP 429.
    */
   groupsMax: 1000,
-  /** The same for what is listed for their elements. */
+  /**
+   * Total size of the element lists of stored job arrays. Enforced in the same way as `groupsMax`.
+   */
   groupListsBytesMax: 64 << 20,
-  /** Elements of one group. */
+  /** Elements in one job array. */
   groupElementsMax: 1_000_000,
-  /** Files that the tasks of one group have together, where each element has its own. Past it: 400. */
+  /**
+   * Total number of per-element files in one job array. A request with more is rejected with HTTP
+   * 400.
+   */
   groupFilesMax: 1_000_000,
-  /** Files in one archive of the results of a group. Past it the archive names those that it lacks. */
+  /**
+   * Files in one archive of a job array's results. Further files are omitted, and the archive lists
+   * them.
+   */
   archiveFilesMax: 1_000_000,
-  /** Such archives that one controller sends at once, half of them to one caller. Past it: 429. */
+  /**
+   * Concurrent downloads of job array archives from one controller. One caller may use half.
+   * Further requests are rejected with HTTP 429.
+   */
   archiveReadersMax: 8,
-  /** Tasks that start again and again; half of them of one owner. Past it: 429. */
+  /**
+   * Schedules in the cluster. One owner may use half. Further schedules are rejected with HTTP 429.
+   */
   schedulesMax: 1000,
-  /** Body of one JSON request. */
+  /** Size of a JSON request body. */
   requestBytesMax: 8 << 20,
-  /** Such bodies under way at one door. Past it who sends most of them has the oldest cut off. */
+  /**
+   * Total size of the JSON request bodies that one API server is receiving. At the limit, the
+   * oldest request of the client that is sending the most is aborted.
+   */
   requestBytesUnderWayMax: 256 << 20,
-  /** Body of one request where anybody may call: to sign in, to join. */
+  /** Size of a request body on endpoints that need no authentication, such as sign-in and join. */
   strangersRequestBytesMax: 64 << 10,
-  /** A file that travels as input, output or stdin. */
+  /** Size of one input, output or stdin file. */
   blobBytesMax: 64 * 2 ** 30,
   /**
-   * Space that files of tasks leave free on the disk of a controller, or a twentieth of a small one. Past it
-   * they are refused.
+   * Disk space that task files must leave free on a controller (5% of the disk if that is less).
+   * Files that would use this space are rejected.
    */
   blobsKeepFreeBytes: 16 << 20,
   /**
-   * A file of a task stays so long after it was used, whatever else is full: its task may be about to be
-   * submitted, or its owner about to fetch it.
+   * Minimum time for which a task file is retained after its last use, even under disk pressure.
+   * Its task may be about to be submitted, or its owner about to download it.
    */
   filesSettleMs: 30 * 60_000,
   /**
-   * Files for which a controller knows which account has sent them, and which may be about to be submitted;
-   * past it the ones that were used longest ago count no more.
+   * Uploaded files that a controller tracks, both for per-account usage and as inputs of tasks not
+   * yet submitted. At the limit, the least recently used file is no longer tracked.
    */
   uploadsCountedMax: 100_000,
-  /** Free space on the disk of a controller while it makes Muster as one file. With less it does not. */
+  /**
+   * Free disk space that a controller needs to build the standalone executable. With less space, it
+   * does not build one.
+   */
   programFreeBytesMin: 512 << 20,
-  /** Files named as inputs, or found as outputs, of one task. */
+  /** Files that one task can name as inputs or collect as outputs. */
   filesPerTaskMax: 1000,
-  /** Output files of one task that are listed with its result. Past it they are sent as one archive. */
+  /**
+   * Output files listed individually in a task's result. If there are more, they are sent as one
+   * archive.
+   */
   outputsListedMax: 2500,
-  /** The same for their list as JSON: it travels on one line of the link. */
+  /**
+   * Size of a task's output file list as JSON, which must fit in one control link message. If the
+   * list is larger, the files are sent as one archive.
+   */
   outputListBytesMax: 448 << 10,
-  /** Output files of one task. Past it none is stored, and the task has failed with that reason. */
+  /**
+   * Output files per task. If there are more, none is stored and the task fails with that reason.
+   */
   outputFilesMax: 100_000,
   /**
-   * Effort to find the output files of one task: 100 for each file looked at, 1 for each letter compared.
-   * Past it none is stored, and the task has failed with that reason.
+   * Work budget for finding a task's output files: 100 steps per file examined and 1 per character
+   * compared. If the budget runs out, no output is stored and the task fails with that reason.
    */
   outputSearchStepsMax: 100_000_000,
-  /** Length of a folder's list of names (some 600,000 files) in which outputs are looked for by pattern. */
+  /**
+   * Size of the listing of a directory that is searched with an output pattern (about 600,000
+   * files).
+   */
   outputDirectoryBytesMax: 32 << 20,
-  /** Bytes of stdout or stderr kept by the node for one attempt. Past it the attempt is ended and says so. */
+  /**
+   * Size of the stdout or stderr that a node stores for one attempt. An attempt that writes more is
+   * terminated with that reason.
+   */
   outputBytesMax: 16 * 2 ** 30,
-  /** The same bound when the task names none. */
+  /** Output limit for a task that does not set one. */
   outputBytesDefault: 2 ** 30,
-  /** Last bytes of stdout and of stderr that travel with the result and stay in the store. */
+  /**
+   * Size of the tail of stdout, and of stderr, that is included in a task's result and stored with
+   * it.
+   */
   outputTailBytesMax: 8 << 10,
-  /** Processes and threads of an attempt that names no number, in a sandbox or on a node of root. */
+  /**
+   * Default limit on an attempt's processes and threads. Applies in a sandbox and on nodes that run
+   * as root.
+   */
   processesDefault: 2048,
-  /** Length of one argument or one environment value. */
+  /** Size of one command argument or environment variable value. */
   argumentBytesMax: 128 << 10,
-  /** Environment variables of one task. */
+  /** Environment variables per task. */
   environmentVariablesMax: 1000,
-  /** Length of a path inside the work folder. */
+  /** Length of a path inside the work directory. */
   pathLengthMax: 1024,
-  /** Length of the key under which a submission is made once. */
+  /** Length of an idempotency key. */
   idempotencyKeyLengthMax: 255,
-  /** Length of a task's name. */
+  /** Length of a task name. */
   taskNameLengthMax: 128,
-  /** Length of a node's name. */
+  /** Length of a node name. */
   nodeNameLengthMax: 63,
-  /** Letters that say where a task may run: `--on`. Past it: 400. */
+  /** Length of a node selector (`--on`). A longer selector is rejected with HTTP 400. */
   whereLengthMax: 512,
-  /** Labels of a node. Past it: 409. */
+  /** Labels per node. Further labels are rejected with HTTP 409. */
   nodeLabelsMax: 32,
-  /** Longest timeout, back-off or replace-after: 30 days. */
+  /** Longest timeout, retry backoff or replace-after delay (30 days). */
   timeoutMsMax: 30 * 24 * 3600 * 1000,
-  /** Longest time that a task can ask for between SIGTERM and SIGKILL: an hour. */
+  /** Longest grace period between SIGTERM and SIGKILL that a task can request (one hour). */
   graceMsMax: 3600 * 1000,
-  /** Retries of one task. */
+  /** Retries per task. */
   retriesMax: 100,
-  /** Placements of one task that ended as lost or rejected, before the task fails with that reason. */
+  /** Lost or rejected attempts per task. At the limit, the task fails with that reason. */
   lostAttemptsMax: 20,
-  /** How often nodes died right after one task began there: then it fails, and gets no other to hang. */
+  /**
+   * Node failures that occur immediately after a given task starts on the node. At the limit, the
+   * task fails so that it cannot bring down more nodes.
+   */
   felledNodesMax: 2,
-  /** Ports that one task listens on. */
+  /** Listening ports per task. */
   portsPerTaskMax: 8,
-  /** Length of the name of one. */
+  /** Length of a port name. */
   portNameLengthMax: 32,
-  /** Connections to ports of tasks that one controller carries; one caller has half of them at most. */
+  /** Connections to task ports that one controller proxies. One caller may use half. */
   connectionsMax: 1024,
-  /** Attempts of one task that stay in its history; the oldest go first. Services begin again without end. */
+  /**
+   * Attempts retained in a task's history; the oldest are deleted first. Services restart
+   * indefinitely, so they can reach this limit.
+   */
   attemptsKeptMax: 200,
-  /** Attempts running on one node at once, whatever its size. */
+  /** Concurrent attempts on one node, regardless of its capacity. */
   attemptsPerNodeMax: 1024,
-  /** Free space on the disk for tasks. Below it a node gets none: an attempt needs room for its own files. */
+  /**
+   * Free disk space that a node needs to be assigned tasks, because each attempt creates files of
+   * its own.
+   */
   diskFreeBytesMin: 8 << 20,
-  /** Files and folders of one container image. Past it the image is refused. */
+  /** Files and directories in one container image. An image with more is rejected. */
   imageFilesMax: 2_000_000,
-  /** The same for what they have together. */
+  /** Total size of the files in one container image. A larger image is rejected. */
   imageBytesMax: 64 * 2 ** 30,
-  /** A manifest, an index or the configuration of an image. */
+  /** Size of an image manifest, index or configuration. */
   imageDocumentBytesMax: 4 << 20,
-  /** Images that machines send each other at a time, through one controller. Past it others wait. */
+  /** Concurrent node-to-node image transfers through one controller. Further transfers wait. */
   imagesSentMax: 8,
-  /** Images of its engine whose digests a node can prove to others. Past it the oldest is forgotten. */
+  /**
+   * Images in a node's container engine for which the node stores the documents that prove their
+   * digests to other nodes. The oldest are deleted first.
+   */
   imageDocumentsKeptMax: 1000,
-  /** Files that a task may make in any case. Past it, one that made more than its disk has left is ended. */
+  /**
+   * Files that a task can always create. Above this number, a task is terminated if it has created
+   * more files than the disk has free inodes.
+   */
   diskFilesMin: 10_000,
-  /** Ended attempts whose output a node keeps (short outputs are kept by the controller). */
+  /** Finished attempts whose output a node retains. Short output is stored on the controller. */
   endedAttemptsMax: 10_000,
   /**
-   * Bytes of such output on one node, and never more than a tenth of its disk; the oldest goes first, and the
-   * newest stays whatever its size. All of it goes when the disk is nearly full.
+   * Total size of the output of finished attempts on one node, capped at 10% of its disk. The
+   * oldest output is deleted first, and the newest is retained regardless of size. All of it is
+   * deleted when the disk is nearly full.
    */
   endedOutputBytesMax: 4 * 2 ** 30,
   /**
-   * Ended attempts whose work folder a node keeps, because files of it were asked for and are not stored; the
-   * oldest goes first. All of them go when the disk is nearly full.
+   * Work directories of finished attempts that a node retains because requested output files were
+   * not stored. The oldest are deleted first. All are deleted when the disk is nearly full.
    */
   keptWorkMax: 100,
-  /** How long such a folder stays. */
+  /** Retention period for the work directories described under `keptWorkMax`. */
   keptWorkMs: 24 * 3600 * 1000,
-  /** So long after a start, or after the clock was set, no file is deleted for its age: it may be wrong. */
+  /**
+   * Time after startup or a clock change during which no file is deleted because of its age, since
+   * the clock may be wrong.
+   */
   clockSettlesMs: 30 * 60 * 1000,
-  /** Who reads such folders of one node at once. Past it: 429. */
+  /**
+   * Concurrent downloads from one node's retained work directories. Further requests are rejected
+   * with HTTP 429.
+   */
   keptReadersMax: 8,
-  /** Deleted attempts that nodes which are away have not heard of yet. Past it the oldest is forgotten. */
+  /**
+   * Attempt deletion messages queued for disconnected nodes. At the limit, the oldest is dropped.
+   */
   messagesForAwayNodesMax: 10_000,
-  /** Nodes of one cluster. */
+  /** Nodes in the cluster. */
   nodesMax: 1000,
-  /** Services of one cluster; half of them of one owner. Past it: 429. */
+  /**
+   * Services in the cluster. One owner may use half. Further services are rejected with HTTP 429.
+   */
   servicesMax: 500,
-  /** Services that one task reaches by name. */
+  /** Services that one task can reach by name. */
   linksPerTaskMax: 32,
-  /** TCP ports that lead to services on every gateway. */
+  /** Published TCP ports, which every gateway forwards to services. */
   publishedPortsMax: 500,
   /**
-   * Earlier versions of one service that it can go back to, as far as they are as long as one task together.
-   * Past it the oldest is forgotten.
+   * Versions retained per service for rollback. Their total size is also capped at `specBytesMax`.
+   * The oldest are deleted first.
    */
   serviceVersionsMax: 10,
-  /** Replicas of one service. */
+  /** Replicas per service. */
   serviceReplicasMax: 100,
-  /** Replicas of all services that gateways are told of: they travel on one line of the link. */
+  /**
+   * Replicas, across all services, in the routing table sent to gateways. The table must fit in one
+   * control link message.
+   */
   routedReplicasMax: 4000,
-  /** Length of a service's name, which is a DNS label. */
+  /** Length of a service name, which is a DNS label. */
   serviceNameLengthMax: 63,
-  /** Connections to a gateway. Past it the address that has most of them loses its oldest. */
+  /**
+   * Client connections per gateway. At the limit, the oldest connection from the address with the
+   * most connections is closed.
+   */
   gatewayConnectionsMax: 4000,
-  /** Bytes of the headers of a request to a service, or of its answer. Past it: 431; 502. */
+  /**
+   * Size of the headers of a request to a service, or of its response. The gateway returns HTTP 431
+   * for a larger request and HTTP 502 for a larger response.
+   */
   gatewayHeadBytesMax: 32 << 10,
-  /** How long these headers may take to arrive. Past it: 408. */
+  /** Timeout for receiving request headers at a gateway, which then returns HTTP 408. */
   gatewayHeadMsMax: 30_000,
-  /** How long a connection to a gateway waits for its next request. */
+  /** Idle timeout of a keep-alive connection to a gateway. */
   gatewayIdleMsMax: 120_000,
-  /** Certificates that people bring for services. Past it: 429. */
+  /** Custom TLS certificates uploaded for services. Further uploads are rejected with HTTP 429. */
   ownCertificatesMax: 16,
-  /** One of them with those of its issuers, and its key, each. */
+  /** Size of a custom certificate chain, and separately of its private key. */
   ownCertificateBytesMax: 16 << 10,
-  /** Names of hosts that one of them covers. Past it: 400. */
+  /** Host names in one custom certificate. A certificate with more is rejected with HTTP 400. */
   ownCertificateHostsMax: 256,
-  /** Requests to services that a gateway remembers; the oldest goes first. */
+  /** Entries in a gateway's access log. The oldest are dropped first. */
   accessLinesMax: 1000,
-  /** Characters of the path of one of them; the rest is left out. */
+  /** Characters of the path in an access log entry. A longer path is truncated. */
   accessPathLengthMax: 256,
   /** Characters of the HTTP method in an access log entry. A longer method is truncated. */
   accessMethodLengthMax: 32,
-  /** Secrets of one cluster; half of them of one owner. Past it: 429. */
+  /** Secrets in the cluster. One owner may use half. Further secrets are rejected with HTTP 429. */
   secretsMax: 1000,
-  /** Length of a secret's name. */
+  /** Length of a secret name. */
   secretNameLengthMax: 64,
-  /** One secret. All of a task travel on one line of the link. */
+  /** Size of one secret. All of a task's secrets must fit in one control link message. */
   secretBytesMax: 32 << 10,
   /**
-   * Volumes of one cluster; half of them of one owner. Past it a task that would make one more is refused
-   * with 429.
+   * Volumes in the cluster. One owner may use half. A task that would create another volume is
+   * rejected with HTTP 429.
    */
   volumesMax: 1000,
-  /** Caches that are listed, of all accounts and nodes. Past it: the oldest are not. Nodes delete them. */
+  /**
+   * Caches listed across all accounts and nodes. At the limit, the oldest are dropped from the
+   * list; nodes remain responsible for deleting them.
+   */
   cachesMax: 10_000,
-  /** Caches of one task. */
+  /** Caches per task. */
   cachesPerTaskMax: 16,
-  /** Days without use after which a node deletes a cache. */
+  /** Days after which a node deletes an unused cache. */
   cacheDaysMax: 30,
-  /** Share of a node's disk that caches leave free. Past it: those not used for longest are deleted. */
+  /**
+   * Fraction of a node's disk that caches must leave free. Below it, the least recently used caches
+   * are deleted.
+   */
   cachesFreeShareMin: 0.1,
-  /** Space that a running task with a cache leaves free. Past it: the task is ended. */
+  /**
+   * Disk space that a running task with a cache must leave free. Below it, the task is terminated.
+   */
   cachesFreeBytesMin: 256 << 20,
-  /** Caches that the scheduler knows of each node. Past it: it forgets the oldest. */
+  /** Caches per node that the scheduler tracks. The oldest entries are dropped first. */
   cachesKnownMax: 1000,
-  /** Folders that the owner of a machine shares with tasks. Past it: 400. */
+  /**
+   * Directories that a node's owner can share with tasks. A longer list is rejected with HTTP 400.
+   */
   sharedDirectoriesMax: 64,
-  /** Volumes of one task. */
+  /** Volumes per task. */
   volumesPerTaskMax: 16,
-  /** Secrets of one task. */
+  /** Secrets per task. */
   secretsPerTaskMax: 16,
-  /** Length of the hours at which an owner lends a machine. */
+  /** Length of the expression that sets a node's lending hours. */
   lendingHoursLengthMax: 256,
-  /** Clients that read logs; one caller has half of them at most. Past it: 429. */
+  /**
+   * Clients that read logs concurrently. One caller may use half. Further requests are rejected
+   * with HTTP 429.
+   */
   logFollowersMax: 1000,
-  /** API keys of one cluster. Past it: 429. */
+  /** API keys in the cluster. Further keys are rejected with HTTP 429. */
   apiKeysMax: 10_000,
-  /** Length of an API key's name. */
+  /** Length of an API key name. */
   keyNameLengthMax: 64,
-  /** Longest life of an API key that expires: ten years. */
+  /** Longest lifetime of an API key that has an expiry date (ten years). */
   keyLifeMsMax: 10 * 365 * 24 * 3600 * 1000,
-  /** Accounts of people. Past it: 429. */
+  /** User accounts. Further accounts are rejected with HTTP 429. */
   usersMax: 1000,
-  /** Characters of a password; a shorter one is refused. */
+  /** Minimum password length in characters. */
   passwordLengthMin: 10,
-  /** The same; a longer one is refused. */
+  /** Maximum password length in characters. */
   passwordLengthMax: 256,
-  /** Passwords that wait to be checked; two are at once. Past it: 429. */
+  /**
+   * Sign-ins queued for password verification, which runs two at a time. Further sign-ins are
+   * rejected with HTTP 429.
+   */
   waitingSigninsMax: 64,
-  /** Browsers that are signed in. Past it the session that ends first is dropped. */
+  /** Browser sessions. At the limit, the session closest to expiry is dropped. */
   sessionsMax: 4096,
-  /** Sign-in links that were not used. Past it the one that ends first is dropped. */
+  /** Unused sign-in links. At the limit, the link closest to expiry is dropped. */
   signinLinksMax: 256,
-  /** Lines of the audit log in a minute about one caller who repeats the same; more are counted. */
+  /**
+   * Audit log entries per minute for one caller repeating the same action. Further repeats are only
+   * counted.
+   */
   repeatedAuditLinesMax: 60,
-  /** Last bytes of an output stream that can be asked for. */
+  /** Largest tail of an output stream that a client can request. */
   tailBytesMax: 1 << 20,
-  /** Connections of one HTTPS door. Past it the address that has most of them loses its oldest. */
+  /**
+   * Connections per HTTPS server. At the limit, the oldest connection from the address with the
+   * most connections is closed.
+   */
   httpConnectionsMax: 4096,
-  /** Requests under way at once on one connection of HTTP/2. Past it they wait in the client. */
+  /** Concurrent requests on one HTTP/2 connection. Further requests wait in the client. */
   http2StreamsMax: 128,
-  /** The same on all of them, of a door or a gateway. Past it the address that has most loses its oldest. */
+  /**
+   * Concurrent HTTP/2 requests across all connections of one API server or gateway. At the limit,
+   * the oldest request from the address with the most requests is aborted.
+   */
   http2RequestsMax: 4096,
-  /** Requests that wait behind another on one connection of HTTP/1.1. Past it the connection ends. */
+  /**
+   * Pipelined requests queued on one HTTP/1.1 connection. Above the limit, the connection is
+   * closed.
+   */
   pipelinedRequestsMax: 16,
   /**
-   * Calls that a node passes on to a controller at once: half of what that has connections for. Past it the
-   * address that has most of them loses its oldest.
+   * Concurrent API requests that a node forwards to a controller (half of `httpConnectionsMax`). At
+   * the limit, the oldest request from the address with the most requests is aborted.
    */
   forwardedCallsMax: 2048,
   /**
-   * Bytes of bodies on HTTP/2 connections that a door or a gateway keeps because their receivers do not take
-   * them. Past it the address that has most loses its oldest request.
+   * HTTP/2 body data that an API server or gateway buffers for slow receivers. At the limit, the
+   * oldest request from the address with the most buffered data is aborted.
    */
   http2BodyBytesMax: 128 << 20,
-  /** The same of one address. */
+  /** HTTP/2 body data buffered for one address. See `http2BodyBytesMax`. */
   http2BodyBytesPerAddressMax: 64 << 20,
-  /** How long output files wait for space at a controller whose disk is full. Past it they are given up. */
+  /**
+   * How long the upload of output files waits when the controller's disk is full. After this time,
+   * the upload is abandoned.
+   */
   fullDiskTimeoutMs: 3_600_000,
-  /** How far a streamed stdin may be ahead of what the task's node has taken. Past it the sender waits. */
+  /**
+   * Streamed stdin data that the task's node has not yet read. At the limit, the sender is paused.
+   */
   stdinAheadBytesMax: 64 << 20,
-  /** How long a process that reads a streamed stdin waits for its sender. Past it the task is cancelled. */
+  /**
+   * How long a process that reads streamed stdin waits for the sender. After this time, the task is
+   * cancelled.
+   */
   stdinSenderMs: 300_000,
   /**
-   * Join requests that wait for approval at once. Past it the network that has most of them loses its oldest.
+   * Join requests awaiting approval. At the limit, the oldest request from the network with the
+   * most requests is dropped.
    */
   joinRequestsMax: 32,
   /**
-   * Join requests in ten minutes from one address, or one /64 of IPv6; those that were denied do not count.
-   * Past it: 429.
+   * Join requests per ten minutes from one IPv4 address or IPv6 /64, not counting denied requests.
+   * Further requests are rejected with HTTP 429.
    */
   joinRequestsPerAddressMax: 8,
-  /** The same from one network: a /24, or a /48 of IPv6. */
+  /** Join requests per ten minutes from one IPv4 /24 or IPv6 /48. */
   joinRequestsPerNetworkMax: 32,
-  /** The same from everywhere: each is a guess at six digits. */
+  /**
+   * Join requests per ten minutes from all sources. Each request is one guess at a six-digit code.
+   */
   joinRequestsOpenedMax: 1000,
-  /** Join codes that are neither used nor expired. Past it: 429. */
+  /** Unused, unexpired join codes. Further codes are rejected with HTTP 429. */
   joinCodesMax: 32,
-  /** How long a join code can be made to live. */
+  /** Longest lifetime of a join code. */
   joinCodeMsMax: 24 * 3600 * 1000,
-  /** Joins, renewals and removals that wait for each other. Past it: 429. */
+  /**
+   * Queued node joins, certificate renewals and node removals. Further requests are rejected with
+   * HTTP 429.
+   */
   enrolmentQueueMax: 256,
   /**
-   * Removed nodes that every node is told of, so that its own doors refuse them; past it, not the ones that
-   * were removed first.
+   * Removed nodes in the list that is sent to every node so that its endpoints reject them. The
+   * earliest removals are dropped from the list first.
    */
   removedNodesToldMax: 4096,
-  /** CAs that signed before and are still known. API keys that name an older one must be made anew. */
+  /**
+   * Previous CAs that the cluster still recognises. API keys that refer to an older CA must be
+   * recreated.
+   */
   formerCasMax: 8,
-  /** Names that a node had before, by which tasks still find it. Past it the oldest means nobody any more. */
+  /**
+   * Previous names by which tasks can still select a node. At the limit, the oldest name stops
+   * resolving.
+   */
   formerNodeNamesMax: 4,
-  /** IP addresses of one node that its certificate can name. */
+  /** IP addresses in a node's certificate. */
   nodeAddressesMax: 16,
-  /** Tries before a join code is void. */
+  /** Attempts to use a join code before it is invalidated. */
   joinCodeTriesMax: 5,
-  /** Items on one page of a list. */
+  /** Items per page in a paginated list. */
   pageSizeMax: 100,
-  /** Changes that wait for the disk of the controller. Past it further ones are refused with 429. */
+  /** Writes queued for the controller's disk. Further writes are rejected with HTTP 429. */
   waitingWritesMax: 250_000,
   /**
-   * Space that a controller keeps for itself, or a twentieth of a small disk: so it can start, store results
-   * and remove things when the disk is full. Past it new tasks are refused.
+   * Disk space that a controller reserves (5% of the disk if that is less) so that it can still
+   * start, store results and delete data when the disk is full. New tasks are rejected when only
+   * the reserve is left.
    */
   storeReserveBytes: 8 << 20,
   /**
-   * Bytes of finished tasks in the history, or a quarter of the disk where that is less. Past it, who has
-   * most of them loses their oldest.
+   * Total size of the finished tasks in the history, capped at 25% of the disk. At the limit, the
+   * oldest task of the owner who uses the most space is deleted.
    */
   historyBytesMax: 4 * 2 ** 30,
-  /** Finished tasks that stay in the history; the oldest go first. */
+  /** Finished tasks retained in the history. The oldest are deleted first. */
   finishedTasksMax: 100_000,
-  /** Lines of the audit log that stay; the oldest go first. */
+  /** Audit log entries retained. The oldest are deleted first. */
   auditLinesMax: 100_000,
-  /** Finished tasks, and lines of the audit log, of one owner that others do not push out by doing much. */
+  /**
+   * Finished tasks, and audit log entries, that each owner keeps regardless of other owners'
+   * activity.
+   */
   ownHistoryMin: 1000,
-  /** Events about nodes that a controller remembers; the oldest go first. */
+  /** Node events that a controller retains. The oldest are dropped first. */
   nodeEventsMax: 5000,
-  /** The same for events about tasks. */
+  /** Task events that a controller retains. The oldest are dropped first. */
   taskEventsMax: 10_000,
-  /** Clients that follow the events; one caller has half of them at most. Past it: 429. */
+  /**
+   * Clients subscribed to the event stream. One caller may use half. Further requests are rejected
+   * with HTTP 429.
+   */
   eventFollowersMax: 1000,
   /**
-   * Clients that follow one live list: the devices, or tasks of one kind; one caller has half of them at
-   * most. Past it: 429.
+   * Clients subscribed to one live list (the device list or one filtered task list). One caller may
+   * use half. Further requests are rejected with HTTP 429.
    */
   liveFollowersMax: 2000,
   /**
-   * Callers whom a node that is no controller remembers, to show them the fleet while no controller
-   * answers; the oldest go first.
+   * Authenticated callers that a non-controller node caches, so that it can show them the cluster's
+   * nodes while no controller is reachable. The oldest are dropped first.
    */
   knownCallersMax: 256,
-  /** Lists of tasks that are followed at once, each with its own filter. Past it: 429. */
+  /** Live task lists with distinct filters. Further requests are rejected with HTTP 429. */
   liveTaskListsMax: 32,
-  /** Events about alerts that a controller remembers; the oldest go first. */
+  /** Alert events that a controller retains. The oldest are dropped first. */
   alertEventsMax: 1000,
-  /** Events about the cluster as a whole that a controller remembers; the oldest go first. */
+  /** Cluster-wide events that a controller retains. The oldest are dropped first. */
   clusterEventsMax: 100,
-  /** Alerts that fire or may soon. Past it new ones are not begun. */
+  /** Firing and pending alerts. At the limit, no new alerts are raised. */
   alertsActiveMax: 1000,
-  /** Alerts that are over and stay in the history; the oldest go first. */
+  /** Resolved alerts retained in the history. The oldest are deleted first. */
   alertsKeptMax: 500,
-  /** Silences at once. Past it: 429. */
+  /** Active alert silences. Further silences are rejected with HTTP 429. */
   alertSilencesMax: 100,
-  /** Longest silence: a year. */
+  /** Longest duration of an alert silence (one year). */
   alertSilenceMsMax: 365 * 24 * 3600 * 1000,
   /** Length of a note on an alert or a silence. */
   alertNoteLengthMax: 256,
-  /** Alerts in one message; further ones follow in the next. */
+  /** Alerts per notification. Further alerts are sent in the next notification. */
   alertsPerMessageMax: 50,
-  /** End of the file with the progress of a task that is read, and so the longest line. */
+  /**
+   * Bytes read from the end of a task's progress file. This is also the longest possible progress
+   * line.
+   */
   progressBytesMax: 256,
-  /** Ends of tasks that people are still to be told of. Past it: they are not. */
+  /** Task completion notifications awaiting delivery. Further notifications are dropped. */
   noticesMax: 1000,
-  /** Times that a message about alerts is tried, over some hours; then it is given up. */
+  /**
+   * Delivery attempts per alert notification, spread over several hours. The notification is then
+   * dropped.
+   */
   alertTriesMax: 30,
-  /** GPUs, disks and network interfaces of each kind that a node tells of; further ones are left out. */
+  /**
+   * Devices of each kind (GPUs, disks, network interfaces) that a node reports. Further devices are
+   * omitted.
+   */
   devicesPerNodeMax: 64,
-  /** Processes of one GPU that a node tells of, the largest; further ones are left out. */
+  /** Processes that a node reports per GPU. Only the largest are reported. */
   processesPerGpuMax: 64,
-  /** Points of a node's history at full resolution, in a controller's memory; the oldest go first. */
+  /**
+   * Full-resolution metric samples per node that a controller holds in memory. The oldest are
+   * dropped first.
+   */
   recentPointsMax: 900,
-  /** Points of a node's history thinned to one for five minutes; the oldest go first. */
+  /**
+   * Downsampled metric samples per node, at one sample per five minutes. The oldest are dropped
+   * first.
+   */
   thinnedPointsMax: 288,
-  /** A beacon that is sent. It fits the smallest MTU of IPv6, so that none is ever fragmented. */
+  /**
+   * Size of an outgoing beacon. It fits in the minimum IPv6 MTU, so beacons are never fragmented.
+   */
   beaconBytesMax: 1232,
-  /** A beacon that is read, also a foreign one. A longer datagram is dropped and counted. */
+  /**
+   * Size of an incoming beacon, including beacons from other implementations. A larger datagram is
+   * dropped and counted.
+   */
   beaconReceivedBytesMax: 4096,
-  /** Beacons read per second from one address. Past it: dropped and counted. */
+  /** Beacons accepted per second from one address. Further beacons are dropped and counted. */
   beaconsPerSourceMax: 20,
-  /** Beacons read per second from all that are no live members. Past it: dropped and counted. */
+  /**
+   * Beacons accepted per second, in total, from senders that are not live cluster members. Further
+   * beacons are dropped and counted.
+   */
   beaconsFromStrangersMax: 1000,
-  /** Addresses whose beacons are counted apart; all others share one bound. */
+  /** Source addresses with their own beacon rate limit. All other addresses share one limit. */
   beaconSourcesMax: 1024,
-  /** Signatures of strangers' beacons verified per second. Past it: dropped, counted. */
+  /**
+   * Signature checks per second for beacons from non-members. Further beacons are dropped and
+   * counted.
+   */
   beaconStrangerChecksMax: 50,
-  /** Machines seen that are no members. Past it the network that has most of them loses its oldest. */
+  /**
+   * Discovered machines that are not cluster members. At the limit, the oldest entry from the
+   * network with the most entries is evicted.
+   */
   beaconStrangersMax: 256,
-  /** The same, at one address. */
+  /** Discovered non-member machines per address. */
   beaconStrangersPerAddressMax: 8,
-  /** A node's card as JSON. A longer one is not sent. */
+  /** Size of a node descriptor as JSON. A larger descriptor is not sent. */
   beaconCardBytesMax: 16 << 10,
-  /** GPUs in one beacon; the card has all. */
+  /** GPUs listed in one beacon. The node descriptor lists all of them. */
   beaconGpusMax: 64,
-  /** IP addresses that a beacon names. */
+  /** IP addresses listed in one beacon. */
   beaconAddressesMax: 8,
-  /** Peers that are asked by unicast: remembered, configured, and heard. */
+  /** Peers probed by unicast, including stored, configured and discovered peers. */
   beaconPeersMax: 1024,
-  /** Questions by unicast that wait for their answer. Past it the oldest is given up. */
+  /** Unicast discovery requests awaiting a response. At the limit, the oldest is abandoned. */
   beaconQuestionsMax: 256,
-  /** Beacons remembered, so that the same by another way costs nothing. */
+  /**
+   * Recent beacons cached so that a duplicate that arrives by another route is not processed again.
+   */
   beaconRecentMax: 1024,
-  /** Characters of one text for an assistant (MCP). Past it the rest is left out, and the text says so. */
+  /**
+   * Characters in one text returned to an MCP client. A longer text is truncated and marked as
+   * such.
+   */
   mcpTextLengthMax: 50_000,
-  /** Lines of a daemon's log that are shown at once. */
+  /** Daemon log lines returned by one request. */
   logLinesShownMax: 10_000,
-  /** All of them together, from another node. Past it: an error that says so. */
+  /**
+   * Total size of the daemon log lines fetched from another node. A larger response fails with an
+   * error.
+   */
   logBytesShownMax: 32 << 20,
-  /** Lines that wait for a slow reader of a daemon's log. Past it the oldest are dropped. */
+  /** Daemon log lines buffered for a slow reader. The oldest are dropped first. */
   logLinesWaitingMax: 1000,
-  /** One line of another node's log. A longer one is dropped. */
+  /** Size of one line of another node's log. A longer line is dropped. */
   logLineBytesMax: 64 << 10,
-  /** The log file of a node. Past it its content goes to `muster.log.1`, and so on. */
+  /** Size of a node's log file. At the limit, the file is rotated to `muster.log.1`, and so on. */
   logFileBytesMax: 8 << 20,
   /**
-   * Lines that the disk does not take now. They are written when it does; past it further ones are
-   * dropped.
+   * Log data buffered while the log file cannot be written. It is flushed when writes succeed
+   * again. At the limit, further lines are dropped.
    */
   logUnwrittenBytesMax: 256 << 10,
   /**
-   * Lines of a log with the same message at once; after that, one every six seconds, which says how many
-   * more.
+   * Burst of log lines with the same message. After the burst, one line is written every six
+   * seconds, with a count of the suppressed lines.
    */
   logRepeatsMax: 200,
-  /** Older log files that stay; the oldest goes first. */
+  /** Rotated log files retained. The oldest are deleted first. */
   oldLogFilesMax: 3,
   /**
-   * Terminals (shells in attempts, on the node) open on one node; one caller has half of them at most. Past
-   * it: refused. Each takes 55 MB.
+   * Open terminals per node (shells in attempts or on the node itself). Each uses 55 MB of memory.
+   * One caller may use half. Further requests are rejected.
    */
   terminalsPerNodeMax: 16,
-  /** Terminals that one controller carries; one caller has half of them at most. Past it: 429. */
+  /**
+   * Terminals that one controller proxies. One caller may use half. Further requests are rejected
+   * with HTTP 429.
+   */
   terminalsMax: 256,
-  /** One message of a terminal: what is typed or shown at once. A larger one ends the connection. */
+  /** Size of one terminal input or output message. A larger message closes the connection. */
   terminalMessageBytesMax: 1 << 20,
-  /** Columns or rows of a terminal. */
+  /** Terminal width in columns, or height in rows. */
   terminalLengthMax: 1000,
-  /** Of what a task's own terminal has shown, whoever opens it again sees as much. */
+  /** Recent output of a task's terminal that is replayed to a client that reattaches. */
   terminalRecentBytes: 64 << 10,
-  /** A terminal in which nothing was typed or shown for this long is closed. */
+  /** Idle timeout. A terminal with no input or output for this long is closed. */
   terminalIdleMs: 3_600_000,
-  /** A terminal is closed after this time, whatever happens in it. */
+  /** Longest lifetime of a terminal, regardless of activity. */
   terminalLifeMs: 24 * 3600 * 1000,
-  /** Arguments of a command for a terminal. */
+  /** Arguments in a terminal command. */
   terminalArgumentsMax: 64,
-  /** Length of all of them together. */
+  /** Total length of the arguments in a terminal command. */
   terminalCommandLengthMax: 4096,
-  /** Command lines of `/api/v1/command` that run at once on one controller. Past it: 429. */
+  /**
+   * Concurrent `/api/v1/command` commands per controller. Further requests are rejected with HTTP
+   * 429.
+   */
   commandsMax: 32,
-  /** The same, of one caller. */
+  /** Concurrent `/api/v1/command` commands per caller. */
   commandsPerCallerMax: 8,
-  /** A command line of `/api/v1/command` is interrupted after this time. */
+  /** Time after which an `/api/v1/command` command is interrupted. */
   commandMs: 3_600_000,
-  /** Arguments of such a command line. */
+  /** Arguments in an `/api/v1/command` command. */
   commandArgumentsMax: 256,
-  /** Length of one of them. */
+  /** Length of one argument of an `/api/v1/command` command. */
   commandArgumentLengthMax: 4096,
-  /** Characters that such a command line may print; past it, it is ended. */
+  /**
+   * Characters of output from an `/api/v1/command` command. A command that prints more is
+   * terminated.
+   */
   commandOutputLengthMax: 32 << 20,
-  /** Files that one task has from remote memory, and as many that it leaves there. */
+  /**
+   * Files that one task can read from remote memory, and separately files that it can write there.
+   */
   memoryFilesPerTaskMax: 64,
-  /** Connections to the memory of one node. Past it the address that has most loses its oldest. */
+  /**
+   * Connections to one node's memory server. At the limit, the oldest connection from the address
+   * with the most connections is closed.
+   */
   memoryConnectionsMax: 16_000,
   /**
-   * Bytes of requests that are not complete, and of answers that are not taken. Past it the address that has
-   * most loses its oldest connection.
+   * Total size of the incomplete requests and unsent responses that a memory server buffers. At the
+   * limit, the oldest connection from the address with the most buffered data is closed.
    */
   memoryKeptBytesMax: 64 << 20,
-  /** A connection on which nothing moves in the middle of a request or answer is closed after this time. */
+  /** Seconds after which a memory connection that stalls during a request or response is closed. */
   memoryStalledSeconds: 30,
-  /** One region of remote memory. */
+  /** Size of one remote memory region. */
   memoryRegionBytesMax: 4 * 2 ** 30,
-  /** Regions of remote memory on one node. Past it: an error (QUOTA). */
+  /** Remote memory regions per node. Further allocations fail with QUOTA. */
   memoryRegionsMax: 4_000_000,
-  /** Regions of one node that survive a reboot. Past it: an error (QUOTA). */
+  /** Persistent regions, which survive a reboot, per node. Further allocations fail with QUOTA. */
   memoryPersistentMax: 65_536,
-  /** Regions of one node that are on two machines. Past it: an error (QUOTA). */
+  /**
+   * Replicated regions, which are stored on two nodes, per node. Further allocations fail with
+   * QUOTA.
+   */
   memoryReplicatedMax: 1000,
-  /** The same in a cluster. Past it: an error (RESOURCE_EXHAUSTED). */
+  /** Replicated regions in the cluster. Further allocations fail with RESOURCE_EXHAUSTED. */
   replicatedRegionsMax: 100_000,
-  /** Part of the memory lent that regions of one owner may have. Past it: an error (QUOTA). */
+  /**
+   * Fraction of a node's lent memory that one owner's regions can use. Further allocations fail
+   * with QUOTA.
+   */
   memoryOwnShareMax: 0.9,
-  /** Regions of one node that a list shows. */
+  /** Regions per node shown in a listing. */
   memoryRegionsListedMax: 1000,
-  /** People who were told the way to the memory of a node, lately. Past it the oldest is forgotten. */
+  /**
+   * Recently issued access tickets for a node's memory server. At the limit, the oldest is dropped.
+   */
   memoryTicketsMax: 10_000,
   /**
-   * People whom a controller has seen at the memory of a node. Past it the longest ago is forgotten: for a
-   * new region on two machines they have to come again.
+   * Users that a controller has recorded as clients of a node's memory server. At the limit, the
+   * least recent record is dropped, and that user must reconnect before allocating a replicated
+   * region.
    */
   memoryGuestsMax: 100_000,
-  /** Who else may use one region. Past it: an error (QUOTA). */
+  /** Access grants per region. Further grants fail with QUOTA. */
   memoryGrantsMax: 256,
-  /** Places for regions that one request for a list looks at. Past it the answer says where to go on. */
+  /**
+   * Region slots scanned by one list request. At the limit, the response includes a position to
+   * continue from.
+   */
   memorySlotsLookedAtMax: 100_000,
 } as const;

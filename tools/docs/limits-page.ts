@@ -1,3 +1,4 @@
+/** Generates docs/reference/limits.md from the limit tables and their doc comments. */
 import { readFileSync } from 'node:fs';
 import { serfLimits, swimLimits, wireLimits } from '../../src/cluster/gossip/model/wire/limits.ts';
 import { formatDuration } from '../../src/lib/duration.ts';
@@ -14,7 +15,7 @@ interface Section {
 const sections: readonly Section[] = [
   { title: null, source: 'src/lib/limits.ts', values: limits },
   {
-    title: 'Membership: who is alive',
+    title: 'Membership: failure detection (SWIM)',
     source: 'src/cluster/gossip/model/wire/limits.ts',
     values: swimLimits,
   },
@@ -24,20 +25,20 @@ const sections: readonly Section[] = [
     values: serfLimits,
   },
   {
-    title: 'Membership: its bytes',
+    title: 'Membership: wire format',
     source: 'src/cluster/gossip/model/wire/limits.ts',
     values: wireLimits,
   },
 ];
 
-/** docs/reference/limits.md: every bound, its value, and the comment that stands above it. */
+/** Renders the page: the name, value and doc comment of every limit. */
 export function limitsPage(): string {
   return [
     generatedFrom(...new Set(sections.map(({ source }) => source))),
     '',
     '# Limits',
     '',
-    'Everything in Muster is bounded. These are the bounds, and what happens at them.',
+    'This page lists the built-in limits and describes what happens when each is reached.',
     ...sections.flatMap(table),
     '',
   ].join('\n');
@@ -47,23 +48,23 @@ function table({ title, source, values }: Section): readonly string[] {
   const code = readFileSync(new URL(`../../${source}`, import.meta.url), 'utf8');
   const rows = Object.entries(values).map(
     ([name, value]) =>
-      `| \`${name}\` | ${shown(name, value)} | ${commentAbove(code, name, source)} |`,
+      `| \`${name}\` | ${formatValue(name, value)} | ${commentAbove(code, name, source)} |`,
   );
   const heading = title === null ? [] : ['', `## ${title}`];
-  return [...heading, '', '| name | value | meaning |', '|---|---:|---|', ...rows];
+  return [...heading, '', '| Name | Value | Description |', '|---|---:|---|', ...rows];
 }
 
-function shown(name: string, value: number): string {
+function formatValue(name: string, value: number): string {
   if (/Bytes(Max|Min|Default)$/.test(name)) return formatSize(value);
   if (/Ms(Max|Min|Default)$/.test(name)) return formatDuration(value);
   return value.toLocaleString('en');
 }
 
-/** @throws Error when the limit has no doc comment: then its behaviour is not stated. */
+/** @throws Error if the limit has no doc comment. */
 function commentAbove(code: string, name: string, source: string): string {
   const before = code.slice(0, code.search(new RegExp(`^  ${name}:`, 'm')));
   const comment = /\/\*\*((?:(?!\*\/)[\s\S])*)\*\/\s*$/.exec(before)?.[1];
-  if (comment === undefined) throw new Error(`${source}: say above ${name} what it bounds`);
+  if (comment === undefined) throw new Error(`${source}: ${name} has no doc comment`);
   const text = comment.replaceAll(/\s*\n\s*\*\s?/g, ' ').trim();
   return text.replaceAll('|', '\\|');
 }
