@@ -1,3 +1,7 @@
+/**
+ * The registry of all REST endpoints, and the request and response types that clients derive from
+ * it.
+ */
 import { audit } from './accounts/api/audit.ts';
 import { keys } from './accounts/api/keys.ts';
 import { sessions } from './accounts/api/sessions.ts';
@@ -23,7 +27,7 @@ import { tasks } from './tasks/api/tasks.ts';
 import { groups } from './tasks/arrays/api.ts';
 import { schedules } from './tasks/schedules/api.ts';
 
-/** Every noun of the API with its verbs. */
+/** The endpoints of every API resource. */
 export const apiResources = {
   alerts,
   audit,
@@ -55,14 +59,14 @@ type Resources = typeof apiResources;
 type Every = {
   [Resource in keyof Resources]: Resources[Resource][keyof Resources[Resource]];
 }[keyof Resources];
-// As tables, so that the compiler works each of them out once, and not at every call.
+// Lookup tables let the compiler resolve each type once instead of at every call site.
 type Table = { readonly [It in Every as It['route']]: It };
 type Inputs = { readonly [Where in keyof Table]: Input<Table[Where]> };
 type Outputs = { readonly [Where in keyof Table]: Output<Table[Where]> };
 
-/** Where a verb is: `POST /nodes/:id/drain`. It stands for the verb wherever one is called. */
+/** The method and path that identify an endpoint, such as `POST /nodes/:id/drain`. */
 export type Route = keyof Table;
-/** Of those, the lists that come in pages. */
+/** The routes of the paginated list endpoints. */
 export type ListRoute = Extract<Every, { readonly isPaged: true }>['route'];
 export type InputOf<Where extends Route> = Inputs[Where];
 export type OutputOf<Where extends Route> = Outputs[Where];

@@ -1,3 +1,4 @@
+/** API schemas and endpoints for the status and identity of the cluster. */
 import { Count, nullable, Texts, Time, Type, type Wire } from '../lib/schema.ts';
 import { defineEndpoints, endpoint, namedObject, refTo } from '../platform/http/api/endpoint.ts';
 
@@ -35,24 +36,27 @@ export const Status = namedObject('Status', {
     gpus_total: Count,
     gpus_reserved: Count,
   }),
-  /** What Muster itself uses on all nodes that are online. */
+  /** Resources that Muster itself uses, summed over all online nodes. */
   footprint: Type.Object({
-    cpu_percent: Type.Number({ description: 'of one core, all nodes together' }),
+    cpu_percent: Type.Number({ description: 'percent of one core, summed over all nodes' }),
     memory_bytes: Count,
     network_bytes_per_s: Count,
   }),
-  /** `open`: of those that fire, the ones that are neither acknowledged nor silenced. */
+  /** `open` counts the firing alerts that are neither acknowledged nor silenced. */
   alerts: Type.Object({ firing: Count, open: Count }),
-  /** Inputs and outputs of tasks that the controller keeps. */
+  /** Task input and output files stored on the controller. */
   files: Type.Object({
     count: Count,
-    bytes: Type.Integer({ minimum: 0, description: 'what they take of its disk' }),
-    bytes_max: Type.Integer({ minimum: 0, description: 'past it the oldest go' }),
+    bytes: Type.Integer({ minimum: 0, description: 'disk space used' }),
+    bytes_max: Type.Integer({
+      minimum: 0,
+      description: 'storage limit; above it, the oldest files are evicted',
+    }),
     account_bytes_max: Type.Integer({
       minimum: 0,
-      description: 'what an account that has sent nothing may add',
+      description: 'storage available to an account that has not uploaded anything',
     }),
-    is_disk_low: Type.Boolean({ description: 'there is hardly room for more' }),
+    is_disk_low: Type.Boolean({ description: 'whether the disk is nearly full' }),
   }),
   uptime_ms: Count,
   store: Type.Object({ healthy: Type.Boolean(), message: nullable(Type.String()) }),
@@ -80,13 +84,13 @@ export type ClusterView = Wire<typeof Cluster>;
 export const cluster = defineEndpoints('cluster', {
   status: endpoint({
     route: 'GET /status',
-    summary: 'How the cluster is',
+    summary: 'Show the status of the cluster',
     role: 'viewer',
     output: refTo(Status),
   }),
   show: endpoint({
     route: 'GET /cluster',
-    summary: 'What the cluster is, and where its controllers are',
+    summary: 'Show the identity of the cluster and its controller addresses',
     role: 'viewer',
     output: refTo(Cluster),
   }),

@@ -1,3 +1,6 @@
+/**
+ * API schemas and endpoints for controlling the local daemon: shutdown, leave, lending and backup.
+ */
 import { LendingChange } from '../cluster/lending/model/rules.ts';
 import { Lending } from '../cluster/nodes/api.ts';
 import { Count, Texts, Type, type Wire } from '../lib/schema.ts';
@@ -17,58 +20,64 @@ export const Shutdown = namedObject('Shutdown', {
   exclusive_tasks: Type.Optional(
     Type.Integer({
       minimum: 0,
-      description: 'how many of them end with their lease if the node is not back before',
+      description: 'number of those tasks that stop if their lease expires before the node returns',
     }),
   ),
 });
 export type ShutdownView = Wire<typeof Shutdown>;
 
-/** This machine is no node of its cluster any more. */
+/** The result of leaving the cluster. */
 export const Leave = namedObject('Leave', {
-  cluster: Type.String({ description: 'name of the cluster that it was in' }),
+  cluster: Type.String({ description: 'name of the cluster that the node left' }),
   is_removed: Type.Boolean({
-    description: 'the cluster knows; otherwise it still has to be removed there',
+    description: 'whether the controller removed the node; if false, remove it manually',
   }),
   tasks_ended: Count,
 });
 export type LeaveView = Wire<typeof Leave>;
 
-/** What only the person at the machine may do, with the node that answers. */
+/** Endpoints that act on the responding node and are available only on its local socket. */
 export const host = defineEndpoints('node', {
   shutdown: endpoint({
     route: 'POST /node/shutdown',
-    summary: 'End the daemon',
-    description: 'Running tasks go on unless told otherwise.',
+    summary: 'Stop the daemon',
+    description: 'Tasks keep running unless `kill_tasks` is set.',
     role: 'local',
-    input: { kill_tasks: Type.Optional(Type.Boolean({ description: 'default false' })) },
+    input: {
+      kill_tasks: Type.Optional(
+        Type.Boolean({ description: 'also stop running tasks; default: false' }),
+      ),
+    },
     output: refTo(Shutdown),
-    audit: ({ kill_tasks: isWhole = false }) => ({
+    audit: ({ kill_tasks: killTasks = false }) => ({
       action: 'node.shutdown',
-      subject: isWhole ? 'with its tasks' : 'daemon',
+      subject: killTasks ? 'with its tasks' : 'daemon',
     }),
   }),
   leave: endpoint({
     route: 'POST /node/leave',
-    summary: 'Leave the cluster for good',
-    description: 'The daemon ends.',
+    summary: 'Leave the cluster permanently',
+    description: 'The daemon exits afterwards.',
     role: 'local',
     input: {
       force: Type.Optional(
-        Type.Boolean({ description: 'also when tasks run here, or no controller can be told' }),
+        Type.Boolean({
+          description: 'leave even if tasks are running or no controller is reachable',
+        }),
       ),
     },
     output: refTo(Leave),
   }),
   lending: endpoint({
     route: 'GET /node/lending',
-    summary: 'Show how this machine is lent',
+    summary: 'Show the lending state of this node',
     role: 'local',
     output: refTo(Lending),
   }),
   lend: endpoint({
     route: 'POST /node/lending',
-    summary: 'Change how this machine is lent',
-    description: 'What is not named stays.',
+    summary: 'Change the lending rules of this node',
+    description: 'Omitted fields keep their values.',
     role: 'local',
     input: LendingChange.properties,
     output: refTo(Lending),
@@ -80,17 +89,17 @@ export const host = defineEndpoints('node', {
   }),
 });
 
-/** The same, of a node that keeps the state of the cluster. */
+/** Local-socket endpoints that exist only on a controller. */
 export const state = defineEndpoints('node', {
   backup: endpoint({
     route: 'POST /backup',
-    summary: 'Write a copy of the state of the cluster into a folder',
+    summary: 'Back up the cluster state to a directory',
     role: 'local',
     input: {
       directory: Type.String({
         maxLength: 4096,
         pattern: '^/[^\\u0000]*$',
-        description: 'absolute path of a folder on the machine of the node',
+        description: 'absolute path of a directory on the node',
       }),
     },
     output: refTo(Backup),

@@ -1,3 +1,4 @@
+/** API schema and endpoints for custom TLS certificates. */
 import { limits } from '../lib/limits.ts';
 import { Time, Type, type Wire } from '../lib/schema.ts';
 import {
@@ -9,11 +10,13 @@ import {
 } from '../platform/http/api/endpoint.ts';
 import { SecretName } from '../tasks/model/spec.ts';
 
-/** Never with its key: that is for gateways. */
+/**
+ * A custom certificate. The private key is sent only to gateways and is never returned by the API.
+ */
 export const Certificate = namedObject('Certificate', {
   name: Type.String(),
   hosts: Type.Array(Type.String(), {
-    description: 'names that it covers; `*.` is any one label',
+    description: 'host names that the certificate covers; `*.` matches one label',
   }),
   issuer: Type.String(),
   valid_until: Time,
@@ -27,28 +30,28 @@ const pem = (description: string) =>
 export const certificates = defineEndpoints('services', {
   list: endpoint({
     route: 'GET /certificates',
-    summary: 'List the certificates that somebody brought for services',
+    summary: 'List custom certificates',
     role: 'viewer',
     output: Type.Array(refTo(Certificate)),
   }),
   set: endpoint({
     route: 'POST /certificates',
-    summary: 'Have gateways show a certificate of one’s own, or its next one',
+    summary: 'Create or replace a custom certificate',
     description:
-      'From then on new connections to the names that it covers get it, on every node; those that are open go on. ' +
-      'Nothing shows its key again.',
+      'Every gateway uses the certificate for new connections to its host names. Open connections are not affected. ' +
+      'The private key cannot be read back.',
     role: 'admin',
     input: {
       name: SecretName,
-      certificate_pem: pem('the certificate, followed by those of its issuers'),
-      key_pem: pem('its private key, without a passphrase'),
+      certificate_pem: pem('the certificate, followed by its issuer chain'),
+      key_pem: pem('the unencrypted private key'),
     },
     output: refTo(Certificate),
     audit: ({ name: subject }) => ({ action: 'certificate.set', subject }),
   }),
   remove: endpoint({
     route: 'DELETE /certificates/:id',
-    summary: 'Show a certificate no more, by its name',
+    summary: 'Remove a custom certificate, by name',
     role: 'admin',
     input: { id: Id },
     output: refTo(Certificate),

@@ -1,12 +1,15 @@
+/** API schema and endpoint for the Muster executables that a controller distributes. */
 import { platforms } from '../lib/executable.ts';
 import { nullable, Type, type Wire } from '../lib/schema.ts';
 import { defineEndpoints, endpoint, namedObject, refTo } from '../platform/http/api/endpoint.ts';
 
-/** Muster as one file. */
+/** The single-file Muster executable for one platform. */
 export const Program = namedObject('Program', {
-  name: Type.String({ description: 'what the file is called' }),
+  name: Type.String({ description: 'file name' }),
   version: Type.String(),
-  sha256: nullable(Type.String({ description: 'null: it is being made, ask again' })),
+  sha256: nullable(
+    Type.String({ description: 'null while the executable is being built; retry later' }),
+  ),
   size_bytes: nullable(Type.Integer()),
 });
 export type ProgramView = Wire<typeof Program>;
@@ -16,7 +19,7 @@ export const PlatformField = Type.Enum([...platforms]);
 export const programs = defineEndpoints('nodes', {
   show: endpoint({
     route: 'GET /programs/:platform',
-    summary: 'Muster as one file for a kind of machine',
+    summary: 'Show the Muster executable for a platform',
     role: 'viewer',
     input: { platform: PlatformField },
     output: refTo(Program),

@@ -1,3 +1,4 @@
+/** API schemas and endpoints for remote memory. */
 import { Count, nullable, optional, Type, type Wire } from '../lib/schema.ts';
 import { defineEndpoints, endpoint, namedObject, refTo } from '../platform/http/api/endpoint.ts';
 
@@ -5,51 +6,58 @@ const handle = Type.String({ pattern: '^[0-9a-fA-F]{16}$', description: '16 hexa
 
 export const NodeMemory = namedObject('NodeMemory', {
   node: Type.String({ description: 'name' }),
-  is_gpu: Type.Boolean({ description: 'it is that of an NVIDIA card there' }),
+  is_gpu: Type.Boolean({ description: 'whether this is NVIDIA GPU memory' }),
   lent_bytes: Count,
   used_bytes: Count,
   regions: Type.Array(
     Type.Object({
-      handle: nullable(Type.String({ description: 'null: it is somebody else’s' })),
-      owner: nullable(Type.String({ description: 'null: a program on that node' })),
+      handle: nullable(
+        Type.String({ description: 'null if the region belongs to another account' }),
+      ),
+      owner: nullable(Type.String({ description: 'null for a local process on that node' })),
       label: Type.String(),
       size_bytes: Count,
       lease: Type.Enum(['connection', 'time', 'until_freed'], {
-        description: 'when it is freed by itself',
+        description: 'determines when the region is freed automatically',
       }),
-      seconds: Type.Integer({ minimum: 0, description: 'until then, when that is a time' }),
-      is_persistent: Type.Boolean({ description: 'it survives a reboot of the node' }),
-      replicas: Type.Integer({ minimum: 1, description: 'how many nodes are to have it' }),
-      replicas_now: Type.Integer({ minimum: 1, description: 'how many have all of it' }),
-      is_backup: Type.Boolean({ description: 'another node answers for it' }),
+      seconds: Type.Integer({ minimum: 0, description: 'time until a `time` lease expires' }),
+      is_persistent: Type.Boolean({
+        description: 'whether the region survives a reboot of the node',
+      }),
+      replicas: Type.Integer({ minimum: 1, description: 'desired number of replicas' }),
+      replicas_now: Type.Integer({
+        minimum: 1,
+        description: 'number of replicas that hold all the data',
+      }),
+      is_backup: Type.Boolean({ description: 'whether another node is the primary' }),
     }),
-    { description: 'at most a thousand' },
+    { description: 'at most 1000 regions' },
   ),
 });
 export type NodeMemoryView = Wire<typeof NodeMemory>;
 
 export const MemoryAccess = namedObject('MemoryAccess', {
   node: Type.String({ description: 'name' }),
-  node_id: Type.String({ description: 'in its certificate' }),
+  node_id: Type.String({ description: 'node id, as in the certificate of the node' }),
   host: Type.String(),
   port: Type.Integer(),
-  ticket: Type.String({ description: 'for AUTH, within a minute' }),
-  ca_pem: Type.String({ description: 'which signed the certificate of the node' }),
+  ticket: Type.String({ description: 'credential for the AUTH command; valid for one minute' }),
+  ca_pem: Type.String({ description: 'the CA that signed the certificate of the node' }),
 });
 export type MemoryAccessView = Wire<typeof MemoryAccess>;
 
 export const memory = defineEndpoints('memory', {
   list: endpoint({
     route: 'GET /memory',
-    summary: 'Show which nodes lend memory to programs, and who has it',
+    summary: 'List the nodes that lend memory, and their regions',
     role: 'viewer',
     output: Type.Array(refTo(NodeMemory)),
   }),
   open: endpoint({
     route: 'POST /memory/access',
-    summary: 'Find the memory of a node: that of a handle, or one with room',
+    summary: 'Get access to the node that holds a region, or to one with free memory',
     description:
-      'What is done there travels in frames of its own, straight to that node: see docs/guides/remote-memory.md.',
+      'The client then connects directly to that node. For the protocol, see docs/guides/remote-memory.md.',
     role: 'submitter',
     input: {
       ...optional({
@@ -57,18 +65,18 @@ export const memory = defineEndpoints('memory', {
         size_bytes: Type.Integer({
           minimum: 1,
           maximum: Number.MAX_SAFE_INTEGER,
-          description: 'room for it',
+          description: 'free memory required',
         }),
-        node: Type.String({ maxLength: 64, description: 'only this one' }),
+        node: Type.String({ maxLength: 64, description: 'consider only this node' }),
         gpu: Type.Boolean({
-          description: 'room in the memory of an NVIDIA card, which was tried out',
+          description: 'allocate in the memory of an NVIDIA GPU that passed its self-test',
         }),
       }),
     },
     output: refTo(MemoryAccess),
     audit: ({ handle: region = '', node = '' }) => ({
       action: 'memory.open',
-      // Who knows a handle and is its owner can use it: the log must not give it away whole.
+      // The handle lets its owner access the region, so the audit log records only a prefix.
       subject: region === '' ? node : `${region.slice(0, 8)}…`,
     }),
   }),

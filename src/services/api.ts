@@ -1,3 +1,4 @@
+/** API schemas and endpoints for services and the access log. */
 import { limits } from '../lib/limits.ts';
 import { Count, nullable, optional, Texts, Time, Type, type Wire } from '../lib/schema.ts';
 import {
@@ -15,28 +16,33 @@ import { TaskSpec } from '../tasks/model/spec.ts';
 import { ComposeProject } from './compose/model/project.ts';
 import { serviceStates } from './model/service.ts';
 
-const Version = Type.Integer({ minimum: 1, description: 'grows with each change of its spec' });
+const Version = Type.Integer({
+  minimum: 1,
+  description: 'incremented on every change of the spec',
+});
 
 export const Service = namedObject('Service', {
   name: Type.String(),
   state: Type.Enum([...serviceStates]),
-  reason: nullable(Type.String({ description: 'why it is in this state, for people' })),
-  replicas: Type.Integer({ minimum: 0, description: 'how many there should be' }),
-  each_node: Type.Boolean({ description: 'there should be one on each machine that matches' }),
-  ready: Type.Integer({ minimum: 0, description: 'how many can be used now' }),
-  url: nullable(Type.String({ description: 'where it is opened; null: it has no public port' })),
+  reason: nullable(Type.String({ description: 'human-readable reason for the state' })),
+  replicas: Type.Integer({ minimum: 0, description: 'desired number of replicas' }),
+  each_node: Type.Boolean({ description: 'whether one replica runs on every matching node' }),
+  ready: Type.Integer({ minimum: 0, description: 'number of ready replicas' }),
+  url: nullable(Type.String({ description: 'null if the service has no public port' })),
   private_ports: Type.Array(Type.String(), {
     description: 'ports that are reachable only through a link, by number or else by name',
   }),
   version: Version,
-  owner: Type.String({ description: 'who deployed it first' }),
-  project: nullable(Type.String({ description: 'name of its Compose project; null: it has none' })),
-  image: nullable(Type.String({ description: 'null: it runs programs of its machines' })),
+  owner: Type.String({ description: 'the account that first deployed the service' }),
+  project: nullable(Type.String({ description: 'name of the Compose project, if any' })),
+  image: nullable(
+    Type.String({ description: 'null if the service runs executables installed on the node' }),
+  ),
   command: Texts,
   created_at: Time,
-  /** The last change that did not work and was taken back. */
+  /** The last update that failed and was rolled back. */
   failure: nullable(Type.Object({ version: Version, reason: Type.String(), at: Time })),
-  /** This and what follows only when one service is asked for. */
+  /** The remaining fields are returned only for a single service, not in lists. */
   ...optional({
     spec: refTo(Spec),
     tasks: Type.Array(
@@ -57,21 +63,21 @@ export const Service = namedObject('Service', {
         command: Texts,
         ready_at: nullable(Time),
       }),
-      { description: 'what worked before, and it can go back to, the newest first' },
+      { description: 'working versions available for rollback, newest first' },
     ),
   }),
 });
 export type ServiceView = Wire<typeof Service>;
 
 export const VisitLine = namedObject('Visit', {
-  id: Type.String({ description: 'tells it from all others' }),
+  id: Type.String({ description: 'unique id of the entry' }),
   time: Time,
-  node: Type.String({ description: 'through whose gateway it came' }),
+  node: Type.String({ description: 'node whose gateway received the request' }),
   service: Type.String(),
-  address: Type.String({ description: 'of the visitor' }),
+  address: Type.String({ description: 'client address' }),
   method: Type.String(),
   path: Type.String(),
-  status: Type.Integer({ description: '0: there was no answer' }),
+  status: Type.Integer({ description: 'HTTP status; 0 if no response was sent' }),
   bytes: Count,
   duration_ms: Count,
 });
@@ -80,11 +86,11 @@ export type VisitView = Wire<typeof VisitLine>;
 const name = Type.String({
   maxLength: limits.serviceNameLengthMax,
   pattern: '^[a-z0-9]([a-z0-9-]*[a-z0-9])?$',
-  description: 'small letters, digits and dashes: it is also its host name, NAME.local',
+  description: 'lower-case letters, digits and hyphens; also used in the host name NAME.local',
 });
 const replicas = Type.Integer({ minimum: 0, maximum: limits.serviceReplicasMax });
 const eachNode = Type.Boolean({
-  description: 'one on each machine that matches, instead of a number',
+  description: 'run one replica on every matching node instead of a fixed number',
 });
 
 const adopt = Type.Boolean({
@@ -105,11 +111,10 @@ export const services = defineEndpoints('services', {
   }),
   visits: endpoint({
     route: 'GET /visits',
-    summary:
-      'Read the access log: the last requests to services through all nodes, the oldest first',
+    summary: 'List recent requests to services across all gateways, oldest first',
     description:
-      'What follows the question mark of a path is left out, and so are headers, cookies and bodies. Without ' +
-      'a service it needs the role `operator`. A node remembers its last 1000 requests.',
+      'Query strings, headers, cookies and bodies are not logged. Omitting `service` requires the ' +
+      '`operator` role. Each node keeps its last 1000 requests.',
     role: 'submitter of it',
     input: {
       service: Type.Optional(name),
@@ -121,17 +126,17 @@ export const services = defineEndpoints('services', {
   }),
   show: endpoint({
     route: 'GET /services/:id',
-    summary: 'Show a service, by its name',
+    summary: 'Show a service, by name',
     role: 'viewer',
     input: { id: Id },
     output: refTo(Service),
   }),
   deploy: endpoint({
     route: 'POST /services',
-    summary: 'Start a service, or change it',
+    summary: 'Create or update a service',
     description:
-      'With the name of one that is there, its replicas are replaced one after the other; if the new ones do not ' +
-      'get ready, the old come back. Nothing happens when nothing is different.',
+      'If the service exists, this starts a rolling update, which is rolled back if the new replicas do not ' +
+      'become ready. An unchanged spec has no effect.',
     role: 'submitter of it',
     input: {
       name,
@@ -142,7 +147,7 @@ export const services = defineEndpoints('services', {
       adopt: Type.Optional(adopt),
       dry_run: Type.Optional(
         Type.Boolean({
-          description: 'only say whether it could be: nothing is started or changed',
+          description: 'validate the request without starting or changing anything',
         }),
       ),
     },
@@ -150,7 +155,7 @@ export const services = defineEndpoints('services', {
     audit: ({ name: subject, dry_run: dryRun }) => ({
       action: 'service.deploy',
       subject,
-      ...(dryRun && { details: 'a dry run' }),
+      ...(dryRun && { details: 'dry run' }),
     }),
   }),
   checkProject: endpoint({
@@ -191,9 +196,9 @@ export const services = defineEndpoints('services', {
   }),
   update: endpoint({
     route: 'POST /services/:id/update',
-    summary: 'Change something about a service',
+    summary: 'Update part of a service spec',
     description:
-      'What is not named stays. Of variables, resources and requirements each counts by itself.',
+      'Omitted fields keep their values. Environment variables, resources and requirements are merged by key.',
     role: 'submitter of it',
     input: { id: Id, change: SpecChange },
     output: refTo(Service),
@@ -201,7 +206,7 @@ export const services = defineEndpoints('services', {
   }),
   scale: endpoint({
     route: 'POST /services/:id/scale',
-    summary: 'Say how many replicas of a service there should be',
+    summary: 'Set the number of replicas of a service',
     role: 'submitter of it',
     input: { id: Id, replicas: Type.Optional(replicas), each_node: Type.Optional(eachNode) },
     output: refTo(Service),
@@ -211,13 +216,13 @@ export const services = defineEndpoints('services', {
       details: isEach ? 'each' : String(count),
     }),
   }),
-  restart: change('POST /services/:id/restart', 'Replace the replicas of a service by fresh ones'),
+  restart: change('POST /services/:id/restart', 'Restart the replicas of a service'),
   rollback: endpoint({
     route: 'POST /services/:id/rollback',
-    summary: 'Go back to what a service was before',
+    summary: 'Roll back a service',
     description:
-      'To the newest earlier version that worked, or to the one that is named. It gets a new number, and what was ' +
-      'left becomes an earlier version: to roll back twice leads forth again.',
+      'Deploys the given version, or the latest previous version that worked, under a new version number. ' +
+      'The replaced version joins the history, so a second rollback undoes the first.',
     role: 'submitter of it',
     input: { id: Id, version: Type.Optional(Version) },
     output: refTo(Service),
@@ -227,11 +232,11 @@ export const services = defineEndpoints('services', {
       ...(version !== undefined && { details: `to version ${version}` }),
     }),
   }),
-  stop: change('POST /services/:id/stop', 'End the replicas of a service, and keep what it is'),
+  stop: change('POST /services/:id/stop', 'Stop a service and keep its definition'),
   start: change('POST /services/:id/start', 'Start a stopped service'),
   remove: endpoint({
     route: 'DELETE /services/:id',
-    summary: 'End a service for good',
+    summary: 'Remove a service',
     role: 'submitter of it',
     input: { id: Id },
     output: refTo(Service),

@@ -1,3 +1,4 @@
+/** API schema and endpoint for the audit log. */
 import { nullable, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
   defineEndpoints,
@@ -8,10 +9,10 @@ import {
 
 export const AuditRow = namedObject('AuditLine', {
   at: Time,
-  actor: Type.String({ description: 'who, e.g. local or key:ci' }),
+  actor: Type.String({ description: 'the caller, e.g. local or key:ci' }),
   action: Type.String({ description: 'e.g. node.approve' }),
-  subject: Type.String({ description: 'what it was done to' }),
-  source: Type.String({ description: 'address it came from, or local' }),
+  subject: Type.String({ description: 'the target of the action' }),
+  source: Type.String({ description: 'source address of the request, or local' }),
   result: Type.Enum(['ok', 'denied', 'failed']),
   details: nullable(Type.String()),
 });
@@ -20,7 +21,7 @@ export type AuditView = Wire<typeof AuditRow>;
 export const audit = defineEndpoints('audit', {
   list: listEndpoint({
     route: 'GET /audit',
-    summary: 'Read the audit log, newest first',
+    summary: 'List audit log entries, newest first',
     role: 'admin',
     output: refTo(AuditRow),
   }),

@@ -1,3 +1,4 @@
+/** API schemas and endpoints for API keys. */
 import { limits } from '../../lib/limits.ts';
 import { nullable, optional, Time, Type, type Wire } from '../../lib/schema.ts';
 import { defineEndpoints, endpoint, Id, named, refTo } from '../../platform/http/api/endpoint.ts';
@@ -11,10 +12,14 @@ const key = {
   role: Role,
   scopes: nullable(
     Type.Array(Type.Enum([...scopes]), {
-      description: 'parts of the API that it opens; null: all',
+      description: 'API scopes that the key can access; null means all',
     }),
   ),
-  user: nullable(Type.String({ description: 'the account that made it, with which it ends' })),
+  user: nullable(
+    Type.String({
+      description: 'account that created the key; removing the account revokes the key',
+    }),
+  ),
   created_at: Time,
   expires_at: nullable(Time),
 };
@@ -22,10 +27,10 @@ const key = {
 export const Key = named('Key', Type.Object(key));
 export type KeyView = Wire<typeof Key>;
 
-/** The answer to its creation: the only time that the key itself is shown. */
+/** The response to creating a key. No other response contains the secret. */
 export const CreatedKey = named(
   'CreatedKey',
-  Type.Object({ ...key, key: Type.String({ description: 'shown this once' }) }),
+  Type.Object({ ...key, key: Type.String({ description: 'the secret; returned only once' }) }),
 );
 export type CreatedKeyView = Wire<typeof CreatedKey>;
 
@@ -38,26 +43,26 @@ export const keys = defineEndpoints('keys', {
   }),
   create: endpoint({
     route: 'POST /keys',
-    summary: 'Make an API key',
-    description: 'The key itself is shown this once.',
+    summary: 'Create an API key',
+    description: 'The secret is returned only in this response.',
     role: 'admin',
     input: {
       name: Type.String({
         maxLength: limits.keyNameLengthMax,
         pattern: '^[A-Za-z0-9][A-Za-z0-9._-]*$',
-        description: 'stands in the audit log and as the owner of tasks',
+        description: 'identifies the key in the audit log and as the owner of tasks',
       }),
       role: Role,
       ...optional({
         scopes: Type.Array(Type.Enum([...scopes]), {
           minItems: 1,
           uniqueItems: true,
-          description: 'the parts of the API that it opens; default: all',
+          description: 'API scopes that the key can access; default: all',
         }),
         expires_in_ms: Type.Integer({
           minimum: 1000,
           maximum: limits.keyLifeMsMax,
-          description: 'default: it does not expire',
+          description: 'lifetime of the key; default: no expiry',
         }),
       }),
     },

@@ -1,3 +1,4 @@
+/** API schemas and endpoints for console sessions and sign-in links. */
 import { nullable, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
   defineEndpoints,
@@ -12,27 +13,27 @@ import { Role } from './keys.ts';
 
 const session = {
   id: Type.String(),
-  name: Type.String({ description: 'the user, or who made the sign-in link' }),
+  name: Type.String({ description: 'the user, or the creator of the sign-in link' }),
   user: nullable(Type.String()),
   role: Role,
   created_at: Time,
   expires_at: Time,
-  source: Type.String({ description: 'address that it was begun from' }),
-  agent: nullable(Type.String({ description: 'the browser, as it calls itself' })),
-  is_current: Type.Boolean({ description: 'is it the one that asks?' }),
+  source: Type.String({ description: 'client address at sign-in' }),
+  agent: nullable(Type.String({ description: 'User-Agent of the browser' })),
+  is_current: Type.Boolean({ description: 'whether this request was made in this session' }),
 };
 
 export const Session = named('Session', Type.Object(session));
 export type SessionView = Wire<typeof Session>;
 
-/** Who asks, as the node sees it. */
+/** The identity of the caller, as authenticated by the node. */
 export const Who = namedObject('Who', {
   kind: Type.Enum(['local', 'key', 'session', 'forwarded', 'node']),
-  actor: Type.String({ description: 'as it stands in the audit log' }),
+  actor: Type.String({ description: 'name of the caller in the audit log' }),
   user: nullable(Type.String()),
   role: Type.Unsafe<(typeof apiRoles)[number] | null>({
     enum: [...apiRoles, null],
-    description: 'null: a node',
+    description: 'null if the caller is a node',
   }),
   session: nullable(Type.Object(session)),
 });
@@ -44,25 +45,25 @@ export const SigninLink = named(
 );
 export type SigninLinkView = Wire<typeof SigninLink>;
 
-/** Signing in and out sets cookies: those routes are written by hand. */
+/** Sign-in and sign-out set cookies, so they are separate routes and are not declared here. */
 export const sessions = defineEndpoints('sessions', {
   who: endpoint({
     route: 'GET /session',
-    summary: 'Show who asks',
+    summary: 'Show the identity of the caller',
     role: 'anybody known',
     output: refTo(Who),
   }),
   list: endpoint({
     route: 'GET /sessions',
-    summary: 'List who is signed in',
-    description: 'Admins see all, others their own.',
+    summary: 'List active sessions',
+    description: 'Admins see all sessions. Other users see only their own.',
     role: 'viewer',
     output: Type.Array(refTo(Session)),
   }),
   end: endpoint({
     route: 'DELETE /sessions/:id',
-    summary: 'Sign a browser out',
-    description: 'Admins any, others their own.',
+    summary: 'Revoke a session',
+    description: 'Admins can revoke any session. Other users can revoke only their own.',
     role: 'viewer',
     input: { id: Id },
     output: refTo(Session),
@@ -70,9 +71,9 @@ export const sessions = defineEndpoints('sessions', {
   }),
   createLink: endpoint({
     route: 'POST /signin-links',
-    summary: 'Make a link that signs in to the console, once',
+    summary: 'Create a single-use sign-in link for the console',
     role: 'admin',
-    input: { role: Type.Optional({ ...Role, description: 'of the session; default admin' }) },
+    input: { role: Type.Optional({ ...Role, description: 'role of the session; default: admin' }) },
     output: refTo(SigninLink),
     creates: true,
     audit: ({ role = 'admin' }) => ({ action: 'signin_link.create', subject: role }),

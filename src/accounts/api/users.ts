@@ -1,3 +1,4 @@
+/** API schemas and endpoints for user accounts. */
 import { limits } from '../../lib/limits.ts';
 import { Count, nullable, optional, Time, Type, type Wire } from '../../lib/schema.ts';
 import { defineEndpoints, endpoint, namedObject, refTo } from '../../platform/http/api/endpoint.ts';
@@ -9,20 +10,23 @@ export const User = namedObject('User', {
   role: Role,
   created_at: Time,
   password_changed_at: Time,
-  disabled: Type.Boolean({ description: 'kept, but it opens nothing: no sign-in, no keys' }),
+  disabled: Type.Boolean({ description: 'a disabled account cannot sign in or use its API keys' }),
   weight: Type.Number({
-    description: 'one of 2 is due twice as much of the cluster as one of 1',
+    description: 'fair-share weight; weight 2 gets twice the share of weight 1',
   }),
   max_running: nullable({
     ...Count,
-    description: 'so many of its tasks run at once; null: as many as fit',
+    description: 'maximum number of concurrent tasks; null means no limit',
   }),
-  sessions: { ...Count, description: 'browsers that are signed in' },
+  sessions: { ...Count, description: 'number of active sessions' },
 });
 export type UserView = Wire<typeof User>;
 
 const name = Type.String({ maxLength: 64 });
-/** Its length in characters is checked with the rest; this bounds the work. */
+/**
+ * `maxLength` only bounds the work per request. The exact length is checked with the password
+ * rules.
+ */
 const Password = Type.String({
   maxLength: 4 * limits.passwordLengthMax,
   description: `${limits.passwordLengthMin} to ${limits.passwordLengthMax} characters`,
@@ -31,18 +35,18 @@ const Password = Type.String({
 export const users = defineEndpoints('users', {
   list: endpoint({
     route: 'GET /users',
-    summary: 'List the accounts of people',
+    summary: 'List user accounts',
     role: 'admin',
     output: Type.Array(refTo(User)),
   }),
   create: endpoint({
     route: 'POST /users',
-    summary: 'Make an account',
+    summary: 'Create a user account',
     role: 'admin',
     input: {
       name: Type.String({
         pattern: userNamePattern,
-        description: 'stands in the audit log and as the owner of tasks',
+        description: 'identifies the user in the audit log and as the owner of tasks',
       }),
       role: Role,
       password: Password,
@@ -57,8 +61,8 @@ export const users = defineEndpoints('users', {
   }),
   setRole: endpoint({
     route: 'POST /users/:name/role',
-    summary: 'Change what a user may do',
-    description: 'At their next call.',
+    summary: 'Change the role of a user',
+    description: 'The change applies from the next request of that user.',
     role: 'admin',
     input: { name, role: Role },
     output: refTo(User),
@@ -67,14 +71,15 @@ export const users = defineEndpoints('users', {
   setPassword: endpoint({
     route: 'POST /users/:name/password',
     summary: 'Set a new password',
-    description: 'Who sets their own says the current one. Other sessions end.',
+    description:
+      'Users who change their own password must supply the current one. Their other sessions are revoked.',
     role: 'admin or oneself',
     input: {
       name,
       password: Password,
       current_password: Type.Optional({
         ...Password,
-        description: 'what it is now: needed of those who change their own',
+        description: 'required when users change their own password',
       }),
     },
     output: refTo(User),
@@ -82,9 +87,9 @@ export const users = defineEndpoints('users', {
   }),
   setDisabled: endpoint({
     route: 'POST /users/:name/disabled',
-    summary: 'Disable an account, or enable it again',
+    summary: 'Disable or enable an account',
     description:
-      'Disabling ends its sessions and sign-in links; its API keys do not work until it is enabled.',
+      'Disabling an account revokes its sessions and sign-in links, and suspends its API keys.',
     role: 'admin',
     input: { name, disabled: Type.Boolean() },
     output: refTo(User),
@@ -95,8 +100,8 @@ export const users = defineEndpoints('users', {
   }),
   setLimits: endpoint({
     route: 'POST /users/:name/limits',
-    summary: 'Set how much of the cluster an account is due',
-    description: 'What runs goes on; what is not named stays as it is.',
+    summary: 'Set the fair-share weight and task limit of an account',
+    description: 'Running tasks are not affected. Omitted fields keep their values.',
     role: 'admin',
     input: {
       name,
@@ -105,13 +110,13 @@ export const users = defineEndpoints('users', {
           minimum: accountWeights.min,
           maximum: accountWeights.max,
           description:
-            'one of 2 is due twice as much as one of 1, when there is not enough for all',
+            'fair-share weight; under contention, weight 2 gets twice the share of weight 1',
         }),
         max_running: nullable(
           Type.Integer({
             minimum: 1,
             maximum: limits.activeTasksMax,
-            description: 'so many of its tasks run at once; null: as many as fit',
+            description: 'maximum number of concurrent tasks; null means no limit',
           }),
         ),
       }),
@@ -129,7 +134,7 @@ export const users = defineEndpoints('users', {
   remove: endpoint({
     route: 'DELETE /users/:name',
     summary: 'Remove an account',
-    description: 'Its sessions, sign-in links and API keys end; its tasks go on.',
+    description: 'Revokes its sessions, sign-in links and API keys. Its tasks keep running.',
     role: 'admin',
     input: { name },
     output: refTo(User),

@@ -1,3 +1,4 @@
+/** API schemas and endpoint for peer discovery on the local network. */
 import type { MusterError } from '../../lib/errors.ts';
 import { Count, nullable, Texts, Type, type Wire } from '../../lib/schema.ts';
 import { defineEndpoints, endpoint, namedObject, refTo } from '../../platform/http/api/endpoint.ts';
@@ -5,26 +6,26 @@ import type { MemberView } from '../gossip/api.ts';
 import type { HeardClusterView } from './model/unknown-peers.ts';
 
 const IpAddress = Type.String({ description: 'IP address' });
-const AgeMs = Type.Integer({ description: 'since its last beacon' });
+const AgeMs = Type.Integer({ description: 'time since the last beacon' });
 
-/** A network interface of the node that answers. */
+/** A network interface of the responding node. */
 const Interface = Type.Object({
   name: Type.String(),
   addresses: Texts,
-  /** Are beacons sent and heard there? */
+  /** Whether beacons are sent and received on this interface. */
   used: Type.Boolean(),
-  reason: nullable(Type.String({ description: 'why not, or what does not work' })),
+  reason: nullable(Type.String({ description: 'why the interface is unused or impaired' })),
 });
 export type NetworkInterfaceView = Wire<typeof Interface>;
 
-/** What a machine hears that looks for a cluster. */
+/** The clusters that a machine discovers before it joins one. */
 export interface DiscoveryView {
   readonly enabled: boolean;
   readonly clusters: readonly HeardClusterView[];
   readonly interfaces: readonly NetworkInterfaceView[];
 }
 
-/** A member of the cluster, as its beacons show it. */
+/** A cluster member, as described by its beacons. */
 const HeardNode = Type.Object({
   id: Type.String(),
   name: Type.String(),
@@ -35,14 +36,14 @@ const HeardNode = Type.Object({
   version: Type.String(),
   gpus: Count,
   age_ms: AgeMs,
-  /** Its clock minus that of the node that answers, less what the network took. */
+  /** The peer's clock minus the responding node's clock, less the network delay. */
   clock_ahead_ms: Type.Integer(),
-  /** What it says of itself; null until it has come. */
+  /** The node descriptor, or null until it has been received. */
   card: nullable(Type.Record(Type.String(), Type.Unknown())),
 });
 export type HeardNodeView = Wire<typeof HeardNode>;
 
-/** A machine that is no member. */
+/** A machine on the local network that is not a cluster member. */
 const Stranger = Type.Object({
   kind: Type.Enum(['foreign', 'joining', 'unproven', 'unconfirmed', 'unsigned']),
   id: Type.String(),
@@ -57,17 +58,17 @@ const Stranger = Type.Object({
 });
 export type StrangerView = Wire<typeof Stranger>;
 
-/** What the node that answers hears on its local networks. */
+/** The peers that the responding node has discovered on its local networks. */
 export const Network = namedObject('Network', {
   enabled: Type.Boolean(),
   interfaces: Type.Array(Interface),
   nodes: Type.Array(HeardNode, { description: 'members' }),
   strangers: Type.Array(Stranger, {
-    description: 'seen on this network, not members: what they say is not checked',
+    description: 'machines on this network that are not members; their data is unverified',
   }),
-  /** Where another machine runs with the identity of this node. */
+  /** Address of another machine that uses this node's identity. */
   duplicate_at: nullable(IpAddress),
-  /** What became of the datagrams. */
+  /** Datagram counts by outcome. */
   counters: Type.Record(Type.String(), Type.Integer()),
 });
 export type NetworkView = Wire<typeof Network>;
@@ -75,19 +76,21 @@ export type NetworkView = Wire<typeof Network>;
 export const network = defineEndpoints('nodes', {
   show: endpoint({
     route: 'GET /network',
-    summary: 'Show who is heard on the local network',
+    summary: 'List the peers discovered on the local network',
     description:
-      'As the node that answers hears it: members, and machines that are none. ' +
-      'What the latter say of themselves is not checked.',
+      'Returns the members and non-members that the responding node has discovered. ' +
+      'Data reported by non-members is unverified.',
     role: 'viewer',
     output: refTo(Network),
   }),
 });
 
-/** What a running node tells the doctor. */
+/** The state that `muster doctor` reads from a running node. */
 export interface RunningNodeView {
   readonly members: readonly MemberView[];
   readonly network: NetworkView;
-  /** Why the cluster does not take this node for a member; null: it does, or cannot be asked. */
+  /**
+   * Why the cluster rejects this node. Null if the node is accepted or the cluster is unreachable.
+   */
   readonly refusal: MusterError | null;
 }

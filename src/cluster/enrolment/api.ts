@@ -1,3 +1,4 @@
+/** API schemas and endpoints for join codes and join requests. */
 import { nullable, Texts, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
   defineEndpoints,
@@ -12,18 +13,18 @@ import { LocalRole, localRoleField } from '../nodes/api.ts';
 import { JoinAnswer, JoinOffer, JoinProgress } from './model/join-messages.ts';
 
 export const JoinCode = namedObject('JoinCode', {
-  id: Type.String({ description: 'by which it is ended; not secret' }),
+  id: Type.String({ description: 'used to revoke the code; not secret' }),
   code: Type.String(),
   expires_at: Time,
-  command: Type.String({ description: 'what to type on the machine that joins' }),
+  command: Type.String({ description: 'command to run on the joining machine' }),
   install_command: Type.String({
-    description: 'the same for one without Muster: a line for its shell, which installs it first',
+    description: 'shell command that installs Muster and then joins',
   }),
   local_role: LocalRole,
 });
 export type JoinCodeView = Wire<typeof JoinCode>;
 
-/** A join code that still lets a machine in. The code itself was shown once. */
+/** A join code that is still valid. The code itself is returned only when it is created. */
 export const OpenJoinCode = namedObject('OpenJoinCode', {
   id: Type.String(),
   created_at: Time,
@@ -37,27 +38,33 @@ export const JoinRequest = namedObject('JoinRequest', {
   id: Type.String(),
   name: Type.String(),
   address: Type.String(),
-  digits: nullable(Type.String({ description: 'the six digits that both sides show' })),
+  digits: nullable(
+    Type.String({ description: 'six-digit verification code shown on both machines' }),
+  ),
   requested_at: Time,
   expires_at: Time,
   state: Type.String(),
 });
 export type JoinRequestView = Wire<typeof JoinRequest>;
 
-/** What a machine is answered that is no member yet: see `core/trust/join-messages.ts`. */
+/** Responses to a machine that is not yet a member. See `model/join-messages.ts`. */
 export const JoinAnswerSchema = named('JoinAnswer', JoinAnswer);
 export const JoinOfferSchema = named('JoinOffer', JoinOffer);
 export const JoinProgressSchema = named('JoinProgress', JoinProgress);
 
-/** What members do about machines that join. What those call themselves is written by hand. */
+/**
+ * Endpoints for administering enrolment. The routes that joining machines call are in `routes.ts`.
+ */
 export const joining = defineEndpoints('nodes', {
   invite: endpoint({
     route: 'POST /join/codes',
-    summary: 'Make a join code',
-    description: 'It lets one machine in.',
+    summary: 'Create a join code',
+    description: 'The code enrols one machine.',
     role: 'admin',
     input: {
-      ttl_ms: Type.Optional(Type.Integer({ minimum: 1000, description: 'default 10 minutes' })),
+      ttl_ms: Type.Optional(
+        Type.Integer({ minimum: 1000, description: 'lifetime of the code; default: 10 minutes' }),
+      ),
       roles: Type.Optional(
         Type.Array(Type.Enum([...nodeRoles]), { minItems: 1, uniqueItems: true }),
       ),
@@ -69,14 +76,14 @@ export const joining = defineEndpoints('nodes', {
   }),
   invitations: endpoint({
     route: 'GET /join/codes',
-    summary: 'List join codes that still let a machine in',
+    summary: 'List valid join codes',
     role: 'admin',
     output: Type.Array(refTo(OpenJoinCode)),
   }),
   endInvitation: endpoint({
     route: 'DELETE /join/codes/:id',
-    summary: 'End a join code',
-    description: 'Nobody joins with it any more.',
+    summary: 'Revoke a join code',
+    description: 'The code can no longer be used to join.',
     role: 'admin',
     input: { id: Id },
     output: refTo(OpenJoinCode),
@@ -84,31 +91,34 @@ export const joining = defineEndpoints('nodes', {
   }),
   requests: endpoint({
     route: 'GET /nodes/requests',
-    summary: 'List machines that ask to join',
+    summary: 'List pending join requests',
     role: 'admin',
     output: Type.Array(refTo(JoinRequest)),
   }),
   approve: endpoint({
     route: 'POST /nodes/requests/:id/approve',
-    summary: 'Let a machine in that asks to join',
+    summary: 'Approve a join request',
     role: 'admin',
     input: {
       id: Id,
       local_role: Type.Optional(localRoleField),
       digits: Type.Optional(
-        Type.String({ pattern: '^[0-9]{6}$', description: 'as the machine that joins shows them' }),
+        Type.String({
+          pattern: '^[0-9]{6}$',
+          description: 'verification code shown on the joining machine',
+        }),
       ),
     },
     output: refTo(JoinRequest),
     audit: ({ id, local_role: role = 'submitter' }) => ({
       action: 'node.approve',
       subject: id,
-      details: `people there: ${role}`,
+      details: `local role: ${role}`,
     }),
   }),
   deny: endpoint({
     route: 'POST /nodes/requests/:id/deny',
-    summary: 'Turn away a machine that asks to join',
+    summary: 'Deny a join request',
     role: 'admin',
     input: { id: Id },
     output: refTo(JoinRequest),

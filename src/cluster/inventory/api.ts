@@ -4,14 +4,15 @@ import { Node } from '../nodes/api.ts';
 import { Gpu } from './model/schemas.ts';
 
 /**
- * The fleet as people watch it. Numbers are rounded to what a person reads, so that what hardly moves stays
- * the same and need not be sent again. `NodeGpu` has everything.
+ * Schemas for the live view of nodes and GPUs. Values are rounded to display precision, so that
+ * small fluctuations do not cause updates. `NodeGpu` has the full data.
  */
-/** Who uses a GPU, and for what. */
+
+/** A task or process that uses a GPU. */
 const GpuUser = Type.Object({
-  task_id: nullable(Type.String({ description: 'null: a program that Muster did not start' })),
-  name: Type.String({ description: 'of the task, else its command; of the program' }),
-  owner: nullable(Type.String({ description: 'of the task' })),
+  task_id: nullable(Type.String({ description: 'null for a process that Muster did not start' })),
+  name: Type.String({ description: 'name or command of the task, or name of the process' }),
+  owner: nullable(Type.String({ description: 'owner of the task' })),
 });
 export type GpuUserView = Wire<typeof GpuUser>;
 
@@ -20,14 +21,18 @@ const DeviceGpu = Type.Object({
   model: Type.String(),
   uuid: nullable(Type.String()),
   state: Type.Enum(['ok', 'lost', 'no_driver']),
-  bottleneck: nullable(Type.String({ description: 'worst PCIe link: `3.0 x 4`' })),
+  bottleneck: nullable(
+    Type.String({ description: 'slowest PCIe link on the path, e.g. `3.0 x 4`' }),
+  ),
   memory_total_bytes: nullable(Type.Integer()),
-  memory_used_bytes: nullable(Type.Integer({ description: 'in steps of 16 MiB' })),
+  memory_used_bytes: nullable(Type.Integer({ description: 'rounded to 16 MiB' })),
   utilization: nullable(Type.Integer({ description: 'percent' })),
   temperature: nullable(Type.Integer({ description: '°C' })),
   power_watts: nullable(Type.Integer()),
-  tasks: Type.Integer({ minimum: 0, description: 'that have reserved it' }),
-  used_by: Type.Array(GpuUser, { description: 'those tasks, then what else is on it' }),
+  tasks: Type.Integer({ minimum: 0, description: 'number of tasks that have reserved the GPU' }),
+  used_by: Type.Array(GpuUser, {
+    description: 'the tasks that have reserved the GPU, followed by other processes',
+  }),
 });
 export type DeviceGpuView = Wire<typeof DeviceGpu>;
 
@@ -38,21 +43,21 @@ export const Device = named(
 );
 export type DeviceView = Wire<typeof Device>;
 
-/** The same GPU as a row of its own, in `/stream/devices`. */
+/** A GPU as a separate row in `/stream/devices`. */
 export interface LiveGpuView extends DeviceGpuView {
   readonly node_id: string;
 }
 
-/** Every one of its fields. */
+/** The names of all fields of `LiveGpuView`. */
 export const gpuColumns = [
   'node_id',
   ...Object.keys(DeviceGpu.properties),
-] as (keyof LiveGpuView)[]; // as the schema has them
+] as (keyof LiveGpuView)[]; // The keys come from the schema.
 
-/** What moves less is not sent. */
+/** GPU memory use is rounded to this step, so that smaller changes are not sent. */
 const memoryStepBytes = 16 << 20;
 
-/** @param holders tasks that have reserved it */
+/** @param holders The tasks that have reserved the GPU. */
 export function gpuView(gpu: Gpu, holders: readonly GpuUserView[]): DeviceGpuView {
   const { id, model, uuid, state = 'ok', pcie } = gpu;
   return {
@@ -67,22 +72,22 @@ export function gpuView(gpu: Gpu, holders: readonly GpuUserView[]): DeviceGpuVie
     temperature: inSteps(gpu.temperature, 1),
     power_watts: inSteps(gpu.power_watts, 1),
     tasks: holders.length,
-    used_by: [...holders, ...strangersOn(gpu)],
+    used_by: [...holders, ...externalProcesses(gpu)],
   };
 }
 
-/** Programs on a GPU that are none of Muster's, each name once. */
-function strangersOn({ processes = [] }: Gpu): readonly GpuUserView[] {
+/** The processes on a GPU that Muster did not start, deduplicated by name. */
+function externalProcesses({ processes = [] }: Gpu): readonly GpuUserView[] {
   const names = processes.filter((each) => each.task_id === undefined).map(({ name }) => name);
   return [...new Set(names)].toSorted().map((name) => ({ task_id: null, name, owner: null }));
 }
 
-/** The GPUs of a machine as rows of their own. */
+/** Returns the GPUs of a node as separate rows. */
 export function liveGpus({ id, gpus }: DeviceView): readonly LiveGpuView[] {
   return gpus.map((gpu) => ({ ...gpu, node_id: id }));
 }
 
-/** Rounded to steps of this size. */
+/** Rounds to the nearest multiple of `step`. Returns null for a missing value. */
 export function inSteps(value: number | null | undefined, step: number): number | null {
   return value === null || value === undefined ? null : Math.round(value / step) * step;
 }

@@ -1,3 +1,4 @@
+/** API schemas and endpoints for nodes, their GPUs, metrics and lending rules. */
 import { localRoles } from '../../accounts/model/roles.ts';
 import { limits } from '../../lib/limits.ts';
 import { Count, nullable, Texts, Time, type TSchema, Type, type Wire } from '../../lib/schema.ts';
@@ -17,7 +18,7 @@ import { AttemptLoad, Gpu, MachineProfile, SystemMetrics } from '../inventory/mo
 import { LendingChange, LendingRules, LendingState } from '../lending/model/rules.ts';
 import { nodeStates } from './model/liveness.ts';
 
-/** When and how much of a machine its owner lends. */
+/** The lending state and rules of a node, with ISO 8601 timestamps. */
 const lending = Type.Object({
   ...LendingState.properties,
   next_change_at: nullable(Time),
@@ -26,7 +27,7 @@ const lending = Type.Object({
 export const Lending = named('Lending', lending);
 export type LendingView = Wire<typeof Lending>;
 
-/** How a machine is lent. */
+/** Converts a lending state to its API representation. */
 export function lendingView({ next_change_at, rules, ...state }: LendingState): LendingView {
   return {
     ...state,
@@ -39,13 +40,13 @@ export const Node = namedObject('Node', {
   id: Type.String(),
   name: Type.String(),
   state: Type.Enum([...nodeStates]),
-  cause: Type.String({ description: 'why it is in this state' }),
-  draining: Type.Boolean({ description: 'takes no new work' }),
-  /** Null when it has not said. So are the other facts a node tells of itself. */
+  cause: Type.String({ description: 'reason for the current state' }),
+  draining: Type.Boolean({ description: 'whether the node is excluded from new placements' }),
+  /** Null until the node has reported it. The same applies to the other self-reported fields. */
   lending: nullable(lending),
   roles: Texts,
   address: nullable(Type.String()),
-  gateway_port: nullable(Type.Integer({ description: 'where it opens services' })),
+  gateway_port: nullable(Type.Integer({ description: 'port of the gateway on this node' })),
   version: nullable(Type.String()),
   platform: nullable(Type.String()),
   os: nullable(Type.String({ description: 'e.g. `linux debian Debian GNU/Linux 13`' })),
@@ -55,18 +56,20 @@ export const Node = namedObject('Node', {
   memory_bytes: Count,
   cpus_reserved: Type.Number(),
   memory_reserved_bytes: Count,
-  /** GPUs that tasks can have, and those of them that tasks hold, alone or with others. */
+  /** The GPUs available to tasks, and how many of them are reserved, exclusively or shared. */
   gpu_count: Count,
   gpus_reserved: Count,
-  cpu_usage: nullable(Type.Number({ description: 'percent, as measured last' })),
-  memory_usage: nullable(Type.Number({ description: 'percent, as measured last' })),
-  disk_usage: nullable(Type.Number({ description: 'percent of the disk that tasks use' })),
-  temperature: nullable(Type.Number({ description: '°C, of the hottest place' })),
-  nic_mbps: nullable(Type.Integer({ description: 'negotiated speed of its network' })),
-  nic_max_mbps: nullable(Type.Integer({ description: 'the most it can do' })),
-  clock_drift_s: nullable(Type.Number({ description: 'its clock less the time servers’' })),
+  cpu_usage: nullable(Type.Number({ description: 'percent, latest sample' })),
+  memory_usage: nullable(Type.Number({ description: 'percent, latest sample' })),
+  disk_usage: nullable(
+    Type.Number({ description: 'percent used of the disk that holds task data' }),
+  ),
+  temperature: nullable(Type.Number({ description: '°C, hottest sensor' })),
+  nic_mbps: nullable(Type.Integer({ description: 'negotiated link speed' })),
+  nic_max_mbps: nullable(Type.Integer({ description: 'maximum supported link speed' })),
+  clock_drift_s: nullable(Type.Number({ description: 'node clock minus NTP time' })),
   muster_network_bytes_per_s: nullable(
-    Type.Number({ description: 'what Muster sends and receives there, an estimate' }),
+    Type.Number({ description: 'estimated network traffic of Muster itself' }),
   ),
   tasks_running: Count,
   tags: Texts,
@@ -78,25 +81,25 @@ export const Node = namedObject('Node', {
 });
 export type NodeView = Wire<typeof Node>;
 
-/** Every one of its fields. */
-export const nodeColumns = Object.keys(Node.properties) as (keyof NodeView)[]; // as the schema has them
+/** The names of all fields of `NodeView`. */
+export const nodeColumns = Object.keys(Node.properties) as (keyof NodeView)[]; // The keys come from the schema.
 
 const Measured = nullable(Type.Number());
 
 export const NodeGpu = namedObject('Gpu', {
   ...Gpu.properties,
-  node: Type.String({ description: 'name of its node' }),
+  node: Type.String({ description: 'node name' }),
   node_id: Type.String(),
   node_state: Node.properties.state,
   reserved_by: Type.Array(
     Type.Object({
       task_id: Type.String(),
       memory_bytes: nullable(
-        Type.Integer({ description: 'reserved of its memory; null: it has the GPU for itself' }),
+        Type.Integer({ description: 'reserved GPU memory; null means exclusive use' }),
       ),
     }),
   ),
-  nic_mbps: nullable(Type.Integer({ description: 'negotiated speed of its node’s network' })),
+  nic_mbps: nullable(Type.Integer({ description: 'negotiated link speed of the node' })),
   nic_max_mbps: nullable(Type.Integer()),
   clock_drift_s: Measured,
   muster_network_bytes_per_s: Measured,
@@ -107,18 +110,18 @@ const gpus = Type.Array(NodeGpu);
 
 export const NodeDetail = namedObject('NodeDetail', {
   ...Node.properties,
-  /** What the machine is; null when it never connected, or says nothing. */
+  /** The hardware and OS profile. Null if the node has never connected or reported none. */
   machine: Type.Union([MachineProfile, Type.Null()]),
   metrics: SystemMetrics,
   gpus,
-  /** What its attempts use now. */
+  /** Current resource use of each attempt on the node. */
   loads: Type.Array(AttemptLoad),
 });
 export type NodeDetailView = Wire<typeof NodeDetail>;
 
-/** Measurements at some points. Series of which nothing was measured are absent; null: not at that point. */
+/** Time series of metrics. A series with no samples is omitted, and null marks a missing sample. */
 export interface HistoryView {
-  /** Wall-clock ms since 1970 of each point. */
+  /** Time of each sample, in milliseconds since the Unix epoch. */
   readonly at_ms: readonly number[];
   readonly series: Readonly<Partial<Record<MetricName, readonly (number | null)[]>>>;
 }
@@ -136,27 +139,27 @@ export const NodeMetrics = namedObject('NodeMetrics', {
   metrics: SystemMetrics,
   gpus,
   loads: Type.Array(AttemptLoad),
-  /** Everything of the last 15 minutes. */
+  /** All samples from the last 15 minutes. */
   recent: History,
-  /** The last day, thinned to one point for each `step_ms`. */
+  /** The last 24 hours, downsampled to one point per `step_ms`. */
   thinned: Type.Object({ step_ms: Count, mean: History, max: History }),
 });
 export type NodeMetricsView = Wire<typeof NodeMetrics>;
 
 const points = Type.Array(nullable(Type.Integer()), {
-  description: 'percent, every 30 seconds, oldest first; null: not measured',
+  description: 'percent at 30-second intervals, oldest first; null marks a missing sample',
 });
 export const Trend = namedObject('Trend', {
   node_id: Type.String(),
   cpu_usage: points,
   memory_usage: points,
-  /** The mean of its GPUs; empty: it has none that tell. */
+  /** Mean across the node's GPUs. Empty if no GPU reports utilisation. */
   gpu_utilization: points,
 });
 export type TrendView = Wire<typeof Trend>;
 
 export const LocalRole = Type.Enum([...localRoles]);
-/** What people at the command line of a node may do in the cluster. */
+/** The cluster role of CLI users on a node. */
 export const LocalRoleOf = named(
   'LocalRole',
   Type.Object({ node: Type.String(), local_role: LocalRole }),
@@ -164,7 +167,7 @@ export const LocalRoleOf = named(
 export type LocalRoleView = Wire<typeof LocalRoleOf>;
 
 export const localRoleField = Type.Enum([...localRoles], {
-  description: 'what a person at the command line of the node may do; of a new one: submitter',
+  description: 'cluster role of CLI users on the node; default for a new node: submitter',
 });
 
 export const nodeFilter = {
@@ -182,7 +185,8 @@ export const nodes = defineEndpoints('nodes', {
       where: Type.Optional(
         Type.String({
           maxLength: limits.whereLengthMax,
-          description: 'as `requirements.node` of a task: `vram>8g os:debian -rack:2`',
+          description:
+            'node selector, as in `requirements.node` of a task: `vram>8g os:debian -rack:2`',
         }),
       ),
     },
@@ -190,22 +194,22 @@ export const nodes = defineEndpoints('nodes', {
   }),
   show: endpoint({
     route: 'GET /nodes/:id',
-    summary: 'Show everything about a node, by id or name',
+    summary: 'Show a node, by id or name',
     role: 'viewer',
     input: { id: Id },
     output: refTo(NodeDetail),
   }),
   metrics: endpoint({
     route: 'GET /nodes/:id/metrics',
-    summary: 'Show how a node is and was doing',
-    description: 'While it is asked for, the node measures itself every second.',
+    summary: 'Show the current and historical metrics of a node',
+    description: 'While this endpoint is polled, the node samples its metrics every second.',
     role: 'viewer',
     input: { id: Id },
     output: refTo(NodeMetrics),
   }),
   trends: endpoint({
     route: 'GET /trends',
-    summary: 'Show how every node was doing in the last 15 minutes',
+    summary: 'Show the utilisation of every node over the last 15 minutes',
     role: 'viewer',
     output: Type.Array(refTo(Trend)),
   }),
@@ -220,7 +224,7 @@ export const nodes = defineEndpoints('nodes', {
   }),
   drain: endpoint({
     route: 'POST /nodes/:id/drain',
-    summary: 'Give a node no new work, or give it work again',
+    summary: 'Drain or undrain a node',
     role: 'admin',
     input: { id: Id, enabled: Type.Boolean() },
     output: refTo(Node),
@@ -232,16 +236,16 @@ export const nodes = defineEndpoints('nodes', {
   }),
   label: endpoint({
     route: 'POST /nodes/:id/labels',
-    summary: 'Write labels on a node, or take them off',
+    summary: 'Set or remove node labels',
     description:
-      'Those that are not named stay. Tasks find it by them: `requirements.node` may be `rack=2`.',
+      'Other labels are unchanged. Tasks can select nodes by label: set `requirements.node` to `rack=2`.',
     role: 'admin',
     input: {
       id: Id,
       labels: Type.Array(
         Type.String({
           pattern: '^[A-Za-z0-9][A-Za-z0-9._-]{0,62}=[A-Za-z0-9._-]{0,63}$',
-          description: '`rack=2`; `rack=` takes it off',
+          description: '`rack=2` sets a label and `rack=` removes it',
         }),
         { minItems: 1, maxItems: limits.nodeLabelsMax },
       ),
@@ -255,9 +259,9 @@ export const nodes = defineEndpoints('nodes', {
   }),
   rename: endpoint({
     route: 'POST /nodes/:id/name',
-    summary: 'Call a node something else',
+    summary: 'Rename a node',
     description:
-      'Tasks that ask for it by the former name still find it, until another node gets that name.',
+      'Tasks that select the previous name still match the node, until another node takes that name.',
     role: 'admin',
     input: {
       id: Id,
@@ -268,7 +272,7 @@ export const nodes = defineEndpoints('nodes', {
   }),
   setLocalRole: endpoint({
     route: 'POST /nodes/:id/local-role',
-    summary: 'Say what people at the command line of a node may do',
+    summary: 'Set the cluster role of CLI users on a node',
     role: 'admin',
     input: { id: Id, local_role: localRoleField },
     output: refTo(LocalRoleOf),
@@ -280,9 +284,9 @@ export const nodes = defineEndpoints('nodes', {
   }),
   lend: endpoint({
     route: 'POST /nodes/:id/lending',
-    summary: 'Change how a machine is lent',
+    summary: 'Change the lending rules of a node',
     description:
-      'What is not named stays. The owner of the machine must allow it there: `muster lend set --admins on`.',
+      'Omitted fields keep their values. The owner must first run `muster lend set --admins on` on the node.',
     role: 'admin',
     input: { id: Id, ...LendingChange.properties },
     output: refTo(Lending),
@@ -294,7 +298,7 @@ export const nodes = defineEndpoints('nodes', {
   }),
   remove: endpoint({
     route: 'DELETE /nodes/:id',
-    summary: 'Remove a node from the cluster, for good',
+    summary: 'Remove a node from the cluster permanently',
     role: 'admin',
     input: { id: Id },
     output: refTo(Node),

@@ -1,3 +1,4 @@
+/** API schema and endpoints for the cluster CA and its rotation. */
 import { Count, nullable, optional, Type, type Wire } from '../../lib/schema.ts';
 import { defineEndpoints, endpoint, namedObject, refTo } from '../../platform/http/api/endpoint.ts';
 import { nodeStates } from '../nodes/model/liveness.ts';
@@ -5,23 +6,25 @@ import type { CaPhase } from './model/ca-rotation.ts';
 
 const caPhases: CaPhase[] = ['settled', 'overlap', 'handover'];
 
-/** The certificate authority of a cluster, and how it stands with replacing it. */
+/** The cluster CA and the progress of its rotation. */
 export const Ca = namedObject('Ca', {
-  fingerprint: Type.String({ description: 'SHA-256 of the certificate (DER) that signs, hex' }),
+  fingerprint: Type.String({ description: 'SHA-256 of the signing CA certificate (DER), hex' }),
   phase: Type.Enum(caPhases, {
     description:
-      'settled: it alone is trusted; overlap: those before it, too; handover: for two minutes',
+      'settled: only this CA is trusted; overlap: previous CAs are also trusted; handover: the same, for two minutes',
   }),
-  since: nullable(Type.String({ description: 'when it replaced another; null: it is the first' })),
-  until: nullable(Type.String({ description: 'when those before cease to be trusted' })),
+  since: nullable(Type.String({ description: 'time of the last rotation; null for the first CA' })),
+  until: nullable(Type.String({ description: 'when trust in the previous CAs ends' })),
   former: Type.Array(
     Type.Object({
       fingerprint: Type.String(),
       is_trusted: Type.Boolean(),
-      keys_work: Type.Boolean({ description: 'API keys that name it still find their cluster' }),
+      keys_work: Type.Boolean({
+        description: 'whether API keys that pin this CA can still connect',
+      }),
     }),
   ),
-  keys_void: { ...Count, description: 'API keys that were made for a CA whose key was stolen' },
+  keys_void: { ...Count, description: 'number of API keys issued under a compromised CA' },
   nodes_total: Count,
   nodes_behind: Type.Array(
     Type.Object({
@@ -29,34 +32,35 @@ export const Ca = namedObject('Ca', {
       name: Type.String(),
       state: Type.Enum([...nodeStates]),
     }),
-    { description: 'nodes that have not shown a certificate of the CA that signs' },
+    { description: 'nodes that have not yet presented a certificate from the signing CA' },
   ),
-  todo: Type.Array(Type.String(), { description: 'what people have to do' }),
+  todo: Type.Array(Type.String(), { description: 'actions that an administrator must take' }),
 });
 export type CaView = Wire<typeof Ca>;
 
 export const ca = defineEndpoints('cluster', {
   show: endpoint({
     route: 'GET /ca',
-    summary: 'The certificate authority, and which nodes have moved to it',
+    summary: 'Show the CA and the progress of its rotation',
     role: 'viewer',
     output: refTo(Ca),
   }),
   replace: endpoint({
     route: 'POST /ca',
-    summary: 'Replace the certificate authority',
-    description: 'Nothing that runs is stopped. Join codes and join requests of before end.',
+    summary: 'Rotate the CA',
+    description:
+      'Running workloads are not interrupted. Existing join codes and join requests are revoked.',
     role: 'admin',
     input: {
       ...optional({
         compromised: Type.Boolean({
           description:
-            'the key was stolen: nodes that are not connected now have to join again, and API keys of before stop working',
+            'the CA key was compromised: disconnected nodes must join again, and existing API keys stop working',
         }),
         overlap_ms: Type.Integer({
           minimum: 1,
           description:
-            'how long the CA of now stays trusted beside the new one: an hour to 90 days; default: 30 days',
+            'how long the current CA stays trusted after the rotation: 1 hour to 90 days; default: 30 days',
         }),
       }),
     },
@@ -64,12 +68,12 @@ export const ca = defineEndpoints('cluster', {
     audit: ({ compromised = false }) => ({
       action: 'ca.replace',
       subject: 'the certificate authority',
-      details: compromised ? 'its key was stolen' : 'planned',
+      details: compromised ? 'key compromised' : 'planned',
     }),
   }),
   settle: endpoint({
     route: 'DELETE /ca/former',
-    summary: 'Trust the certificate authorities of before no longer',
+    summary: 'Stop trusting previous CAs',
     role: 'admin',
     output: refTo(Ca),
     audit: () => ({ action: 'ca.settle', subject: 'the certificate authority' }),

@@ -1,3 +1,4 @@
+/** API schemas and endpoints for alerts, alert rules, silences and notification channels. */
 import { formatDuration } from '../../lib/duration.ts';
 import { limits } from '../../lib/limits.ts';
 import { Count, nullable, Time, Type, type Wire } from '../../lib/schema.ts';
@@ -22,10 +23,14 @@ export const AlertRule = namedObject('AlertRule', {
   name: RuleName,
   about: Type.String(),
   enabled: Type.Boolean(),
-  threshold: nullable(Type.Number({ description: 'above it is bad; null: it is so or not' })),
+  threshold: nullable(
+    Type.Number({
+      description: 'values above this violate the rule; null for a boolean condition',
+    }),
+  ),
   unit: nullableText,
-  hold_ms: { ...Count, description: 'bad for this long before it is an alert' },
-  is_changed: Type.Boolean({ description: 'was it changed from what is built in?' }),
+  hold_ms: { ...Count, description: 'how long the condition must hold before the alert fires' },
+  is_changed: Type.Boolean({ description: 'whether the rule differs from its default' }),
 });
 export type AlertRuleView = Wire<typeof AlertRule>;
 
@@ -33,9 +38,9 @@ export const Silence = namedObject('Silence', {
   id: Type.String(),
   rule: Type.Unsafe<(typeof alertRuleNames)[number] | null>({
     enum: [...alertRuleNames, null],
-    description: 'null: all of them',
+    description: 'null matches all rules',
   }),
-  node: nullable(Type.String({ description: 'null: all of them' })),
+  node: nullable(Type.String({ description: 'null matches all nodes' })),
   until: Time,
   created_at: Time,
   by: Type.String(),
@@ -43,19 +48,19 @@ export const Silence = namedObject('Silence', {
 });
 export type SilenceView = Wire<typeof Silence>;
 
-/** A way by which people are told, and how it does. */
+/** A notification channel and its delivery status. */
 export const AlertChannel = namedObject('AlertChannel', {
   name: Type.String({ description: 'webhook, email or command' }),
-  target: Type.String({ description: 'where to, without secrets' }),
+  target: Type.String({ description: 'destination, with secrets redacted' }),
   state: Type.Enum(['ok', 'failing', 'unused']),
-  waiting: { ...Count, description: 'alerts that it has not told yet' },
+  waiting: { ...Count, description: 'number of undelivered notifications' },
   last_sent_at: nullable(Time),
   last_failed_at: nullable(Time),
   problem: nullableText,
 });
 export type AlertChannelView = Wire<typeof AlertChannel>;
 
-/** How a trial message went. */
+/** The result of sending a test notification to one channel. */
 export const AlertTrial = namedObject('AlertTrial', {
   channel: Type.String(),
   target: Type.String(),
@@ -67,15 +72,15 @@ export type AlertTrialView = Wire<typeof AlertTrial>;
 export const alerts = defineEndpoints('cluster', {
   list: endpoint({
     route: 'GET /alerts',
-    summary: 'List alerts: what fires, what may soon, what did',
-    description: 'Of each the newest first.',
+    summary: 'List firing, pending and resolved alerts',
+    description: 'Within each state, the newest alert comes first.',
     role: 'viewer',
     output: Type.Array(refTo(Alert)),
   }),
   acknowledge: endpoint({
     route: 'POST /alerts/:id/acknowledge',
-    summary: 'Acknowledge an alert: somebody looks after it',
-    description: 'Channels are only told when it is over.',
+    summary: 'Acknowledge an alert',
+    description: 'No further notifications are sent until the alert resolves.',
     role: 'operator',
     input: { id: Type.String({ pattern: '^[0-9]{1,15}$' }), note: Note },
     output: refTo(Alert),
@@ -83,24 +88,26 @@ export const alerts = defineEndpoints('cluster', {
   }),
   rules: endpoint({
     route: 'GET /alerts/rules',
-    summary: 'List the rules of alerts',
+    summary: 'List alert rules',
     role: 'viewer',
     output: Type.Array(refTo(AlertRule)),
   }),
   setRule: endpoint({
     route: 'POST /alerts/rules/:name',
-    summary: 'Change a rule of alerts',
-    description: 'What is absent stays.',
+    summary: 'Change an alert rule',
+    description: 'Omitted fields keep their values.',
     role: 'admin',
     input: {
       name: RuleName,
       enabled: Type.Optional(Type.Boolean()),
-      threshold: Type.Optional(Type.Number({ minimum: 0, description: 'above it is bad' })),
+      threshold: Type.Optional(
+        Type.Number({ minimum: 0, description: 'values above this violate the rule' }),
+      ),
       hold_ms: Type.Optional(
         Type.Integer({
           minimum: 0,
           maximum: limits.timeoutMsMax,
-          description: 'bad for this long before it is an alert',
+          description: 'how long the condition must hold before the alert fires',
         }),
       ),
     },
@@ -119,26 +126,27 @@ export const alerts = defineEndpoints('cluster', {
   }),
   resetRule: endpoint({
     route: 'DELETE /alerts/rules/:name',
-    summary: 'Make a rule of alerts what it was at first',
+    summary: 'Reset an alert rule to its defaults',
     role: 'admin',
     input: { name: RuleName },
     output: refTo(AlertRule),
     audit: ({ name }) => ({
       action: 'alert.rule',
       subject: name,
-      details: 'as it is built in',
+      details: 'reset to defaults',
     }),
   }),
   silences: endpoint({
     route: 'GET /alerts/silences',
-    summary: 'List what nobody is told of for now',
+    summary: 'List active silences',
     role: 'viewer',
     output: Type.Array(refTo(Silence)),
   }),
   silence: endpoint({
     route: 'POST /alerts/silences',
-    summary: 'Silence a rule, a node, or all of them, for a while',
-    description: 'Alerts fire all the same; what still does when it ends is told then.',
+    summary: 'Silence alerts for a period, by rule or node',
+    description:
+      'Silenced alerts still fire. Those that are firing when the silence ends send their notification then.',
     role: 'operator',
     input: {
       rule: Type.Optional(RuleName),
@@ -156,7 +164,7 @@ export const alerts = defineEndpoints('cluster', {
   }),
   endSilence: endpoint({
     route: 'DELETE /alerts/silences/:id',
-    summary: 'End a silence',
+    summary: 'Remove a silence',
     role: 'operator',
     input: { id: Id },
     output: refTo(Silence),
@@ -164,14 +172,14 @@ export const alerts = defineEndpoints('cluster', {
   }),
   channels: endpoint({
     route: 'GET /alerts/channels',
-    summary: 'List the ways by which people are told, and how they do',
-    description: 'They are set in `muster.toml` of the controller.',
+    summary: 'List notification channels and their delivery status',
+    description: 'Channels are configured in `muster.toml` on the controller.',
     role: 'viewer',
     output: Type.Array(refTo(AlertChannel)),
   }),
   test: endpoint({
     route: 'POST /alerts/test',
-    summary: 'Send a trial message through every channel',
+    summary: 'Send a test notification to every channel',
     role: 'admin',
     output: Type.Array(refTo(AlertTrial)),
     audit: () => ({ action: 'alert.test', subject: 'channels' }),

@@ -1,34 +1,37 @@
+/** API schema and endpoint for cluster events. */
 import { limits } from '../../lib/limits.ts';
 import { nullable, Time, Type, type Wire } from '../../lib/schema.ts';
 import { defineEndpoints, endpoint, namedObject, refTo } from '../../platform/http/api/endpoint.ts';
 import { eventKinds } from './model/event-log.ts';
 
-/** Something that happened in the cluster. */
+/** A cluster event, such as a state change of a node or task. */
 export const Event = namedObject('Event', {
-  id: Type.String({ description: 'for Last-Event-ID' }),
+  id: Type.String({ description: 'value for the Last-Event-ID header' }),
   at: Time,
   type: Type.String({ description: 'e.g. node.suspect or task.completed' }),
   node: nullable(Type.String()),
   node_id: nullable(Type.String()),
   task_id: nullable(Type.String()),
-  task_name: nullable(Type.String({ description: 'its name, else its command' })),
+  task_name: nullable(
+    Type.String({ description: 'name of the task, or its command if it has no name' }),
+  ),
   cause: nullable(Type.String()),
 });
 export type EventView = Wire<typeof Event>;
 
 export const EventKind = Type.Enum([...eventKinds], {
-  description: 'only events about these; default: all',
+  description: 'only events of this kind; default: all',
 });
 
-/** How many are listed unless somebody says. */
+/** The default number of events returned. */
 export const countDefault = 100;
 
 export const events = defineEndpoints('cluster', {
   list: endpoint({
     route: 'GET /events',
-    summary: 'List what happened, the oldest first',
+    summary: 'List recent events, oldest first',
     description:
-      'As far as the controller remembers: it keeps the newest, and forgets them when it ends.',
+      'The controller keeps only recent events, in memory. They are lost when it restarts.',
     role: 'viewer',
     input: {
       limit: Type.Optional(

@@ -1,3 +1,4 @@
+/** Generates the OpenAPI 3.1 document from the registered routes. */
 import type { FastifySchema } from 'fastify';
 import { sessionCookieName } from '../../gateway/model/cookie-redactor.ts';
 import type { TSchema } from '../../lib/schema.ts';
@@ -19,31 +20,33 @@ interface Route extends RouteSchema {
 }
 
 const tags = [
-  { name: 'tasks', description: 'Work that runs to completion' },
-  { name: 'services', description: 'Work that is kept running, its secrets and volumes' },
-  { name: 'memory', description: 'Memory that nodes lend to programs' },
-  { name: 'terminals', description: 'Shells in attempts and on nodes' },
-  { name: 'commands', description: 'The command line of the cluster, at a node' },
+  { name: 'tasks', description: 'Tasks, job arrays and schedules' },
+  {
+    name: 'services',
+    description: 'Long-running services, with their secrets, volumes and certificates',
+  },
+  { name: 'memory', description: 'Remote memory' },
+  { name: 'terminals', description: 'Interactive shells in tasks and on nodes' },
+  { name: 'commands', description: 'Remote execution of CLI commands' },
   { name: 'files', description: 'Inputs, outputs and standard input of tasks' },
-  { name: 'nodes', description: 'The machines of the cluster' },
-  { name: 'cluster', description: 'The cluster as a whole' },
+  { name: 'nodes', description: 'Nodes, GPUs and enrolment' },
+  { name: 'cluster', description: 'Cluster status, events, alerts and the CA' },
   { name: 'keys', description: 'API keys' },
-  { name: 'users', description: 'Accounts of people' },
-  { name: 'sessions', description: 'Who is signed in' },
-  { name: 'text', description: 'For shells, scripts and text browsers' },
-  { name: 'metrics', description: 'For Prometheus' },
-  { name: 'audit', description: 'What was changed, by whom' },
-  { name: 'node', description: 'The daemon that answers' },
-  { name: 'joining', description: 'For machines that are no members yet' },
-  { name: 'internal', description: 'For nodes' },
-  { name: 'health', description: 'For those who watch' },
+  { name: 'users', description: 'User accounts' },
+  { name: 'sessions', description: 'Console sessions' },
+  { name: 'text', description: 'Plain-text output for shells, scripts and text browsers' },
+  { name: 'metrics', description: 'Prometheus metrics' },
+  { name: 'audit', description: 'Audit log' },
+  { name: 'node', description: 'The local daemon' },
+  { name: 'joining', description: 'Endpoints for machines that are joining the cluster' },
+  { name: 'health', description: 'Liveness and readiness checks' },
 ];
 
 const info = {
   title: 'Muster',
   description:
-    'One cluster out of the machines you already have. Answers are JSON in an envelope; errors say what ' +
-    'happened, the particulars, and what to do. Lists have pages of at most 100 items.',
+    'REST API of the Muster cluster manager. JSON responses are wrapped in an envelope. Errors contain a ' +
+    'message, details and a suggestion. Paginated lists return at most 100 items per page.',
 };
 
 const securitySchemes = {
@@ -64,7 +67,7 @@ export function describeApi(app: App, version: string): () => ApiDocument {
 }
 
 function documentOf(routes: readonly Route[], version: string): ApiDocument {
-  const schemas = Object.fromEntries(namedSchemas.map((one) => [one.$id, shown(one)]));
+  const schemas = Object.fromEntries(namedSchemas.map((one) => [one.$id, toOpenApiSchema(one)]));
   const paths: Record<string, Record<string, object>> = {};
   for (const { methods, url, ...route } of routes) {
     if (route.hide) continue;
@@ -83,12 +86,21 @@ function documentOf(routes: readonly Route[], version: string): ApiDocument {
     security: [{ key: [] }, { header: [] }, { session: [] }],
     tags,
   };
-  // The page looks at the schemas as they are shown.
+  // The documentation page reads the schemas in their converted form.
   return document as ApiDocument;
 }
 
 function operationOf(schema: RouteSchema): object {
-  const { summary, tags: own, description, security, params, querystring, headers, body } = schema;
+  const {
+    summary,
+    tags: operationTags,
+    description,
+    security,
+    params,
+    querystring,
+    headers,
+    body,
+  } = schema;
   const parameters = [
     ...parametersOf('query', querystring),
     ...parametersOf('path', params),
@@ -96,15 +108,15 @@ function operationOf(schema: RouteSchema): object {
   ];
   return {
     summary,
-    tags: own,
+    tags: operationTags,
     description,
     ...(body && { requestBody: { required: true, ...contentOf(body) } }),
     ...(parameters.length > 0 && { parameters }),
     ...(security && { security }),
     responses: Object.fromEntries(
-      Object.entries(schema.response ?? {}).map(([status, answer]) => [
+      Object.entries(schema.response ?? {}).map(([status, response]) => [
         status.toUpperCase(),
-        answerOf(answer),
+        responseOf(response),
       ]),
     ),
   };
@@ -117,7 +129,7 @@ function parametersOf(
   return Object.entries(properties).map(([name, property]) => {
     const { description, ...type }: JsonSchema = property;
     return {
-      schema: shown(type),
+      schema: toOpenApiSchema(type),
       in: where,
       name,
       required: where === 'path' || required.includes(name),
@@ -126,18 +138,18 @@ function parametersOf(
   });
 }
 
-function answerOf(schema: JsonSchema): object {
+function responseOf(schema: JsonSchema): object {
   const { description = '' } = schema;
   return schema.type === 'null' ? { description } : { description, ...contentOf(schema) };
 }
 
-/** JSON, unless the schema itself says of what types it is. */
+/** The content type is JSON unless the schema declares its own `content`. */
 function contentOf(schema: JsonSchema): object {
-  const content = schema.content ?? { 'application/json': { schema: shown(schema) } };
+  const content = schema.content ?? { 'application/json': { schema: toOpenApiSchema(schema) } };
   return { content };
 }
 
-/** What is looked at of a schema; the rest is handed on. */
+/** The schema keywords that this module reads. Other keywords are copied unchanged. */
 interface JsonSchema {
   readonly type?: unknown;
   readonly description?: string;
@@ -148,20 +160,20 @@ interface JsonSchema {
   readonly content?: object;
 }
 
-/** A schema as others read it: references lead into the document. */
-function shown(schema: unknown): unknown {
-  if (Array.isArray(schema)) return schema.map(shown);
+/** Converts a schema to its OpenAPI form, with references that point to `components`. */
+function toOpenApiSchema(schema: unknown): unknown {
+  if (Array.isArray(schema)) return schema.map(toOpenApiSchema);
   if (typeof schema !== 'object' || schema === null) return schema;
   if ('$ref' in schema) {
     return { $ref: `#/components/schemas/${String(schema.$ref).replace('#', '')}` };
   }
   const { $id: _id, patternProperties, ...rest }: JsonSchema = schema;
   const entries = Object.entries(rest).map(([key, value]): [string, unknown] =>
-    // Not all that read the document know `const`.
-    key === 'const' ? ['enum', [value]] : [key, shown(value)],
+    // Some OpenAPI tools do not support `const`.
+    key === 'const' ? ['enum', [value]] : [key, toOpenApiSchema(value)],
   );
   const copy = Object.fromEntries(entries);
   if (patternProperties === undefined) return copy;
-  // Whatever the keys look like, their values are of one kind.
-  return { ...copy, additionalProperties: shown(Object.values(patternProperties)[0]) };
+  // All values of a record have the same schema, whatever the key pattern.
+  return { ...copy, additionalProperties: toOpenApiSchema(Object.values(patternProperties)[0]) };
 }

@@ -1,3 +1,6 @@
+/**
+ * Request-response calls over the control link: response schemas, dispatch and pending requests.
+ */
 import { LendingState } from '../../cluster/lending/model/rules.ts';
 import { GatewayReport } from '../../gateway/model/access-log.ts';
 import { type ErrorCode, errorMeanings, MusterError, toMusterError } from '../../lib/errors.ts';
@@ -8,40 +11,41 @@ import { MemoryAccess } from '../../memory/api.ts';
 import { KeptFiles } from '../../tasks/model/outcome.ts';
 import type { DataOf, LinkMessage, MessageType, OutgoingMessage } from './model/messages.ts';
 
-/** How long the other end may take to answer. */
-const answerMsMax = 10_000;
+/** Timeout for a response from the peer. */
+const responseTimeoutMs = 10_000;
 
-/** What one end of a link asks the other, by the message that asks, and what its `ack` gives. */
-const questions = {
-  /** Of a node: to be lent in another way. */
+/**
+ * The result schema of the `ack` for each request type. `model/messages.ts` describes the requests.
+ */
+const responseSchemas = {
+  // Handled by a node.
   lending_asked: LendingState,
-  /** Of a node: which files it keeps of an ended attempt. */
   kept_asked: KeptFiles,
-  /** Of a node: to delete a volume. */
   volume_deleted: Type.Object({}),
   cache_deleted: Type.Object({}),
-  /** Of a controller: to certify the key of the node anew. */
+  // Handled by a controller.
   renew: Type.Object({ certificate_pem: Type.String() }),
-  /** Of a controller: to certify a key for the names of a service. */
   certify_service: Type.Object({ certificate_pem: Type.String() }),
-  /** Of a controller: the secrets of an attempt that the node is to start, by name, in base64. */
+  /** Handled by a controller. Returns base64-encoded secret values by name. */
   secrets_asked: Type.Object({ values: Type.Record(Type.String(), Type.String()) }),
-  /** Of a node: what it has by the name of an image; null: nothing. */
+  /** Handled by a node. `digest` is null if the node does not have the image. */
   image_asked: Type.Object({
     digest: Type.Union([Type.String({ pattern: '^sha256:[0-9a-f]{64}$' }), Type.Null()]),
     size_bytes: Count,
   }),
-  /** Of a node: to let somebody use its memory. */
+  /** Handled by a node. */
   memory_asked: Type.Object({
     port: Type.Integer({ minimum: 1, maximum: 65_535 }),
-    /** For AUTH, within a minute. */
+    /** Credential for the AUTH command, valid for one minute. */
     ticket: Type.String({ maxLength: 256 }),
     lent_bytes: Count,
     used_bytes: Count,
-    /** What it has of the region that was named; absent: its version knows none that are on two machines. */
+    /**
+     * The node's role for the requested region. Absent if its version does not support replication.
+     */
     holding: Type.Optional(Type.Enum(['primary', 'backup', 'none'])),
   }),
-  /** Of a controller: who answers for a region that is on two machines. */
+  /** Handled by a controller. Returns the replica record of the region. */
   replica_asked: Type.Object({
     record: Type.Union([
       Type.Object({
@@ -53,11 +57,10 @@ const questions = {
       Type.Null(),
     ]),
   }),
-  /** Of a controller: the way to another machine with room for a region. */
+  // Handled by a controller.
   backup_asked: MemoryAccess,
-  /** Of a controller: the way to a region for an attempt. */
   region_asked: MemoryAccess,
-  /** Of a node: which regions it has. */
+  /** Handled by a node. */
   regions_asked: Type.Object({
     lent_bytes: Count,
     used_bytes: Count,
@@ -69,7 +72,7 @@ const questions = {
         size_bytes: Count,
         lease: Type.Enum(['connection', 'time', 'until_freed']),
         seconds: Count,
-        /** Absent: its version knows no such regions. */
+        /** Absent if the node's version does not support persistent regions. */
         is_persistent: Type.Optional(Type.Boolean()),
         replicas: Type.Optional(Count),
         replicas_now: Type.Optional(Count),
@@ -78,15 +81,15 @@ const questions = {
       { maxItems: limits.memoryRegionsListedMax },
     ),
   }),
-  /** Of a node: what was asked of services through it. */
+  /** Handled by a node. */
   gateway_asked: GatewayReport,
-  /** Of a controller: who shows this key, or which node that is. */
+  /** Handled by a controller. Returns the name of the authenticated principal. */
   caller_asked: Type.Object({ name: Type.String() }),
-  /** Of a controller: where to go with a handle, or for so much memory. */
+  /** Handled by a controller. Returns the `host:port` of a memory server. */
   room_asked: Type.Object({ place: Type.String() }),
 } as const;
 
-export type Question = keyof typeof questions;
+export type Question = keyof typeof responseSchemas;
 
 /** Responses that are listings for display, and are therefore still useful when an entry is missing. */
 const listings: ReadonlySet<Question> = new Set(['gateway_asked', 'regions_asked', 'kept_asked']);
@@ -101,12 +104,12 @@ export interface DroppedEntries {
   readonly first: string;
 }
 
-export type AnswerTo<Kind extends Question> = Static<(typeof questions)[Kind]>;
+export type AnswerTo<Kind extends Question> = Static<(typeof responseSchemas)[Kind]>;
 
 /**
- * What an end of a link does with each message. What it gives for a question is the answer, and what it
- * throws the refusal.
- * @template From who is at the other end
+ * The message handlers of one end of a link. For a request, the return value is sent as an `ack`
+ * and a rejection as an `error`.
+ * @template From Identifies the peer.
  */
 export type LinkHandlers<From> = {
   readonly [Kind in MessageType]?: (
@@ -115,31 +118,31 @@ export type LinkHandlers<From> = {
   ) => Kind extends Question ? Promise<AnswerTo<Kind>> : void;
 };
 
-/** Is it answered, perhaps much later? */
+/** Whether this message type expects a response. */
 export function isQuestion(kind: MessageType): kind is Question {
-  return Object.hasOwn(questions, kind);
+  return Object.hasOwn(responseSchemas, kind);
 }
 
-/** Hands a message to its handler. False: there is none. */
+/** Dispatches a message to its handler. Returns false if there is no handler. */
 export function handle<From>(
   handlers: LinkHandlers<From>,
   { message_type: kind, message_id: id, data }: LinkMessage,
   from: From,
   reply: (draft: OutgoingMessage) => void,
 ): boolean {
-  // Each kind has the handler of its own data.
+  // `LinkHandlers` pairs each message type with a handler for its data.
   const handler = handlers[kind] as ((data: unknown, from: From) => unknown) | undefined;
   if (handler === undefined) return false;
-  const given = handler(data, from);
-  if (isQuestion(kind)) void answerTo(id, Promise.resolve(given)).then(reply);
+  const result = handler(data, from);
+  if (isQuestion(kind)) void toResponse(id, Promise.resolve(result)).then(reply);
   return true;
 }
 
-/** Never rejects. */
-async function answerTo(id: string, given: Promise<unknown>): Promise<OutgoingMessage> {
+/** Converts a handler's result to an `ack` or `error` message. Never rejects. */
+async function toResponse(id: string, result: Promise<unknown>): Promise<OutgoingMessage> {
   const about = { original_message_id: id };
   try {
-    return { message_type: 'ack', reply_to: id, data: { ...about, result: await given } };
+    return { message_type: 'ack', reply_to: id, data: { ...about, result: await result } };
   } catch (error) {
     const { code, message, details: detail, suggestion: hint } = toMusterError(error);
     const more = { ...(detail !== undefined && { detail }), ...(hint !== undefined && { hint }) };
@@ -147,24 +150,24 @@ async function answerTo(id: string, given: Promise<unknown>): Promise<OutgoingMe
   }
 }
 
-interface Waiting {
+interface PendingRequest {
   readonly peerId: string;
   resolve(answer: unknown): void;
   reject(error: MusterError): void;
 }
 
-/** The questions of one end that wait for their answers. */
+/** Tracks the requests that one end of a link has sent and that await a response. */
 export class Questions {
   readonly #after: (delayMs: number, run: () => void) => () => void;
   readonly #boot: string;
-  readonly #waiting = new Map<string, Waiting>();
+  readonly #pending = new Map<string, PendingRequest>();
   readonly #onDropped: (dropped: DroppedEntries) => void;
   #count = 0;
 
   /**
-   * @param after as `Clock.after`
-   * @param boot tells the questions of this start of the daemon from those of earlier ones
-   * @param onDropped called when invalid entries are dropped from a listing
+   * @param after Schedules a timer, like `Clock.after`.
+   * @param boot Distinguishes request ids from those of earlier runs of the daemon.
+   * @param onDropped Called when invalid entries are dropped from a listing.
    */
   constructor(
     after: (delayMs: number, run: () => void) => () => void,
@@ -177,8 +180,9 @@ export class Questions {
   }
 
   /**
-   * Rejects as the other end says, and with UNAVAILABLE when it says nothing or does not know the question.
-   * @param send puts the question on the link; throws when there is none
+   * Sends a request. Rejects with the peer's error, or with UNAVAILABLE if the peer times out, does
+   * not support the request or sends an invalid response.
+   * @param send Writes the request to the link. Throws if the link is down.
    */
   async ask<Kind extends Question>(
     peerId: string,
@@ -189,52 +193,52 @@ export class Questions {
     this.#count += 1;
     const id = `ask-${this.#boot}-${this.#count}`;
     const { promise, resolve, reject } = Promise.withResolvers<unknown>();
-    const cancel = this.#after(answerMsMax, () => reject(noAnswer()));
-    this.#waiting.set(id, { peerId, resolve, reject });
+    const cancel = this.#after(responseTimeoutMs, () => reject(noResponse()));
+    this.#pending.set(id, { peerId, resolve, reject });
     try {
-      // Kind and data belong together.
+      // The signature guarantees that `data` matches `kind`.
       send({ message_type: kind, message_id: id, data } as OutgoingMessage);
       const response = await promise;
       const answer = listings.has(kind) ? this.#validEntries(peerId, kind, response) : response;
-      const schema: (typeof questions)[Question] = questions[kind];
-      if (!matches(schema, answer)) throw noAnswer();
-      // It has just been compared with the schema of the kind.
+      const schema: (typeof responseSchemas)[Question] = responseSchemas[kind];
+      if (!matches(schema, answer)) throw noResponse();
+      // Validated against the response schema above.
       return answer as AnswerTo<Kind>;
     } finally {
       cancel();
-      this.#waiting.delete(id);
+      this.#pending.delete(id);
     }
   }
 
   #validEntries(node: string, request: Question, response: unknown): unknown {
-    const { value, dropped } = dropInvalidEntries(questions[request], response);
+    const { value, dropped } = dropInvalidEntries(responseSchemas[request], response);
     // The pointer can contain a key of any length that the peer chose.
     const first = dropped[0]?.slice(0, 256);
     if (first !== undefined) this.#onDropped({ node, request, count: dropped.length, first });
     return value;
   }
 
-  /** Takes the message when it answers a question that this peer was asked; false: it does not. */
+  /** Settles the pending request that this message responds to. Returns false if there is none. */
   take(peerId: string, message: LinkMessage): boolean {
     if (message.message_type !== 'ack' && message.message_type !== 'error') return false;
-    const waiting = this.#waiting.get(message.data.original_message_id ?? '');
-    if (waiting?.peerId !== peerId) return false;
-    if (message.message_type === 'ack') waiting.resolve(message.data.result);
-    else waiting.reject(refusalOf(message.data));
+    const pending = this.#pending.get(message.data.original_message_id ?? '');
+    if (pending?.peerId !== peerId) return false;
+    if (message.message_type === 'ack') pending.resolve(message.data.result);
+    else pending.reject(errorFrom(message.data));
     return true;
   }
 
-  /** The link to this peer is closed: it answers no more. */
+  /** Rejects all pending requests to a peer whose link has closed. */
   closed(peerId: string): void {
-    for (const waiting of this.#waiting.values()) {
-      if (waiting.peerId === peerId) waiting.reject(noAnswer());
+    for (const pending of this.#pending.values()) {
+      if (pending.peerId === peerId) pending.reject(noResponse());
     }
   }
 }
 
-function refusalOf({ code, message, detail, hint }: DataOf<'error'>): MusterError {
-  // Codes of the link itself, such as UNKNOWN_TYPE, come from who knows no such question.
-  if (!isErrorCode(code)) return noAnswer();
+function errorFrom({ code, message, detail, hint }: DataOf<'error'>): MusterError {
+  // Protocol-level codes such as UNKNOWN_TYPE mean that the peer does not support the request.
+  if (!isErrorCode(code)) return noResponse();
   return new MusterError(code, message, { details: detail, suggestion: hint });
 }
 
@@ -242,8 +246,8 @@ function isErrorCode(code: string): code is ErrorCode {
   return Object.hasOwn(errorMeanings, code);
 }
 
-function noAnswer(): MusterError {
-  return new MusterError('UNAVAILABLE', 'the other machine did not answer', {
-    suggestion: 'does it run this version of Muster? look again in a few seconds',
+function noResponse(): MusterError {
+  return new MusterError('UNAVAILABLE', 'no valid response from the other node', {
+    suggestion: 'check that both nodes run the same version of Muster, then retry in a few seconds',
   });
 }

@@ -1,3 +1,4 @@
+/** API schema and endpoints for secrets. */
 import { limits } from '../../lib/limits.ts';
 import { Time, Type, type Wire } from '../../lib/schema.ts';
 import {
@@ -9,13 +10,15 @@ import {
 } from '../../platform/http/api/endpoint.ts';
 import { SecretName } from '../../tasks/model/spec.ts';
 
-/** Never with its value: that is for the programs which use it. */
+/** A secret's metadata. The value is delivered only to the tasks that use it. */
 export const Secret = namedObject('Secret', {
   name: Type.String(),
-  owner: Type.String({ description: 'who set it first; they and operators may use it' }),
+  owner: Type.String({
+    description: 'the account that created the secret; only it and operators can use the secret',
+  }),
   changed_at: Time,
   used_by: Type.Array(Type.String(), {
-    description: 'services, and tasks that have not ended: at most ten',
+    description: 'services and active tasks that use the secret; at most 10',
   }),
 });
 export type SecretView = Wire<typeof Secret>;
@@ -29,9 +32,9 @@ export const secrets = defineEndpoints('services', {
   }),
   set: endpoint({
     route: 'POST /secrets',
-    summary: 'Make a secret, or give it another value',
+    summary: 'Create or replace a secret',
     description:
-      'What runs keeps the value that it has; what starts from now on gets this one. Nothing shows it again.',
+      'Running tasks keep the old value, and new tasks get the new one. The value cannot be read back.',
     role: 'submitter of it',
     input: {
       name: SecretName,
@@ -46,8 +49,8 @@ export const secrets = defineEndpoints('services', {
   }),
   remove: endpoint({
     route: 'DELETE /secrets/:id',
-    summary: 'Remove a secret, by its name',
-    description: 'Not while something uses it.',
+    summary: 'Remove a secret, by name',
+    description: 'Fails while the secret is in use.',
     role: 'submitter of it',
     input: { id: Id },
     output: refTo(Secret),

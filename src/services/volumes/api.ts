@@ -1,3 +1,4 @@
+/** API schema and endpoints for volumes and caches. */
 import { nullable, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
   defineEndpoints,
@@ -8,15 +9,22 @@ import {
 } from '../../platform/http/api/endpoint.ts';
 
 export const Volume = namedObject('Volume', {
-  name: Type.String({ description: 'of a cache with whose it is and where: `user:ann/pip@nas`' }),
-  is_cache: Type.Boolean({
-    description: 'what `--cache` of the tasks of an account finds again',
+  name: Type.String({
+    description: 'for a cache, includes the account and node: `user:ann/pip@nas`',
   }),
-  node: nullable(Type.String({ description: 'where it is; null: a node that was removed' })),
-  is_reachable: Type.Boolean({ description: 'is that node online?' }),
-  owner: Type.String({ description: 'whose task was the first; they and operators may use it' }),
+  is_cache: Type.Boolean({
+    description: 'whether this is a per-account cache created by `--cache`',
+  }),
+  node: nullable(
+    Type.String({ description: 'node that holds the data; null if that node was removed' }),
+  ),
+  is_reachable: Type.Boolean({ description: 'whether that node is online' }),
+  owner: Type.String({
+    description:
+      'owner of the first task that used the volume; only it and operators can use the volume',
+  }),
   used_by: Type.Array(Type.String(), {
-    description: 'services, and tasks that have not ended: at most ten',
+    description: 'services and active tasks that use the volume; at most 10',
   }),
   created_at: Time,
 });
@@ -25,14 +33,14 @@ export type VolumeView = Wire<typeof Volume>;
 export const volumes = defineEndpoints('services', {
   list: endpoint({
     route: 'GET /volumes',
-    summary: 'List volumes and caches: folders that outlive the tasks which use them',
+    summary: 'List volumes and caches',
     role: 'viewer',
     output: Type.Array(refTo(Volume)),
   }),
   remove: endpoint({
     route: 'DELETE /volumes/:id',
-    summary: 'Delete a volume or cache with its files, by its name',
-    description: 'Not while something uses it, and not while its node is away.',
+    summary: 'Remove a volume or cache and its files, by name',
+    description: 'Fails while the volume is in use or its node is offline.',
     role: 'submitter of it',
     input: { id: Id },
     output: refTo(Volume),

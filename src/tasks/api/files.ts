@@ -1,3 +1,4 @@
+/** API schemas and endpoints for retained task files and for pruning stored files. */
 import { limits } from '../../lib/limits.ts';
 import { Count, Type, type Wire } from '../../lib/schema.ts';
 import {
@@ -10,54 +11,58 @@ import {
 
 export const Prunable = namedObject('Prunable', {
   files: Count,
-  bytes: Type.Integer({ minimum: 0, description: 'what they take of the disk' }),
+  bytes: Type.Integer({ minimum: 0, description: 'disk space used by the files' }),
 });
 export type PrunableView = Wire<typeof Prunable>;
 
 export const Kept = namedObject('KeptFiles', {
-  node: Type.String({ description: 'who keeps them' }),
+  node: Type.String({ description: 'node that holds the files' }),
   files: Type.Array(Type.Object({ path: Type.String(), size_bytes: Count }), {
-    description: 'the first of them',
+    description: 'may be truncated; see `files_total`',
   }),
   files_total: Count,
 });
 
-const takes = {
+const pruneInput = {
   unused_ms: Type.Optional(
     Type.Integer({
       minimum: 0,
       maximum: limits.keyLifeMsMax,
       description:
-        'only files that nobody has used for so long; default: inputs of any age, and outputs of half an hour',
+        'only files unused for at least this long; default: all inputs, and outputs unused for 30 minutes',
     }),
   ),
 };
 
-/** Inputs and outputs of tasks, at the controller. What uploads and downloads them is written by hand. */
+/**
+ * Endpoints for task inputs and outputs. Uploads and downloads are streaming routes, defined
+ * elsewhere.
+ */
 export const files = defineEndpoints('files', {
   kept: endpoint({
     route: 'GET /tasks/:id/kept',
-    summary: 'List the files that a task left on its node',
+    summary: 'List the files of a task that are retained on its node',
     description:
-      'Where output files were asked for and are not here, the node keeps what the task left for a day: all but what was ' +
-      'sent along, and hidden files.',
+      'If requested outputs did not reach the controller, the node retains the files of the task for one day, ' +
+      'except inputs and hidden files.',
     role: 'submitter of it',
     input: { id: Id },
     output: refTo(Kept),
   }),
   prunable: endpoint({
     route: 'GET /files/prunable',
-    summary: 'Say what pruning would delete',
+    summary: 'Show what pruning would delete',
     role: 'operator',
-    input: takes,
+    input: pruneInput,
     output: refTo(Prunable),
   }),
   prune: endpoint({
     route: 'POST /files/prune',
-    summary: 'Delete the files of ended tasks',
-    description: 'What a waiting or running task needs stays. Answers with what was deleted.',
+    summary: 'Delete the files of finished tasks',
+    description:
+      'Files needed by waiting or running tasks are kept. Returns the number and size of the deleted files.',
     role: 'operator',
-    input: takes,
+    input: pruneInput,
     output: refTo(Prunable),
     audit: () => ({ action: 'files.prune', subject: 'files of ended tasks' }),
   }),

@@ -1,3 +1,4 @@
+/** API types for daemon logs and streamed task output. */
 import { LogLine } from '../../observability/logs/model/log-line.ts';
 import { named } from '../../platform/http/api/endpoint.ts';
 import type { TaskView } from './tasks.ts';
@@ -7,15 +8,15 @@ export const LogLineSchema = named('LogLine', LogLine);
 
 export type OutputStreamName = 'stdout' | 'stderr';
 
-/** Server-sent events of a followed log. */
+/** A server-sent event that carries a chunk of task output. */
 export interface LogEventView {
   readonly stream: OutputStreamName;
   readonly attempt: number;
-  /** Where the bytes stand in the attempt's stream. */
+  /** Byte offset of the chunk in the attempt's stream. */
   readonly offset: number;
-  /** The bytes when they are UTF-8 … */
+  /** The chunk, if it is valid UTF-8. */
   readonly text?: string;
-  /** … and when they are not. */
+  /** The chunk, if it is not valid UTF-8. */
   readonly base64?: string;
 }
 

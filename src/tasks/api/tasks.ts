@@ -1,3 +1,4 @@
+/** API schemas and endpoints for tasks and their attempts. */
 import { limits } from '../../lib/limits.ts';
 import { Count, nullable, optional, Texts, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
@@ -13,9 +14,9 @@ import { Usage } from '../model/outcome.ts';
 import { OutputFile, TaskSpec } from '../model/spec.ts';
 import { type AttemptState, attemptTransitions, taskStates } from '../model/states.ts';
 
-/** A task's state. The keys of the transition table are the states. */
+/** The state of a task. */
 export const State = Type.Enum(taskStates);
-/** The same of attempts. */
+/** The keys of the transition table are the attempt states. */
 const AttemptStateName = Type.Enum(Object.keys(attemptTransitions) as AttemptState[]);
 
 export const Spec = named('TaskSpec', TaskSpec);
@@ -25,7 +26,7 @@ export const Attempt = namedObject('Attempt', {
   state: AttemptStateName,
   node: nullable(Type.String({ description: 'name' })),
   node_id: Type.String(),
-  reason: nullable(Type.String({ description: 'why it ended so, for people' })),
+  reason: nullable(Type.String({ description: 'human-readable reason why the attempt ended' })),
   exit_code: nullable(Type.Integer()),
   signal: nullable(Type.String()),
   assigned_at: Time,
@@ -38,8 +39,8 @@ export const Task = namedObject('Task', {
   id: Type.String(),
   name: nullable(Type.String()),
   state: State,
-  reason: nullable(Type.String({ description: 'why it is in this state, for people' })),
-  owner: Type.String({ description: 'who submitted it, e.g. local or key:ci' }),
+  reason: nullable(Type.String({ description: 'human-readable reason for the state' })),
+  owner: Type.String({ description: 'the submitter, e.g. local or key:ci' }),
   priority: Type.Enum(['low', 'normal', 'high', 'urgent']),
   driver: Type.String(),
   command: Texts,
@@ -48,24 +49,26 @@ export const Task = namedObject('Task', {
   attempt: Type.Integer({ minimum: 0, description: 'number of the current or last attempt' }),
   retries: Count,
   exit_code: nullable(Type.Integer({ minimum: 0, maximum: 255 })),
-  signal: nullable(Type.String({ description: 'name of the signal that ended it' })),
+  signal: nullable(Type.String({ description: 'name of the signal that terminated the task' })),
   created_at: Time,
   started_at: nullable(Time),
   ended_at: nullable(Time),
   execution_ms: nullable(Type.Number()),
-  isolation_level: nullable(Type.Integer({ minimum: 0, maximum: 4, description: 'as reached' })),
+  isolation_level: nullable(
+    Type.Integer({ minimum: 0, maximum: 4, description: 'level actually applied' }),
+  ),
   outputs: Type.Array(OutputFile),
   lacks_outputs: Type.Boolean({
     description:
-      'its work is done, but output files that were asked for are not here: for a day they are at /tasks/{id}/kept',
+      'the command succeeded, but requested outputs are missing; its files stay at /tasks/{id}/kept for one day',
   }),
   usage: nullable(Usage),
-  group: nullable(Type.String({ description: 'id of the group of tasks that it is part of' })),
-  index: nullable(Type.Integer({ description: 'which one of that: its `MUSTER_INDEX`' })),
+  group: nullable(Type.String({ description: 'id of the job array that contains the task' })),
+  index: nullable(Type.Integer({ description: 'index in the job array, as in `MUSTER_INDEX`' })),
   stdout_bytes: Count,
   stderr_bytes: Count,
-  /** These and the attempts, oldest first, only when one task is asked for. */
-  is_own: Type.Optional(Type.Boolean({ description: 'it is of who asks' })),
+  /** The remaining fields are returned only for a single task. Attempts are listed oldest first. */
+  is_own: Type.Optional(Type.Boolean({ description: 'whether the caller owns the task' })),
   spec: Type.Optional(refTo(Spec)),
   attempts: Type.Optional(Type.Array(refTo(Attempt))),
 });
@@ -74,7 +77,7 @@ export type TaskView = Wire<typeof Task>;
 export const Explanation = namedObject('Explanation', {
   task_id: Type.String(),
   state: State,
-  summary: Type.String({ description: 'one sentence' }),
+  summary: Type.String({ description: 'one-sentence explanation' }),
   nodes: Type.Array(
     Type.Object({
       node: Type.String({ description: 'name' }),
@@ -90,29 +93,33 @@ export type ExplanationView = Wire<typeof Explanation>;
 
 export const taskFilter = {
   ...optional({
-    state: Type.String({ maxLength: 128, description: 'one or several, comma between' }),
+    state: Type.String({ maxLength: 128, description: 'one or more states, separated by commas' }),
     node: Type.String({ maxLength: 128, description: 'name or id' }),
     owner: Type.String({ maxLength: 256 }),
     name: Type.String({ maxLength: limits.taskNameLengthMax }),
     group: Type.String({
       maxLength: 64,
-      description: 'id of a group of tasks; none: only those that are part of no group',
+      description: 'id of a job array, or `none` for tasks outside any job array',
     }),
   }),
 };
 
 export const Plan = namedObject('Plan', {
-  node: nullable(Type.String({ description: 'where it would go now; null: it would wait' })),
+  node: nullable(
+    Type.String({ description: 'node that would run the task now; null if the task would wait' }),
+  ),
   summary: Explanation.properties.summary,
   nodes: Explanation.properties.nodes,
 });
 
 export type PlanView = Wire<typeof Plan>;
 
-/** Longest wait of one call; a client that wants more calls again. */
+/** The longest timeout of one long poll. Clients repeat the request to wait longer. */
 export const waitMsMax = 60_000;
 
-/** What waits, uploads or streams is written by hand. */
+/**
+ * Task endpoints. Submission, uploads and streams are separate routes and are not declared here.
+ */
 export const tasks = defineEndpoints('tasks', {
   list: listEndpoint({
     route: 'GET /tasks',
@@ -121,14 +128,17 @@ export const tasks = defineEndpoints('tasks', {
     input: {
       ...taskFilter,
       ...optional({
-        since: Type.String({ maxLength: 40, description: 'ISO 8601: created then or later' }),
+        since: Type.String({
+          maxLength: 40,
+          description: 'only tasks created at or after this ISO 8601 time',
+        }),
         sort: Type.Enum(['newest', 'oldest'], { default: 'newest' }),
         after: Type.String({
           minLength: 1,
           maxLength: 64,
           description:
-            'id of the last task that you have seen: page 1 goes on behind it, without gaps or repetitions while ' +
-            'tasks come and go',
+            'cursor: the id of the last task received; page 1 continues after it, without gaps or duplicates ' +
+            'when tasks are added or removed',
         }),
       }),
     },
@@ -137,31 +147,31 @@ export const tasks = defineEndpoints('tasks', {
   show: endpoint({
     route: 'GET /tasks/:id',
     summary: 'Show a task',
-    description: 'By its id, or a prefix of it that is unique.',
+    description: 'Accepts a task id or a unique prefix of one.',
     role: 'viewer',
     input: { id: Id },
     output: refTo(Task),
   }),
   plan: endpoint({
     route: 'POST /tasks/plan',
-    summary: 'Say where a task would go, and why not elsewhere',
+    summary: 'Preview the placement of a task',
     description:
-      'It takes what `POST /tasks` takes, refuses what that would refuse for its place, and runs nothing.',
+      'Accepts the same body as `POST /tasks` and applies the same placement checks, but runs nothing.',
     role: 'submitter',
     input: TaskSpec.properties,
     output: refTo(Plan),
   }),
   explain: endpoint({
     route: 'GET /tasks/:id/why',
-    summary: 'Explain why a task waits, node by node',
+    summary: 'Explain why a task is waiting, for each node',
     role: 'viewer',
     input: { id: Id },
     output: refTo(Explanation),
   }),
   wait: endpoint({
     route: 'GET /tasks/:id/wait',
-    summary: 'Wait until a task has ended',
-    description: 'Or until the time is over.',
+    summary: 'Wait for a task to finish',
+    description: 'Returns the current state if the timeout expires first.',
     role: 'viewer',
     input: {
       id: Id,
@@ -188,9 +198,9 @@ export const tasks = defineEndpoints('tasks', {
   }),
   remove: endpoint({
     route: 'DELETE /tasks/:id',
-    summary: 'Delete an ended task',
+    summary: 'Remove a finished task',
     description:
-      'With its attempts, and its inputs and outputs unless another task names them. Answers with what it was.',
+      'Also removes its attempts, and any inputs and outputs that no other task references. Returns the removed task.',
     role: 'submitter of it',
     input: { id: Id },
     output: refTo(Task),
@@ -198,7 +208,7 @@ export const tasks = defineEndpoints('tasks', {
   }),
 });
 
-/** A task on a followed page of the list: what a line of it shows. */
+/** A row of the live task list. */
 export interface LiveTaskView
   extends Omit<
     TaskView,
@@ -211,11 +221,11 @@ export interface LiveTaskView
     | 'spec'
     | 'attempts'
   > {
-  /** Where it stands on the page, from 0. */
+  /** Zero-based position on the page. */
   readonly position: number;
 }
 
-/** Of the whole list, not only of the page. */
+/** Totals across all pages of the live task list. */
 export interface LiveTaskTotals {
   readonly total_items: number;
 }

@@ -1,3 +1,4 @@
+/** API schemas and endpoints for job arrays, which the API calls groups. */
 import { limits } from '../../lib/limits.ts';
 import { Count, nullable, optional, Texts, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
@@ -15,52 +16,54 @@ import { FileRef } from '../model/spec.ts';
 export const groupStates = ['queued', 'running', 'completed', 'failed', 'cancelled'] as const;
 
 export const Group = namedObject('Group', {
-  id: Type.String({ description: 'stands for all of its tasks, e.g. g12' }),
+  id: Type.String({ description: 'id of the job array, e.g. g12' }),
   name: nullable(Type.String()),
   state: Type.Enum([...groupStates]),
-  reason: nullable(Type.String({ description: 'why it is in this state, for people' })),
+  reason: nullable(Type.String({ description: 'human-readable reason for the state' })),
   owner: Type.String(),
   command: Texts,
-  count: Type.Integer({ minimum: 1, description: 'how many elements it has' }),
-  done: Type.Integer({ minimum: 0, description: 'those that have completed' }),
+  count: Type.Integer({ minimum: 1, description: 'number of elements' }),
+  done: Type.Integer({ minimum: 0, description: 'number of completed elements' }),
   failed: Count,
   cancelled: Count,
   running: Count,
   max_running: nullable(Count),
-  left_ms: nullable(Type.Integer({ description: 'time until its end at the rate of now' })),
+  left_ms: nullable(
+    Type.Integer({ description: 'estimated time to completion at the current rate' }),
+  ),
   files_by: Type.Enum(['name', 'index', 'node'], {
-    description: 'what tells output files of its elements apart',
+    description: 'what distinguishes the output files of different elements',
   }),
   created_at: Time,
   ended_at: nullable(Time),
   is_own: Type.Optional(
-    Type.Boolean({ description: 'it is of who asks: only when one group is asked for' }),
+    Type.Boolean({ description: 'whether the caller owns the job array; omitted in lists' }),
   ),
 });
 export type GroupView = Wire<typeof Group>;
 
 const Output = Type.Object({
   size_bytes: Count,
-  tail_base64: Type.String({ description: 'its last bytes; the log of the task has all' }),
+  tail_base64: Type.String({ description: 'end of the output; the task log has all of it' }),
 });
 
-/** How an element has ended. */
+/** The result of one element of a job array. */
 export const GroupResult = namedObject('GroupResult', {
-  rank: Type.Integer({ minimum: 1, description: 'its place among the tasks that have ended' }),
+  rank: Type.Integer({ minimum: 1, description: 'position in order of completion' }),
   task: refTo(Task),
   stdout: Output,
   stderr: Output,
 });
 export type GroupResultView = Wire<typeof GroupResult>;
 
-/** Items of one answer of `results`. */
+/** The maximum number of items in one `results` response. */
 export const resultsMax = 100;
 
 const timeout = Type.Optional(
   Type.Integer({
     minimum: 0,
     maximum: waitMsMax,
-    description: 'wait so long for there to be some',
+    description: 'how long to wait for a result',
   }),
 );
 const index = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
@@ -68,24 +71,24 @@ const index = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
 export const groups = defineEndpoints('tasks', {
   list: listEndpoint({
     route: 'GET /groups',
-    summary: 'List groups of tasks, the newest first',
+    summary: 'List job arrays, newest first',
     role: 'viewer',
     output: refTo(Group),
   }),
   show: endpoint({
     route: 'GET /groups/:id',
-    summary: 'Show a group of tasks',
+    summary: 'Show a job array',
     role: 'viewer',
     input: { id: Id },
     output: refTo(Group),
   }),
   submit: endpoint({
     route: 'POST /groups',
-    summary: 'Submit many tasks under one id',
+    summary: 'Submit a job array',
     description:
-      'An array, whose elements know their number by `MUSTER_INDEX`; or a list, whose items take the place of `{}`, ' +
-      '`{.}`, `{/}`, `{//}`, `{/.}` and `{#}` in command and outputs; or one task for each node that matches now. ' +
-      'All have the id of the group in `MUSTER_GROUP`, and their own in `MUSTER_TASK`.',
+      'Creates one task per index (`array`, exposed as `MUSTER_INDEX`), per matching node (`each_node`) or per item ' +
+      '(`items`). An item replaces `{}`, `{.}`, `{/}`, `{//}`, `{/.}` and `{#}` in the command and outputs. ' +
+      'Each task gets the job array id in `MUSTER_GROUP` and its own id in `MUSTER_TASK`.',
     role: 'submitter',
     input: {
       spec: refTo(Spec),
@@ -110,7 +113,9 @@ export const groups = defineEndpoints('tasks', {
         ),
         each_node: Type.Boolean(),
         max_running: Type.Integer({ minimum: 1, maximum: limits.groupElementsMax }),
-        fail_fast: Type.Boolean({ description: 'the first failure ends all' }),
+        fail_fast: Type.Boolean({
+          description: 'cancel the remaining tasks after the first failure',
+        }),
         idempotency_key: Type.String({ minLength: 1, maxLength: limits.idempotencyKeyLengthMax }),
       }),
     },
@@ -120,26 +125,27 @@ export const groups = defineEndpoints('tasks', {
   }),
   wait: endpoint({
     route: 'GET /groups/:id/wait',
-    summary: 'Wait until all tasks of a group have ended',
-    description: 'Or until the time is over.',
+    summary: 'Wait for a job array to finish',
+    description: 'Returns the current state if the timeout expires first.',
     role: 'viewer',
     input: { id: Id, timeout_ms: timeout },
     output: refTo(Group),
   }),
   results: endpoint({
     route: 'GET /groups/:id/results',
-    summary: 'Read how elements of a group have ended, and what they wrote',
-    description: `At most ${resultsMax} at once; ask again with the last \`rank\`, or index, until there are none and the group has ended.`,
+    summary: 'List the results and output of the finished elements of a job array',
+    description: `Returns at most ${resultsMax} results. Repeat with \`after\` until the job array has finished and no results remain.`,
     role: 'viewer',
     input: {
       id: Id,
       ...optional({
         order: Type.Enum(['ended', 'index'], {
-          description: 'index: each when all before it have ended; default ended',
+          description:
+            '`ended` (default): order of completion; `index`: each element once all earlier ones have finished',
         }),
         after: Type.Integer({
           minimum: -1,
-          description: 'the last one seen: its rank, or its index',
+          description: 'rank or index of the last result received',
         }),
       }),
       timeout_ms: timeout,
@@ -148,7 +154,7 @@ export const groups = defineEndpoints('tasks', {
   }),
   cancel: endpoint({
     route: 'POST /groups/:id/cancel',
-    summary: 'Cancel all tasks of a group, and those that it would still start',
+    summary: 'Cancel a job array, including elements that have not started',
     role: 'submitter of it',
     input: { id: Id },
     output: refTo(Group),
@@ -156,7 +162,7 @@ export const groups = defineEndpoints('tasks', {
   }),
   retry: endpoint({
     route: 'POST /groups/:id/retry',
-    summary: 'Run again what of a group has failed or was cancelled',
+    summary: 'Retry the failed and cancelled elements of a job array',
     role: 'submitter of it',
     input: { id: Id },
     output: refTo(Group),

@@ -1,3 +1,4 @@
+/** API schema and endpoints for schedules (recurring tasks). */
 import { Count, nullable, Texts, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
   changesOf,
@@ -14,19 +15,22 @@ import { missedRuns, overlaps } from './model/schedule.ts';
 const Cron = Type.String({
   minLength: 1,
   maxLength: 256,
-  description: 'minute, hour, day, month, weekday: `0 3 * * *`; or `@daily` and the like',
+  description:
+    'cron expression (minute, hour, day, month, weekday) such as `0 3 * * *`, or a macro such as `@daily`',
 });
 const Zone = Type.String({ minLength: 1, maxLength: 64, description: 'e.g. Europe/Berlin' });
 const Overlap = Type.Enum([...overlaps], {
-  description: 'while the run before goes on: leave one out, run it too, or end the one before',
+  description:
+    'if the previous run is still active: skip the new run, run both, or cancel the previous run',
 });
 const Missed = Type.Enum([...missedRuns], {
-  description: 'runs that were due while no controller ran: run once for all of them, or not',
+  description:
+    'for runs missed while no controller was running: run once to catch up, or skip them',
 });
 
 export const Schedule = namedObject('Schedule', {
   id: Type.String(),
-  name: nullable(Type.String({ description: 'of its tasks' })),
+  name: nullable(Type.String({ description: 'name given to the tasks' })),
   cron: Cron,
   zone: Zone,
   overlap: Overlap,
@@ -36,7 +40,7 @@ export const Schedule = namedObject('Schedule', {
   runs: Count,
   skipped: Count,
   last_task_id: nullable(Type.String()),
-  last_state: nullable(Type.String({ description: 'state of that task' })),
+  last_state: nullable(Type.String({ description: 'state of the last task' })),
   owner: Type.String(),
   command: Texts,
   created_at: Time,
@@ -48,14 +52,14 @@ const change = changesOf('schedule', refTo(Schedule));
 export const schedules = defineEndpoints('tasks', {
   list: listEndpoint({
     route: 'GET /schedules',
-    summary: 'List tasks that start again and again',
+    summary: 'List schedules',
     role: 'viewer',
     output: refTo(Schedule),
   }),
   create: endpoint({
     route: 'POST /schedules',
-    summary: 'Have a task start again and again',
-    description: 'Once, at a certain time, is `start_at` of a task.',
+    summary: 'Create a schedule',
+    description: 'To run a task once at a given time, set `start_at` on the task instead.',
     role: 'submitter',
     input: {
       spec: refTo(Spec),
@@ -68,13 +72,13 @@ export const schedules = defineEndpoints('tasks', {
     creates: true,
     audit: ({ cron }) => ({ action: 'schedule.create', subject: '', details: cron }),
   }),
-  pause: change('POST /schedules/:id/pause', 'Start nothing more, and keep the schedule'),
-  resume: change('POST /schedules/:id/resume', 'Go on with a paused schedule'),
-  run: change('POST /schedules/:id/run', 'Start a run now, as if it were due: see last_task_id'),
+  pause: change('POST /schedules/:id/pause', 'Pause a schedule'),
+  resume: change('POST /schedules/:id/resume', 'Resume a paused schedule'),
+  run: change('POST /schedules/:id/run', 'Start a run now; its id is in last_task_id'),
   remove: endpoint({
     route: 'DELETE /schedules/:id',
-    summary: 'Delete a schedule',
-    description: 'What runs goes on.',
+    summary: 'Remove a schedule',
+    description: 'Running tasks are not affected.',
     role: 'submitter of it',
     input: { id: Id },
     output: refTo(Schedule),

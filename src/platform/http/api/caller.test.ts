@@ -1,3 +1,4 @@
+/** Tests for the role, node and local-socket checks. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ApiRole } from '../../../accounts/model/roles.ts';
@@ -13,9 +14,9 @@ const node: Caller = {
   principal: { kind: 'node', actor: 'node:nas', role: null, nodeId: 'n1' },
   source: '192.0.2.1',
 };
-const nobody: Caller = { principal: null, source: '192.0.2.1' };
+const anonymous: Caller = { principal: null, source: '192.0.2.1' };
 
-test('each role includes those before it', () => {
+test('each role includes all lower roles', () => {
   for (const [rank, role] of roles.entries()) {
     for (const [needed, other] of roles.entries()) {
       assert.equal(hasRole(role, other), rank >= needed, `${role} ${other}`);
@@ -25,11 +26,11 @@ test('each role includes those before it', () => {
   assert.equal(hasRole(null, 'viewer'), false);
 });
 
-test('who is not signed in is told so; who may not is told what is needed', () => {
-  assert.throws(() => requireRole(nobody, 'viewer'), { code: 'UNAUTHENTICATED' });
+test('anonymous callers get UNAUTHENTICATED, and a denial names the required role', () => {
+  assert.throws(() => requireRole(anonymous, 'viewer'), { code: 'UNAUTHENTICATED' });
   assert.throws(() => requireRole(keyOf('viewer'), 'operator'), {
     code: 'PERMISSION_DENIED',
-    message: 'this needs the role operator',
+    message: 'this operation requires the operator role',
     details: 'key:x has the role viewer',
   });
   requireRole(keyOf('admin'), 'operator');
@@ -48,13 +49,13 @@ test('who is not signed in is told so; who may not is told what is needed', () =
   assert.throws(() => requireRole(person, 'operator'), refused);
 });
 
-test('a node has no role, and nobody else passes for one', () => {
+test('a node has no role, and an API key does not count as a node', () => {
   assert.throws(() => requireRole(node, 'viewer'), { code: 'PERMISSION_DENIED' });
   assert.equal(requireNode(node), 'n1');
   assert.throws(() => requireNode(keyOf('admin')), { code: 'PERMISSION_DENIED' });
 });
 
-test('only the local socket is local', () => {
+test('requireLocal accepts only the local socket', () => {
   requireLocal({ principal: { kind: 'local', actor: 'local', role: 'admin' }, source: 'local' });
   assert.throws(() => requireLocal(keyOf('admin')), { code: 'PERMISSION_DENIED' });
   assert.throws(

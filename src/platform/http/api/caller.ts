@@ -1,3 +1,4 @@
+/** The identity of an API caller, and the role and scope checks applied to it. */
 import {
   type ApiRole,
   type Creator,
@@ -8,40 +9,42 @@ import {
 } from '../../../accounts/model/roles.ts';
 import { MusterError } from '../../../lib/errors.ts';
 
-/** Who asks, as the door found out. */
+/** The authenticated identity behind a request. */
 export type Principal =
-  /** Over the local socket of a controller: whoever may open it. */
+  /** Any process that can open the local socket of a controller. */
   | { readonly kind: 'local'; readonly actor: 'local'; readonly role: ApiRole }
-  /** By an API key. */
+  /** A client with an API key. */
   | {
       readonly kind: 'key';
       readonly actor: string;
       readonly keyId: string;
       readonly role: ApiRole;
-      /** The account that made the key; null: none. */
+      /** The account that created the key, or null if there is none. */
       readonly user: string | null;
-      /** The parts of the API that it opens; absent: all. */
+      /** The API scopes that the key can access. Absent means all. */
       readonly scopes?: readonly Scope[] | undefined;
     }
-  /** Signed in at the console. */
+  /** A console session. */
   | {
       readonly kind: 'session';
       readonly actor: string;
       readonly role: ApiRole;
-      /** The account that is signed in; null: a link without one. */
+      /** The signed-in account, or null for a sign-in link that has no account. */
       readonly user: string | null;
       readonly sessionId: string;
-      /** With what the link was made that opened it; of who signed in with a password, the account. */
+      /** The credential that created the sign-in link or, after a password sign-in, the account. */
       readonly maker: Creator | null;
     }
-  /** A person at another node's local socket, vouched for by that node. */
+  /**
+   * A user of another node's local socket. That node forwards the request and vouches for the user.
+   */
   | {
       readonly kind: 'forwarded';
       readonly actor: string;
       readonly role: ApiRole;
       readonly nodeId: string;
     }
-  /** A node itself, by its certificate: for the work it was given, nothing else. */
+  /** A node, authenticated by its certificate. It can access only the work assigned to it. */
   | {
       readonly kind: 'node';
       readonly actor: string;
@@ -50,25 +53,28 @@ export type Principal =
     };
 
 export interface Caller {
-  /** Null: nobody signed in. */
+  /** Null for an unauthenticated request. */
   readonly principal: Principal | null;
-  /** Address the call came from, or `local`. For the audit log. */
+  /** The source address, or `local`. Recorded in the audit log. */
   readonly source: string;
-  /** Has the caller still the rights that the call began with? Absent: nobody can take them away. */
+  /** Whether the caller still has its initial permissions. Absent if they cannot be revoked. */
   mayStill?(): boolean;
 }
 
-/** A caller of whom it is known who it is. */
+/** An authenticated caller. */
 export interface KnownCaller extends Caller {
   readonly principal: Principal;
 }
 
-/** The account behind a caller; null: none, as at a local socket. */
+/** Returns the caller's account, or null if there is none, as on a local socket. */
 export function userOf({ principal }: Caller): string | null {
   return principal?.kind === 'key' || principal?.kind === 'session' ? principal.user : null;
 }
 
-/** Signed in with the password of an account: a key or a link that somebody made may be for a guest. */
+/**
+ * Whether the principal signed in with a password. A key or link may have been given to someone
+ * else.
+ */
 export function isPerson(principal: Principal): boolean {
   return principal.kind === 'session' && principal.actor === `user:${principal.user}`;
 }
@@ -82,24 +88,31 @@ export function requireSignedIn(caller: Caller): asserts caller is KnownCaller {
   });
 }
 
-/** Of a route that is not open: who calls is known there. */
+/** Returns the authenticated caller of a non-public route. Throws UNAUTHENTICATED. */
 export function knownCaller(caller: Caller): KnownCaller {
   requireSignedIn(caller);
   return caller;
 }
 
 /**
- * Right before something is done that took its time: meanwhile a key may have been removed, a role been taken
- * away. Throws UNAUTHENTICATED.
+ * Rechecks permissions just before a slow request takes effect, because a key or role may have been
+ * revoked in the meantime. Throws UNAUTHENTICATED.
  */
 export function requireStill(caller: Caller): void {
   if (caller.mayStill?.() !== false) return;
-  throw new MusterError('UNAUTHENTICATED', 'your rights have changed while you sent this', {
-    suggestion: 'sign in again',
-  });
+  throw new MusterError(
+    'UNAUTHENTICATED',
+    'your permissions changed while the request was in progress',
+    {
+      suggestion: 'sign in again',
+    },
+  );
 }
 
-/** With what the caller makes keys, links and codes: they end with it. Null: the machine of a controller. */
+/**
+ * Returns the credential that owns the keys, links and join codes that this caller creates.
+ * Revoking it revokes them. Null for the local socket of a controller.
+ */
 export function makerOf({ principal }: KnownCaller): Creator | null {
   switch (principal.kind) {
     case 'key':
@@ -121,58 +134,66 @@ export function requireRole(caller: Caller, needed: ApiRole): asserts caller is 
 }
 
 /**
- * Every door asks this once it knows what is called. Throws PERMISSION_DENIED.
- * @param tag of the route in the OpenAPI document
+ * Checks the scopes of an API key. Every transport calls this after routing. Throws
+ * PERMISSION_DENIED.
+ * @param tag The OpenAPI tag of the route.
  */
 export function requireScope(caller: Caller, tag: string | undefined): void {
   const { principal } = caller;
   if (principal?.kind !== 'key' || mayUse(caller, tag)) return;
-  throw new MusterError('PERMISSION_DENIED', 'the API key is limited to other parts of the API', {
-    details: `${principal.actor} is for: ${principal.scopes?.join(', ') ?? ''}`,
-    suggestion: 'use a key for this part; an admin makes one with: muster keys create --scope',
+  throw new MusterError('PERMISSION_DENIED', 'the API key does not have the required scope', {
+    details: `${principal.actor} has the scopes: ${principal.scopes?.join(', ') ?? ''}`,
+    suggestion:
+      'use a key with this scope; an admin can create one with: muster keys create --scope',
   });
 }
 
-/** Is this part of the API open to the caller, whose role is another question? */
+/** Whether the caller's scopes allow this tag. The role is checked separately. */
 export function mayUse({ principal }: Caller, tag: string | undefined): boolean {
   if (principal?.kind !== 'key' || principal.scopes === undefined) return true;
   return scopesAllow(principal.scopes, tag);
 }
 
-/** The caller with no more than this role. */
+/** Returns the caller with its role limited to at most `role`. */
 export function cappedCaller(caller: Caller, role: ApiRole): Caller {
   const { principal } = caller;
   if (!principal?.role) return caller;
   return { ...caller, principal: { ...principal, role: lesserRole(principal.role, role) } };
 }
 
-/** For what only the person at this machine may do. */
+/** Requires a request from the local socket. Throws UNAUTHENTICATED or PERMISSION_DENIED. */
 export function requireLocal(caller: Caller): asserts caller is KnownCaller {
   requireSignedIn(caller);
   if (caller.principal.kind === 'local') return;
-  throw new MusterError('PERMISSION_DENIED', 'this can only be done on the machine itself', {
-    details: `you came in as ${caller.principal.actor}`,
-    suggestion: 'run the command on that machine, as the user that runs muster there',
-  });
+  throw new MusterError(
+    'PERMISSION_DENIED',
+    'this operation is available only on the local socket of the node',
+    {
+      details: `authenticated as ${caller.principal.actor}`,
+      suggestion: 'run the command on that machine, as the user that runs muster there',
+    },
+  );
 }
 
-/** For what only nodes do. Returns the node's id. */
+/**
+ * Requires a node certificate and returns the node id. Throws UNAUTHENTICATED or PERMISSION_DENIED.
+ */
 export function requireNode(caller: Caller): string {
   requireSignedIn(caller);
   if (caller.principal.kind === 'node') return caller.principal.nodeId;
-  throw new MusterError('PERMISSION_DENIED', 'this is for the nodes of the cluster only', {
-    details: `you came in as ${caller.principal.actor}`,
+  throw new MusterError('PERMISSION_DENIED', 'this endpoint requires a node certificate', {
+    details: `authenticated as ${caller.principal.actor}`,
   });
 }
 
 function permissionDenied(principal: Principal, needed: ApiRole): MusterError {
-  return new MusterError('PERMISSION_DENIED', `this needs the role ${needed}`, {
+  return new MusterError('PERMISSION_DENIED', `this operation requires the ${needed} role`, {
     details:
       principal.role === null
         ? `${principal.actor} is a node and has no role`
         : `${principal.actor} has the role ${principal.role}`,
     suggestion: isPerson(principal)
-      ? 'ask an admin for it: muster users role, or for accounts of the machine [pam] in muster.toml'
-      : `use a key with the role ${needed}; an admin makes one with: muster keys create`,
+      ? 'ask an admin to run muster users role or, for a system account, to edit [pam] in muster.toml'
+      : `use a key with the role ${needed}; an admin can create one with: muster keys create`,
   });
 }

@@ -1,81 +1,87 @@
+/** Types and helpers for declaring REST endpoints and their named schemas. */
 import { limits } from '../../../lib/limits.ts';
 import { type Static, type TSchema, Type, target, type Wire } from '../../../lib/schema.ts';
 
 type Fields = Readonly<Record<string, TSchema>>;
-// oxlint-disable-next-line typescript/no-generated-empty-object-type -- there are verbs that take nothing
+// oxlint-disable-next-line typescript/no-generated-empty-object-type -- some endpoints have no input
 type Nothing = Record<never, TSchema>;
 type FieldsOf<In extends Fields> = Wire<ReturnType<typeof Type.Object<In>>>;
 type Address = `${'GET' | 'POST' | 'DELETE'} /${string}`;
 
-/** What the audit log says of a change. */
+/** The audit log entry for a change. */
 export interface AuditLine {
   /** E.g. `key.create`. */
   readonly action: string;
-  /** What it is done to. */
+  /** The target of the action. */
   readonly subject: string;
   readonly details?: string;
 }
 
-/** What is written down of a verb. */
+/** The declaration of one endpoint. */
 export interface EndpointDeclaration<
-  At extends string = string,
+  Path extends string = string,
   In extends Fields = Fields,
   Out extends TSchema = TSchema,
 > {
   /**
-   * Method and path below `/api/v1`. Names in the path are fields of `takes`; the others travel in the query
-   * (GET and DELETE) or in the body (POST).
+   * Method and path under `/api/v1`. Path parameters are fields of `input`. The remaining fields
+   * are sent in the query string (GET and DELETE) or in the body (POST).
    */
-  readonly route: At;
+  readonly route: Path;
   readonly summary: string;
-  /** What else to know before calling it. */
+  /** Further documentation, shown after the summary. */
   readonly description?: string;
   readonly role: RoleRequirement;
   readonly input: In;
-  /** Of a list that comes in pages: one item. */
+  /** The response schema. For a paginated list, the schema of one item. */
   readonly output: Out;
   readonly isPaged?: boolean;
-  /** It makes something new: 201 instead of 200. */
+  /** Whether the endpoint creates a resource and responds with 201 instead of 200. */
   readonly creates?: boolean;
-  /** Absent: it changes nothing. */
+  /** Builds the audit log entry. Absent for read-only endpoints. */
   audit?(input: FieldsOf<In>): AuditLine;
 }
 
 /**
- * One verb of the product: its route, the documentation, the check of role and key, the line of the audit log
- * and the types of every client are made of it.
+ * An endpoint with its tag. The route, documentation, authorisation checks, audit entry and client
+ * types are all derived from it.
  */
 export interface ApiEndpoint<
-  At extends string = string,
+  Path extends string = string,
   In extends Fields = Fields,
   Out extends TSchema = TSchema,
-> extends EndpointDeclaration<At, In, Out> {
-  /** Part of the API: tag of the documentation, and what keys can be limited to. */
+> extends EndpointDeclaration<Path, In, Out> {
+  /** The OpenAPI tag, which also determines the API key scope. */
   readonly part: string;
 }
 
-/** The verbs of a noun, by the names under which the controller implements them. */
+/** The endpoints of a resource, keyed by the names of their handlers. */
 export type ApiEndpoints = Readonly<Record<string, ApiEndpoint>>;
 
-/** @param it without `takes`, where it takes nothing */
+/** Declares an endpoint. `input` can be omitted if there is none. */
 export function endpoint<
-  const At extends Address,
+  const Path extends Address,
   Out extends TSchema,
   In extends Fields = Nothing,
 >(
-  it: Omit<EndpointDeclaration<At, In, Out>, 'isPaged' | 'input'> & { readonly input?: In },
-): EndpointDeclaration<At, In, Out> {
-  // Who leaves it out takes `Nothing`.
-  return { input: {} as In, ...it };
+  declaration: Omit<EndpointDeclaration<Path, In, Out>, 'isPaged' | 'input'> & {
+    readonly input?: In;
+  },
+): EndpointDeclaration<Path, In, Out> {
+  // When `input` is omitted, `In` defaults to `Nothing`.
+  return { input: {} as In, ...declaration };
 }
 
-/** The verbs of a noun, all of one part of the API. */
+/** Declares the endpoints of a resource under one OpenAPI tag. */
 export function defineEndpoints<All extends Readonly<Record<string, EndpointDeclaration>>>(
   part: string,
   all: All,
 ) {
-  const entries = Object.entries(all).map(([name, it]) => [name, { part, ...it }]);
-  // Under the same names, each with the part.
+  const entries = Object.entries(all).map(([name, declaration]) => [
+    name,
+    { part, ...declaration },
+  ]);
+  // The keys are unchanged, and each value gains `part`.
   return Object.fromEntries(entries) as {
     readonly [Name in keyof All]: All[Name] & Pick<ApiEndpoint, 'part'>;
   };
@@ -88,21 +94,24 @@ const pageFields = {
   ),
 };
 
-/** A verb that gives a long list in pages. */
+/** Declares a paginated list endpoint. */
 export function listEndpoint<
-  const At extends Address,
+  const Path extends Address,
   Out extends TSchema,
   In extends Fields = Nothing,
 >(
-  it: Omit<EndpointDeclaration<At, In, Out>, 'isPaged' | 'audit' | 'creates' | 'input'> & {
+  declaration: Omit<
+    EndpointDeclaration<Path, In, Out>,
+    'isPaged' | 'audit' | 'creates' | 'input'
+  > & {
     readonly input?: In;
   },
 ) {
-  const { input } = endpoint(it);
-  return { ...it, input: { ...input, ...pageFields }, isPaged: true as const };
+  const { input } = endpoint(declaration);
+  return { ...declaration, input: { ...input, ...pageFields }, isPaged: true as const };
 }
 
-/** Some items of a list, and how many there are in all. */
+/** One page of a list, and the total number of items. */
 export interface Page<Item> {
   readonly items: readonly Item[];
   readonly total: number;
@@ -113,7 +122,7 @@ export type Output<It extends ApiEndpoint> = It extends { readonly isPaged: true
   ? Page<Wire<It['output']>>
   : Wire<It['output']>;
 
-/** What is written for a noun: its operations, and nothing of HTTP, roles or the audit log. */
+/** The handlers of a resource. They do not deal with HTTP, roles or the audit log. */
 export type Operations<All extends ApiEndpoints, Call> = {
   readonly [Name in keyof All]: (
     input: Input<All[Name]>,
@@ -121,79 +130,84 @@ export type Operations<All extends ApiEndpoints, Call> = {
   ) => Promise<Output<All[Name]>> | Output<All[Name]>;
 };
 
-/** Where a page stands in its list. */
-export function sliceOf(wanted: { readonly page?: number; readonly page_size?: number }) {
-  const { page = 1, page_size: limit = limits.pageSizeMax } = wanted;
+/** Converts a page number and size to an offset and limit. */
+export function sliceOf(query: { readonly page?: number; readonly page_size?: number }) {
+  const { page = 1, page_size: limit = limits.pageSizeMax } = query;
   return { offset: (page - 1) * limit, limit };
 }
 
-/** The page that is wanted of a list that is all there. */
+/** Returns the requested page of an in-memory list. */
 export function pageOf<Item>(
   all: readonly Item[],
-  wanted: { readonly page?: number; readonly page_size?: number },
+  query: { readonly page?: number; readonly page_size?: number },
 ): Page<Item> {
-  const { offset, limit } = sliceOf(wanted);
+  const { offset, limit } = sliceOf(query);
   return { items: all.slice(offset, offset + limit), total: all.length };
 }
 
-/** Who may call a verb, or a route that is written by hand. */
+/**
+ * The access requirements of endpoints and other routes, with their text in the OpenAPI document.
+ */
 export const roleRequirements = {
-  viewer: 'Needs the role `viewer`.',
-  submitter: 'Needs the role `submitter`.',
+  viewer: 'Requires the `viewer` role.',
+  submitter: 'Requires the `submitter` role.',
   'submitter of it':
-    'Needs the role `submitter` for one’s own tasks, `operator` for those of others.',
-  operator: 'Needs the role `operator`.',
-  admin: 'Needs the role `admin`.',
-  'admin or oneself': 'Needs the role `admin`, or is about the caller’s own account.',
-  'operator or node': 'Needs the role `operator`, or the certificate of a node.',
-  'submitter or node': 'Needs the role `submitter`, or the certificate of a node.',
-  'anybody known': 'Needs any sign-in, or the certificate of a node.',
-  node: 'For nodes only, by their certificate.',
-  local: 'Only over the local socket of the node.',
-  nobody: 'Open: no sign-in.',
+    'Requires the `submitter` role for your own resources, and `operator` for those of other users.',
+  operator: 'Requires the `operator` role.',
+  admin: 'Requires the `admin` role.',
+  'admin or oneself': 'Requires the `admin` role, except for your own account.',
+  'operator or node': 'Requires the `operator` role or a node certificate.',
+  'submitter or node': 'Requires the `submitter` role or a node certificate.',
+  'anybody known': 'Requires any valid credential, including a node certificate.',
+  node: 'Requires a node certificate.',
+  local: 'Requires the local socket of the node.',
+  nobody: 'Public: no authentication required.',
 } as const;
 
 export type RoleRequirement = keyof typeof roleRequirements;
 
-/** A schema with a name of its own in the OpenAPI document. */
+/** A schema that is listed under `components` in the OpenAPI document. */
 type NamedSchema = TSchema & { readonly $id: string };
 
 const all: NamedSchema[] = [];
-/** Those of every module that is loaded. */
+/** The named schemas of all loaded modules. */
 export const namedSchemas: readonly NamedSchema[] = all;
 
 export function named<Schema extends TSchema>(id: string, schema: Schema): Schema & NamedSchema {
-  const made = { ...schema, $id: id };
-  all.push(made);
-  return made;
+  const identified = { ...schema, $id: id };
+  all.push(identified);
+  return identified;
 }
 
-/** The same for an object with these fields. */
-export function namedObject<const Own extends Fields>(id: string, fields: Own) {
+/** Registers a named object schema with these fields. */
+export function namedObject<const Properties extends Fields>(id: string, fields: Properties) {
   return named(id, Type.Object(fields));
 }
 
-/** Stands for a named schema wherever it is used. */
+/** Returns a `$ref` to a named schema, with the same static type. */
 export function refTo<Schema extends NamedSchema>(schema: Schema) {
   return Type.Unsafe<Static<Schema>>({ $ref: `${schema.$id}#`, [target]: schema });
 }
 
-/** Nothing but what is named. */
+/** Schema options that reject unknown properties. */
 export const closed = { additionalProperties: false } as const;
 
 export const Id = Type.String({ minLength: 1, maxLength: 128 });
 
-/** What is done to one thing, which the last word of its address says: `POST /services/:id/stop`. */
-export function changesOf<Out extends TSchema>(resource: string, gives: Out) {
-  return <const At extends `POST /${string}/:id/${string}`>(at: At, does: string) =>
+/**
+ * Returns a helper that declares audited actions on one resource, such as `POST
+ * /services/:id/stop`. The last path segment names the action.
+ */
+export function changesOf<Out extends TSchema>(resource: string, output: Out) {
+  return <const Path extends `POST /${string}/:id/${string}`>(route: Path, summary: string) =>
     endpoint({
-      route: at,
-      summary: does,
+      route,
+      summary,
       role: 'submitter of it',
       input: { id: Id },
-      output: gives,
+      output,
       audit: ({ id }) => ({
-        action: `${resource}.${at.slice(at.lastIndexOf('/') + 1)}`,
+        action: `${resource}.${route.slice(route.lastIndexOf('/') + 1)}`,
         subject: id,
       }),
     });

@@ -1,3 +1,4 @@
+/** The envelopes that wrap JSON responses and errors. */
 import { errorMeanings } from '../../../lib/errors.ts';
 import { Count, nullable, Time, Type, type Wire } from '../../../lib/schema.ts';
 import { namedObject } from './endpoint.ts';
@@ -12,7 +13,7 @@ export const Pagination = namedObject('Pagination', {
 });
 export type PaginationView = Wire<typeof Pagination>;
 
-/** What every JSON answer is wrapped in. */
+/** The envelope of every successful JSON response. */
 export interface SuccessEnvelope<Data> {
   readonly status: 'success';
   readonly timestamp: string;
@@ -25,9 +26,11 @@ export const ErrorAnswer = namedObject('Error', {
   status: Type.Literal('error'),
   timestamp: Time,
   error_code: Type.Enum(Object.keys(errorMeanings)),
-  message: Type.String({ description: 'what happened' }),
-  details: nullable(Type.String({ description: 'the particulars' })),
-  suggestion: nullable(Type.String({ description: 'what to do next' })),
+  message: Type.String({ description: 'description of the error' }),
+  details: nullable(
+    Type.String({ description: 'additional context, such as the values involved' }),
+  ),
+  suggestion: nullable(Type.String({ description: 'suggested next step' })),
   request_id: Type.String(),
 });
 export type ErrorEnvelope = Wire<typeof ErrorAnswer>;

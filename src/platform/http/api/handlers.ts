@@ -1,3 +1,4 @@
+/** The registry of endpoint handlers, and the role checks that run before them. */
 import type { ApiRole } from '../../../accounts/model/roles.ts';
 import type { InputOf, OutputOf, Route } from '../../../api.ts';
 import {
@@ -11,109 +12,124 @@ import {
 } from './caller.ts';
 import type { ApiEndpoint, ApiEndpoints, Operations, RoleRequirement } from './endpoint.ts';
 
-/** Who asks, and for how long. */
+/** The caller and lifetime of a request. */
 export interface Asked {
   readonly caller: Caller;
-  /** Aborts when the caller is gone, or this node ends. For what takes its time. */
+  /** Aborts when the client disconnects or the node shuts down. Used by long-running handlers. */
   life(): AbortSignal;
 }
 
-/** For what is answered at once. */
+/** Returns a request context that never aborts, for handlers that return immediately. */
 export function askedBy(caller: Caller): Asked {
   return { caller, life: () => new AbortController().signal };
 }
 
 /**
- * Does what a verb says of who may and of what is written down, around the work itself. `Call` is what the
- * operations are told besides their input.
+ * Wraps a handler with the authorisation and audit logging that its endpoint declares. `Call` is
+ * the context that handlers receive in addition to their input.
  */
 export type EndpointMiddleware<Call> = <Result>(
-  it: ApiEndpoint,
+  endpoint: ApiEndpoint,
   input: object,
-  asked: Asked,
+  context: Asked,
   work: (call: Call) => Promise<Result>,
 ) => Promise<Result>;
 
 type Operation<Call> = (input: object, call: Call) => unknown;
 
-/** The verbs that are answered here, for every door alike. */
+/** The endpoints that this node handles, independent of the transport. */
 export class EndpointHandlers<Call> {
-  readonly #conduct: EndpointMiddleware<Call>;
-  readonly #known = new Map<string, readonly [ApiEndpoint, Operation<Call>]>();
+  readonly #middleware: EndpointMiddleware<Call>;
+  readonly #handlers = new Map<string, readonly [ApiEndpoint, Operation<Call>]>();
 
-  constructor(conduct: EndpointMiddleware<Call>) {
-    this.#conduct = conduct;
+  constructor(middleware: EndpointMiddleware<Call>) {
+    this.#middleware = middleware;
   }
 
   add<All extends ApiEndpoints>(endpoints: All, operations: Operations<All, Call>): this {
-    for (const [name, it] of Object.entries(endpoints)) {
-      // Each name has the operation of its own verb.
-      this.#known.set(it.route, [it, operations[name] as Operation<Call>]);
+    for (const [name, endpoint] of Object.entries(endpoints)) {
+      // `Operations` pairs each name with the handler for that endpoint.
+      this.#handlers.set(endpoint.route, [endpoint, operations[name] as Operation<Call>]);
     }
     return this;
   }
 
   endpoints(): readonly ApiEndpoint[] {
-    return [...this.#known.values()].map(([it]) => it);
+    return [...this.#handlers.values()].map(([endpoint]) => endpoint);
   }
 
-  /** @param input as the schema of the verb says: whoever calls has checked it */
+  /** @param input Must already have been validated against the endpoint's schema. */
   async ask<Where extends Route>(
-    at: Where,
+    route: Where,
     input: InputOf<Where>,
-    asked: Asked,
+    context: Asked,
   ): Promise<OutputOf<Where>> {
-    // The operation of the verb has given it.
-    return (await this.answer(at, input, asked)) as OutputOf<Where>;
+    // The handler registered for this route returns this type.
+    return (await this.answer(route, input, context)) as OutputOf<Where>;
   }
 
-  /** The same for who knows the verb only when it runs. */
-  async answer(at: string, input: object, asked: Asked): Promise<unknown> {
-    const [it, operation] = this.#known.get(at) ?? [];
-    if (it === undefined || operation === undefined) throw new Error(`nobody answers ${at} here`);
-    return await this.#conduct(it, input, asked, async (call) => await operation(input, call));
+  /** Untyped variant of `ask`, for routes that are known only at run time. */
+  async answer(route: string, input: object, context: Asked): Promise<unknown> {
+    const [endpoint, operation] = this.#handlers.get(route) ?? [];
+    if (endpoint === undefined || operation === undefined)
+      throw new Error(`no handler is registered for ${route}`);
+    return await this.#middleware(
+      endpoint,
+      input,
+      context,
+      async (call) => await operation(input, call),
+    );
   }
 }
 
-/** What an operation is told besides its input. */
-interface Known extends Asked {
+/** The context that a handler receives in addition to its input. */
+interface AuthenticatedContext extends Asked {
   readonly caller: KnownCaller;
 }
 
-/** On a node that keeps no audit log: asks for the role alone. */
-export const conductAlone: EndpointMiddleware<Known> = async (it, input, asked, work) => {
-  const { caller, life } = asked;
-  const role = roleFor(it.role, input, caller);
+/** Middleware for nodes without an audit log. It checks only the role. */
+export const conductAlone: EndpointMiddleware<AuthenticatedContext> = async (
+  endpoint,
+  input,
+  context,
+  work,
+) => {
+  const { caller, life } = context;
+  const role = roleFor(endpoint.role, input, caller);
   requireSignedIn(caller);
   if (role !== null) requireRole(caller, role);
   return await work({ caller, life });
 };
 
 /**
- * Asks for what a route needs that is written by hand. Throws UNAUTHENTICATED or PERMISSION_DENIED. Whether a
- * task is the caller's own, its operation asks.
+ * Enforces the access requirement of a route that is not a declared endpoint. The handler checks
+ * resource ownership. Throws UNAUTHENTICATED or PERMISSION_DENIED.
  */
-export function requireNeeds(caller: Caller, needs: RoleRequirement): void {
-  if (needs === 'nobody') return;
+export function requireNeeds(caller: Caller, requirement: RoleRequirement): void {
+  if (requirement === 'nobody') return;
   requireSignedIn(caller);
-  if (needs === 'node') return void requireNode(caller);
-  const [role = '', other] = needs.split(' or ');
+  if (requirement === 'node') return void requireNode(caller);
+  const [role = '', other] = requirement.split(' or ');
   if (other === 'node' && caller.principal.kind === 'node') return;
-  // What is left of it is another need.
-  const least = roleFor(role as RoleRequirement, {}, caller);
-  if (least !== null) requireRole(caller, least);
+  // The part before ' or ' is itself a requirement.
+  const minimumRole = roleFor(role as RoleRequirement, {}, caller);
+  if (minimumRole !== null) requireRole(caller, minimumRole);
 }
 
-/** Null: any sign-in will do. */
-export function roleFor(needs: RoleRequirement, input: object, caller: Caller): ApiRole | null {
-  switch (needs) {
+/** Returns the minimum role for a requirement, or null if any authenticated caller is allowed. */
+export function roleFor(
+  requirement: RoleRequirement,
+  input: object,
+  caller: Caller,
+): ApiRole | null {
+  switch (requirement) {
     case 'viewer':
     case 'submitter':
     case 'operator':
     case 'admin':
-      return needs;
+      return requirement;
     case 'submitter of it':
-      // The operation knows whose it is.
+      // The handler checks ownership.
       return 'submitter';
     case 'admin or oneself':
       return 'name' in input && userOf(caller) === input.name ? 'viewer' : 'admin';
@@ -123,6 +139,6 @@ export function roleFor(needs: RoleRequirement, input: object, caller: Caller): 
     case 'anybody known':
       return null;
     default:
-      throw new Error(`no verb needs "${needs}"`);
+      throw new Error(`unsupported role requirement for an endpoint: "${requirement}"`);
   }
 }

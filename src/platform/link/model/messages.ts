@@ -10,9 +10,9 @@ import { AttemptOutcome, Readiness } from '../../../tasks/model/outcome.ts';
 import { VolumeName } from '../../../tasks/model/spec.ts';
 
 /**
- * The messages of the link, one JSON object per line. These values give the types, the check at the
- * receiver and the JSON Schema published at `/api/v1/link-schema.json`. Unknown fields are allowed, so
- * that a newer node can say more to an older one; unknown message types are an error.
+ * Messages of the control link, sent as one JSON object per line. These schemas define the types,
+ * the validation at the receiver and the JSON Schema at `/api/v1/link-schema.json`. Unknown fields
+ * are allowed for forward compatibility. Unknown message types are an error.
  */
 
 const text = (max: number) => Type.String({ maxLength: max });
@@ -21,19 +21,19 @@ const Count = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
 const Epoch = Type.Integer({ minimum: 1, maximum: 1_000_000_000 });
 const AttemptRef = { task_id: Id, attempt: Epoch };
 
-/** @param data what it says, by name */
+/** @param data The fields of the payload. */
 function message<Kind extends string, Data extends Readonly<Record<string, TSchema>>>(
   kind: Kind,
   data: Data,
 ) {
   return Type.Object({
     message_type: Type.Literal(kind),
-    /** Node id of the sender; must be the one its certificate names. */
+    /** Node id of the sender. Must match the sender's certificate. */
     sender_id: Id,
     target_id: Id,
     message_id: text(128),
     reply_to: Type.Optional(text(128)),
-    /** UTC, ISO 8601. For people and logs: no decision is taken on it. */
+    /** ISO 8601, UTC. Informational only. */
     timestamp: text(40),
     /** W3C traceparent. */
     trace: Type.Optional(text(128)),
@@ -60,46 +60,51 @@ export const HardwareSpecs = Type.Object({
 });
 
 export const Register = message('register', {
-  /** Tells this start of the daemon from others, also from one that runs on a copy of its data. */
+  /**
+   * Identifies this run of the daemon, which also exposes a second daemon on a copied data
+   * directory.
+   */
   boot: Type.Optional(text(64)),
-  /** What its settings call it; absent: they leave that to the cluster. */
+  /** The configured node name. If absent, the cluster chooses the name. */
   name: Type.Optional(text(limits.nodeNameLengthMax)),
   device_info: DeviceInfo,
   hardware_specs: HardwareSpecs,
-  /** What the machine is, in full. */
+  /** The full hardware and OS profile. */
   machine: Type.Optional(MachineProfile),
   /** Tags, for `requirements.tags`. */
   capabilities: Type.Array(text(64), { maxItems: 64 }),
   drivers: Type.Array(text(32), { maxItems: 16 }),
-  /** Parts of a spec that not every version of Muster understands: see `featuresOf`. */
+  /** The optional task spec features that this node supports. See `featuresOf`. */
   features: Type.Optional(Type.Array(text(32), { maxItems: 64 })),
   isolation_levels: Type.Array(Type.Integer({ minimum: 0, maximum: 4 }), { maxItems: 5 }),
-  /** Every attempt that runs or whose result is not acknowledged: what is missing here is lost. */
+  /**
+   * Every attempt that is running or has an unacknowledged result. Unlisted attempts count as lost.
+   */
   attempts: Type.Array(
     Type.Object({
       ...AttemptRef,
-      /** `starting`: its process is still to be started. */
+      /** `starting` means that the process has not been spawned yet. */
       state: Type.Enum(['starting', 'running', 'ended']),
       readiness: Type.Optional(Readiness),
-      /** UUIDs of the GPUs it holds. */
+      /** UUIDs of the GPUs that the attempt holds. */
       gpus: Type.Optional(Type.Array(text(96), { maxItems: limits.devicesPerNodeMax })),
     }),
     { maxItems: limits.attemptsPerNodeMax * 8 },
   ),
-  /** Heartbeat of this node's profile; lease and liveness timers scale with it. */
+  /** The node's heartbeat interval. Lease and liveness timeouts scale with it. */
   heartbeat_ms: Type.Integer({ minimum: 100, maximum: 600_000 }),
-  /** When and how much of it its owner lends; absent: always, all of it. */
+  /** The lending state. If absent, the whole node is always available. */
   lending: Type.Optional(LendingState),
-  /** Addresses and port at which the node's HTTPS door is reached. */
+  /** Addresses and port of the node's API server. */
   addresses: Type.Array(text(64), { maxItems: 64 }),
   https_port: Type.Integer({ minimum: 0, maximum: 65_535 }),
-  /** Port of its gateway; absent: it has none. */
+  /** Absent if the node runs no gateway. */
   gateway_port: Type.Optional(Type.Integer({ minimum: 1, maximum: 65_535 })),
 });
 
 export const Heartbeat = message('heartbeat', {
   ...Measurement,
-  /** `stopping`: the daemon stops on purpose and will be back; its attempts keep running. */
+  /** `stopping` announces a graceful shutdown. The node's attempts keep running. */
   status: Type.Enum(['online', 'stopping']),
   active_tasks: Count,
   last_activity: Type.Union([text(40), Type.Null()]),
@@ -110,36 +115,39 @@ export const TaskAssign = message('task_assign', {
     ...AttemptRef,
     task_type: text(32),
     priority: Type.Integer({ minimum: 1, maximum: 4 }),
-    /** Wall-clock limit of the attempt, ms; null: none. */
+    /** Wall-clock limit of the attempt in milliseconds, or null for no limit. */
     timeout: Type.Union([Type.Integer({ minimum: 1 }), Type.Null()]),
-    /** The task's spec (see spec.ts); the sender is a controller, which has checked it. */
+    /** The task spec (see spec.ts), already validated by the controller. */
     payload: Type.Unknown(),
     requirements: Type.Unknown(),
     environment: Type.Record(Type.String(), Type.String()),
     lease_ms: Type.Integer({ minimum: 1 }),
-    /** UUIDs of the GPUs that are reserved for it. */
+    /** UUIDs of the GPUs reserved for the attempt. */
     gpus: Type.Optional(Type.Array(text(96), { maxItems: limits.devicesPerNodeMax })),
-    /** Whose it is, and so which caches it finds; told apart from earlier holders of the name. */
+    /** The owning account, which selects the caches. Unique even if an account name is reused. */
     account: Type.Optional(text(512)),
   }),
 });
 
-/** Asks the worker for a `metrics` message every `interval_ms`, for the next `for_ms`: somebody looks. */
+/**
+ * Requests a `metrics` message every `interval_ms` for the next `for_ms`, while a client is
+ * watching.
+ */
 export const MetricsRequest = message('metrics_request', {
   interval_ms: Type.Integer({ minimum: 1000, maximum: 60_000 }),
   for_ms: Type.Integer({ minimum: 1000, maximum: 600_000 }),
 });
 
-/** What a heartbeat measures, in between heartbeats. */
+/** Carries the same measurements as a heartbeat, between heartbeats. */
 export const Metrics = message('metrics', Measurement);
 
-/** How the node is lent has changed. */
+/** Reports a change in the node's lending state. */
 export const Lending = message('lending', LendingState.properties);
 
-/** An admin of the cluster wants a node to be lent differently. Answered by `ack` with a `LendingState`. */
+/** Changes a node's lending rules on behalf of an admin. The `ack` contains a `LendingState`. */
 export const LendingAsked = message('lending_asked', {
   change: LendingChange,
-  /** Who asked, and from where, for the log of the node. */
+  /** The caller and its source address, for the node's log. */
   actor: text(256),
   source: text(256),
 });
@@ -149,9 +157,11 @@ export const TaskRejected = message('task_rejected', { ...AttemptRef, reason: te
 
 export const TaskProgress = message('task_progress', {
   ...AttemptRef,
-  /** Sent once when the process runs: wall-clock ms since 1970 on the worker. */
+  /**
+   * Sent once, when the process starts. Milliseconds since the Unix epoch on the worker's clock.
+   */
   started_at: Type.Optional(Type.Number()),
-  /** Said whenever that changes, of a task that listens on ports. */
+  /** Sent on every change, for tasks that listen on ports. */
   readiness: Type.Optional(Readiness),
   percent: Type.Optional(Type.Number({ minimum: 0, maximum: 100 })),
   message: Type.Optional(text(4096)),
@@ -166,8 +176,8 @@ export const TaskProgress = message('task_progress', {
 export const TaskResult = message('task_result', {
   ...AttemptRef,
   /**
-   * `lost`: the node cannot say how it ended (supervisor killed, lease ended, machine restarted);
-   * `returned`: its owner does not lend it any more.
+   * `lost`: the outcome is unknown (supervisor killed, lease expired or machine restarted).
+   * `returned`: the owner stopped lending the node.
    */
   status: Type.Enum(['completed', 'failed', 'cancelled', 'timeout', 'lost', 'returned']),
   execution_time: Type.Number({ minimum: 0 }),
@@ -178,39 +188,45 @@ export const TaskResult = message('task_result', {
 export const TaskCancel = message('task_cancel', {
   ...AttemptRef,
   signal: Type.Enum(['SIGTERM', 'SIGKILL', 'SIGINT', 'SIGHUP', 'SIGUSR1', 'SIGUSR2']),
-  /** The attempt is not current any more: end it at once and report nothing. */
+  /** The attempt has been superseded. The worker kills it immediately and reports no result. */
   stale: Type.Optional(Type.Boolean()),
 });
 
-/** Asks the worker to send output bytes by HTTPS to `/internal/streams/{stream_id}`. */
+/** Requests an upload of an attempt's output over HTTPS to `/internal/streams/{stream_id}`. */
 export const LogRequest = message('log_request', {
   ...AttemptRef,
   stream_id: Id,
   stream: Type.Enum(['stdout', 'stderr']),
   offset_bytes: Count,
-  /** Begin only so many bytes before the present end, where that is later. */
+  /** Starts this many bytes before the current end, if that is later than `offset_bytes`. */
   tail_bytes: Type.Optional(Count),
   follow: Type.Boolean(),
 });
 
-/** Files that the attempt left, and that the node keeps because the controller lacks some of them. */
-const KeptWanted = {
+/**
+ * Selects files that the node retains because the controller is missing some of an attempt's
+ * outputs.
+ */
+const RetainedFileSelector = {
   ...AttemptRef,
   path: text(limits.pathLengthMax),
-  /** The path is a pattern, and they travel as one archive; otherwise it is one file as it is. */
+  /**
+   * If true, `path` is a pattern and the matches are sent as one archive. Otherwise it names one
+   * file.
+   */
   packed: Type.Boolean(),
 };
 
-/** Asks the worker which there are. Answered by `ack` with `KeptFiles`. */
-export const KeptAsked = message('kept_asked', KeptWanted);
+/** Requests a list of the retained files. The `ack` contains `KeptFiles`. */
+export const KeptAsked = message('kept_asked', RetainedFileSelector);
 
-/** Asks the worker to send them by HTTPS to `/internal/streams/{stream_id}`. */
-export const KeptRequest = message('kept_request', { ...KeptWanted, stream_id: Id });
+/** Requests an upload of the retained files over HTTPS to `/internal/streams/{stream_id}`. */
+export const KeptRequest = message('kept_request', { ...RetainedFileSelector, stream_id: Id });
 
-/** Its task was deleted: whatever the node keeps of the ended attempt goes, too. */
+/** The task was deleted, so the node deletes everything that it retains for the attempt. */
 export const AttemptDeleted = message('attempt_deleted', AttemptRef);
 
-/** Asks the worker for the log of its daemon, as JSON lines by HTTPS to `/internal/streams/{stream_id}`. */
+/** Requests an upload of the daemon log as JSON lines to `/internal/streams/{stream_id}`. */
 export const NodeLogRequest = message('node_log_request', {
   stream_id: Id,
   level: Type.Enum([...logLevels]),
@@ -220,26 +236,26 @@ export const NodeLogRequest = message('node_log_request', {
 });
 
 /**
- * Asks the worker for a terminal: a command beside an attempt's processes, or without a task one of the
- * node itself. It calls back with a WebSocket to `/internal/terminals/{terminal_id}`.
+ * Requests a terminal in an attempt or, without a task, on the node itself. The worker connects
+ * back with a WebSocket to `/internal/terminals/{terminal_id}`.
  */
 export const TerminalRequest = message('terminal_request', {
   terminal_id: Id,
   task_id: Type.Optional(Id),
   attempt: Type.Optional(Epoch),
-  /** Program and arguments; empty: a shell. */
+  /** Executable and arguments. An empty list starts a shell. */
   command: Type.Array(text(limits.terminalCommandLengthMax), {
     maxItems: limits.terminalArgumentsMax,
   }),
   columns: Type.Integer({ minimum: 1, maximum: limits.terminalLengthMax }),
   rows: Type.Integer({ minimum: 1, maximum: limits.terminalLengthMax }),
-  /** Who asked, and from where, for the log of the node. */
+  /** The caller and its source address, for the node's log. */
   actor: text(256),
   source: text(256),
 });
 
 /**
- * Asks the worker for a connection to a port of an attempt. It calls back with a WebSocket to
+ * Requests a connection to a port of an attempt. The worker connects back with a WebSocket to
  * `/internal/connections/{connection_id}`.
  */
 export const ConnectionRequest = message('connection_request', {
@@ -248,71 +264,78 @@ export const ConnectionRequest = message('connection_request', {
   port: text(limits.portNameLengthMax),
 });
 
-/** A fresh certificate for the node: asked for with `renew`, answered in the ack's result. */
+/** Requests a new node certificate, which the `ack` contains. */
 export const Renew = message('renew', {
   csr_pem: text(16_384),
-  /** By the identity key of the node, of what `renewalStatement` makes of the request; base64. */
+  /**
+   * Base64 signature of the `renewalStatement` for this request, made with the node's identity key.
+   */
   signature: Type.String({ pattern: '^[A-Za-z0-9+/]{86}==$' }),
-  /** Where its HTTPS door is reached now: what turns out to be true goes into the certificate. */
+  /**
+   * Current addresses of the node's API server. Those that can be verified go into the certificate.
+   */
   addresses: Type.Optional(Type.Array(text(64), { maxItems: limits.nodeAddressesMax })),
   https_port: Type.Optional(Type.Integer({ minimum: 1, maximum: 65_535 })),
 });
 
-/** A certificate under which a service is opened: answered in the ack's result. */
+/** Requests a TLS certificate for a service, which the `ack` contains. */
 export const CertifyService = message('certify_service', {
-  /** Of the service; it has to be one of the cluster. */
+  /** The name of an existing service. */
   name: text(limits.serviceNameLengthMax),
   csr_pem: text(16_384),
 });
 
-/** The secrets of an attempt that the node is about to start: answered in the ack's result. */
+/** Requests the secrets of an attempt that the node is about to start. */
 export const SecretsAsked = message('secrets_asked', AttemptRef);
 
-/** Nobody uses this volume any more: its files go. Answered by `ack`. */
+/** Requests deletion of an unused volume's files. Confirmed by an `ack`. */
 export const VolumeDeleted = message('volume_deleted', { name: VolumeName });
 
-/** The same of what the tasks of an account find again. */
+/** Requests deletion of an account's cache. Confirmed by an `ack`. */
 export const CacheDeleted = message('cache_deleted', { account: text(512), name: VolumeName });
 
-/** Which image does the node have by this name? Answered with its digest. */
+/** Requests the digest of the node's image with this name. */
 export const ImageAsked = message('image_asked', { name: text(limits.pathLengthMax) });
 
-/** Asks the node to send that image by HTTPS to `/internal/streams/{stream_id}`. */
+/** Requests an upload of an image over HTTPS to `/internal/streams/{stream_id}`. */
 export const ImageRequest = message('image_request', {
   name: text(limits.pathLengthMax),
   stream_id: Id,
 });
 
-/** Somebody wants to use the memory of this node: answered with the way there. */
+/**
+ * Requests access to a node's memory server for a principal. The `ack` contains a port and a
+ * ticket.
+ */
 export const MemoryAsked = message('memory_asked', {
   whom: text(512),
-  /** Absent: that of the machine, not of its GPU. */
+  /** Selects GPU memory. Absent means main memory. */
   is_gpu: Type.Optional(Type.Boolean()),
-  /** What has it of this region? */
+  /** Also requests the node's role for this region. */
   handle: Type.Optional(text(16)),
 });
 
-/** Who may answer for a region that is on two machines? See `ReplicaClaim`. */
+/** Claims a role for a replicated region. See `ReplicaClaim`. */
 export const ReplicaAsked = message('replica_asked', {
   handle: text(16),
   kind: Type.Enum(['join', 'alone', 'take', 'freed']),
   epoch: Type.Integer({ minimum: 0, maximum: 2 ** 32 - 1 }),
-  /** Of `join`. */
+  /** Set only for `join`. */
   backup: Type.Optional(Id),
   owner: Type.Optional(text(256)),
 });
 
-/** Which other machine has room for a region of the one that asks? */
+/** Requests another node with enough free memory to hold a backup of the sender's region. */
 export const BackupAsked = message('backup_asked', {
   handle: text(16),
-  /** Counts for a new region; whose others are is known. */
+  /** Used only for a new region. The controller already knows the owners of existing regions. */
   owner: text(256),
   size_bytes: Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER }),
 });
 
 /**
- * The way to a region that an attempt of this node reads, or to room for what it leaves: answered with that,
- * for nothing else that its owner has.
+ * Requests access to a region that an attempt reads, or to free memory for its output. The access
+ * does not extend to the owner's other regions.
  */
 export const RegionAsked = message('region_asked', {
   ...AttemptRef,
@@ -320,43 +343,50 @@ export const RegionAsked = message('region_asked', {
   size_bytes: Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER }),
 });
 
-/** Which regions are there? Answered with them. */
+/** Requests the list of regions on a node. */
 export const RegionsAsked = message('regions_asked', { is_gpu: Type.Optional(Type.Boolean()) });
 
-/** Who shows this key, what may this node do, or may who has this name still? Answered with their name. */
+/**
+ * Authenticates an API key or a node, or rechecks a principal by name. The `ack` contains the name.
+ */
 export const CallerAsked = message('caller_asked', {
   key: Type.Optional(text(512)),
   node_id: Type.Optional(Id),
   name: Type.Optional(text(256)),
 });
 
-/** Where is the memory whose handles begin so, or with 0, where is room for so much? */
+/**
+ * Locates the memory server for the handle prefix `node` or, if that is 0, one with `size_bytes`
+ * free.
+ */
 export const RoomAsked = message('room_asked', {
   node: Type.Integer({ minimum: 0, maximum: 65_535 }),
   size_bytes: Type.Number(),
-  /** The whole of it: another machine may have the region now. */
+  /** The full handle, because the region may have moved to another node. */
   handle: Type.Optional(text(16)),
   is_gpu: Type.Optional(Type.Boolean()),
 });
 
-/** Where the services of the cluster are, when a link opens and whenever it changes. */
+/** The service routing table. Sent when a link opens and on every change. */
 export const ServiceRoutesTold = message('service_routes', ServiceRoutes.properties);
 
-/** Certificates with their keys that its gateway shows, when a link opens and whenever they change. */
+/**
+ * Custom certificates and their keys, for the gateway. Sent when a link opens and on every change.
+ */
 export const OwnCertificatesTold = message('own_certificates', OwnCertificates.properties);
 
-/** What was asked of services through the gateway of this node? */
+/** Requests the access log and request counters of a node's gateway. */
 export const GatewayAsked = message('gateway_asked', {
-  /** So many of the last requests. */
+  /** The number of most recent requests to return. */
   lines: Type.Integer({ minimum: 0, maximum: limits.accessLinesMax }),
-  /** Only those of this service. */
+  /** Limits the log to one service. */
   service: Type.Optional(text(limits.serviceNameLengthMax)),
 });
 
-/** What every member must know of its cluster, when its link opens and whenever it changes. */
+/** Cluster-wide settings that every member needs. Sent when a link opens and on every change. */
 export const ClusterFactsTold = message('cluster_facts', {
   ...ClusterFacts.properties,
-  /** What the receiver is called; absent: as before. */
+  /** The name of the receiving node. Absent means unchanged. */
   node_name: Type.Optional(text(limits.nodeNameLengthMax)),
 });
 
@@ -371,11 +401,11 @@ export const LinkError = message('error', {
   message: text(4096),
   detail: Type.Optional(text(4096)),
   hint: Type.Optional(text(4096)),
-  /** Where another daemon is that has the identity of this node. */
+  /** Address of another daemon that uses this node's identity. */
   other_at: Type.Optional(text(64)),
 });
 
-/** Every message type with its schema: the published JSON Schema is generated from this table. */
+/** The schema of every message type. The published JSON Schema is generated from this table. */
 export const linkMessages = {
   register: Register,
   heartbeat: Heartbeat,
@@ -423,7 +453,7 @@ export type LinkMessage = {
   [Kind in MessageType]: Static<(typeof linkMessages)[Kind]>;
 }[MessageType];
 
-/** A message before its sender, target, id and time are filled in by the link. */
+/** A message before the link adds its sender, target, id and timestamp. */
 export type OutgoingMessage = {
   [Kind in MessageType]: {
     readonly message_type: Kind;
@@ -435,7 +465,7 @@ export type OutgoingMessage = {
 
 export type DataOf<Kind extends MessageType> = Static<(typeof linkMessages)[Kind]>['data'];
 
-/** What a node tells of itself every few seconds, or every second while somebody looks. */
+/** Whether the message carries periodic node metrics. */
 export function isMeasurement({ message_type: type }: LinkMessage): boolean {
   return type === 'heartbeat' || type === 'metrics';
 }
