@@ -183,9 +183,9 @@ func number(answer []byte, err error) (uint64, error) {
 }
 
 // Grant lets somebody else ("key:ci", "user:anna") read ("r"), write ("w"), do both ("rw"), or nothing any more ("").
-func (c *Cluster) Grant(handle Handle, whom, may string) error {
+func (c *Cluster) Grant(handle Handle, grantee, may string) error {
 	rights := map[string]byte{"r": 1, "w": 2, "rw": 3}[may]
-	_, err := c.memory.ask(cmdGrant, handle, []byte{rights}, []byte(whom))
+	_, err := c.memory.ask(cmdGrant, handle, []byte{rights}, []byte(grantee))
 	return err
 }
 

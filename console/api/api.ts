@@ -1,5 +1,5 @@
 import { signal } from '@preact/signals';
-import type { At, ErrorEnvelope, OutputAt, SuccessEnvelope } from '../../src/client/client.ts';
+import type { ErrorEnvelope, OutputOf, Route, SuccessEnvelope } from '../../src/client/client.ts';
 import { type Arguments, addressed } from '../../src/client/request-builder.ts';
 import type { FormFault } from '../pure/task-form.ts';
 
@@ -49,11 +49,11 @@ interface CallOptions {
 }
 
 /** Asks this node for a verb of the API. Throws ApiError, and AbortError when `signal` says so. */
-export async function request<Where extends At>(
+export async function request<Where extends Route>(
   at: Where,
   input: Arguments<Where>[0] | undefined,
   options: Omit<CallOptions, 'body' | 'file' | 'idempotencyKey'> = {},
-): Promise<OutputAt<Where>> {
+): Promise<OutputOf<Where>> {
   const { method, path, query = {}, json } = addressed(at, input);
   const search = Object.keys(query).length === 0 ? '' : `?${new URLSearchParams(query)}`;
   const body = json === undefined ? {} : { body: json };
@@ -61,7 +61,7 @@ export async function request<Where extends At>(
   const { data, pagination } = answer;
   const given = pagination === undefined ? data : { items: data, total: pagination.total_items };
   // The server's answers follow the schema of the verb.
-  return given as OutputAt<Where>;
+  return given as OutputOf<Where>;
 }
 
 /** Calls what is no verb: see `ask`. */

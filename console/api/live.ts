@@ -1,6 +1,6 @@
 import { type Signal, useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
-import type { At, OutputAt } from '../../src/client/client.ts';
+import type { OutputOf, Route } from '../../src/client/client.ts';
 import type { Arguments } from '../../src/client/request-builder.ts';
 import { type ApiError, isSignedOut, request, toApiError } from './api.ts';
 
@@ -85,11 +85,11 @@ export function useLive<Data>(
 }
 
 /** The same for what one verb of the API gives. */
-export function useEndpoint<Where extends At>(
+export function useEndpoint<Where extends Route>(
   at: Where,
   input?: Arguments<Where>[0],
   intervalMs?: number,
-): Live<OutputAt<Where>> {
+): Live<OutputOf<Where>> {
   const key = `${at} ${JSON.stringify(input)}`;
   return useLive(key, (signal) => request(at, input, { signal }), intervalMs);
 }

@@ -8,7 +8,12 @@ type Region = NodeMemoryView['regions'][number];
 function region(owner: string | null, label: string, bytes: number, seconds = 0): Region {
   const lease = seconds === 0 ? 'until_freed' : 'time';
   const is_persistent = seconds > 0;
-  const usual = { handle: null, is_backup: false, replicas: 2, replicas_now: seconds > 0 ? 2 : 1 };
+  const usual = {
+    handle: null,
+    is_backup: false,
+    replicas: 2,
+    replicas_in_sync: seconds > 0 ? 2 : 1,
+  };
   return { ...usual, owner, label, size_bytes: bytes, lease, seconds, is_persistent };
 }
 

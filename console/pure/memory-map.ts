@@ -39,7 +39,7 @@ function holdingOf(region: NodeMemoryView['regions'][number]): Holding {
   const endsInSeconds = lease === 'time' ? seconds : null;
   const persistent = region.is_persistent ? 1 : 0;
   const replicated = region.replicas > 1 ? 1 : 0;
-  const alone = region.replicas_now < region.replicas ? 1 : 0;
+  const alone = region.replicas_in_sync < region.replicas ? 1 : 0;
   return { owner, label, bytes, regions: 1, persistent, replicated, alone, endsInSeconds };
 }
 

@@ -13,8 +13,8 @@ const columns: readonly PlainColumn<AlertRuleView>[] = [
   { title: 'Rule', cell: ({ name }) => <b>{name}</b> },
   {
     title: 'Bad is',
-    cell: ({ about, threshold, unit }) =>
-      threshold === null ? about : `${about} above ${threshold} ${unit ?? ''}`,
+    cell: ({ description, threshold, unit }) =>
+      threshold === null ? description : `${description} above ${threshold} ${unit ?? ''}`,
   },
   { title: 'For', cell: ({ hold_ms: holdMs }) => (holdMs === 0 ? 'at once' : duration(holdMs)) },
   { title: 'State', cell: ({ enabled }) => <State state={enabled ? 'enabled' : 'disabled'} /> },
@@ -40,7 +40,7 @@ export function AlertRules() {
         keyOf={({ name }) => name}
         actions={(rule) => (
           <>
-            {rule.is_changed ? (
+            {rule.is_modified ? (
               <Asking
                 label="Reset…"
                 title={`Reset ${rule.name}?`}
@@ -68,7 +68,7 @@ function ChangeRule({
   readonly rule: AlertRuleView;
   readonly onClose: () => void;
 }) {
-  const { name, about, threshold, unit, hold_ms: holdMs } = rule;
+  const { name, description, threshold, unit, hold_ms: holdMs } = rule;
   const state = useSignal<'on' | 'off'>(rule.enabled ? 'on' : 'off');
   const above = useSignal(String(threshold ?? ''));
   const hold = useSignal(withUnit(holdMs, timeUnits));
@@ -90,7 +90,7 @@ function ChangeRule({
         await request('POST /alerts/rules/:name', wanted);
       }}
     >
-      <p>Watched: {about}.</p>
+      <p>Watched: {description}.</p>
       <Choice label="The rule is" value={state} options={onOff} />
       {threshold === null ? null : (
         <TextField

@@ -2,7 +2,7 @@ import { useSignal } from '@preact/signals';
 import type {
   AlertChannelView,
   AlertRuleView,
-  AlertTrialView,
+  AlertTestResultView,
   AlertView,
   SilenceView,
 } from '../../src/client/client.ts';
@@ -81,7 +81,7 @@ function AlertList({
 
 function Alert({ alert }: { readonly alert: AlertView }) {
   const nowMs = Date.now();
-  const { state, text, ending, rule, node, since } = alert;
+  const { state, text, resolution, rule, node, since } = alert;
   return (
     <>
       <b>
@@ -91,7 +91,9 @@ function Alert({ alert }: { readonly alert: AlertView }) {
       {visible(node !== null && text.startsWith(`${node} `) ? text.slice(node.length + 1) : text)}
       <div class="muted">
         {rule}, <time dateTime={since}>{ago(since, nowMs)}</time>
-        {ending === null ? '' : `; over ${ago(alert.resolved_at, nowMs)}: ${visible(ending)}`}
+        {resolution === null
+          ? ''
+          : `; over ${ago(alert.resolved_at, nowMs)}: ${visible(resolution)}`}
         {alert.acknowledged_by === null
           ? ''
           : `; ${visible(alert.acknowledged_by)} looks after it${noteText(alert.note)}`}
@@ -170,19 +172,19 @@ function AlertChannels() {
 }
 
 function Channel({ channel }: { readonly channel: AlertChannelView }) {
-  const { name, target, state, waiting, problem } = channel;
+  const { name, target, state, waiting, error } = channel;
   return (
     <li>
       <State state={state} /> {name} to {visible(target)},{' '}
       <span class="muted">last sent {ago(channel.last_sent_at, Date.now())}</span>
       {waiting === 0 ? '' : `, ${waiting} waiting`}
-      {problem === null ? null : <div class="danger">{visible(problem)}</div>}
+      {error === null ? null : <div class="danger">{visible(error)}</div>}
     </li>
   );
 }
 
 function Trial({ onDone }: { readonly onDone: () => void }) {
-  const trials = useSignal<readonly AlertTrialView[] | null>(null);
+  const trials = useSignal<readonly AlertTestResultView[] | null>(null);
   const { error, isBusy, run } = useAct();
   const send = () =>
     run(async () => {
@@ -197,7 +199,7 @@ function Trial({ onDone }: { readonly onDone: () => void }) {
       </div>
       <p role="status">
         {(trials.value ?? [])
-          .map(({ channel, ok, problem }) => `${channel}: ${ok ? 'sent' : visible(problem ?? '')}`)
+          .map(({ channel, ok, error }) => `${channel}: ${ok ? 'sent' : visible(error ?? '')}`)
           .join('; ')}
       </p>
       <Problem error={error} />

@@ -136,7 +136,7 @@ function RunsNow({ rowsMax }: { readonly rowsMax: number }) {
               <Done group={group} />
             </span>
             <span class="muted">
-              {group.left_ms === null ? '' : `${duration(group.left_ms)} left`}
+              {group.remaining_ms === null ? '' : `${duration(group.remaining_ms)} left`}
             </span>
           </li>
         ))}

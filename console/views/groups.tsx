@@ -75,7 +75,7 @@ function GroupLine({
   readonly group: GroupView;
   readonly act: (endpoint: 'cancel' | 'retry', id: string) => Promise<void>;
 }) {
-  const { id, name, command, state, failed, left_ms: leftMs } = group;
+  const { id, name, command, state, failed, remaining_ms: leftMs } = group;
   const [endpoint, label] =
     group.ended_at === null
       ? (['cancel', 'Cancel'] as const)

@@ -1,4 +1,4 @@
-import type { MemberView, NetworkView, StrangerView } from '../../src/client/client.ts';
+import type { MemberView, NetworkView, UnknownPeerView } from '../../src/client/client.ts';
 import { useEndpoint } from '../api/live.ts';
 import { ListBar } from '../parts/list-bar.tsx';
 import { Empty, Meanwhile, Problem } from '../parts/notice.tsx';
@@ -114,7 +114,7 @@ function tagsText({ tags }: MemberView): string {
 }
 
 const everyMs = 5000;
-const kinds: Readonly<Record<StrangerView['kind'], string>> = {
+const kinds: Readonly<Record<UnknownPeerView['kind'], string>> = {
   foreign: 'of another cluster',
   joining: 'wants to join',
   unproven: 'says to be a member, without proof',
@@ -122,7 +122,7 @@ const kinds: Readonly<Record<StrangerView['kind'], string>> = {
   unsigned: 'CoreLink, not signed',
 };
 
-const columns: readonly PlainColumn<StrangerView>[] = [
+const columns: readonly PlainColumn<UnknownPeerView>[] = [
   { title: 'Name', cell: ({ name }) => <b>{visible(name)}</b> },
   {
     title: 'What',
@@ -146,12 +146,13 @@ function Strangers() {
   return (
     <section aria-label="On this network">
       <h2 class="second">Heard on this network, not members</h2>
-      {network.duplicate_at === null ? null : (
+      {network.duplicate_address === null ? null : (
         <p class="notice danger-edge" role="alert">
-          ✗ Another machine runs with the identity of this node: {visible(network.duplicate_at)}
+          ✗ Another machine runs with the identity of this node:{' '}
+          {visible(network.duplicate_address)}
         </p>
       )}
-      {network.strangers.length === 0 ? (
+      {network.unknown_peers.length === 0 ? (
         <p class="muted">
           {network.enabled ? 'Nobody.' : 'Beacons are switched off on the node that answers.'}
         </p>
@@ -159,7 +160,7 @@ function Strangers() {
         <PlainTable
           label="Heard on this network"
           columns={columns}
-          rows={network.strangers}
+          rows={network.unknown_peers}
           keyOf={({ id, address }) => `${id} ${address}`}
         />
       )}

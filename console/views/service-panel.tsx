@@ -193,7 +193,7 @@ function ChangeService({ service: { name, image } }: { readonly service: Service
 
 /** What worked before, and it can go back to. */
 function EarlierVersions({
-  service: { name, earlier_versions: versions = [] },
+  service: { name, previous_versions: versions = [] },
   onChanged,
 }: {
   readonly service: ServiceView;
@@ -242,7 +242,11 @@ const visitsMax = 50;
 /** The last requests through all nodes, as `muster services logs --access` has them. */
 function AccessLog({ service }: { readonly service: string }) {
   const { data, error } = useLive(`visits ${service}`, async (abort) => {
-    const visits = await request('GET /visits', { service, limit: visitsMax }, { signal: abort });
+    const visits = await request(
+      'GET /access-log',
+      { service, limit: visitsMax },
+      { signal: abort },
+    );
     return visits.toReversed();
   });
   if (data.value === null) return <Meanwhile error={error.value} />;

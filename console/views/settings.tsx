@@ -107,8 +107,10 @@ function AuthorityStanding() {
   const { data, error } = useEndpoint('GET /ca');
   const ca = data.value;
   if (ca === null) return <Problem error={error.value} />;
-  const moved = ca.nodes_total - ca.nodes_behind.length;
-  const behind = ca.nodes_behind.map(({ name, state }) => `${visible(name)} (${state})`).join(', ');
+  const moved = ca.nodes_total - ca.nodes_pending.length;
+  const behind = ca.nodes_pending
+    .map(({ name, state }) => `${visible(name)} (${state})`)
+    .join(', ');
   return (
     <div class="guide box">
       <p role="status">
@@ -122,9 +124,9 @@ function AuthorityStanding() {
         )}{' '}
         {moved} of {ca.nodes_total} nodes use it{behind === '' ? '.' : `; not yet: ${behind}.`}
       </p>
-      {ca.todo.length === 0 ? null : (
+      {ca.next_steps.length === 0 ? null : (
         <ul>
-          {ca.todo.map((line) => (
+          {ca.next_steps.map((line) => (
             <li key={line}>{writtenOut(line)}</li>
           ))}
         </ul>

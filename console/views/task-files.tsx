@@ -9,7 +9,7 @@ const lookMs = 60_000;
 
 /** The files that a task made. */
 export function TaskFiles({ task }: { readonly task: TaskView }) {
-  const { id, outputs, lacks_outputs: lacksOutputs } = task;
+  const { id, outputs, outputs_missing: lacksOutputs } = task;
   const bytes = outputs.reduce((sum, { size_bytes: one }) => sum + one, 0);
   return (
     <section aria-label="Files">
@@ -28,11 +28,12 @@ export function TaskFiles({ task }: { readonly task: TaskView }) {
 
 /** What only its node has, because files that were asked for could not be stored. */
 function KeptFiles({ taskId }: { readonly taskId: string }) {
-  const load = (signal: AbortSignal) => request('GET /tasks/:id/kept', { id: taskId }, { signal });
+  const load = (signal: AbortSignal) =>
+    request('GET /tasks/:id/retained-files', { id: taskId }, { signal });
   const { data, error } = useLive(`kept ${taskId}`, load, lookMs);
   if (data.value === null) return <Meanwhile error={error.value} />;
   const { node, files, files_total: total } = data.value;
-  const base = `/api/v1/tasks/${taskId}/kept/`;
+  const base = `/api/v1/tasks/${taskId}/retained-files/`;
   return (
     <>
       <p>

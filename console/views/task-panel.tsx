@@ -69,7 +69,7 @@ export function TaskPanel({ taskId }: { readonly taskId: string }) {
 }
 
 /** Files only where there are some. */
-function tabsOf({ outputs, lacks_outputs: isKept }: TaskView): readonly (typeof tabs)[number][] {
+function tabsOf({ outputs, outputs_missing: isKept }: TaskView): readonly (typeof tabs)[number][] {
   return tabs.filter(([key]) => key !== 'files' || outputs.length > 0 || isKept);
 }
 

@@ -448,7 +448,7 @@ test('an API key with a scope runs tasks, and sees nothing else', async () => {
   assert.equal((await muster('run -- echo done', elsewhere)).stdout, 'done\n');
   const refused = await muster('nodes list', elsewhere);
   assert.equal(refused.code, 7);
-  assert.match(refused.stderr, /is for: tasks/);
+  assert.match(refused.stderr, /has the scopes: tasks/);
 });
 
 test('a join code is listed without its secret, and ended by its id', async () => {

@@ -8,25 +8,23 @@
 
 export type { AuditView } from '../accounts/api/audit.ts';
 export type { CreatedKeyView, KeyView } from '../accounts/api/keys.ts';
-export type { SessionView, SigninLinkView, WhoView } from '../accounts/api/sessions.ts';
+export type { IdentityView, SessionView, SigninLinkView } from '../accounts/api/sessions.ts';
 export type { UserView } from '../accounts/api/users.ts';
 export type { ApiRole } from '../accounts/model/roles.ts';
-export type {
-  InputOf as InputAt,
-  ItemOf as ItemAt,
-  ListRoute as ListAt,
-  OutputOf as OutputAt,
-  Route as At,
-} from '../api.ts';
+export type { InputOf, ItemOf, ListRoute, OutputOf, Route } from '../api.ts';
 export type { ClusterView, ControllerView, StatusView } from '../cluster/api.ts';
 export type {
+  DiscoveredNodeView,
   DiscoveryView,
-  HeardNodeView,
   NetworkInterfaceView,
   NetworkView,
-  StrangerView,
+  UnknownPeerView,
 } from '../cluster/discovery/api.ts';
-export type { JoinCodeView, JoinRequestView, OpenJoinCodeView } from '../cluster/enrolment/api.ts';
+export type {
+  ActiveJoinCodeView,
+  JoinCodeView,
+  JoinRequestView,
+} from '../cluster/enrolment/api.ts';
 export type { MemberView } from '../cluster/gossip/api.ts';
 export type { DeviceGpuView, DeviceView, LiveGpuView } from '../cluster/inventory/api.ts';
 export type { LendingChange, LendingRules } from '../cluster/lending/model/rules.ts';
@@ -42,13 +40,13 @@ export type {
 } from '../cluster/nodes/api.ts';
 export type { CaView } from '../cluster/pki/api.ts';
 export type { BackupView, LeaveView, ShutdownView } from '../daemon/api.ts';
-export type { ProgramView } from '../install/api.ts';
+export type { ExecutableView } from '../install/api.ts';
 export { type ErrorCode, MusterError } from '../lib/errors.ts';
 export type { MemoryAccessView, NodeMemoryView } from '../memory/api.ts';
 export type {
   AlertChannelView,
   AlertRuleView,
-  AlertTrialView,
+  AlertTestResultView,
   SilenceView,
 } from '../observability/alerts/api.ts';
 export type { AlertView } from '../observability/alerts/model/alert.ts';
@@ -64,7 +62,7 @@ export type {
   TableSnapshot,
   TableUpdate,
 } from '../platform/http/model/live-table.ts';
-export type { ServiceView } from '../services/api.ts';
+export type { AccessLogEntryView, ServiceView } from '../services/api.ts';
 export type { SecretView } from '../services/secrets/api.ts';
 export type { VolumeView } from '../services/volumes/api.ts';
 export type { LogEventView, OutputStreamName, StateEventView } from '../tasks/api/logs.ts';

@@ -139,8 +139,12 @@ export class MusterClient {
     yield* (await this.#functions).call(...asked);
   }
 
-  /** Carries a connection to a port of a running task: see `carryTo`. */
-  async carryTo(taskId: string, port: string | undefined, connection: Duplex): Promise<void> {
+  /** Carries a connection to a port of a running task: see `forwardConnection`. */
+  async forwardConnection(
+    taskId: string,
+    port: string | undefined,
+    connection: Duplex,
+  ): Promise<void> {
     await carryTo(this.#transport, taskId, port, connection);
   }
 
@@ -281,15 +285,15 @@ export class MusterClient {
    * What a task left on its node and matches the pattern, as one archive, where output files could not be
    * stored.
    */
-  async readKept(id: string, pattern: string): Promise<IncomingMessage> {
+  async readRetainedFiles(id: string, pattern: string): Promise<IncomingMessage> {
     return await this.#transport.open({
-      path: apiPath('tasks', id, 'kept', ...pattern.split('/')),
+      path: apiPath('tasks', id, 'retained-files', ...pattern.split('/')),
       query: { archive: true },
     });
   }
 
-  async readProgram(platform: Platform): Promise<Readable> {
-    const response = await this.#transport.open({ path: apiPath('programs', platform, 'file') });
+  async readExecutable(platform: Platform): Promise<Readable> {
+    const response = await this.#transport.open({ path: apiPath('executables', platform, 'file') });
     return response;
   }
 

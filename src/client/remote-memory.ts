@@ -185,10 +185,10 @@ export class RemoteMemory {
   }
 
   /** Lets somebody else (`key:ci`, `user:anna`) read, write, do both, or nothing any more. */
-  async grant(handle: string, whom: string, may: 'r' | 'w' | 'rw' | ''): Promise<void> {
+  async grant(handle: string, grantee: string, may: 'r' | 'w' | 'rw' | ''): Promise<void> {
     const read = may.includes('r') ? rights.read : 0;
     const allowed = read | (may.includes('w') ? rights.write : 0);
-    await this.#ask(commands.GRANT, handle, encodeGrant({ rights: allowed, whom }));
+    await this.#ask(commands.GRANT, handle, encodeGrant({ rights: allowed, whom: grantee }));
   }
 
   /** What is added is zero; the lease stays as it is. */

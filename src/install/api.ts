@@ -4,7 +4,7 @@ import { nullable, Type, type Wire } from '../lib/schema.ts';
 import { defineEndpoints, endpoint, namedObject, refTo } from '../platform/http/api/endpoint.ts';
 
 /** The single-file Muster executable for one platform. */
-export const Program = namedObject('Program', {
+export const Executable = namedObject('Executable', {
   name: Type.String({ description: 'file name' }),
   version: Type.String(),
   sha256: nullable(
@@ -12,16 +12,16 @@ export const Program = namedObject('Program', {
   ),
   size_bytes: nullable(Type.Integer()),
 });
-export type ProgramView = Wire<typeof Program>;
+export type ExecutableView = Wire<typeof Executable>;
 
 export const PlatformField = Type.Enum([...platforms]);
 
 export const programs = defineEndpoints('nodes', {
   show: endpoint({
-    route: 'GET /programs/:platform',
+    route: 'GET /executables/:platform',
     summary: 'Show the Muster executable for a platform',
     role: 'viewer',
     input: { platform: PlatformField },
-    output: refTo(Program),
+    output: refTo(Executable),
   }),
 });

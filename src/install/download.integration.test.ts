@@ -7,7 +7,7 @@ import { TestClient } from '../platform/http/testing/client.ts';
 let cluster: TestCluster;
 let client: TestClient;
 const hash = (text: string) => createHash('sha256').update(text).digest('hex');
-const path = '/api/v1/join/programs/linux-arm64';
+const path = '/api/v1/join/executables/linux-arm64';
 
 before(async () => {
   cluster = await testCluster();
@@ -37,6 +37,6 @@ test('who is invited gets Muster, with a proof that only the holder of the code 
 test('who is not invited gets nothing, and no other platform is made up', async () => {
   assert.equal((await client.call('GET', `${path}?invitation=0123456789`)).status, 401);
   assert.equal((await client.call('GET', path)).status, 400);
-  const other = '/api/v1/join/programs/..%2f..%2fetc?invitation=0123456789';
+  const other = '/api/v1/join/executables/..%2f..%2fetc?invitation=0123456789';
   assert.equal((await client.call('GET', other)).status, 400);
 });

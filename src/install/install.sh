@@ -54,7 +54,7 @@ trap 'rm -f "$file"' EXIT
 # Some shells forget the line above when they are interrupted.
 trap 'exit 130' HUP INT TERM
 
-program=$join/programs/$platform
+program=$join/executables/$platform
 node=${join%/api/*}
 echo "muster: asking $node for Muster on $platform; the first time that may take minutes" >&2
 # "SHA256 PROOF", "making", or why it cannot.

@@ -25,7 +25,7 @@ export const NodeMemory = namedObject('NodeMemory', {
         description: 'whether the region survives a reboot of the node',
       }),
       replicas: Type.Integer({ minimum: 1, description: 'desired number of replicas' }),
-      replicas_now: Type.Integer({
+      replicas_in_sync: Type.Integer({
         minimum: 1,
         description: 'number of replicas that hold all the data',
       }),

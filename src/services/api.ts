@@ -56,7 +56,7 @@ export const Service = namedObject('Service', {
         reason: nullable(Type.String()),
       }),
     ),
-    earlier_versions: Type.Array(
+    previous_versions: Type.Array(
       Type.Object({
         version: Version,
         image: nullable(Type.String()),
@@ -69,7 +69,7 @@ export const Service = namedObject('Service', {
 });
 export type ServiceView = Wire<typeof Service>;
 
-export const VisitLine = namedObject('Visit', {
+export const AccessLogEntry = namedObject('AccessLogEntry', {
   id: Type.String({ description: 'unique id of the entry' }),
   time: Time,
   node: Type.String({ description: 'node whose gateway received the request' }),
@@ -81,7 +81,7 @@ export const VisitLine = namedObject('Visit', {
   bytes: Count,
   duration_ms: Count,
 });
-export type VisitView = Wire<typeof VisitLine>;
+export type AccessLogEntryView = Wire<typeof AccessLogEntry>;
 
 const name = Type.String({
   maxLength: limits.serviceNameLengthMax,
@@ -110,19 +110,19 @@ export const services = defineEndpoints('services', {
     output: refTo(Service),
   }),
   visits: endpoint({
-    route: 'GET /visits',
+    route: 'GET /access-log',
     summary: 'List recent requests to services across all gateways, oldest first',
     description:
       'Query strings, headers, cookies and bodies are not logged. Omitting `service` requires the ' +
       '`operator` role. Each node keeps its last 1000 requests.',
-    role: 'submitter of it',
+    role: 'owner',
     input: {
       service: Type.Optional(name),
       limit: Type.Optional(
         Type.Integer({ minimum: 1, maximum: limits.accessLinesMax, default: 100 }),
       ),
     },
-    output: Type.Array(refTo(VisitLine)),
+    output: Type.Array(refTo(AccessLogEntry)),
   }),
   show: endpoint({
     route: 'GET /services/:id',
@@ -137,7 +137,7 @@ export const services = defineEndpoints('services', {
     description:
       'If the service exists, this starts a rolling update, which is rolled back if the new replicas do not ' +
       'become ready. An unchanged spec has no effect.',
-    role: 'submitter of it',
+    role: 'owner',
     input: {
       name,
       replicas: Type.Optional(replicas),
@@ -164,7 +164,7 @@ export const services = defineEndpoints('services', {
     description:
       'Returns 409 if a service, a volume or a secret belongs to another project or to none. ' +
       'The request changes nothing.',
-    role: 'submitter of it',
+    role: 'owner',
     input: {
       project: ComposeProject,
       services: Type.Array(
@@ -199,7 +199,7 @@ export const services = defineEndpoints('services', {
     summary: 'Update part of a service spec',
     description:
       'Omitted fields keep their values. Environment variables, resources and requirements are merged by key.',
-    role: 'submitter of it',
+    role: 'owner',
     input: { id: Id, change: SpecChange },
     output: refTo(Service),
     audit: ({ id }) => ({ action: 'service.update', subject: id }),
@@ -207,7 +207,7 @@ export const services = defineEndpoints('services', {
   scale: endpoint({
     route: 'POST /services/:id/scale',
     summary: 'Set the number of replicas of a service',
-    role: 'submitter of it',
+    role: 'owner',
     input: { id: Id, replicas: Type.Optional(replicas), each_node: Type.Optional(eachNode) },
     output: refTo(Service),
     audit: ({ id, replicas: count, each_node: isEach }) => ({
@@ -223,7 +223,7 @@ export const services = defineEndpoints('services', {
     description:
       'Deploys the given version, or the latest previous version that worked, under a new version number. ' +
       'The replaced version joins the history, so a second rollback undoes the first.',
-    role: 'submitter of it',
+    role: 'owner',
     input: { id: Id, version: Type.Optional(Version) },
     output: refTo(Service),
     audit: ({ id, version }) => ({
@@ -237,7 +237,7 @@ export const services = defineEndpoints('services', {
   remove: endpoint({
     route: 'DELETE /services/:id',
     summary: 'Remove a service',
-    role: 'submitter of it',
+    role: 'owner',
     input: { id: Id },
     output: refTo(Service),
     audit: ({ id }) => ({ action: 'service.remove', subject: id }),

@@ -10,7 +10,11 @@ import { createSystemRandom } from '../../src/lib/system/random.ts';
 import { handle } from '../../src/platform/link/api.ts';
 import { LinkServer } from '../../src/platform/link/controller/server.ts';
 import { LinkEnvelope } from '../../src/platform/link/model/line-codec.ts';
-import type { DataOf, LinkMessage } from '../../src/platform/link/model/messages.ts';
+import {
+  type DataOf,
+  type LinkMessage,
+  linkVersion,
+} from '../../src/platform/link/model/messages.ts';
 import { LinkClient, type LinkClientHandlers } from '../../src/platform/link/node.ts';
 import { createTlsDialer } from '../../src/platform/link/tls/connection.ts';
 import { TlsListener } from '../../src/platform/link/tls/listener.ts';
@@ -77,6 +81,7 @@ async function listen(port: number): Promise<void> {
 }
 
 const registration: DataOf<'register'> = {
+  link_version: linkVersion,
   device_info: {
     hostname: 'h',
     platform: 'linux',
@@ -448,4 +453,17 @@ test('a member that opens links without end loses its oldest, and others keep th
     sockets.slice(1).filter(({ closed }) => closed),
     [],
   );
+});
+
+test('a node with another link version gets an error that names both versions', async () => {
+  const socket = await rawPeer(node);
+  socket.write(line({ message_type: 'register', data: { ...registration, link_version: 1 } }));
+  const [response] = await answersOf(socket, 1);
+  assert.deepEqual(response?.data, {
+    code: 'VERSION_MISMATCH',
+    message: 'incompatible link protocol versions',
+    detail: `the node uses version 1 and the controller uses version ${linkVersion}`,
+    hint: 'upgrade Muster on the node',
+  });
+  if (!socket.closed) await once(socket, 'close');
 });

@@ -146,8 +146,8 @@ describe('beacons on a LAN', () => {
       net_kbps: 1.5,
     };
     peer.send(Buffer.from(JSON.stringify(heartbeat)));
-    await untilNetwork(first, 'it is shown', ({ strangers }) =>
-      strangers.some(({ kind, name, gpus }) => kind === 'unsigned' && name === 'rig' && gpus === 1),
+    await untilNetwork(first, 'it is shown', ({ unknown_peers: peers }) =>
+      peers.some(({ kind, name, gpus }) => kind === 'unsigned' && name === 'rig' && gpus === 1),
     );
     assert.equal((await first.nodes()).length, 3);
     assert.match(await first.expect('network'), /rig +CoreLink, not signed/);
@@ -194,8 +194,8 @@ describe('beacons on a LAN', () => {
   test('a node that is removed cannot prove any more that it is a member', async () => {
     await untilHeard(first, 'second');
     await first.expect('nodes', 'remove', 'second', '--yes');
-    await untilNetwork(first, 'it is shown apart', ({ strangers }) =>
-      strangers.some(({ kind, name }) => kind === 'unproven' && name === 'second'),
+    await untilNetwork(first, 'it is shown apart', ({ unknown_peers: peers }) =>
+      peers.some(({ kind, name }) => kind === 'unproven' && name === 'second'),
     );
     assert.equal((await untilHeard(first, 'newcomer')).state, 'online');
   });
@@ -217,8 +217,8 @@ describe('two clusters on one LAN', () => {
       [home, 'rig', 'lab'],
       [lab, 'nas', 'home'],
     ] as const) {
-      await untilNetwork(node, `${other} is seen`, ({ strangers }) =>
-        strangers.some(
+      await untilNetwork(node, `${other} is seen`, ({ unknown_peers: peers }) =>
+        peers.some(
           (one) => one.kind === 'foreign' && one.name === other && one.cluster === cluster,
         ),
       );

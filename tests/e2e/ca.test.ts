@@ -56,7 +56,7 @@ describe('replacing the CA of a running cluster', () => {
     await controller.kill();
     await controller.up();
     assert.notEqual((await ca()).fingerprint, fingerprint);
-    await untilCa('all but one have moved on', ({ nodes_behind: behind }) => {
+    await untilCa('all but one have moved on', ({ nodes_pending: behind }) => {
       return behind.map(({ name }) => name).join() === away.name;
     });
     const again = await controller.muster(['ca', 'regen', '--yes']);
@@ -64,7 +64,7 @@ describe('replacing the CA of a running cluster', () => {
     for (const node of [controller, worker]) assert.equal((await withKey(key, node)).exitCode, 0);
 
     await away.up();
-    await untilCa('the last has moved on', ({ nodes_behind: behind }) => behind.length === 0);
+    await untilCa('the last has moved on', ({ nodes_pending: behind }) => behind.length === 0);
     const backup = join(controller.machine.directory, 'backup');
     await controller.expect('backup', backup);
     await controller.expect('ca', 'retire', '--yes');
@@ -107,6 +107,6 @@ describe('replacing the CA of a running cluster', () => {
     await until('it has left', () => !away.isRunning);
     await away.up({ join: (await (await controller.client()).request('POST /join/codes')).code });
     await untilOnline(controller, 3);
-    assert.deepEqual((await ca()).nodes_behind, []);
+    assert.deepEqual((await ca()).nodes_pending, []);
   });
 });

@@ -140,8 +140,11 @@ describe('memory of other machines, for programs', () => {
     const written = await first.muster(['mem', 'write', handle], { stdin: data });
     assert.equal(written.exitCode, 0, written.stderr);
     const isWhole = async () => {
-      const regions = await first.json<{ handle: string; replicas_now: number }[]>('mem', 'list');
-      return regions.filter((it) => it.handle === handle && it.replicas_now === 2).length === 2;
+      const regions = await first.json<{ handle: string; replicas_in_sync: number }[]>(
+        'mem',
+        'list',
+      );
+      return regions.filter((it) => it.handle === handle && it.replicas_in_sync === 2).length === 2;
     };
     await bed.lan.cut(nas.machine);
     assert.equal(hash(await read(first, handle)), hash(data));

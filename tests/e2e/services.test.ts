@@ -107,7 +107,7 @@ describe('services', () => {
     const asked = await show('asked');
     assert.deepEqual([asked.state, asked.version, asked.spec?.env], ['running', 4, undefined]);
     assert.deepEqual(
-      asked.earlier_versions?.map(({ version }) => version),
+      asked.previous_versions?.map(({ version }) => version),
       [2],
     );
     await controller.expect('services', 'remove', 'asked', '--yes');

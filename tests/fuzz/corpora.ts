@@ -106,12 +106,12 @@ export const lines: readonly string[] = [
   line('task_result', { ...ref, status: 'completed', execution_time: 1, result }),
   line('task_cancel', { ...ref, signal: 'SIGTERM', stale: true }),
   line('log_request', { ...ref, stream_id: 's', stream: 'stdout', offset_bytes: 0, follow: true }),
-  line('kept_asked', { ...ref, path: 'out/*', packed: true }),
-  line('kept_request', { ...ref, path: 'a', packed: false, stream_id: 's' }),
+  line('retained_list_request', { ...ref, path: 'out/*', packed: true }),
+  line('retained_files_request', { ...ref, path: 'a', packed: false, stream_id: 's' }),
   line('attempt_deleted', ref),
   line('node_log_request', { stream_id: 's', level: 'info', lines: 10, follow: true, since_ms: 5 }),
   line('renew', { csr_pem: 'x', signature: `${'A'.repeat(86)}==` }),
-  line('lending_asked', {
+  line('lending_request', {
     change: { is_on: false, off_for_ms: 60_000, battery_min: 50 },
     actor: 'alice',
     source: '10.0.0.1',

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { after, test } from 'node:test';
-import type { WhoView } from '../../src/accounts/api/sessions.ts';
+import type { IdentityView } from '../../src/accounts/api/sessions.ts';
 import { ManualClock } from '../../src/cluster/enrolment/testing/cluster.ts';
 import type { NodeView } from '../../src/cluster/nodes/api.ts';
 import { startCluster } from '../../src/daemon/testing/setup.ts';
@@ -13,7 +13,11 @@ import { Random } from '../../src/lib/testing/random.ts';
 import { TestClient } from '../../src/platform/http/testing/client.ts';
 import { documentedRoutes } from '../../src/platform/http/testing/routes.ts';
 import { decodeLine } from '../../src/platform/link/model/line-codec.ts';
-import { type LinkMessage, linkMessages } from '../../src/platform/link/model/messages.ts';
+import {
+  type LinkMessage,
+  linkMessages,
+  linkVersion,
+} from '../../src/platform/link/model/messages.ts';
 import type { TaskView } from '../../src/tasks/api/tasks.ts';
 import { isSoak, seed } from '../support/soak.ts';
 import { extremeValue } from './extreme-value.ts';
@@ -55,7 +59,7 @@ function openLink(random: Random): LineHandlers {
     backlogBytes: 0,
     write: (line) => {
       const { message_type: kind, message_id: id }: LinkMessage = JSON.parse(line);
-      if (kind !== 'gateway_asked' || random.integer(0, 1) === 0) return;
+      if (kind !== 'access_log_request' || random.integer(0, 1) === 0) return;
       const data = { original_message_id: id, result: extremeValue(GatewayReport, random) };
       const answer = { ...JSON.parse(lie(linkMessages.ack, random)), data };
       setImmediate(() => link.lines([JSON.stringify(answer)]));
@@ -84,7 +88,12 @@ async function submit(name: string): Promise<string> {
 function lie(schema: (typeof linkMessages)[keyof typeof linkMessages], random: Random): string {
   for (;;) {
     const message = { ...(extremeValue(schema, random) as object), sender_id: liar.nodeId };
-    const line = JSON.stringify(message);
+    // The controller rejects any other link version before it reads the rest of a registration.
+    const line = JSON.stringify(message, (key, value: object) =>
+      key === 'data' && schema === linkMessages.register
+        ? { ...value, link_version: linkVersion }
+        : value,
+    );
     // Its attempt at one of the tasks, in place of the task that it made up.
     const task = random.pick([...tasks, 'none']);
     const about = line
@@ -164,7 +173,7 @@ test('who asks without end, and waits for no answer, is cut off', () => {
   const register: LinkMessage = JSON.parse(lie(linkMessages.register, random));
   // One that names another start than before would be taken for a second daemon.
   link.lines([JSON.stringify({ ...register, data: { ...register.data, boot: undefined } })]);
-  const question = lie(linkMessages.room_asked, random);
+  const question = lie(linkMessages.memory_route_request, random);
   link.lines(Array.from({ length: limits.linkQuestionsMax }, () => question));
   assert.equal(isClosed, false);
   link.lines(Array.from({ length: 1000 }, () => question));
@@ -178,16 +187,16 @@ test('whomever it claims to speak for, it gets no more than its people may', asy
   const headers = { 'x-muster-forwarded-for': '127.0.0.1', 'x-muster-local': 'admin' };
   const call = (method: string, path: string, json: unknown) =>
     http.call(method, path, { headers, ...(method !== 'GET' && { json }) });
-  const who: WhoView = (await call('GET', '/api/v1/session', {})).json.data;
+  const who: IdentityView = (await call('GET', '/api/v1/session', {})).json.data;
   assert.match(who.actor, /^node:/);
   assert.equal(who.role, 'submitter');
   const routes = await documentedRoutes(client, admin);
   const closed = routes.filter(({ description }) =>
-    /^Needs the role `(operator|admin)`/.test(description),
+    /^Requires the `(operator|admin)` role/.test(description),
   );
   assert.ok(closed.length > 20);
   for (const { method, path, description } of closed) {
-    if (/certificate of a node/.test(description)) continue;
+    if (/node certificate/.test(description)) continue;
     const { status, text } = await call(method, path.replace(/\{[^}]+\}/g, liar.nodeId), {});
     assert.ok([400, 403].includes(status), `${method} ${path}: ${status} ${text}`);
   }
@@ -213,7 +222,7 @@ test('nobody keeps copies of regions for it but those of who has come to its mem
     write: (line) => {
       const message: LinkMessage = JSON.parse(line);
       const about = { original_message_id: message.message_id, result: memory };
-      if (message.message_type === 'memory_asked') setImmediate(() => say('ack', about));
+      if (message.message_type === 'memory_access_request') setImmediate(() => say('ack', about));
       if (message.message_type !== 'ack' && message.message_type !== 'error') return;
       answers.get(message.data.original_message_id ?? '')?.(message);
     },
@@ -229,9 +238,10 @@ test('nobody keeps copies of regions for it but those of who has come to its mem
   };
   await say('register', registration);
   const handle = `${primary.nodeId.slice(0, 4)}000000000001`;
-  const copyFor = (owner: string) => say('backup_asked', { handle, owner, size_bytes: 1 });
+  const copyFor = (owner: string) =>
+    say('replica_placement_request', { handle, owner, size_bytes: 1 });
   const key = await own.cluster.key('submitter');
-  const who: WhoView = (await own.client.call('GET', '/api/v1/session', { key })).json.data;
+  const who: IdentityView = (await own.client.call('GET', '/api/v1/session', { key })).json.data;
   for (const owner of ['user:anna', who.actor, 'node:honest']) {
     const { message_type: kind, data } = await copyFor(owner);
     assert.deepEqual([kind, 'code' in data && data.code], ['error', 'PERMISSION_DENIED'], owner);
@@ -242,12 +252,12 @@ test('nobody keeps copies of regions for it but those of who has come to its mem
   assert.equal((await copyFor('user:anna')).message_type, 'error');
   const [copied, asked] = await Promise.all([
     copyFor(who.actor),
-    other.answer('memory_asked', { ...memory, holding: 'none' }),
+    other.answer('memory_access_request', { ...memory, holding: 'none' }),
   ]);
   assert.equal(copied.message_type, 'ack', JSON.stringify(copied));
   // The other machine goes by this, and not by what the primary says.
   assert.deepEqual(asked, {
-    whom: `replica:${primary.nodeId}\n${handle}\n0\n${who.actor}`,
+    principal: `replica:${primary.nodeId}\n${handle}\n0\n${who.actor}`,
     handle,
   });
   link.closed(null);

@@ -100,11 +100,11 @@ class Client:
         """Adds to the 8 bytes there, which are a big-endian number; returns the sum."""
         return self._memory.add(handle, offset, number)
 
-    def rgrant(self, handle: int, whom: str, rights: str = "r") -> None:
+    def rgrant(self, handle: int, grantee: str, rights: str = "r") -> None:
         """Lets somebody else (``key:ci``, ``user:ann``) read (``r``), write (``w``) or both; ``""`` ends that."""
         if rights not in _RIGHTS:
             raise MusterError("INVALID_ARGUMENT", 'rights are "r", "w", "rw" or ""', repr(rights))
-        self._memory.grant(handle, whom, _RIGHTS[rights])
+        self._memory.grant(handle, grantee, _RIGHTS[rights])
 
     def rstat(self, handle: int) -> Region:
         """Size, lease, rights and label of a region, and whether it survives a reboot."""

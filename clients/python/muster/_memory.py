@@ -72,7 +72,7 @@ class Region:
     persistent: bool
     #: Machines that are to have it, and those that have all of it now.
     replicas: int = 1
-    replicas_now: int = 1
+    replicas_in_sync: int = 1
 
 
 class _Machine:
@@ -218,8 +218,8 @@ class Memory:
     def add(self, handle: int, offset: int, number: int) -> int:
         return int.from_bytes(self._ask(_ADD, handle, _pack(">QQ", offset, number % (1 << 64))), "big")
 
-    def grant(self, handle: int, whom: str, rights: int) -> None:
-        self._ask(_GRANT, handle, bytes((rights,)), whom.encode())
+    def grant(self, handle: int, grantee: str, rights: int) -> None:
+        self._ask(_GRANT, handle, bytes((rights,)), grantee.encode())
 
     def region(self, handle: int) -> Region:
         return next(_regions(self._ask(_STAT, handle)))

@@ -255,9 +255,9 @@ impl Machine {
     }
 
     /// Lets somebody else (`key:ci`, `user:anna`) read, write, do both, or nothing any more.
-    pub fn grant(&mut self, region: Handle, whom: &str, reads: bool, writes: bool) -> Result<()> {
+    pub fn grant(&mut self, region: Handle, grantee: &str, reads: bool, writes: bool) -> Result<()> {
         let rights = u8::from(reads) | u8::from(writes) << 1;
-        self.ask(command::GRANT, region.0, &[&[rights], whom.as_bytes()]).map(drop)
+        self.ask(command::GRANT, region.0, &[&[rights], grantee.as_bytes()]).map(drop)
     }
 
     /// Any length. Nothing is written past the end.

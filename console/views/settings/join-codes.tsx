@@ -1,5 +1,5 @@
 import { useSignal } from '@preact/signals';
-import type { JoinCodeView, OpenJoinCodeView } from '../../../src/client/client.ts';
+import type { ActiveJoinCodeView, JoinCodeView } from '../../../src/client/client.ts';
 import { request } from '../../api/api.ts';
 import { useEndpoint } from '../../api/live.ts';
 import { Asking, Confirm, Dialog, Opener } from '../../parts/dialog.tsx';
@@ -11,7 +11,7 @@ import { ago, until } from '../../pure/format.ts';
 import { JoinCommands } from '../invite.tsx';
 import { type LocalRoleOption, localRoleOptions } from './role-text.ts';
 
-const columns: readonly PlainColumn<OpenJoinCodeView>[] = [
+const columns: readonly PlainColumn<ActiveJoinCodeView>[] = [
   { title: 'Code', cell: ({ id }) => <code>{id}</code> },
   { title: 'Roles', cell: ({ roles }) => roles.join(', ') },
   { title: 'Its users are', cell: ({ local_role: role }) => (role === 'none' ? 'nobody' : role) },

@@ -7,7 +7,7 @@ import {
   refTo,
 } from '../../platform/http/api/endpoint.ts';
 
-export const AuditRow = namedObject('AuditLine', {
+export const AuditRow = namedObject('AuditEntry', {
   at: Time,
   actor: Type.String({ description: 'the caller, e.g. local or key:ci' }),
   action: Type.String({ description: 'e.g. node.approve' }),

@@ -27,7 +27,7 @@ export const Session = named('Session', Type.Object(session));
 export type SessionView = Wire<typeof Session>;
 
 /** The identity of the caller, as authenticated by the node. */
-export const Who = namedObject('Who', {
+export const Identity = namedObject('Identity', {
   kind: Type.Enum(['local', 'key', 'session', 'forwarded', 'node']),
   actor: Type.String({ description: 'name of the caller in the audit log' }),
   user: nullable(Type.String()),
@@ -37,7 +37,7 @@ export const Who = namedObject('Who', {
   }),
   session: nullable(Type.Object(session)),
 });
-export type WhoView = Wire<typeof Who>;
+export type IdentityView = Wire<typeof Identity>;
 
 export const SigninLink = named(
   'SigninLink',
@@ -50,8 +50,8 @@ export const sessions = defineEndpoints('sessions', {
   who: endpoint({
     route: 'GET /session',
     summary: 'Show the identity of the caller',
-    role: 'anybody known',
-    output: refTo(Who),
+    role: 'authenticated',
+    output: refTo(Identity),
   }),
   list: endpoint({
     route: 'GET /sessions',

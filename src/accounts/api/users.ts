@@ -73,7 +73,7 @@ export const users = defineEndpoints('users', {
     summary: 'Set a new password',
     description:
       'Users who change their own password must supply the current one. Their other sessions are revoked.',
-    role: 'admin or oneself',
+    role: 'admin or self',
     input: {
       name,
       password: Password,

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { type TestAnswer, TestClient } from '../../platform/http/testing/client.ts';
-import type { SessionView, WhoView } from '../api/sessions.ts';
+import type { IdentityView, SessionView } from '../api/sessions.ts';
 import type { UserView } from '../api/users.ts';
 
 const password = 'correct horse battery';
@@ -39,7 +39,7 @@ test('a person signs in with name and password, sees who they are, and signs out
     /^__Host-muster_session=[\w-]{43}; Max-Age=28800; Path=\/; HttpOnly; Secure; SameSite=Strict$/,
   );
   const cookie = cookieOf(answer);
-  const who = (await client.call('GET', '/api/v1/session', { cookie })).json.data as WhoView;
+  const who = (await client.call('GET', '/api/v1/session', { cookie })).json.data as IdentityView;
   assert.deepEqual(
     [who.kind, who.actor, who.user, who.role],
     ['session', 'user:alice', 'alice', 'operator'],

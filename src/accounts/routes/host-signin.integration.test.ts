@@ -8,7 +8,7 @@ import type { Log } from '../../lib/ports/log.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { type TestAnswer, TestClient } from '../../platform/http/testing/client.ts';
 import type { AuditView } from '../api/audit.ts';
-import type { WhoView } from '../api/sessions.ts';
+import type { IdentityView } from '../api/sessions.ts';
 import { PamAccounts } from '../pam/pam-accounts.ts';
 
 const system = createSystemClock();
@@ -41,7 +41,7 @@ test('an account of the machine signs in by PAM, with the role of the settings',
   const answer = await signIn('the host password');
   assert.equal(answer.status, 201, answer.text);
   const cookie = cookieOf(answer);
-  const who = (await client.call('GET', '/api/v1/session', { cookie })).json.data as WhoView;
+  const who = (await client.call('GET', '/api/v1/session', { cookie })).json.data as IdentityView;
   const user = `${username}@first`;
   assert.deepEqual([who.actor, who.user, who.role], [`user:${user}`, user, 'operator']);
   const [line] = await audited();
@@ -83,7 +83,7 @@ test('a user of the cluster with the same name has its own password only, and en
   const answer = await signIn('a password of the cluster');
   assert.equal(answer.status, 201, answer.text);
   const own = { cookie: cookieOf(answer) };
-  const who = (await client.call('GET', '/api/v1/session', own)).json.data as WhoView;
+  const who = (await client.call('GET', '/api/v1/session', own)).json.data as IdentityView;
   assert.deepEqual([who.user, who.role], [username, 'viewer']);
 });
 

@@ -35,7 +35,7 @@ export function sessionRoutes(app: App, operations: Operations, guard: SigninGua
     {
       config: { open: true },
       schema: {
-        ...about('sessions', 'Sign in with name and password', 'nobody', 'Sets the cookie.'),
+        ...about('sessions', 'Sign in with name and password', 'public', 'Sets the cookie.'),
         body: SigninBody,
         response: answers(201, SignedIn),
       },

@@ -6,7 +6,7 @@ import type { BackupView } from '../../daemon/api.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { StatusView } from '../api.ts';
-import type { NetworkView, StrangerView } from '../discovery/api.ts';
+import type { NetworkView, UnknownPeerView } from '../discovery/api.ts';
 import { whyNothing } from '../enrolment/cli/join.ts';
 import type { MemberView } from '../gossip/api.ts';
 
@@ -82,8 +82,10 @@ export async function showNetwork(cli: Cli): Promise<void> {
   await cli.showList(networkView, rows, 'nobody is heard on this network');
   if (cli.format !== 'table') return;
   await cli.note(whyNothing({ ...network, clusters: [] }));
-  if (network.duplicate_at !== null) {
-    await cli.note(`another machine runs with the identity of this node: ${network.duplicate_at}`);
+  if (network.duplicate_address !== null) {
+    await cli.note(
+      `another machine runs with the identity of this node: ${network.duplicate_address}`,
+    );
   }
 }
 
@@ -233,7 +235,7 @@ interface NetworkRow {
 }
 
 /** What people call the kinds of strangers. */
-const kinds: Readonly<Record<StrangerView['kind'], string>> = {
+const kinds: Readonly<Record<UnknownPeerView['kind'], string>> = {
   foreign: 'another cluster',
   joining: 'wants to join',
   unproven: 'says to be a member, without proof',
@@ -242,7 +244,7 @@ const kinds: Readonly<Record<StrangerView['kind'], string>> = {
 };
 
 /** Members first. */
-function networkRows({ nodes, strangers }: NetworkView): readonly NetworkRow[] {
+function networkRows({ nodes, unknown_peers: peers }: NetworkView): readonly NetworkRow[] {
   return [
     ...nodes.map((node) => ({
       ...node,
@@ -250,7 +252,7 @@ function networkRows({ nodes, strangers }: NetworkView): readonly NetworkRow[] {
       tone: node.state === 'online' ? ('ok' as const) : ('warning' as const),
       cluster: null,
     })),
-    ...strangers.map((stranger) => ({
+    ...peers.map((stranger) => ({
       ...stranger,
       what: kinds[stranger.kind],
       tone: stranger.kind === 'unproven' ? ('danger' as const) : ('off' as const),

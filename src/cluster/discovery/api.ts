@@ -3,7 +3,7 @@ import type { MusterError } from '../../lib/errors.ts';
 import { Count, nullable, Texts, Type, type Wire } from '../../lib/schema.ts';
 import { defineEndpoints, endpoint, namedObject, refTo } from '../../platform/http/api/endpoint.ts';
 import type { MemberView } from '../gossip/api.ts';
-import type { HeardClusterView } from './model/unknown-peers.ts';
+import type { DiscoveredClusterView } from './model/unknown-peers.ts';
 
 const IpAddress = Type.String({ description: 'IP address' });
 const AgeMs = Type.Integer({ description: 'time since the last beacon' });
@@ -21,12 +21,12 @@ export type NetworkInterfaceView = Wire<typeof Interface>;
 /** The clusters that a machine discovers before it joins one. */
 export interface DiscoveryView {
   readonly enabled: boolean;
-  readonly clusters: readonly HeardClusterView[];
+  readonly clusters: readonly DiscoveredClusterView[];
   readonly interfaces: readonly NetworkInterfaceView[];
 }
 
 /** A cluster member, as described by its beacons. */
-const HeardNode = Type.Object({
+const DiscoveredNode = Type.Object({
   id: Type.String(),
   name: Type.String(),
   state: Type.Enum(['online', 'stale']),
@@ -39,12 +39,12 @@ const HeardNode = Type.Object({
   /** The peer's clock minus the responding node's clock, less the network delay. */
   clock_ahead_ms: Type.Integer(),
   /** The node descriptor, or null until it has been received. */
-  card: nullable(Type.Record(Type.String(), Type.Unknown())),
+  descriptor: nullable(Type.Record(Type.String(), Type.Unknown())),
 });
-export type HeardNodeView = Wire<typeof HeardNode>;
+export type DiscoveredNodeView = Wire<typeof DiscoveredNode>;
 
 /** A machine on the local network that is not a cluster member. */
-const Stranger = Type.Object({
+const UnknownPeer = Type.Object({
   kind: Type.Enum(['foreign', 'joining', 'unproven', 'unconfirmed', 'unsigned']),
   id: Type.String(),
   name: Type.String(),
@@ -56,18 +56,18 @@ const Stranger = Type.Object({
   gpus: Count,
   age_ms: AgeMs,
 });
-export type StrangerView = Wire<typeof Stranger>;
+export type UnknownPeerView = Wire<typeof UnknownPeer>;
 
 /** The peers that the responding node has discovered on its local networks. */
 export const Network = namedObject('Network', {
   enabled: Type.Boolean(),
   interfaces: Type.Array(Interface),
-  nodes: Type.Array(HeardNode, { description: 'members' }),
-  strangers: Type.Array(Stranger, {
+  nodes: Type.Array(DiscoveredNode, { description: 'members' }),
+  unknown_peers: Type.Array(UnknownPeer, {
     description: 'machines on this network that are not members; their data is unverified',
   }),
   /** Address of another machine that uses this node's identity. */
-  duplicate_at: nullable(IpAddress),
+  duplicate_address: nullable(IpAddress),
   /** Datagram counts by outcome. */
   counters: Type.Record(Type.String(), Type.Integer()),
 });

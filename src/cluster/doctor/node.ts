@@ -191,7 +191,7 @@ async function gatherNetwork(
       live === null && standing === null
         ? clusters.map(({ name, address }) => `${name} at ${address}`)
         : null,
-    duplicateAt: network.duplicate_at,
+    duplicateAt: network.duplicate_address,
     ownAnswers: ownAt === null ? null : answers.get(own?.name ?? '')?.answers === 'directly',
     peers: peers.map((peer, i) => ({
       ...peerFacts(peer, network, answers.get(peer.name), servers[i]),

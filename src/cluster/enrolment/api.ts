@@ -25,14 +25,14 @@ export const JoinCode = namedObject('JoinCode', {
 export type JoinCodeView = Wire<typeof JoinCode>;
 
 /** A join code that is still valid. The code itself is returned only when it is created. */
-export const OpenJoinCode = namedObject('OpenJoinCode', {
+export const ActiveJoinCode = namedObject('ActiveJoinCode', {
   id: Type.String(),
   created_at: Time,
   expires_at: Time,
   roles: Texts,
   local_role: LocalRole,
 });
-export type OpenJoinCodeView = Wire<typeof OpenJoinCode>;
+export type ActiveJoinCodeView = Wire<typeof ActiveJoinCode>;
 
 export const JoinRequest = namedObject('JoinRequest', {
   id: Type.String(),
@@ -48,7 +48,7 @@ export const JoinRequest = namedObject('JoinRequest', {
 export type JoinRequestView = Wire<typeof JoinRequest>;
 
 /** Responses to a machine that is not yet a member. See `model/join-messages.ts`. */
-export const JoinAnswerSchema = named('JoinAnswer', JoinAnswer);
+export const JoinAnswerSchema = named('JoinResponse', JoinAnswer);
 export const JoinOfferSchema = named('JoinOffer', JoinOffer);
 export const JoinProgressSchema = named('JoinProgress', JoinProgress);
 
@@ -78,7 +78,7 @@ export const joining = defineEndpoints('nodes', {
     route: 'GET /join/codes',
     summary: 'List valid join codes',
     role: 'admin',
-    output: Type.Array(refTo(OpenJoinCode)),
+    output: Type.Array(refTo(ActiveJoinCode)),
   }),
   endInvitation: endpoint({
     route: 'DELETE /join/codes/:id',
@@ -86,7 +86,7 @@ export const joining = defineEndpoints('nodes', {
     description: 'The code can no longer be used to join.',
     role: 'admin',
     input: { id: Id },
-    output: refTo(OpenJoinCode),
+    output: refTo(ActiveJoinCode),
     audit: ({ id }) => ({ action: 'join_code.end', subject: id }),
   }),
   requests: endpoint({

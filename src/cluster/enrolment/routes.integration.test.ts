@@ -7,7 +7,7 @@ import { TestClient } from '../../platform/http/testing/client.ts';
 import { HttpsControllerFiles, HttpsJoinClient } from '../../platform/link/controller-client.ts';
 import { FileBlobs } from '../../tasks/files/blob-store.ts';
 import type { NodeView } from '../nodes/api.ts';
-import type { JoinCodeView, JoinRequestView, OpenJoinCodeView } from './api.ts';
+import type { ActiveJoinCodeView, JoinCodeView, JoinRequestView } from './api.ts';
 import { decodeJoinCode } from './model/join-code.ts';
 import { joinByApproval, joinByCode } from './node.ts';
 import { testApplicant } from './testing/cluster.ts';
@@ -57,7 +57,7 @@ test('a machine joins with a pasted code and is then known', async () => {
 test('an open join code is listed without its secret until it is ended, and lets nobody in then', async () => {
   const made = await newCode({ roles: ['memory'], local_role: 'none' });
   const list = async () =>
-    (await admin.call('GET', '/api/v1/join/codes')).json.data as readonly OpenJoinCodeView[];
+    (await admin.call('GET', '/api/v1/join/codes')).json.data as readonly ActiveJoinCodeView[];
   const [open] = await list();
   assert.ok(open);
   assert.deepEqual([open.id, open.roles, open.local_role], [made.id, ['memory'], 'none']);

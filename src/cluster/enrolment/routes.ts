@@ -37,7 +37,7 @@ export function joinRoutes(app: App, operations: Operations, failedSignins: Fail
     {
       config: { open: true },
       schema: {
-        ...about('joining', 'Join with a join code', 'nobody'),
+        ...about('joining', 'Join with a join code', 'public'),
         body: JoinByCode,
         response: answers(200, refTo(JoinAnswerSchema)),
       },
@@ -53,7 +53,7 @@ export function joinRoutes(app: App, operations: Operations, failedSignins: Fail
     {
       config: { open: true },
       schema: {
-        ...about('joining', 'Ask to join by approval', 'nobody'),
+        ...about('joining', 'Ask to join by approval', 'public'),
         body: JoinByApproval,
         response: answers(201, refTo(JoinOfferSchema)),
       },
@@ -68,7 +68,7 @@ export function joinRoutes(app: App, operations: Operations, failedSignins: Fail
     {
       config: { open: true },
       schema: {
-        ...about('joining', 'Open the commitment of a request', 'nobody'),
+        ...about('joining', 'Open the commitment of a request', 'public'),
         params: IdParams,
         body: JoinReveal,
         response: answers(200, Type.Object({})),
@@ -84,7 +84,7 @@ export function joinRoutes(app: App, operations: Operations, failedSignins: Fail
     {
       config: { open: true },
       schema: {
-        ...about('joining', 'Ask how a request was decided', 'nobody', 'Waits for the decision.'),
+        ...about('joining', 'Ask how a request was decided', 'public', 'Waits for the decision.'),
         params: IdParams,
         body: JoinPoll,
         response: answers(200, refTo(JoinProgressSchema)),
@@ -103,7 +103,7 @@ function renewalRoute(app: App, { join }: Operations, failedSignins: FailedSigni
         ...about(
           'joining',
           'Renew the certificate of a member',
-          'nobody',
+          'public',
           'For one that has no link, since its certificate does not hold: its identity key proves who it is.',
         ),
         body: MemberRenewal,
@@ -137,7 +137,7 @@ export function programRoutes(app: App, operations: Operations): void {
 
 function routesForMembers(app: App, { programs }: Operations): void {
   app.get(
-    '/programs/:platform/file',
+    '/executables/:platform/file',
     {
       schema: {
         ...about('nodes', 'Download it', 'viewer'),
@@ -160,21 +160,21 @@ function routesForInvited(app: App, { join }: Operations): void {
     {
       config: { open: true },
       schema: {
-        ...about('joining', 'What the line of an invitation fetches first', 'nobody'),
+        ...about('joining', 'What the line of an invitation fetches first', 'public'),
         response: answersContent('a script for sh', plain),
       },
     },
     async (_request, reply) => reply.type(plain).send(installScript),
   );
   app.get(
-    '/join/programs/:platform',
+    '/join/executables/:platform',
     {
       config: { open: true },
       schema: {
         ...about(
           'joining',
           'Which file is Muster for a machine that joins',
-          'nobody',
+          'public',
           'For shells: a line with its SHA-256 and the proof for who has the join code, or `making`, or why not.',
         ),
         params: PlatformParams,
@@ -196,11 +196,11 @@ function routesForInvited(app: App, { join }: Operations): void {
     },
   );
   app.get(
-    '/join/programs/:platform/file',
+    '/join/executables/:platform/file',
     {
       config: { open: true },
       schema: {
-        ...about('joining', 'Download Muster for a machine that joins', 'nobody'),
+        ...about('joining', 'Download Muster for a machine that joins', 'public'),
         params: PlatformParams,
         querystring: Invitation,
         response: answersContent('its bytes', octets),

@@ -88,8 +88,8 @@ export class Lending {
       const { clock, machine, defaults, file, log } = this.#deps;
       if (!isOwner) refuseAdmin(this.#rules, change);
       const changed = changedRules(this.#rules, change, clock.wallNow(), machine);
-      const rules = change.folders
-        ? { ...changed, folders: await this.#shareable(change.folders) }
+      const rules = change.directories
+        ? { ...changed, directories: await this.#shareable(change.directories) }
         : changed;
       await file.write(differences(rules, defaults));
       log.info('this machine is lent in another way', { actor, ...change });
@@ -102,9 +102,9 @@ export class Lending {
 
   /** Those that are new are looked at; what is shared already may be away now. */
   async #shareable(wanted: readonly string[]): Promise<string[]> {
-    const { folders = [] } = this.#rules;
+    const { directories = [] } = this.#rules;
     const found = wanted.map(async (path) =>
-      folders.includes(path) ? path : await this.#deps.folders.shareable(path),
+      directories.includes(path) ? path : await this.#deps.folders.shareable(path),
     );
     return [...new Set(await Promise.all(found))].toSorted();
   }
@@ -170,7 +170,7 @@ function isMeasured({ mains_only, battery_min, temperature_max }: LendingRules):
 }
 
 function refuseAdmin({ admins }: LendingRules, change: LendingChange): void {
-  if (admins && change.admins === undefined && change.folders === undefined) return;
+  if (admins && change.admins === undefined && change.directories === undefined) return;
   throw new MusterError('PERMISSION_DENIED', 'only the owner of that machine may change this', {
     details: admins
       ? 'what admins of the cluster may do, and what tasks may read, is for its owner to say'

@@ -22,7 +22,7 @@ export class JsonLendingFile implements LendingFile {
     const text = await readPrivateFile(this.#path);
     if (text === undefined) return {};
     try {
-      const rules: unknown = JSON.parse(text);
+      const rules = migrate(JSON.parse(text));
       const fault = findViolation(SomeRules, rules);
       if (fault) throw new Error(`${fault.path.slice(1)} ${describeViolation(fault)}`.trimStart());
       // The schema has just accepted it.
@@ -41,4 +41,11 @@ export class JsonLendingFile implements LendingFile {
   async write(rules: Partial<LendingRules>): Promise<void> {
     await writePrivateFile(this.#path, `${JSON.stringify(rules, null, 1)}\n`);
   }
+}
+
+/** Earlier versions stored `directories` under the name `folders`. */
+function migrate(stored: unknown): unknown {
+  if (typeof stored !== 'object' || stored === null || !('folders' in stored)) return stored;
+  const { folders, ...rest } = stored;
+  return { directories: folders, ...rest };
 }

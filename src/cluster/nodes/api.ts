@@ -82,7 +82,7 @@ export const Node = namedObject('Node', {
 export type NodeView = Wire<typeof Node>;
 
 /** The names of all fields of `NodeView`. */
-export const nodeColumns = Object.keys(Node.properties) as (keyof NodeView)[]; // The keys come from the schema.
+export const nodeColumns = Object.keys(Node.properties) as (keyof NodeView)[]; // keys of the schema
 
 const Measured = nullable(Type.Number());
 
@@ -142,7 +142,7 @@ export const NodeMetrics = namedObject('NodeMetrics', {
   /** All samples from the last 15 minutes. */
   recent: History,
   /** The last 24 hours, downsampled to one point per `step_ms`. */
-  thinned: Type.Object({ step_ms: Count, mean: History, max: History }),
+  downsampled: Type.Object({ step_ms: Count, mean: History, max: History }),
 });
 export type NodeMetricsView = Wire<typeof NodeMetrics>;
 

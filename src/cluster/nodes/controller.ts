@@ -130,7 +130,7 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
     async lend({ id, ...change }, { caller }) {
       const { actor } = caller.principal;
       const asked = { change, actor, source: caller.source };
-      return lendingView(await links.request(find(id).id, 'lending_asked', asked));
+      return lendingView(await links.request(find(id).id, 'lending_request', asked));
     },
     async remove({ id: nameOrId }, { commit }) {
       const node = find(nameOrId);
@@ -230,7 +230,7 @@ function metricsView(
     gpus: gpuViews(node),
     loads: node.loads,
     recent: historyView(history?.recent(nowMs)),
-    thinned: {
+    downsampled: {
       step_ms: thinnedStepMs,
       mean: historyView(history?.means(nowMs)),
       max: historyView(history?.maxima(nowMs)),

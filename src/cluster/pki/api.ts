@@ -15,18 +15,18 @@ export const Ca = namedObject('Ca', {
   }),
   since: nullable(Type.String({ description: 'time of the last rotation; null for the first CA' })),
   until: nullable(Type.String({ description: 'when trust in the previous CAs ends' })),
-  former: Type.Array(
+  previous: Type.Array(
     Type.Object({
       fingerprint: Type.String(),
       is_trusted: Type.Boolean(),
-      keys_work: Type.Boolean({
+      api_keys_valid: Type.Boolean({
         description: 'whether API keys that pin this CA can still connect',
       }),
     }),
   ),
-  keys_void: { ...Count, description: 'number of API keys issued under a compromised CA' },
+  invalid_api_keys: { ...Count, description: 'number of API keys issued under a compromised CA' },
   nodes_total: Count,
-  nodes_behind: Type.Array(
+  nodes_pending: Type.Array(
     Type.Object({
       id: Type.String(),
       name: Type.String(),
@@ -34,7 +34,7 @@ export const Ca = namedObject('Ca', {
     }),
     { description: 'nodes that have not yet presented a certificate from the signing CA' },
   ),
-  todo: Type.Array(Type.String(), { description: 'actions that an administrator must take' }),
+  next_steps: Type.Array(Type.String(), { description: 'actions that an administrator must take' }),
 });
 export type CaView = Wire<typeof Ca>;
 
@@ -72,7 +72,7 @@ export const ca = defineEndpoints('cluster', {
     }),
   }),
   settle: endpoint({
-    route: 'DELETE /ca/former',
+    route: 'DELETE /ca/previous',
     summary: 'Stop trusting previous CAs',
     role: 'admin',
     output: refTo(Ca),

@@ -322,14 +322,15 @@ function caView({ ca, enrolment, queue, keys }: CaOperationsDeps) {
     phase: caPhase,
     since: isoTimeOrNull(caSince),
     until: isoTimeOrNull(caUntil),
-    former: formerCas.map(({ fingerprint, isTrusted, linkPem }) => ({
+    previous: formerCas.map(({ fingerprint, isTrusted, linkPem }) => ({
       fingerprint,
       is_trusted: isTrusted,
-      keys_work: linkPem !== null,
+      api_keys_valid: linkPem !== null,
     })),
-    keys_void: keys.list().filter(({ createdAt }) => createdAt < (keysVoidBefore ?? 0)).length,
+    invalid_api_keys: keys.list().filter(({ createdAt }) => createdAt < (keysVoidBefore ?? 0))
+      .length,
     nodes_total: nodes.length,
-    nodes_behind: behind.map(({ id, name, state }) => ({ id, name, state })),
+    nodes_pending: behind.map(({ id, name, state }) => ({ id, name, state })),
   };
-  return { ...facts, todo: caTodo(facts) };
+  return { ...facts, next_steps: caTodo(facts) };
 }

@@ -222,7 +222,7 @@ export class Controller {
       store,
       clock,
       box: deps.secretBox,
-      tell: (data) => this.queue.links.broadcast({ message_type: 'own_certificates', data }),
+      tell: (data) => this.queue.links.broadcast({ message_type: 'custom_certificates', data }),
     });
     this.metrics = new NodeMetrics({
       clock,
@@ -535,7 +535,7 @@ export class Controller {
         if (name !== undefined) this.#nodeNamesItself(nodeId, name);
         return [
           this.#factsFor(nodeId),
-          { message_type: 'own_certificates', data: this.certificates.shown } as const,
+          { message_type: 'custom_certificates', data: this.certificates.shown } as const,
           ...(routes === null ? [] : [{ message_type: 'service_routes', data: routes } as const]),
         ];
       },
@@ -545,13 +545,13 @@ export class Controller {
           const { certificate_pem } = await this.enrolment.renewClaimed(nodeId, request, claim);
           return { certificate_pem };
         },
-        caller_asked: async (asked, nodeId) => this.#memory.callerOf(asked, nodeId),
-        room_asked: (asked) => this.#memory.placeFor(asked),
-        replica_asked: (asked, nodeId) => this.#memory.claim(asked, nodeId),
-        backup_asked: (asked, nodeId) => this.#memory.backupFor(asked, nodeId),
-        region_asked: (asked, nodeId) => this.#memory.accessFor(asked, nodeId),
+        auth_request: async (asked, nodeId) => this.#memory.callerOf(asked, nodeId),
+        memory_route_request: (asked) => this.#memory.placeFor(asked),
+        replica_claim_request: (asked, nodeId) => this.#memory.claim(asked, nodeId),
+        replica_placement_request: (asked, nodeId) => this.#memory.backupFor(asked, nodeId),
+        region_access_request: (asked, nodeId) => this.#memory.accessFor(asked, nodeId),
         certify_service: (request) => this.#serviceCertificates.certify(request),
-        secrets_asked: async ({ task_id: taskId, attempt }, nodeId) => ({
+        secrets_request: async ({ task_id: taskId, attempt }, nodeId) => ({
           values: this.secrets.ofAttempt({ taskId, attempt }, nodeId),
         }),
       },
@@ -628,14 +628,14 @@ export class Controller {
 
   /** Tells all connected nodes what every member must know. */
   readonly #tellFacts = (): void => {
-    this.queue.links.broadcast({ message_type: 'cluster_facts', data: this.#facts() });
+    this.queue.links.broadcast({ message_type: 'cluster_info', data: this.#facts() });
   };
 
   /** The same for one node, with its name. */
   #factsFor(nodeId: string): OutgoingMessage {
     const { name } = this.enrolment.node(nodeId) ?? {};
     const data = { ...this.#facts(), ...(name !== undefined && { node_name: name }) };
-    return { message_type: 'cluster_facts', data };
+    return { message_type: 'cluster_info', data };
   }
 
   #facts(): ClusterFacts {

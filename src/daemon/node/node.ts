@@ -145,7 +145,10 @@ export class Node implements Host {
   /** Who is heard on the local networks. */
   network(): NetworkView {
     const heard = this.beacon.view();
-    return { ...heard, duplicate_at: heard.duplicate_at ?? this.#worker?.otherDaemonAt ?? null };
+    return {
+      ...heard,
+      duplicate_address: heard.duplicate_address ?? this.#worker?.otherDaemonAt ?? null,
+    };
   }
 
   /** This machine as it was measured last; null: nobody has measured it. */
@@ -164,7 +167,7 @@ export class Node implements Host {
   }
 
   /** What a controller tells of the cluster: a node that was away learns of it with its next link. */
-  async #takeFacts({ node_name: name, ...facts }: DataOf<'cluster_facts'>): Promise<void> {
+  async #takeFacts({ node_name: name, ...facts }: DataOf<'cluster_info'>): Promise<void> {
     if (name !== undefined) await this.#takeName(name);
     await this.#takeRemoved(facts.removed_nodes);
     if (this.#around.controller()) return;

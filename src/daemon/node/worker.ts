@@ -60,7 +60,7 @@ interface Surroundings {
   whereIs(nodeId: string): ControllerAddress | undefined;
   linkOpened(): void;
   /** A controller told what every member must know of the cluster. */
-  factsTold(facts: DataOf<'cluster_facts'>): void;
+  factsTold(facts: DataOf<'cluster_info'>): void;
 }
 
 /** This node as a worker: what it lends, what it runs, its link. */
@@ -110,9 +110,13 @@ export class NodeWorker {
       lend: (capabilities) => this.#lend(capabilities),
       secretsOf: (key) => this.#secretsOf(key),
       wayToRegion: ({ taskId: task_id, attempt }, wanted) =>
-        this.#link.request('region_asked', { task_id, attempt, ...wanted }),
+        this.#link.request('region_access_request', { task_id, attempt, ...wanted }),
       sharedDirectory: (path, isWhole) =>
-        workerDeps.sharedDirectories.find(path, this.#lending.state.rules.folders ?? [], isWhole),
+        workerDeps.sharedDirectories.find(
+          path,
+          this.#lending.state.rules.directories ?? [],
+          isWhole,
+        ),
       cannotWrite: () => void this.#measuring.tell(),
       register: () => this.#link.renew(),
       send: (draft) => this.#link.send(draft),
@@ -216,18 +220,18 @@ export class NodeWorker {
             ...(isGpu && { is_gpu: true }),
           };
           const wanted = { node, size_bytes: size, ...about };
-          return (await this.#link.request('room_asked', wanted)).place;
+          return (await this.#link.request('memory_route_request', wanted)).address;
         }
         if (kind === 'claim') {
           const claim = { handle: question.handle, ...question.claim };
-          return JSON.stringify((await this.#link.request('replica_asked', claim)).record);
+          return JSON.stringify((await this.#link.request('replica_claim_request', claim)).record);
         }
         if (kind === 'backup') {
           const { handle: region, owner, size } = question;
           const wanted = { handle: region, owner, size_bytes: size };
-          return JSON.stringify(await this.#link.request('backup_asked', wanted));
+          return JSON.stringify(await this.#link.request('replica_placement_request', wanted));
         }
-        return (await this.#link.request('caller_asked', callerAsked(question))).name;
+        return (await this.#link.request('auth_request', callerAsked(question))).name;
       },
       changed: () => {
         const held = Math.round(this.#memory.use.usedBytes / heldStepBytes) * heldStepBytes;
@@ -340,14 +344,14 @@ export class NodeWorker {
   }
 
   async #secretsOf({ taskId, attempt }: AttemptKey): Promise<Readonly<Record<string, string>>> {
-    const { values } = await this.#link.request('secrets_asked', { task_id: taskId, attempt });
+    const { values } = await this.#link.request('secrets_request', { task_id: taskId, attempt });
     const texts = Object.entries(values).map(
       ([name, value]) => [name, Buffer.from(value, 'base64').toString()] as const,
     );
     return Object.fromEntries(texts);
   }
 
-  /** What this node shows, or whom it trusts, is different. */
+  /** What this node shows, or principal it trusts, is different. */
   credentialsChanged(isNewCertificate: boolean): void {
     this.#gateway.credentialsChanged();
     this.#memory.credentialsChanged();
@@ -420,32 +424,32 @@ export class NodeWorker {
 
   /** What a controller asks or tells of besides tasks. */
   readonly #handlers: LinkHandlers<void> = {
-    cluster_facts: (facts) => this.#around.factsTold(facts),
-    lending_asked: ({ change, actor, source }) =>
+    cluster_info: (facts) => this.#around.factsTold(facts),
+    lending_request: ({ change, actor, source }) =>
       this.#lending.change(change, { isOwner: false, actor: `${actor} at ${source}` }),
     attempt_deleted: ({ task_id: taskId, attempt }) =>
       void this.#worker.forget({ taskId, attempt }),
-    kept_asked: (wanted) => this.#kept.list(wanted),
-    kept_request: (request) => void this.#kept.send(request),
+    retained_list_request: (wanted) => this.#kept.list(wanted),
+    retained_files_request: (request) => void this.#kept.send(request),
     log_request: (request) => void this.#worker.sendOutput(request),
     service_routes: (routes) => this.#gateway.follow(routes),
-    own_certificates: (own) => this.#gateway.show(own),
-    gateway_asked: async ({ lines: count, service }) => {
+    custom_certificates: (own) => this.#gateway.show(own),
+    access_log_request: async ({ lines: count, service }) => {
       const report = await this.#gateway.report();
       if (report === null) return { connections: 0, services: {}, lines: [] };
       const lines = report.lines.filter((line) => (service ?? line.service) === line.service);
       return { ...report, lines: lines.slice(Math.max(0, lines.length - count)) };
     },
-    memory_asked: async ({ whom, is_gpu: isGpu = false, handle: region }) => {
+    memory_access_request: async ({ principal, is_gpu: isGpu = false, handle: region }) => {
       const memory = isGpu ? this.#gpuMemory : this.#memory;
       if (isGpu) await memory.ready();
       const { port, use } = memory;
       if (port === 0) throw noMemory();
-      const ticket = memory.ticketFor(whom);
+      const ticket = memory.ticketFor(principal);
       const holding = region === undefined ? {} : { holding: await memory.holdingOf(region) };
       return { port, ticket, lent_bytes: use.lentBytes, used_bytes: use.usedBytes, ...holding };
     },
-    regions_asked: async ({ is_gpu: isGpu = false }) => {
+    region_list_request: async ({ is_gpu: isGpu = false }) => {
       const memory = isGpu ? this.#gpuMemory : this.#memory;
       const regions = await memory.list();
       const { lentBytes, usedBytes } = memory.use;
@@ -460,13 +464,13 @@ export class NodeWorker {
           size_bytes: sizeBytes,
           is_persistent: isPersistent,
           replicas: region.replicas,
-          replicas_now: region.replicasNow,
+          replicas_in_sync: region.replicasNow,
           is_backup: region.isBackup,
           lease: (['connection', 'time', 'until_freed'] as const)[lease] ?? 'until_freed',
         })),
       };
     },
-    image_asked: async ({ name }) => {
+    image_info_request: async ({ name }) => {
       const found = await this.#workerDeps.driver.findImage(name);
       return { digest: found?.digest ?? null, size_bytes: found?.sizeBytes ?? 0 };
     },
@@ -670,7 +674,7 @@ function noMemory(): MusterError {
 
 function callerAsked(
   question: Extract<MemoryQuestion, { readonly kind: 'key' | 'node' | 'still' }>,
-): DataOf<'caller_asked'> {
+): DataOf<'auth_request'> {
   if (question.kind === 'node') return { node_id: question.nodeId };
   return question.kind === 'key' ? { key: question.key } : { name: question.name };
 }

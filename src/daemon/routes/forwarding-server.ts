@@ -82,9 +82,13 @@ export function createForwardingServer(options: ForwardingServerOptions): ApiSer
 
 /** What is done here is for the local socket only; whose keys and sessions are good, controllers know. */
 function onlyHere(): never {
-  throw new MusterError('PERMISSION_DENIED', 'this can only be done on the machine itself', {
-    suggestion: 'run the command on that machine, as the user that runs muster there',
-  });
+  throw new MusterError(
+    'PERMISSION_DENIED',
+    'this operation is available only on the local socket of the node',
+    {
+      suggestion: 'run the command on that machine, as the user that runs muster there',
+    },
+  );
 }
 
 /** The same for nodes: who is a member, controllers know. */

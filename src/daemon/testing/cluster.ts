@@ -244,8 +244,8 @@ export const testNetwork: NetworkView = {
   enabled: true,
   interfaces: [{ name: 'eth0', addresses: ['192.168.1.5'], used: true, reason: null }],
   nodes: [],
-  strangers: [],
-  duplicate_at: null,
+  unknown_peers: [],
+  duplicate_address: null,
   counters: { received: 0 },
 };
 

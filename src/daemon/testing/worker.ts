@@ -3,11 +3,17 @@ import { randomUUID } from 'node:crypto';
 import { Readable } from 'node:stream';
 import { Notifier } from '../../lib/notifier.ts';
 import { TestClient } from '../../platform/http/testing/client.ts';
-import type { DataOf, LinkMessage, OutgoingMessage } from '../../platform/link/model/messages.ts';
+import {
+  type DataOf,
+  type LinkMessage,
+  linkVersion,
+  type OutgoingMessage,
+} from '../../platform/link/model/messages.ts';
 import type { AttemptOutcome } from '../../tasks/model/outcome.ts';
 import type { TestCluster, TestMember } from './cluster.ts';
 
 export const registration: DataOf<'register'> = {
+  link_version: linkVersion,
   device_info: {
     hostname: 'h',
     platform: 'linux',
@@ -128,7 +134,10 @@ export class TestWorker {
   }
 
   /** Answers the next question of this kind. */
-  async answer(kind: 'kept_asked' | 'memory_asked', result: unknown): Promise<object> {
+  async answer(
+    kind: 'retained_list_request' | 'memory_access_request',
+    result: unknown,
+  ): Promise<object> {
     const { message_id: id = '', data } = await this.next(kind);
     this.#say({ message_type: 'ack', data: { original_message_id: id, result } });
     return data;

@@ -1,7 +1,7 @@
 import type { Clock } from '../../lib/ports/clock.ts';
 import { isoTime } from '../../lib/wall-time.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
-import type { VisitView } from '../../services/api.ts';
+import type { AccessLogEntryView } from '../../services/api.ts';
 import type { GatewayReport, ServiceCounts } from '../model/access-log.ts';
 
 /** One that hangs must not hold up the figures of all. */
@@ -62,7 +62,7 @@ export class Gateways {
   }
 
   /** The oldest first. */
-  async visits(limit: number, service?: string): Promise<readonly VisitView[]> {
+  async visits(limit: number, service?: string): Promise<readonly AccessLogEntryView[]> {
     const asked = { lines: limit, ...(service !== undefined && { service }) };
     const lines = (await this.#reports(asked)).flatMap(([nodeId, node, report]) =>
       report.lines.map(({ number, at, ms, ...line }) => ({
@@ -88,7 +88,7 @@ export class Gateways {
     const reports = links.nodeIds.map(async (nodeId) => {
       const late = Promise.withResolvers<null>();
       const cancel = clock.after(answerMs, () => late.resolve(null));
-      const answer = links.request(nodeId, 'gateway_asked', asked).catch(() => null);
+      const answer = links.request(nodeId, 'access_log_request', asked).catch(() => null);
       const report = await Promise.race([answer, late.promise]).finally(cancel);
       return report === null ? [] : [[nodeId, nameOf(nodeId) ?? nodeId, report] as const];
     });

@@ -21,7 +21,7 @@ import {
   programSealBytes,
   version,
 } from '../../lib/executable.ts';
-import type { ProgramView } from '../api.ts';
+import type { ExecutableView } from '../api.ts';
 import { restartService } from './system-service.ts';
 
 /** A program that takes longer to say its version hangs: the slowest machines need some seconds. */
@@ -108,7 +108,7 @@ async function offerOfCluster(cli: Cli): Promise<Offer> {
   const client = await cli.client();
   const platform = await ownPlatform();
   const { version: offered, sha256, size_bytes: sizeBytes } = await made(cli, client, platform);
-  return { version: offered, sha256, sizeBytes, read: () => client.readProgram(platform) };
+  return { version: offered, sha256, sizeBytes, read: () => client.readExecutable(platform) };
 }
 
 async function ownPlatform(): Promise<Platform> {
@@ -116,12 +116,12 @@ async function ownPlatform(): Promise<Platform> {
   return (await readFile(join(import.meta.dirname, 'platform'), 'utf8')) as Platform;
 }
 
-type MadeProgram = ProgramView & { readonly sha256: string; readonly size_bytes: number };
+type MadeProgram = ExecutableView & { readonly sha256: string; readonly size_bytes: number };
 
 /** Each question is answered within seconds, also while the file is still being made. */
 async function made(cli: Cli, client: MusterClient, platform: Platform): Promise<MadeProgram> {
   for (;;) {
-    const program = await client.request('GET /programs/:platform', { platform });
+    const program = await client.request('GET /executables/:platform', { platform });
     const { sha256, size_bytes: sizeBytes } = program;
     if (sha256 !== null && sizeBytes !== null) return { ...program, sha256, size_bytes: sizeBytes };
     await cli.note('the controller is making it …');

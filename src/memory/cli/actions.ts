@@ -57,7 +57,7 @@ interface Listed {
   readonly ends: string;
   readonly is_persistent: boolean;
   readonly replicas: number;
-  readonly replicas_now: number;
+  readonly replicas_in_sync: number;
   readonly is_backup?: boolean;
 }
 
@@ -67,8 +67,8 @@ const ofRegion = {
   is_persistent: { title: 'reboot', as: (isKept: boolean) => (isKept ? 'survives' : '-') },
   replicas: {
     title: 'machines',
-    text: (it: Pick<Listed, 'replicas' | 'replicas_now' | 'is_backup'>) => {
-      const { replicas: wanted, replicas_now: now, is_backup: isBackup = false } = it;
+    text: (it: Pick<Listed, 'replicas' | 'replicas_in_sync' | 'is_backup'>) => {
+      const { replicas: wanted, replicas_in_sync: now, is_backup: isBackup = false } = it;
       if (isBackup) return 'backup';
       return now < wanted ? `${now} of ${wanted}` : String(wanted);
     },
@@ -82,7 +82,7 @@ const regionView = viewOf<Listed>('handle', {
   owner: {},
   ...ofRegion,
   label: { mayShrink: true },
-  replicas_now: [],
+  replicas_in_sync: [],
   is_backup: [],
 });
 
@@ -92,7 +92,7 @@ const statView = viewOf<Stat>('handle', {
   ...ofRegion,
   may: { title: 'you may' },
   label: {},
-  replicas_now: [],
+  replicas_in_sync: [],
 });
 
 function endOf(lease: string, seconds: number): string {
@@ -135,7 +135,7 @@ export async function stat(cli: Cli, [handle = '']: Arguments): Promise<void> {
     label,
     is_persistent: isPersistent,
     replicas,
-    replicas_now: replicasNow,
+    replicas_in_sync: replicasNow,
     ends: endOf(leaseNames[lease] ?? '', seconds),
     may: may.join(', '),
   });
@@ -143,11 +143,11 @@ export async function stat(cli: Cli, [handle = '']: Arguments): Promise<void> {
 
 export async function grant(
   cli: Cli,
-  [handle = '', whom = '']: Arguments,
+  [handle = '', grantee = '']: Arguments,
   options: { readonly write?: boolean; readonly revoke?: boolean },
 ): Promise<void> {
   const may = options.write ? 'rw' : 'r';
-  await (await cli.client()).memory.grant(handle, whom, options.revoke ? '' : may);
+  await (await cli.client()).memory.grant(handle, grantee, options.revoke ? '' : may);
 }
 
 export async function free(cli: Cli, [handle = '']: Arguments): Promise<void> {

@@ -49,7 +49,7 @@ export function define(program: MusterCommand, run: Run): void {
     .alias('show')
     .action(run(async () => (await actions()).stat));
 
-  leaf(mem, 'grant <handle> <whom>', 'let somebody else read it', [
+  leaf(mem, 'grant <handle> <grantee>', 'let somebody else read it', [
     ['muster mem grant HANDLE key:ci', 'who shows this API key'],
     ['muster mem grant HANDLE user:anna --write', 'and write'],
     ['muster mem grant HANDLE user:anna --revoke', 'no more'],

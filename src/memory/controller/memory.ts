@@ -43,7 +43,7 @@ interface MemoryDeps {
 interface Found {
   readonly node: NodeStatus;
   readonly host: string;
-  readonly way: AnswerTo<'memory_asked'>;
+  readonly way: AnswerTo<'memory_access_request'>;
 }
 
 /** Leads programs to the memory that nodes lend. What they do there, no controller hears of. */
@@ -60,9 +60,9 @@ export class Memory {
 
   /** Who shows this key, or which node that is, as owners are called; with a name, whether they may still. */
   callerOf(
-    { key, node_id: nodeId, name }: DataOf<'caller_asked'>,
+    { key, node_id: nodeId, name }: DataOf<'auth_request'>,
     at: string,
-  ): AnswerTo<'caller_asked'> {
+  ): AnswerTo<'auth_request'> {
     const { identities, members } = this.#deps;
     const primary = name?.startsWith(replicaMark) ? name.slice(replicaMark.length) : '';
     if (name !== undefined && this.#deps.record(primary)?.state === 'active') return { name };
@@ -93,10 +93,15 @@ export class Memory {
   }
 
   /** Where to go with a handle, or for so much memory. */
-  async placeFor({ node, size_bytes: size, handle, is_gpu: isGpu = false }: DataOf<'room_asked'>) {
+  async placeFor({
+    node,
+    size_bytes: size,
+    handle,
+    is_gpu: isGpu = false,
+  }: DataOf<'memory_route_request'>) {
     const region = handle ?? (node === 0 ? null : digitsOf(node));
     const { host, way } = await this.find(region, size, null, '', isGpu);
-    return { place: `${host.includes(':') ? `[${host}]` : host}:${way.port}` };
+    return { address: `${host.includes(':') ? `[${host}]` : host}:${way.port}` };
   }
 
   /**
@@ -104,7 +109,7 @@ export class Memory {
    * The node gets no more than that: its ticket is for one region, or for new ones.
    */
   async accessFor(
-    { task_id: taskId, attempt, handle, size_bytes: size }: DataOf<'region_asked'>,
+    { task_id: taskId, attempt, handle, size_bytes: size }: DataOf<'region_access_request'>,
     nodeId: string,
   ): Promise<MemoryAccessView> {
     const task = this.#deps.tasks.task(taskId);
@@ -113,13 +118,13 @@ export class Memory {
       handle === undefined ? outputs !== undefined : Object.values(inputs).includes(handle);
     if (task?.nodeId !== nodeId || task.attempt !== attempt || !isNamed)
       throw new MusterError('PERMISSION_DENIED', 'this node does not run that attempt');
-    const whom = `${task.owner}\n${handle ?? ''}`;
-    return this.#accessTo(await this.find(handle ?? null, size, null, whom, isOnGpu(handle)));
+    const principal = `${task.owner}\n${handle ?? ''}`;
+    return this.#accessTo(await this.find(handle ?? null, size, null, principal, isOnGpu(handle)));
   }
 
   /** For the machine that answers for a region, or is to: to another one that can have it, too. */
   async backupFor(
-    { handle, size_bytes: size, owner: named }: DataOf<'backup_asked'>,
+    { handle, size_bytes: size, owner: named }: DataOf<'replica_placement_request'>,
     nodeId: string,
   ): Promise<MemoryAccessView> {
     const record = this.#deps.replicas.get(handle);
@@ -127,15 +132,15 @@ export class Memory {
     else if (record.primary !== nodeId) throw notItsOwn();
     const { epoch, owner } = record ?? { epoch: 0, owner: named };
     const others = this.#nodes().filter(({ id }) => id !== nodeId);
-    const whom = `${replicaMark}${nodeId}\n${handle}\n${epoch}\n${owner}`;
-    const found = await this.#roomiest(mostFree(others, freeBytes), { whom, handle });
+    const principal = `${replicaMark}${nodeId}\n${handle}\n${epoch}\n${owner}`;
+    const found = await this.#roomiest(mostFree(others, freeBytes), { principal, handle });
     const best = found.find(({ way }) => way.holding !== undefined);
     if (best !== undefined && roomAt(best) >= size) return this.#accessTo(best);
     throw noRoom(size, best, false);
   }
 
   /** Who may answer for a region that is on two machines. */
-  async claim({ handle, ...asked }: DataOf<'replica_asked'>, nodeId: string) {
+  async claim({ handle, ...asked }: DataOf<'replica_claim_request'>, nodeId: string) {
     const { replicas } = this.#deps;
     const isNew = replicas.get(handle) === null && asked.kind === 'join' && asked.epoch === 0;
     const { kind, epoch, backup = '', owner = '' } = asked;
@@ -176,19 +181,20 @@ export class Memory {
   }
 
   /**
-   * @param handle of a region, or how it begins; null: a new region of this size @param whom will come there
+   * @param handle of a region, or how it begins; null: a new region of this size
+   * @param principal the account that will access the region
    */
   async find(
     handle: string | null,
     size: number,
     only: NodeStatus | null,
-    whom: string,
+    principal: string,
     isGpu: boolean,
   ): Promise<Found> {
     if (handle !== null && this.#deps.replicas.get(handle) !== null)
-      return await this.#findPrimary(handle, whom);
+      return await this.#findPrimary(handle, principal);
     const isMeant = ({ id }: NodeStatus) => only === null || only.id === id;
-    const wanted = { whom, ...(isGpu && { is_gpu: true }) };
+    const wanted = { principal, ...(isGpu && { is_gpu: true }) };
     if (handle !== null) {
       const named = namedByHandles(this.#deps.queue.nodes()).filter(isMeant);
       const home = named.find(({ id }) => id.startsWith(handle.slice(0, 4)));
@@ -201,11 +207,14 @@ export class Memory {
     throw noRoom(size, best, isGpu);
   }
 
-  async #findAt(node: NodeStatus | undefined, wanted: DataOf<'memory_asked'>): Promise<Found> {
+  async #findAt(
+    node: NodeStatus | undefined,
+    wanted: DataOf<'memory_access_request'>,
+  ): Promise<Found> {
     if (node?.state === 'suspect') throw awayJustNow(node);
     if (node?.state !== 'online' || node.address === null) throw noSuchRegion();
     try {
-      const way = await this.#deps.links.request(node.id, 'memory_asked', wanted);
+      const way = await this.#deps.links.request(node.id, 'memory_access_request', wanted);
       return { node, host: node.address, way };
     } catch (error) {
       // Who is silent may have it all the same. Of a GPU this also says that none of it is lent.
@@ -215,8 +224,8 @@ export class Memory {
   }
 
   /** Where a region is that is on two machines. When one of them ends, that takes some seconds. */
-  async #findPrimary(handle: string, whom: string): Promise<Found> {
-    const found = await this.#primaryOf(handle, whom);
+  async #findPrimary(handle: string, principal: string): Promise<Found> {
+    const found = await this.#primaryOf(handle, principal);
     if (found !== null) return found;
     // However many wait for it, it is looked for once.
     const coming =
@@ -224,7 +233,7 @@ export class Memory {
       this.#untilPrimary(handle).finally(() => this.#coming.delete(handle));
     this.#coming.set(handle, coming);
     await coming;
-    const late = await this.#primaryOf(handle, whom);
+    const late = await this.#primaryOf(handle, principal);
     if (late !== null) return late;
     throw lost(this.#holdersOf(handle), false);
   }
@@ -239,12 +248,12 @@ export class Memory {
   }
 
   /** Null: it does not answer now. Rejects with NOT_FOUND: the region is gone. */
-  async #primaryOf(handle: string, whom: string): Promise<Found | null> {
+  async #primaryOf(handle: string, principal: string): Promise<Found | null> {
     const { replicas } = this.#deps;
     const record = replicas.get(handle);
     if (record === null) throw noSuchRegion();
     const nodes = this.#holdersOf(handle);
-    const asked = await Promise.all(nodes.map((node) => this.#askSoon(node, whom, handle)));
+    const asked = await Promise.all(nodes.map((node) => this.#askSoon(node, principal, handle)));
     const primary = asked.find(
       (each) => each?.node.id === record.primary && each.way.holding === 'primary',
     );
@@ -260,25 +269,25 @@ export class Memory {
     return this.#deps.queue.nodes().filter(({ id }) => id === primary || id === backup);
   }
 
-  async #askSoon(node: NodeStatus, whom: string, handle: string): Promise<Found | null> {
+  async #askSoon(node: NodeStatus, principal: string, handle: string): Promise<Found | null> {
     if (node.state !== 'online') return null;
     const { promise, resolve } = Promise.withResolvers<null>();
     const cancel = this.#deps.clock.after(answerMs, () => resolve(null));
-    return await Promise.race([this.#ask(node, { whom, handle }), promise]).finally(cancel);
+    return await Promise.race([this.#ask(node, { principal, handle }), promise]).finally(cancel);
   }
 
   /** Those of them that answer, the one with most room first. */
   async #roomiest(
     nodes: readonly NodeStatus[],
-    wanted: DataOf<'memory_asked'>,
+    wanted: DataOf<'memory_access_request'>,
   ): Promise<readonly Found[]> {
     const asked = await Promise.all(nodes.map((node) => this.#ask(node, wanted)));
     return asked.filter((each) => each !== null).toSorted((a, b) => roomAt(b) - roomAt(a));
   }
 
-  async #ask(node: NodeStatus, wanted: DataOf<'memory_asked'>): Promise<Found | null> {
+  async #ask(node: NodeStatus, wanted: DataOf<'memory_access_request'>): Promise<Found | null> {
     try {
-      const way = await this.#deps.links.request(node.id, 'memory_asked', wanted);
+      const way = await this.#deps.links.request(node.id, 'memory_access_request', wanted);
       return node.address === null ? null : { node, host: node.address, way };
     } catch {
       // It lends none, or is not there: others may.
@@ -300,13 +309,13 @@ export class Memory {
         const asked = memories.map(async ({ id, name, isGpu }) => {
           try {
             const about = isGpu ? { is_gpu: true } : {};
-            const { regions, ...use } = await links.request(id, 'regions_asked', about);
+            const { regions, ...use } = await links.request(id, 'region_list_request', about);
             const shown = regions.map((region) => {
               const isShown = maySee(caller, region.owner);
               const usual = {
                 is_persistent: false,
                 replicas: 1,
-                replicas_now: 1,
+                replicas_in_sync: 1,
                 is_backup: false,
               };
               return { ...usual, ...region, handle: isShown ? region.handle : null };

@@ -27,7 +27,7 @@ const call = (method: string, path: string, json?: unknown) =>
 test('an alert is seen, told of, acknowledged, and silenced', async () => {
   const changed = await call('POST', '/rules/tasks_failed', { threshold: 0 });
   const rule = changed.json.data as AlertRuleView;
-  assert.deepEqual([rule.hold_ms, rule.is_changed, rule.threshold], [0, true, 0]);
+  assert.deepEqual([rule.hold_ms, rule.is_modified, rule.threshold], [0, true, 0]);
   const failure = { kind: 'task', what: 'failed', node: null, nodeId: null } as const;
   cluster.alerts.heard([{ ...failure, taskId: 'x', cause: null, at: 0 }]);
   await cluster.alerts.look();
@@ -62,8 +62,8 @@ test('an alert is seen, told of, acknowledged, and silenced', async () => {
 test('a trial message says of every channel how it went', async () => {
   const { json } = await call('POST', '/test');
   assert.deepEqual(json.data, [
-    { channel: 'webhook', target: 'https://hooks.example', ok: true, problem: null },
-    { channel: 'email', target: 'ann@example.org', ok: false, problem: 'no post' },
+    { channel: 'webhook', target: 'https://hooks.example', ok: true, error: null },
+    { channel: 'email', target: 'ann@example.org', ok: false, error: 'no post' },
   ]);
   assert.equal(told.at(-1)?.is_test, true);
   const channels = JSON.stringify((await call('GET', '/channels')).json.data);
@@ -76,7 +76,7 @@ test('a rule takes no threshold that it has not, and goes back to what it was', 
   assert.equal((await call('POST', '/rules/nothing', { enabled: false })).status, 400);
   assert.equal((await call('POST', '/rules/disk_full', { threshold: 80 })).status, 200);
   const back = (await call('DELETE', '/rules/disk_full')).json.data as AlertRuleView;
-  assert.deepEqual([back.threshold, back.is_changed], [90, false]);
+  assert.deepEqual([back.threshold, back.is_modified], [90, false]);
 });
 
 test('who asks for it is told when a task or a group is done, once', async () => {

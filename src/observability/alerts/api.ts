@@ -21,7 +21,7 @@ export const Alert = named('Alert', AlertSchema);
 
 export const AlertRule = namedObject('AlertRule', {
   name: RuleName,
-  about: Type.String(),
+  description: Type.String(),
   enabled: Type.Boolean(),
   threshold: nullable(
     Type.Number({
@@ -30,7 +30,7 @@ export const AlertRule = namedObject('AlertRule', {
   ),
   unit: nullableText,
   hold_ms: { ...Count, description: 'how long the condition must hold before the alert fires' },
-  is_changed: Type.Boolean({ description: 'whether the rule differs from its default' }),
+  is_modified: Type.Boolean({ description: 'whether the rule differs from its default' }),
 });
 export type AlertRuleView = Wire<typeof AlertRule>;
 
@@ -56,18 +56,18 @@ export const AlertChannel = namedObject('AlertChannel', {
   waiting: { ...Count, description: 'number of undelivered notifications' },
   last_sent_at: nullable(Time),
   last_failed_at: nullable(Time),
-  problem: nullableText,
+  error: nullableText,
 });
 export type AlertChannelView = Wire<typeof AlertChannel>;
 
 /** The result of sending a test notification to one channel. */
-export const AlertTrial = namedObject('AlertTrial', {
+export const AlertTestResult = namedObject('AlertTestResult', {
   channel: Type.String(),
   target: Type.String(),
   ok: Type.Boolean(),
-  problem: nullableText,
+  error: nullableText,
 });
-export type AlertTrialView = Wire<typeof AlertTrial>;
+export type AlertTestResultView = Wire<typeof AlertTestResult>;
 
 export const alerts = defineEndpoints('cluster', {
   list: endpoint({
@@ -181,7 +181,7 @@ export const alerts = defineEndpoints('cluster', {
     route: 'POST /alerts/test',
     summary: 'Send a test notification to every channel',
     role: 'admin',
-    output: Type.Array(refTo(AlertTrial)),
+    output: Type.Array(refTo(AlertTestResult)),
     audit: () => ({ action: 'alert.test', subject: 'channels' }),
   }),
 });

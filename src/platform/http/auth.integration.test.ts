@@ -55,8 +55,8 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['POST', '/api/v1/join/codes', 'admin', {}],
   ['GET', '/api/v1/join/codes', 'admin'],
   ['DELETE', '/api/v1/join/codes/none', 'admin'],
-  ['GET', '/api/v1/programs/linux-x64', 'viewer'],
-  ['GET', '/api/v1/programs/linux-x64/file', 'viewer'],
+  ['GET', '/api/v1/executables/linux-x64', 'viewer'],
+  ['GET', '/api/v1/executables/linux-x64/file', 'viewer'],
   ['POST', '/api/v1/tasks', 'submitter', spec],
   ['POST', '/api/v1/tasks/plan', 'submitter', spec],
   ['POST', '/api/v1/tasks/batch', 'submitter', { tasks: [spec] }],
@@ -66,8 +66,8 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['GET', `/api/v1/tasks/${missing}/wait`, 'viewer'],
   ['GET', `/api/v1/tasks/${missing}/logs`, 'viewer'],
   ['GET', `/api/v1/tasks/${missing}/outputs/a`, 'viewer'],
-  ['GET', `/api/v1/tasks/${missing}/kept`, 'submitter'],
-  ['GET', `/api/v1/tasks/${missing}/kept/a`, 'submitter'],
+  ['GET', `/api/v1/tasks/${missing}/retained-files`, 'submitter'],
+  ['GET', `/api/v1/tasks/${missing}/retained-files/a`, 'submitter'],
   ['POST', `/api/v1/tasks/${missing}/cancel`, 'submitter', {}],
   ['DELETE', `/api/v1/tasks/${missing}`, 'submitter'],
   ['POST', `/api/v1/tasks/${missing}/retry`, 'submitter', {}],
@@ -93,7 +93,7 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['DELETE', '/api/v1/schedules/none', 'submitter'],
   ['GET', '/api/v1/services', 'viewer'],
   ['GET', '/api/v1/services/none', 'viewer'],
-  ['GET', '/api/v1/visits?service=none', 'submitter'],
+  ['GET', '/api/v1/access-log?service=none', 'submitter'],
   ['POST', '/api/v1/services', 'submitter', { name: 'x', replicas: 0, spec }],
   ['POST', '/api/v1/services/check-project', 'submitter', { project: { name: 'x' }, services: [] }],
   ['POST', '/api/v1/services/none/update', 'submitter', { change: {} }],
@@ -174,7 +174,7 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['GET', '/api/v1/ca', 'viewer'],
   // Too long, so that the others still find their CA.
   ['POST', '/api/v1/ca', 'admin', { overlap_ms: 1e12 }],
-  ['DELETE', '/api/v1/ca/former', 'admin'],
+  ['DELETE', '/api/v1/ca/previous', 'admin'],
   // The last: the node that calls it is none any more.
   ['POST', '/internal/leave', 'node'],
 ];
@@ -214,15 +214,15 @@ test('every route lets in exactly those who may call it', async () => {
 
 /** How the document says it. */
 const stated: Readonly<Record<string, RegExp>> = {
-  viewer: /^Needs the role `viewer`\./,
-  submitter: /^Needs the role `submitter`[. ]/,
-  'submitter+node': /^Needs the role `submitter`, or the certificate of a node\./,
-  operator: /^Needs the role `operator`\./,
-  'operator+node': /^Needs the role `operator`, or the certificate of a node\./,
-  admin: /^Needs the role `admin`[.,]/,
-  node: /^For nodes only/,
-  local: /^Only over the local socket/,
-  anybody: /^Needs any sign-in/,
+  viewer: /^Requires the `viewer` role\./,
+  submitter: /^Requires the `submitter` role[. ]/,
+  'submitter+node': /^Requires the `submitter` role or a node certificate\./,
+  operator: /^Requires the `operator` role\./,
+  'operator+node': /^Requires the `operator` role or a node certificate\./,
+  admin: /^Requires the `admin` role[.,]/,
+  node: /^Requires a node certificate/,
+  local: /^Requires the local socket/,
+  anybody: /^Requires any valid credential/,
 };
 
 test('the list above names every route of the document, with the role that it states', async () => {
@@ -231,7 +231,7 @@ test('the list above names every route of the document, with the role that it st
     client,
     await cluster.key('viewer'),
   )) {
-    if (description.startsWith('Open')) continue;
+    if (description.startsWith('Public')) continue;
     const listed = routes.find(([endpoint, url]) => endpoint === method && pattern(path).test(url));
     assert.ok(listed, `${method} ${path} is not in the matrix`);
     assert.match(description, stated[listed[2]] ?? /none/, `${method} ${path}`);

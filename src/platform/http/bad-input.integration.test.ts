@@ -507,7 +507,7 @@ test('who begins bodies without end loses the first of them, and nobody else doe
 
 test('a query says nothing of what stands in the path, and nothing that its verb does not take', async () => {
   const calls = [
-    ['GET', '/api/v1/programs/linux-x64?platform=x%2f..%2f..%2fstore.sqlite', 'platform'],
+    ['GET', '/api/v1/executables/linux-x64?platform=x%2f..%2f..%2fstore.sqlite', 'platform'],
     ['DELETE', '/api/v1/keys/nobody?id=somebody', 'id'],
     ['GET', '/api/v1/nodes/nobody?id=a&id=b', 'id'],
     ['GET', '/api/v1/status?anything=1', 'anything'],

@@ -15,7 +15,7 @@ import { after, before, test } from 'node:test';
 import { connect } from 'node:tls';
 import { until } from '../../../tests/support/until.ts';
 import type { AuditView } from '../../accounts/api/audit.ts';
-import type { SessionView, WhoView } from '../../accounts/api/sessions.ts';
+import type { IdentityView, SessionView } from '../../accounts/api/sessions.ts';
 import { connect as connectClient } from '../../client/connect.ts';
 import { readSse } from '../../client/sse.ts';
 import { audit } from '../../cluster/enrolment/testing/cluster.ts';
@@ -74,8 +74,8 @@ test('an API key works at a node that is no controller', async () => {
 
 test('members of the group at that node are told apart from its root', async () => {
   const group = new TestClient(testGroup(cluster.home, member.nodeId.slice(0, 4)).path);
-  const who: WhoView = (await group.call('GET', '/api/v1/session')).json.data;
-  const root: WhoView = (await local.call('GET', '/api/v1/session')).json.data;
+  const who: IdentityView = (await group.call('GET', '/api/v1/session')).json.data;
+  const root: IdentityView = (await local.call('GET', '/api/v1/session')).json.data;
   assert.deepEqual([who.actor, who.role], ['node:pi/group', 'submitter']);
   assert.deepEqual([root.actor, root.role], ['node:pi', 'operator']);
   assert.equal((await group.call('POST', '/api/v1/node/shutdown', { json: {} })).status, 403);
@@ -266,7 +266,7 @@ test('what concerns the machine itself is for nobody elsewhere, however good the
     key: await cluster.key('admin'),
   });
   assert.equal(answer.status, 403, answer.text);
-  assert.match(answer.text, /only be done on the machine itself/);
+  assert.match(answer.text, /only on the local socket/);
 });
 
 test('without a controller every call says which were tried and why they failed', async () => {

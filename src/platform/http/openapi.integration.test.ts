@@ -5,6 +5,7 @@ import { startCluster } from '../../daemon/testing/setup.ts';
 import type { TaskView } from '../../tasks/api/tasks.ts';
 
 interface Operation {
+  readonly operationId?: string;
   readonly summary?: string;
   readonly description?: string;
   readonly tags?: readonly string[];
@@ -73,7 +74,7 @@ test('every reference leads somewhere', () => {
 test('every operation says what it does, who may call it, and how it fails', () => {
   for (const [label, path, operation] of operations()) {
     assert.ok((operation.summary ?? '').length > 5, label);
-    assert.match(operation.description ?? '', /^(Needs|Open|Only|For nodes)/, label);
+    assert.match(operation.description ?? '', /^(Requires|Public)/, label);
     assert.equal(operation.tags?.length, 1, label);
     const codes = Object.keys(operation.responses);
     assert.ok(
@@ -135,4 +136,20 @@ test('every schema is valid JSON Schema 2020-12, and answers fit theirs', async 
   const failed = await client.call('GET', '/api/v1/tasks/none12', { key });
   const validateError = ajv.getSchema('api#/components/schemas/Error');
   assert.ok(validateError?.(failed.json));
+});
+
+test('every operation has a unique operationId', () => {
+  const labels = new Map<string, string>();
+  for (const [label, , { operationId = '' }] of operations()) {
+    assert.match(operationId, /^[a-z]+[A-Z][A-Za-z0-9]*$/, label);
+    assert.equal(labels.get(operationId), undefined, `${label} reuses ${operationId}`);
+    labels.set(operationId, label);
+  }
+  assert.equal(labels.get('postTasksByIdCancel'), 'post /api/v1/tasks/{id}/cancel');
+});
+
+test('internal routes are not documented', () => {
+  for (const [label, path, { tags = [] }] of operations()) {
+    assert.ok(!path.startsWith('/internal/') && !tags.includes('internal'), label);
+  }
 });

@@ -70,12 +70,14 @@ function documentOf(routes: readonly Route[], version: string): ApiDocument {
   const schemas = Object.fromEntries(namedSchemas.map((one) => [one.$id, toOpenApiSchema(one)]));
   const paths: Record<string, Record<string, object>> = {};
   for (const { methods, url, ...route } of routes) {
-    if (route.hide) continue;
+    // Node-to-node routes are not part of the public API.
+    if (route.hide || route.tags?.includes('internal')) continue;
     // HEAD is implied by GET.
     const named = methods.filter((method) => method !== 'HEAD');
     const path = url.replaceAll(/:(\w+)|\*/g, (part, name = part) => `{${name}}`);
     for (const method of named) {
-      paths[path] = { ...paths[path], [method.toLowerCase()]: operationOf(route) };
+      const operation = { operationId: operationIdOf(method, url), ...operationOf(route) };
+      paths[path] = { ...paths[path], [method.toLowerCase()]: operation };
     }
   }
   const document = {
@@ -88,6 +90,17 @@ function documentOf(routes: readonly Route[], version: string): ApiDocument {
   };
   // The documentation page reads the schemas in their converted form.
   return document as ApiDocument;
+}
+
+/** Derives an id from the method and path: `POST /api/v1/tasks/:id/cancel` is `postTasksByIdCancel`. */
+function operationIdOf(method: string, url: string): string {
+  const path = url
+    .replace(/^\/api\/v1/, '')
+    .replaceAll(':', 'by/')
+    .replace('*', 'by/path');
+  const words = path.match(/[a-z0-9]+/gi) ?? [];
+  const capitalised = words.map((word) => word.charAt(0).toUpperCase() + word.slice(1));
+  return [method.toLowerCase(), ...capitalised].join('');
 }
 
 function operationOf(schema: RouteSchema): object {

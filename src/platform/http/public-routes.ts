@@ -16,7 +16,7 @@ export function healthRoutes(app: App, storeHealth: () => StoreHealth): void {
     {
       config: { open: true },
       schema: {
-        ...about('health', 'Does the daemon live?', 'nobody'),
+        ...about('health', 'Does the daemon live?', 'public'),
         response: answers(200, Up),
       },
     },
@@ -27,7 +27,7 @@ export function healthRoutes(app: App, storeHealth: () => StoreHealth): void {
     {
       config: { open: true },
       schema: {
-        ...about('health', 'Can it take work?', 'nobody', '503 while its store cannot be written.'),
+        ...about('health', 'Can it take work?', 'public', '503 while its store cannot be written.'),
         response: answers(200, Up),
       },
     },

@@ -9,7 +9,7 @@ export const octets = 'application/octet-stream';
 /** What a route is for, as the OpenAPI document shows it, and who may call it, which the app asks. */
 export function about(tag: string, summary: string, needs: RoleRequirement, more = '') {
   const description = [needsTexts[needs], more].filter((text) => text !== '').join(' ');
-  return { tags: [tag], summary, description, needs, ...(needs === 'nobody' && { security: [] }) };
+  return { tags: [tag], summary, description, needs, ...(needs === 'public' && { security: [] }) };
 }
 
 const done = { description: 'it is done' };

@@ -23,7 +23,7 @@ function asking() {
   const sent: OutgoingMessage[] = [];
   const questions = new Questions((ms, run) => clock.after(ms, run), 'b');
   const ask = () =>
-    questions.ask('a', 'lending_asked', asked, (draft) => {
+    questions.ask('a', 'lending_request', asked, (draft) => {
       sent.push(draft);
     });
   return { clock, sent, questions, ask };
@@ -43,7 +43,7 @@ async function answerOf(
 test('what the handler of the other end gives is the answer, and another peer cannot give it', async () => {
   const { sent, questions, ask } = asking();
   const wanted = ask();
-  const answer = message(await answerOf({ lending_asked: async () => state }, sent[0]));
+  const answer = message(await answerOf({ lending_request: async () => state }, sent[0]));
   assert.equal(questions.take('b', answer), false);
   assert.equal(questions.take('a', answer), true);
   assert.deepEqual(await wanted, state);
@@ -54,7 +54,7 @@ test('what the handler throws is the refusal, with its code and its words', asyn
   const { sent, questions, ask } = asking();
   const wanted = ask();
   const handlers: LinkHandlers<string> = {
-    lending_asked: async () => {
+    lending_request: async () => {
       throw new MusterError('PERMISSION_DENIED', 'no', { suggestion: 'ask its owner' });
     },
   };
@@ -121,21 +121,24 @@ test('invalid list entries in a response are dropped and reported, and the other
     'b',
     (dropped) => reports.push(dropped),
   );
-  const respond = (kind: 'gateway_asked' | 'regions_asked', result: unknown) =>
+  const respond = (kind: 'access_log_request' | 'region_list_request', result: unknown) =>
     questions.ask('a', kind, { lines: 10 }, ({ message_id: id = '' }) => {
       const data = { original_message_id: id, result };
       questions.take('a', message({ message_type: 'ack', data }));
     });
   const log = { connections: 1, services: {}, lines: [line, line] };
   const lines = [line, { ...line, method: 'A'.repeat(33) }, line];
-  assert.deepEqual(await respond('gateway_asked', { ...log, services: { web: 1 }, lines }), log);
+  assert.deepEqual(
+    await respond('access_log_request', { ...log, services: { web: 1 }, lines }),
+    log,
+  );
   const memory = { lent_bytes: 1, used_bytes: 1, regions: [region] };
   const regions = [{ ...region, owner: 'a'.repeat(257) }, region];
-  assert.deepEqual(await respond('regions_asked', { ...memory, regions }), memory);
+  assert.deepEqual(await respond('region_list_request', { ...memory, regions }), memory);
   assert.deepEqual(reports, [
-    { node: 'a', request: 'gateway_asked', count: 2, first: '/services/web' },
-    { node: 'a', request: 'regions_asked', count: 1, first: '/regions/0/owner' },
+    { node: 'a', request: 'access_log_request', count: 2, first: '/services/web' },
+    { node: 'a', request: 'region_list_request', count: 1, first: '/regions/0/owner' },
   ]);
-  const invalid = respond('gateway_asked', { ...log, connections: -1 });
+  const invalid = respond('access_log_request', { ...log, connections: -1 });
   await assert.rejects(invalid, { code: 'UNAVAILABLE' });
 });

@@ -19,22 +19,22 @@ const responseTimeoutMs = 10_000;
  */
 const responseSchemas = {
   // Handled by a node.
-  lending_asked: LendingState,
-  kept_asked: KeptFiles,
+  lending_request: LendingState,
+  retained_list_request: KeptFiles,
   volume_deleted: Type.Object({}),
   cache_deleted: Type.Object({}),
   // Handled by a controller.
   renew: Type.Object({ certificate_pem: Type.String() }),
   certify_service: Type.Object({ certificate_pem: Type.String() }),
   /** Handled by a controller. Returns base64-encoded secret values by name. */
-  secrets_asked: Type.Object({ values: Type.Record(Type.String(), Type.String()) }),
+  secrets_request: Type.Object({ values: Type.Record(Type.String(), Type.String()) }),
   /** Handled by a node. `digest` is null if the node does not have the image. */
-  image_asked: Type.Object({
+  image_info_request: Type.Object({
     digest: Type.Union([Type.String({ pattern: '^sha256:[0-9a-f]{64}$' }), Type.Null()]),
     size_bytes: Count,
   }),
   /** Handled by a node. */
-  memory_asked: Type.Object({
+  memory_access_request: Type.Object({
     port: Type.Integer({ minimum: 1, maximum: 65_535 }),
     /** Credential for the AUTH command, valid for one minute. */
     ticket: Type.String({ maxLength: 256 }),
@@ -46,7 +46,7 @@ const responseSchemas = {
     holding: Type.Optional(Type.Enum(['primary', 'backup', 'none'])),
   }),
   /** Handled by a controller. Returns the replica record of the region. */
-  replica_asked: Type.Object({
+  replica_claim_request: Type.Object({
     record: Type.Union([
       Type.Object({
         epoch: Count,
@@ -58,10 +58,10 @@ const responseSchemas = {
     ]),
   }),
   // Handled by a controller.
-  backup_asked: MemoryAccess,
-  region_asked: MemoryAccess,
+  replica_placement_request: MemoryAccess,
+  region_access_request: MemoryAccess,
   /** Handled by a node. */
-  regions_asked: Type.Object({
+  region_list_request: Type.Object({
     lent_bytes: Count,
     used_bytes: Count,
     regions: Type.Array(
@@ -75,24 +75,28 @@ const responseSchemas = {
         /** Absent if the node's version does not support persistent regions. */
         is_persistent: Type.Optional(Type.Boolean()),
         replicas: Type.Optional(Count),
-        replicas_now: Type.Optional(Count),
+        replicas_in_sync: Type.Optional(Count),
         is_backup: Type.Optional(Type.Boolean()),
       }),
       { maxItems: limits.memoryRegionsListedMax },
     ),
   }),
   /** Handled by a node. */
-  gateway_asked: GatewayReport,
+  access_log_request: GatewayReport,
   /** Handled by a controller. Returns the name of the authenticated principal. */
-  caller_asked: Type.Object({ name: Type.String() }),
+  auth_request: Type.Object({ name: Type.String() }),
   /** Handled by a controller. Returns the `host:port` of a memory server. */
-  room_asked: Type.Object({ place: Type.String() }),
+  memory_route_request: Type.Object({ address: Type.String() }),
 } as const;
 
 export type Question = keyof typeof responseSchemas;
 
 /** Responses that are listings for display, and are therefore still useful when an entry is missing. */
-const listings: ReadonlySet<Question> = new Set(['gateway_asked', 'regions_asked', 'kept_asked']);
+const listings: ReadonlySet<Question> = new Set([
+  'access_log_request',
+  'region_list_request',
+  'retained_list_request',
+]);
 
 /** Describes the invalid entries that were dropped from a listing. */
 export interface DroppedEntries {

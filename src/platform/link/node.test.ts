@@ -5,7 +5,7 @@ import type { LineHandlers } from '../../lib/ports/network.ts';
 import { createSystemRandom } from '../../lib/system/random.ts';
 import { registration } from '../../tasks/testing/cluster.ts';
 import { encodeLine, LinkEnvelope } from './model/line-codec.ts';
-import type { LinkMessage } from './model/messages.ts';
+import { type LinkMessage, linkVersion } from './model/messages.ts';
 import { LinkClient } from './node.ts';
 
 /** Time that passes when the test says so. */
@@ -48,6 +48,7 @@ function played() {
   const clock = new HandClock();
   const controller = {
     answers: true,
+    ackResult: { registered: true, link_version: linkVersion } as object,
     dials: [] as string[],
     hosts: ['10.0.0.1'],
     closings: 0,
@@ -63,7 +64,7 @@ function played() {
     // It is what the client has encoded.
     const { message_id: original_message_id } = JSON.parse(line) as LinkMessage;
     const envelope = { sender_id: 'c', target_id: 'n', message_id: 'm', timestamp: '' };
-    const data = { original_message_id, result: { registered: true } };
+    const data = { original_message_id, result: controller.ackResult };
     handlers.lines([encodeLine({ ...envelope, message_type: 'ack', data }).trimEnd()]);
   };
   const client = new LinkClient({
@@ -201,4 +202,17 @@ test('a link that is opened while the certificate changes is opened once more, w
   await clock.advance(5000);
   assert.deepEqual([controller.dials.length, controller.closings], [2, 1]);
   client.stop();
+});
+
+test('a node closes the link to a controller with another link version', async () => {
+  const { clock, controller, client, lost } = played();
+  controller.ackResult = { registered: true };
+  client.start();
+  await new Promise((resolve) => setImmediate(resolve));
+  await clock.advance(100);
+  assert.deepEqual(lost, ['incompatible link protocol versions']);
+  assert.deepEqual(
+    [client.isConnected, controller.registrations, controller.closings],
+    [false, 0, 1],
+  );
 });

@@ -6,7 +6,14 @@ import type { DialLine, LineConnection, LineTarget } from '../../lib/ports/netwo
 import type { RandomSource } from '../../lib/ports/random.ts';
 import { type AnswerTo, type Question, Questions } from './api.ts';
 import { decodeLine, type LinkEnvelope } from './model/line-codec.ts';
-import type { DataOf, LinkMessage, MessageType, OutgoingMessage } from './model/messages.ts';
+import {
+  type DataOf,
+  type LinkMessage,
+  linkVersion,
+  type MessageType,
+  type OutgoingMessage,
+  versionMismatch,
+} from './model/messages.ts';
 
 /** First and longest wait between attempts to connect; doubled each time, with jitter. */
 const backOffMinMs = 500;
@@ -26,7 +33,7 @@ const whenRefused =
  */
 const restated: ReadonlySet<MessageType> = new Set([
   ...(['ack', 'error', 'task_assign'] as const),
-  ...(['cluster_facts', 'own_certificates', 'service_routes'] as const),
+  ...(['cluster_info', 'custom_certificates', 'service_routes'] as const),
 ]);
 
 export interface LinkClientHandlers {
@@ -206,7 +213,10 @@ export class LinkClient {
       controller: connection.peerNodeId,
       address: connection.address,
     });
-    this.send({ message_type: 'register', data: handlers.register() });
+    this.send({
+      message_type: 'register',
+      data: { ...handlers.register(), link_version: linkVersion },
+    });
     this.#scheduleHeartbeat();
   }
 
@@ -236,6 +246,14 @@ export class LinkClient {
       this.#generation,
       new MusterError('TIMEOUT', 'the controller does not answer on the link'),
     );
+    connection?.close();
+  }
+
+  /** A version 1 controller accepts every node, so the node has to close the link. */
+  #rejectVersion(controllerVersion: number): void {
+    const connection = this.#connection;
+    this.#refusal = versionMismatch(linkVersion, controllerVersion);
+    this.#closed(this.#generation, new MusterError('UNAVAILABLE', this.#refusal.message));
     connection?.close();
   }
 
@@ -272,9 +290,10 @@ export class LinkClient {
   }
 
   #lines(generation: number, lines: readonly string[]): void {
-    if (this.#connection === null) return;
     const isFormer = generation !== this.#generation;
     for (const line of lines) {
+      // An earlier line of the same batch may have closed the link.
+      if (this.#connection === null) return;
       const decoded = decodeLine(line);
       if (!decoded.ok) {
         const { problem, detail } = decoded;
@@ -293,12 +312,14 @@ export class LinkClient {
   #take(message: LinkMessage): void {
     const { handlers } = this.#deps;
     if (message.message_type === 'ack') {
+      const version = registeredVersion(message);
+      if (version !== null && version !== linkVersion) return this.#rejectVersion(version);
       const sentMs = this.#unanswered.get(message.data.original_message_id);
       if (sentMs !== undefined) {
         this.#unanswered.delete(message.data.original_message_id);
         this.#failures = 0;
         handlers.lease(sentMs);
-        if (isRegistration(message) && this.#connection) {
+        if (version !== null && this.#connection) {
           this.#isRegistered = true;
           this.#otherDaemonAt = null;
           handlers.connected(this.#connection.peerNodeId);
@@ -310,7 +331,7 @@ export class LinkClient {
     if (message.message_type === 'error') {
       if (!this.#isRegistered) {
         this.#refusal = message.data;
-        this.#otherDaemonAt = message.data.other_at ?? null;
+        this.#otherDaemonAt = message.data.other_address ?? null;
       }
       this.#refused(message.data.original_message_id);
     }
@@ -327,7 +348,9 @@ export class LinkClient {
   }
 }
 
-function isRegistration(message: Extract<LinkMessage, { message_type: 'ack' }>): boolean {
+/** The controller's link version if this `ack` confirms a registration, otherwise null. */
+function registeredVersion(message: Extract<LinkMessage, { message_type: 'ack' }>): number | null {
   const { result } = message.data;
-  return typeof result === 'object' && result !== null && 'registered' in result;
+  if (typeof result !== 'object' || result === null || !('registered' in result)) return null;
+  return 'link_version' in result ? Number(result.link_version) : 1;
 }

@@ -13,7 +13,7 @@ import { prepareSpec, requireCommand } from '../../tasks/cli/run.ts';
 import { portsOf, type RunOptions } from '../../tasks/cli/spec.ts';
 import { publicPortNames } from '../../tasks/model/port-spec.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
-import type { ServiceView, VisitView } from '../api.ts';
+import type { AccessLogEntryView, ServiceView } from '../api.ts';
 import type { ServiceState } from '../model/service.ts';
 
 type Arguments = readonly string[];
@@ -200,7 +200,7 @@ async function withAddress(client: MusterClient, found: ServiceView): Promise<Se
 export async function showService(cli: Cli, [id = '']: Arguments): Promise<void> {
   const service = await cli.request('GET /services/:id', { id });
   await cli.showOne(serviceView, service);
-  const { tasks = [], earlier_versions: versions = [] } = service;
+  const { tasks = [], previous_versions: versions = [] } = service;
   if (cli.format !== 'table' || cli.quiet) return;
   const { renderTable } = await import('../../cli/render/table.ts');
   const options = { paint: cli.paint, width: cli.out.columns };
@@ -275,7 +275,7 @@ async function accessLog(
   const limit = follow ? limits.accessLinesMax : lines;
   let known: ReadonlySet<string> | undefined;
   for (;;) {
-    const visits = await client.request('GET /visits', { service, limit });
+    const visits = await client.request('GET /access-log', { service, limit });
     const fresh = known ? visits.filter(({ id }) => !known?.has(id)) : visits.slice(-lines);
     for (const visit of fresh) await cli.out.write(accessLine(cli, visit));
     if (!follow) return;
@@ -284,7 +284,7 @@ async function accessLog(
   }
 }
 
-function accessLine(cli: Cli, visit: VisitView): string {
+function accessLine(cli: Cli, visit: AccessLogEntryView): string {
   if (cli.format === 'json') return `${JSON.stringify(visit)}\n`;
   const { time, service, address, method, path, status, bytes, duration_ms: ms, node } = visit;
   return `${printable([time, service, address, method, path, status, bytes, `${ms}ms`, node].join(' '))}\n`;
@@ -423,7 +423,7 @@ const serviceView = viewOf<ServiceView>('name', {
   image: [],
   spec: [],
   tasks: [],
-  earlier_versions: [],
+  previous_versions: [],
 });
 
 const replicaColumns = columnsOf<NonNullable<ServiceView['tasks']>[number]>({
@@ -435,7 +435,7 @@ const replicaColumns = columnsOf<NonNullable<ServiceView['tasks']>[number]>({
   reason: { mayShrink: true },
 });
 
-const versionColumns = columnsOf<NonNullable<ServiceView['earlier_versions']>[number]>({
+const versionColumns = columnsOf<NonNullable<ServiceView['previous_versions']>[number]>({
   version: { align: 'right' },
   ready_at: { title: 'first ready', as: ago },
   command,

@@ -91,7 +91,7 @@ export class ServiceOperations {
         command: version.spec.command,
         ready_at: isoTimeOrNull(version.provenAt ?? null),
       }));
-      const more = { spec, tasks: this.#replicas(service), earlier_versions: versions };
+      const more = { spec, tasks: this.#replicas(service), previous_versions: versions };
       return { ...(view ?? this.#view(service)), ...more };
     },
     deploy: async (request, { caller, commit }) => {

@@ -35,7 +35,7 @@ export const secrets = defineEndpoints('services', {
     summary: 'Create or replace a secret',
     description:
       'Running tasks keep the old value, and new tasks get the new one. The value cannot be read back.',
-    role: 'submitter of it',
+    role: 'owner',
     input: {
       name: SecretName,
       value: Type.String({
@@ -51,7 +51,7 @@ export const secrets = defineEndpoints('services', {
     route: 'DELETE /secrets/:id',
     summary: 'Remove a secret, by name',
     description: 'Fails while the secret is in use.',
-    role: 'submitter of it',
+    role: 'owner',
     input: { id: Id },
     output: refTo(Secret),
     audit: ({ id }) => ({ action: 'secret.remove', subject: id }),

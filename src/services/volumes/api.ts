@@ -41,7 +41,7 @@ export const volumes = defineEndpoints('services', {
     route: 'DELETE /volumes/:id',
     summary: 'Remove a volume or cache and its files, by name',
     description: 'Fails while the volume is in use or its node is offline.',
-    role: 'submitter of it',
+    role: 'owner',
     input: { id: Id },
     output: refTo(Volume),
     audit: ({ id }) => ({ action: 'volume.remove', subject: id }),

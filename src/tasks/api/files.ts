@@ -15,7 +15,7 @@ export const Prunable = namedObject('Prunable', {
 });
 export type PrunableView = Wire<typeof Prunable>;
 
-export const Kept = namedObject('KeptFiles', {
+export const RetainedFiles = namedObject('RetainedFiles', {
   node: Type.String({ description: 'node that holds the files' }),
   files: Type.Array(Type.Object({ path: Type.String(), size_bytes: Count }), {
     description: 'may be truncated; see `files_total`',
@@ -40,14 +40,14 @@ const pruneInput = {
  */
 export const files = defineEndpoints('files', {
   kept: endpoint({
-    route: 'GET /tasks/:id/kept',
+    route: 'GET /tasks/:id/retained-files',
     summary: 'List the files of a task that are retained on its node',
     description:
       'If requested outputs did not reach the controller, the node retains the files of the task for one day, ' +
       'except inputs and hidden files.',
-    role: 'submitter of it',
+    role: 'owner',
     input: { id: Id },
-    output: refTo(Kept),
+    output: refTo(RetainedFiles),
   }),
   prunable: endpoint({
     route: 'GET /files/prunable',

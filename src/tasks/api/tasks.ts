@@ -58,9 +58,9 @@ export const Task = namedObject('Task', {
     Type.Integer({ minimum: 0, maximum: 4, description: 'level actually applied' }),
   ),
   outputs: Type.Array(OutputFile),
-  lacks_outputs: Type.Boolean({
+  outputs_missing: Type.Boolean({
     description:
-      'the command succeeded, but requested outputs are missing; its files stay at /tasks/{id}/kept for one day',
+      'the command succeeded, but requested outputs are missing; its files stay at /tasks/{id}/retained-files for one day',
   }),
   usage: nullable(Usage),
   group: nullable(Type.String({ description: 'id of the job array that contains the task' })),
@@ -68,7 +68,7 @@ export const Task = namedObject('Task', {
   stdout_bytes: Count,
   stderr_bytes: Count,
   /** The remaining fields are returned only for a single task. Attempts are listed oldest first. */
-  is_own: Type.Optional(Type.Boolean({ description: 'whether the caller owns the task' })),
+  is_owner: Type.Optional(Type.Boolean({ description: 'whether the caller owns the task' })),
   spec: Type.Optional(refTo(Spec)),
   attempts: Type.Optional(Type.Array(refTo(Attempt))),
 });
@@ -184,7 +184,7 @@ export const tasks = defineEndpoints('tasks', {
   cancel: endpoint({
     route: 'POST /tasks/:id/cancel',
     summary: 'Cancel a task',
-    role: 'submitter of it',
+    role: 'owner',
     input: {
       id: Id,
       signal: Type.Optional(
@@ -201,7 +201,7 @@ export const tasks = defineEndpoints('tasks', {
     summary: 'Remove a finished task',
     description:
       'Also removes its attempts, and any inputs and outputs that no other task references. Returns the removed task.',
-    role: 'submitter of it',
+    role: 'owner',
     input: { id: Id },
     output: refTo(Task),
     audit: ({ id }) => ({ action: 'task.delete', subject: id }),
@@ -213,11 +213,11 @@ export interface LiveTaskView
   extends Omit<
     TaskView,
     | 'outputs'
-    | 'lacks_outputs'
+    | 'outputs_missing'
     | 'usage'
     | 'stdout_bytes'
     | 'stderr_bytes'
-    | 'is_own'
+    | 'is_owner'
     | 'spec'
     | 'attempts'
   > {

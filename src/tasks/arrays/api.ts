@@ -28,15 +28,15 @@ export const Group = namedObject('Group', {
   cancelled: Count,
   running: Count,
   max_running: nullable(Count),
-  left_ms: nullable(
+  remaining_ms: nullable(
     Type.Integer({ description: 'estimated time to completion at the current rate' }),
   ),
-  files_by: Type.Enum(['name', 'index', 'node'], {
+  outputs_keyed_by: Type.Enum(['name', 'index', 'node'], {
     description: 'what distinguishes the output files of different elements',
   }),
   created_at: Time,
   ended_at: nullable(Time),
-  is_own: Type.Optional(
+  is_owner: Type.Optional(
     Type.Boolean({ description: 'whether the caller owns the job array; omitted in lists' }),
   ),
 });
@@ -155,7 +155,7 @@ export const groups = defineEndpoints('tasks', {
   cancel: endpoint({
     route: 'POST /groups/:id/cancel',
     summary: 'Cancel a job array, including elements that have not started',
-    role: 'submitter of it',
+    role: 'owner',
     input: { id: Id },
     output: refTo(Group),
     audit: ({ id }) => ({ action: 'group.cancel', subject: id }),
@@ -163,7 +163,7 @@ export const groups = defineEndpoints('tasks', {
   retry: endpoint({
     route: 'POST /groups/:id/retry',
     summary: 'Retry the failed and cancelled elements of a job array',
-    role: 'submitter of it',
+    role: 'owner',
     input: { id: Id },
     output: refTo(Group),
     audit: ({ id }) => ({ action: 'group.retry', subject: id }),

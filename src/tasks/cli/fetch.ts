@@ -34,14 +34,18 @@ export async function listOutputs(cli: Cli, [id = '']: readonly string[]): Promi
   const client = await cli.client();
   const task = await client.request('GET /tasks/:id', { id });
   const outputs = task.outputs.map((file) => ({ ...file, node: null }));
-  const left = task.lacks_outputs ? await listKept(cli, client, task.id) : [];
-  await cli.showList(outputsView, [...outputs, ...left], task.lacks_outputs ? '' : whyNone(task));
+  const left = task.outputs_missing ? await listKept(cli, client, task.id) : [];
+  await cli.showList(outputsView, [...outputs, ...left], task.outputs_missing ? '' : whyNone(task));
 }
 
 /** What it has at the cluster is shown also when its node is away. */
 async function listKept(cli: Cli, client: MusterClient, id: string): Promise<ListedFile[]> {
   try {
-    const { node, files, files_total: total } = await client.request('GET /tasks/:id/kept', { id });
+    const {
+      node,
+      files,
+      files_total: total,
+    } = await client.request('GET /tasks/:id/retained-files', { id });
     if (total > files.length)
       await cli.note(`muster: ${node} keeps ${total} files, the first ${files.length} are listed`);
     return files.map((file) => ({ ...file, node }));
@@ -82,7 +86,7 @@ export async function fetchFiles(
   const { files, unmatched } = selectOutputs(task.outputs, globs);
   await fetchOutputs(cli, client, task.id, { files, directory, globs });
   if (unmatched.length === 0 && files.length > 0) return;
-  if (!task.lacks_outputs) throw noSuchOutput(task, unmatched);
+  if (!task.outputs_missing) throw noSuchOutput(task, unmatched);
   // Who names none wants all: what was asked for under a wrong name, too.
   const left = patterns.length > 0 ? unmatched : [null];
   for (const glob of left) await fetchKept(cli, client, task.id, { glob, directory });
@@ -95,8 +99,8 @@ export async function fetchFiles(
 function refuseForeign({
   id,
   owner,
-  is_own: isOwn = true,
-}: Pick<TaskView, 'id' | 'owner' | 'is_own'>): void {
+  is_owner: isOwn = true,
+}: Pick<TaskView, 'id' | 'owner' | 'is_owner'>): void {
   if (isOwn) return;
   throw new MusterError('INVALID_ARGUMENT', `say where the files of ${owner} are to go`, {
     details: 'they may have any names, and would take the place of what is in this folder',

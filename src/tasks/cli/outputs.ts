@@ -112,7 +112,7 @@ export async function fetchKept(
 ): Promise<void> {
   const glob = named ?? '*';
   const { saveOutputs } = await import('../../client/files.ts');
-  const archive = await client.readKept(taskId, glob);
+  const archive = await client.readRetainedFiles(taskId, glob);
   const sizeBytes = Number(archive.headers['content-length']);
   const bar = showTransfer(cli, 'fetching', sizeBytes);
   const spared: string[] = [];

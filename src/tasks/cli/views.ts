@@ -132,8 +132,8 @@ export const taskView = viewOf<TaskView>('id', {
   index: [],
   node_id: [],
   driver: [],
-  lacks_outputs: [],
-  is_own: [],
+  outputs_missing: [],
+  is_owner: [],
   spec: [],
   attempts: [],
 });

@@ -21,7 +21,7 @@ import type { StdinSpool } from './stdin-spool.ts';
 import type { TaskOperations } from './tasks.ts';
 import type { Sender, Uploads } from './uploads.ts';
 
-type RetainedSelection = Pick<DataOf<'kept_asked'>, 'path' | 'packed'>;
+type RetainedSelection = Pick<DataOf<'retained_list_request'>, 'path' | 'packed'>;
 
 /** Content that a node is ready to stream to the controller. */
 interface RetainedContent {
@@ -131,7 +131,7 @@ export class FileOperations {
     const nodeId = task.nodeId ?? '';
     const buildRequest = (id: string) =>
       ({
-        message_type: 'kept_request',
+        message_type: 'retained_files_request',
         data: { ...retainedRequest(task, selection), stream_id: id },
       }) as const;
     return {
@@ -157,7 +157,7 @@ export class FileOperations {
     if (task.nodeId !== null && task.outcome?.lacks_outputs === true) {
       return await this.#deps.links.request(
         task.nodeId,
-        'kept_asked',
+        'retained_list_request',
         retainedRequest(task, selection),
       );
     }
@@ -201,7 +201,7 @@ function senderOf({ principal }: KnownCaller): Sender {
 function retainedRequest(
   { id, attempt }: TaskRecord,
   selection: RetainedSelection,
-): DataOf<'kept_asked'> {
+): DataOf<'retained_list_request'> {
   return { task_id: id, attempt, ...selection };
 }
 

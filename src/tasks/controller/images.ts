@@ -95,7 +95,9 @@ export class Images {
     const enough = Promise.withResolvers<void>();
     const queries = others.map(async (node) => {
       // Treat a timeout or an unsupported request as a missing image.
-      const response = await links.request(node.id, 'image_asked', { name }).catch(() => null);
+      const response = await links
+        .request(node.id, 'image_info_request', { name })
+        .catch(() => null);
       const { digest = null, size_bytes: sizeBytes = 0 } = response ?? {};
       if (digest === null || (requiredDigest !== null && digest !== requiredDigest)) return;
       found.push({ node, digest, sizeBytes });

@@ -32,7 +32,7 @@ export function taskView(task: TaskRecord, nodeNames: NodeNames): TaskView {
     execution_ms: outcome?.execution_ms ?? null,
     isolation_level: outcome?.isolation_level ?? null,
     outputs: outcome?.outputs ?? [],
-    lacks_outputs: outcome?.lacks_outputs ?? false,
+    outputs_missing: outcome?.lacks_outputs ?? false,
     usage: outcome?.usage ?? null,
     group: task.group?.index === undefined ? null : task.group.id,
     index: task.group?.index ?? null,

@@ -470,7 +470,7 @@ export class TaskOperations {
     const view = { ...found, reason: this.#pendingCancellation(task) ?? found.reason };
     const isOwn = this.isOwner(caller, task);
     const seesAll = isOwn || hasRole(caller.principal.role, 'admin');
-    return { ...(seesAll ? view : withoutSecrets(view)), is_own: isOwn };
+    return { ...(seesAll ? view : withoutSecrets(view)), is_owner: isOwn };
   }
 
   /**

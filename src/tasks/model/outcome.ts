@@ -44,7 +44,7 @@ export const AttemptOutcome = Type.Object({
 });
 export type AttemptOutcome = Static<typeof AttemptOutcome>;
 
-/** Files that a node keeps of an ended attempt. Wire data: answers `kept_asked`. */
+/** Files that a node keeps of an ended attempt. Wire data: answers `retained_list_request`. */
 export const KeptFiles = Type.Object({
   /** The first of them, as many as there is room for. */
   files: Type.Array(

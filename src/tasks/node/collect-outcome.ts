@@ -230,8 +230,8 @@ export class KeptFileSender {
     this.#deps = deps;
   }
 
-  /** Handles a `kept_asked` request. Rejects with NOT_FOUND or RESOURCE_EXHAUSTED. */
-  async list(query: DataOf<'kept_asked'>): Promise<KeptFiles> {
+  /** Handles a `retained_list_request` request. Rejects with NOT_FOUND or RESOURCE_EXHAUSTED. */
+  async list(query: DataOf<'retained_list_request'>): Promise<KeptFiles> {
     return await this.#withReaderSlot(async () => {
       const found = await this.#find(query);
       const { sizeBytes } = this.#deps.directories.stream(found, query.packed);
@@ -240,9 +240,9 @@ export class KeptFileSender {
   }
 
   /**
-   * Handles a `kept_request`. Never rejects; on failure, the receiver sees the stream end early.
+   * Handles a `retained_files_request`. Never rejects; on failure, the receiver sees the stream end early.
    */
-  async send(request: DataOf<'kept_request'>): Promise<void> {
+  async send(request: DataOf<'retained_files_request'>): Promise<void> {
     const { directories, files, log } = this.#deps;
     try {
       await this.#withReaderSlot(async () => {
@@ -254,7 +254,7 @@ export class KeptFileSender {
     }
   }
 
-  async #find({ task_id: taskId, attempt, path, packed }: DataOf<'kept_asked'>) {
+  async #find({ task_id: taskId, attempt, path, packed }: DataOf<'retained_list_request'>) {
     return await this.#deps.directories.kept({ taskId, attempt }, path, packed);
   }
 

@@ -90,10 +90,10 @@ const KeptQuery = Type.Object(
 /** What a task left on its node, because output files could not be stored. */
 export function keptRoutes(app: App, { files }: Operations, stopping: AbortSignal): void {
   app.get(
-    '/tasks/:id/kept/*',
+    '/tasks/:id/retained-files/*',
     {
       schema: {
-        ...about('files', 'Download a file that a task left on its node', 'submitter of it'),
+        ...about('files', 'Download a file that a task left on its node', 'owner'),
         params: KeptParams,
         querystring: KeptQuery,
         response: answersContent('its bytes', octets, 'application/x-tar'),

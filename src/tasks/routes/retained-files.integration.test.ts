@@ -131,7 +131,7 @@ test('what a task left on its node is for its owner and operators, and goes with
     json: { command: ['true'], outputs: ['modle.pt'] },
   });
   const { id }: TaskView = submitted.json.data;
-  const path = `tasks/${id}/kept`;
+  const path = `tasks/${id}/retained-files`;
   const running = await worker.run();
   assert.match((await call('GET', path)).text, /no node has retained files for this task/);
   worker.end(running, { lacks_outputs: true, reason: 'nothing matches modle.pt' }, 'failed');
@@ -145,21 +145,21 @@ test('what a task left on its node is for its owner and operators, and goes with
   const found = { files: [{ path: 'model.pt', size_bytes: 6 }], files_total: 1, stream_bytes: 6 };
   const [listed] = await Promise.all([
     call('GET', path, operator),
-    worker.answer('kept_asked', found),
+    worker.answer('retained_list_request', found),
   ]);
   const { files, files_total } = found;
   assert.deepEqual(listed.json.data, { node: 'nas', files, files_total });
   const [head] = await Promise.all([
     call('HEAD', `${path}/model.pt`),
-    worker.answer('kept_asked', found),
+    worker.answer('retained_list_request', found),
   ]);
   assert.deepEqual([head.status, head.headers['content-length']], [200, '6']);
   /** What who downloads it gets of a node that sends this. */
   const download = async (sent: string) => {
     const [answer] = await Promise.all([
       client.call('GET', `/api/v1/${path}/model.pt`, { key: ours }).catch(() => 'cut'),
-      worker.answer('kept_asked', found),
-      worker.next('kept_request').then(({ data }) => {
+      worker.answer('retained_list_request', found),
+      worker.next('retained_files_request').then(({ data }) => {
         const stream = `/internal/streams/${data.stream_id}`;
         return worker.http.call('POST', stream, { body: sent }).catch(() => null);
       }),

@@ -121,7 +121,7 @@ function retryRoute(app: App, tasks: Operations['tasks']): void {
     {
       config: { takesNoBody: true },
       schema: {
-        ...about('tasks', 'Submit a new task with the same spec', 'submitter of it'),
+        ...about('tasks', 'Submit a new task with the same spec', 'owner'),
         params: IdParams,
         headers: SubmitHeaders,
         body: Type.Object({}, closed),
@@ -148,7 +148,7 @@ export function stdinRoutes(app: App, { files }: Operations): void {
           ...about(
             'files',
             "Send a task's standard input",
-            'submitter of it',
+            'owner',
             'For tasks with `"stdin": "stream"`; the end of the body is the end of the input. When it breaks ' +
               'off after its first byte, the task is cancelled.',
           ),

@@ -79,7 +79,7 @@ export const schedules = defineEndpoints('tasks', {
     route: 'DELETE /schedules/:id',
     summary: 'Remove a schedule',
     description: 'Running tasks are not affected.',
-    role: 'submitter of it',
+    role: 'owner',
     input: { id: Id },
     output: refTo(Schedule),
     audit: ({ id }) => ({ action: 'schedule.remove', subject: id }),

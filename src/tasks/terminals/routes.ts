@@ -58,7 +58,7 @@ function attachRoute(app: App, { operations, channels, stopping }: TerminalRoute
         ...about(
           'terminals',
           'Open a terminal in a running attempt, or on a node',
-          'submitter of it',
+          'owner',
           'A WebSocket. Binary messages are what is typed and what is shown; text messages are JSON: ' +
             '`{"type":"resize","columns":N,"rows":N}` to the terminal, and at its end `{"type":"exit","exit_code":N}` ' +
             'or `{"type":"error",…}`. A node needs the role admin, and its owner’s consent.',
@@ -149,7 +149,7 @@ export function connectionRoutes(app: App, deps: ConnectionRoutesDeps): void {
         ...about(
           'tasks',
           'Open a connection to a port of a running task',
-          'submitter of it',
+          'owner',
           'A WebSocket. Binary messages are the bytes; the text `end` says that a side sends no more, any other text why ' +
             'there is no connection.',
         ),

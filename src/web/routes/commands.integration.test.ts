@@ -64,7 +64,7 @@ test('a command line does what the API does, and prints the same', async () => {
 test('with the rights of the caller, and as the caller', async () => {
   const refused = await muster(viewer, 'keys', 'create', '--role', 'admin', '--name', 'mine');
   assert.equal(refused.exit_code, 7);
-  assert.match(refused.stderr, /needs the role admin/);
+  assert.match(refused.stderr, /requires the admin role/);
   const { exit_code: exitCode } = await muster(
     admin,
     'keys',
@@ -137,7 +137,7 @@ test('what concerns the machine, its files or its keyboard does not exist for gu
 test('the log of a node comes from the API, never from a file of this machine', async () => {
   const { stderr, exit_code: exitCode } = await muster(viewer, 'logs', '--node', 'nowhere');
   assert.notEqual(exitCode, 0);
-  assert.match(stderr, /no such node|needs the role/);
+  assert.match(stderr, /no such node|requires the \w+ role/);
 });
 
 test('a guest has no variables: those of the daemon are not passed on', async () => {

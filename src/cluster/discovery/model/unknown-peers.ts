@@ -137,7 +137,7 @@ function isLinkLocal(address: string): boolean {
 /**
  * A cluster discovered before joining. It is unauthenticated until the pairing code is confirmed.
  */
-export interface HeardClusterView {
+export interface DiscoveredClusterView {
   readonly id: string;
   readonly name: string;
   /** `host:port` of an API server in the cluster. */
@@ -154,7 +154,7 @@ export interface HeardClusterView {
 export function heardClusters(
   peers: readonly Stranger[],
   now: number,
-): readonly HeardClusterView[] {
+): readonly DiscoveredClusterView[] {
   const foreign = peers.filter(({ kind, ports }) => kind === 'foreign' && ports.https !== 0);
   const byCluster = Map.groupBy(foreign, ({ cluster }) => cluster);
   const clusters = [...byCluster].flatMap(([id, nodes]) => {

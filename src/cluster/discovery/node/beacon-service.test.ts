@@ -131,7 +131,7 @@ describe('BeaconService', () => {
     assert.deepEqual(a.warnings, [
       'duplicate node identity: another machine is using the key of this node',
     ]);
-    assert.equal(networkView(a.service, clock.now()).duplicate_at, '10.0.0.9');
+    assert.equal(networkView(a.service, clock.now()).duplicate_address, '10.0.0.9');
     for (const { service } of [a, clone]) await service.stop();
   });
 });

@@ -4,7 +4,12 @@ import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import type { Lan, LanInterface } from '../../../lib/ports/network.ts';
 import { type Address, addressText } from '../../gossip/model/swim/address.ts';
-import type { HeardNodeView, NetworkInterfaceView, NetworkView, StrangerView } from '../api.ts';
+import type {
+  DiscoveredNodeView,
+  NetworkInterfaceView,
+  NetworkView,
+  UnknownPeerView,
+} from '../api.ts';
 import { Beacon, type BeaconOptions } from '../model/beacon.ts';
 import { channelOf, type Moment, type Neighbour, presenceOf } from '../model/neighbours.ts';
 import type { Stranger } from '../model/unknown-peers.ts';
@@ -145,8 +150,8 @@ export const silentNetwork: NetworkView = {
   enabled: false,
   interfaces: [],
   nodes: [],
-  strangers: [],
-  duplicate_at: null,
+  unknown_peers: [],
+  duplicate_address: null,
   counters: {},
 };
 
@@ -177,8 +182,8 @@ export function networkView(
     enabled: true,
     interfaces: interfaces.map(interfaceView),
     nodes: beacon.neighbours(now).map((node) => nodeView(node, now)),
-    strangers: beacon.strangers(now).map((peer) => unknownPeerView(peer, now)),
-    duplicate_at: duplicate && now - duplicate.atMs < duplicateTtlMs ? duplicate.host : null,
+    unknown_peers: beacon.strangers(now).map((peer) => unknownPeerView(peer, now)),
+    duplicate_address: duplicate && now - duplicate.atMs < duplicateTtlMs ? duplicate.host : null,
     counters: { ...beacon.counters, unsent, unfit: beacon.unfit },
   };
 }
@@ -188,7 +193,7 @@ function interfaceView(found: LanInterface): NetworkInterfaceView {
   return { name, addresses, used: skipped === null, reason: skipped ?? problem };
 }
 
-function nodeView(node: Neighbour, now: number): HeardNodeView {
+function nodeView(node: Neighbour, now: number): DiscoveredNodeView {
   const { id, record, address, card } = node;
   return {
     id,
@@ -201,11 +206,11 @@ function nodeView(node: Neighbour, now: number): HeardNodeView {
     gpus: record.gpus.length,
     age_ms: Math.round(now - node.heardAtMs),
     clock_ahead_ms: Math.round(node.clockAheadMs),
-    card,
+    descriptor: card,
   };
 }
 
-function unknownPeerView(peer: Stranger, now: number): StrangerView {
+function unknownPeerView(peer: Stranger, now: number): UnknownPeerView {
   const { kind, id, name, cluster, clusterName, host, ports, roles, gpus } = peer;
   return {
     kind,

@@ -11,7 +11,7 @@ import type { DiscoveryView, NetworkView } from '../api.ts';
 import type { BeaconOptions } from '../model/beacon.ts';
 import { bootRandomBytes, makeBoot } from '../model/messages.ts';
 import { beaconTimings } from '../model/timing.ts';
-import { type HeardClusterView, heardClusters } from '../model/unknown-peers.ts';
+import { type DiscoveredClusterView, heardClusters } from '../model/unknown-peers.ts';
 import { BeaconService, namedAddresses, networkView, silentNetwork } from './beacon-service.ts';
 import { beaconSeal } from './local-beacon.ts';
 
@@ -43,7 +43,7 @@ const emptyInfo = {
 interface ScanResult {
   readonly network: NetworkView;
   /** Clusters other than the listener's own. */
-  readonly clusters: readonly HeardClusterView[];
+  readonly clusters: readonly DiscoveredClusterView[];
 }
 
 /**

@@ -5,7 +5,7 @@ import { startNode } from '../../../daemon/cli/up-down.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
 import type { DiscoveryView } from '../../discovery/api.ts';
-import type { HeardClusterView } from '../../discovery/model/unknown-peers.ts';
+import type { DiscoveredClusterView } from '../../discovery/model/unknown-peers.ts';
 
 /** An approval is given by a person; the request itself expires earlier. */
 const joinTimeoutMs = 30 * 60_000;
@@ -65,7 +65,10 @@ async function choose(
 }
 
 /** By its number; who has a code or an address may give that instead. */
-async function pick(cli: Cli, clusters: readonly HeardClusterView[]): Promise<string | undefined> {
+async function pick(
+  cli: Cli,
+  clusters: readonly DiscoveredClusterView[],
+): Promise<string | undefined> {
   const lines = clusters.map((cluster, i) => `  ${i + 1}  ${clusterText(cluster)}`);
   await cli.note(['', ...lines, ''].join('\n'));
   const answer = await ask(`Which one? [1-${clusters.length}] `);
@@ -112,7 +115,7 @@ export function whyNothing({ enabled, interfaces }: DiscoveryView): string {
   );
 }
 
-function severalHeard(clusters: readonly HeardClusterView[]): never {
+function severalHeard(clusters: readonly DiscoveredClusterView[]): never {
   throw new MusterError('CONFLICT', 'several clusters are heard on this network', {
     details: clusters.map(clusterText).join('; '),
     suggestion: 'name one by its address: muster join ADDRESS',
@@ -120,7 +123,7 @@ function severalHeard(clusters: readonly HeardClusterView[]): never {
 }
 
 /** `home (3f2a91bc) by nas at 192.168.1.5:7443, 2 nodes` */
-function clusterText({ id, name, node, address, nodes }: HeardClusterView): string {
+function clusterText({ id, name, node, address, nodes }: DiscoveredClusterView): string {
   const count = nodes === 1 ? '' : `, ${nodes} nodes heard`;
   return printable(`${name} (${id.slice(0, 8)}) by ${node} at ${address}${count}`);
 }

@@ -9,7 +9,7 @@ import { type Caller, makerOf } from '../../../platform/http/api/caller.ts';
 import type { Operations } from '../../../platform/http/api/endpoint.ts';
 import type { ControllerView } from '../../api.ts';
 import { defaultLocalRole } from '../../identity/model/node-record.ts';
-import type { joining as endpoints, JoinRequestView, OpenJoinCodeView } from '../api.ts';
+import type { ActiveJoinCodeView, joining as endpoints, JoinRequestView } from '../api.ts';
 import type { JoinCodeRecord } from '../model/join-code.ts';
 import type {
   JoinAnswer,
@@ -87,7 +87,7 @@ export function joiningOperations({
   };
 }
 
-function openJoinCodeView(record: JoinCodeRecord): OpenJoinCodeView {
+function openJoinCodeView(record: JoinCodeRecord): ActiveJoinCodeView {
   return {
     id: record.id,
     created_at: isoTime(record.createdAt),

@@ -87,7 +87,7 @@ export function testTask(number: number): TaskView {
     execution_ms: null,
     isolation_level: null,
     outputs: [],
-    lacks_outputs: false,
+    outputs_missing: false,
     usage: null,
     group: null,
     index: null,

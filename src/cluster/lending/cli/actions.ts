@@ -78,32 +78,32 @@ function numberOf(value: number | string): number | null {
 
 export async function share(cli: Cli, [directory]: Arguments): Promise<void> {
   const client = await cli.localClient();
-  const { folders: before = [] } = (await client.request('GET /node/lending')).rules;
+  const { directories: before = [] } = (await client.request('GET /node/lending')).rules;
   if (directory === undefined) return await showDirectories(cli, before);
   const wanted = [...before, resolve(directory)];
-  const { rules } = await client.request('POST /node/lending', { folders: wanted });
-  await showDirectories(cli, rules.folders ?? []);
+  const { rules } = await client.request('POST /node/lending', { directories: wanted });
+  await showDirectories(cli, rules.directories ?? []);
 }
 
 export async function unshare(cli: Cli, [directory = '']: Arguments): Promise<void> {
   const client = await cli.localClient();
-  const { folders: before = [] } = (await client.request('GET /node/lending')).rules;
+  const { directories: before = [] } = (await client.request('GET /node/lending')).rules;
   const path = resolve(directory);
   if (!before.includes(path)) {
     throw new MusterError('NOT_FOUND', `the folder ${path} is not shared`, {
       details: `shared are: ${before.join(', ') || 'none'}`,
     });
   }
-  const folders = before.filter((one) => one !== path);
-  await client.request('POST /node/lending', { folders });
-  await showDirectories(cli, folders);
+  const directories = before.filter((one) => one !== path);
+  await client.request('POST /node/lending', { directories });
+  await showDirectories(cli, directories);
 }
 
-async function showDirectories(cli: Cli, folders: readonly string[]): Promise<void> {
-  const view = { id: (path: string) => path, columns: [{ key: 'folder', value: String }] };
+async function showDirectories(cli: Cli, directories: readonly string[]): Promise<void> {
+  const view = { id: (path: string) => path, columns: [{ key: 'directory', value: String }] };
   await cli.showList(
     view,
-    folders,
+    directories,
     'no folder is shared; share one: muster shares create /mnt/models',
   );
 }
@@ -135,9 +135,9 @@ const ruleColumns = columnsOf<Rules>({
   temperature_max: { title: 'temperature', as: (most) => `at most ${most} °C`, none: 'off' },
   when_closed: {},
   admins: { as: onOff },
-  folders: {
-    value: ({ folders }) => folders?.join(' ') ?? '',
-    text: ({ folders }) => folders?.join(', ') || 'none',
+  directories: {
+    value: ({ directories }) => directories?.join(' ') ?? '',
+    text: ({ directories }) => directories?.join(', ') || 'none',
   },
 });
 

@@ -60,7 +60,7 @@ const fields = {
     description:
       'of running tasks: `finish` lets them end, `pause` stops them meanwhile, `return` has them started elsewhere',
   }),
-  folders: Type.Unsafe<readonly string[]>(
+  directories: Type.Unsafe<readonly string[]>(
     Type.Array(
       Type.String({ minLength: 1, maxLength: limits.pathLengthMax, pattern: '^/[^\\u0000]*$' }),
       {
@@ -78,7 +78,7 @@ const fields = {
 export const LendingRules = Type.Object({
   ...fields,
   /** Earlier versions share none. */
-  folders: Type.Optional(fields.folders),
+  directories: Type.Optional(fields.directories),
   /** When `is_on: false` ends by itself; null: it does not. */
   off_until: orNull(WallMs),
 });
@@ -103,7 +103,7 @@ export const LendingChange = Type.Object(
     cpus: Type.Optional(fields.cpus),
     memory_bytes: Type.Optional(fields.memory_bytes),
     when_closed: Type.Optional(fields.when_closed),
-    folders: Type.Optional(fields.folders),
+    directories: Type.Optional(fields.directories),
     admins: Type.Optional(fields.admins),
   },
   { additionalProperties: false },

@@ -8,7 +8,7 @@ import { compareNames } from '../../../lib/compare-names.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { limits } from '../../../lib/limits.ts';
 import { printable } from '../../../lib/printable.ts';
-import type { JoinCodeView, JoinRequestView, OpenJoinCodeView } from '../../enrolment/api.ts';
+import type { ActiveJoinCodeView, JoinCodeView, JoinRequestView } from '../../enrolment/api.ts';
 import {
   defaultLocalRole,
   type LocalRole,
@@ -214,7 +214,7 @@ const joinCodeView = viewOf<JoinCodeView>('code', {
 
 const localRoleView = viewOf<LocalRoleView>('node', { node: {}, local_role: localRole });
 
-const openJoinCodeView = viewOf<OpenJoinCodeView>('id', {
+const openJoinCodeView = viewOf<ActiveJoinCodeView>('id', {
   id: {},
   roles: { value: (code) => code.roles.join(' ') },
   local_role: {},

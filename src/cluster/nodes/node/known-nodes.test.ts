@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { HeardNodeView } from '../../discovery/api.ts';
+import type { DiscoveredNodeView } from '../../discovery/api.ts';
 import type { MeasuredMachine } from '../../discovery/model/descriptor.ts';
 import type { MemberView } from '../../gossip/api.ts';
 import { KnownFleet, type KnownFleetDeps } from './known-nodes.ts';
@@ -20,9 +20,9 @@ const member = (name: string, id: string | null, status: MemberView['status']): 
 const heard = (
   id: string,
   name: string,
-  card: HeardNodeView['card'],
-  state: HeardNodeView['state'] = 'online',
-): HeardNodeView => ({
+  card: DiscoveredNodeView['descriptor'],
+  state: DiscoveredNodeView['state'] = 'online',
+): DiscoveredNodeView => ({
   id,
   name,
   state,
@@ -33,7 +33,7 @@ const heard = (
   gpus: 1,
   age_ms: 2000,
   clock_ahead_ms: 0,
-  card,
+  descriptor: card,
 });
 
 const machine: MeasuredMachine['machine'] = {
@@ -50,7 +50,7 @@ const machine: MeasuredMachine['machine'] = {
   tools: [],
 };
 
-function fleet(deps: Partial<KnownFleetDeps>, nodes: readonly HeardNodeView[] = []) {
+function fleet(deps: Partial<KnownFleetDeps>, nodes: readonly DiscoveredNodeView[] = []) {
   return new KnownFleet({
     clock: { now: () => 0, wallNow: () => wallMs, after: () => () => {} },
     self: () => ({ id: 'self', name: 'self' }),
@@ -59,8 +59,8 @@ function fleet(deps: Partial<KnownFleetDeps>, nodes: readonly HeardNodeView[] = 
       enabled: true,
       interfaces: [],
       nodes,
-      strangers: [],
-      duplicate_at: null,
+      unknown_peers: [],
+      duplicate_address: null,
       counters: {},
     }),
     measured: () => null,

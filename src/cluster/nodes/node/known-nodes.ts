@@ -77,7 +77,7 @@ export class KnownFleet {
       const { id, name, roles, version, address } = heard;
       const seen = { last_seen_at: isoTime(nowMs - heard.age_ms), state: known.state };
       if (!found.has(id)) seen.state = heard.state === 'online' ? 'online' : 'suspect';
-      const card = cardView(readCard(heard.card));
+      const card = cardView(readCard(heard.descriptor));
       found.set(id, { ...known, ...card, ...seen, name, roles, version, address });
     }
     const own = this.#own(found.get(this.#deps.self().id));

@@ -74,7 +74,7 @@ export async function replaceAuthority(
 }
 
 async function noteTodo(cli: Cli, ca: CaView | null): Promise<void> {
-  for (const line of ca?.todo ?? []) await cli.note(`- ${printable(line)}`);
+  for (const line of ca?.next_steps ?? []) await cli.note(`- ${printable(line)}`);
 }
 
 function overlapPlan(away: string, overlapMs: number): readonly string[] {
@@ -105,7 +105,7 @@ export async function retireAuthorities(
   _: readonly string[],
   { yes = false }: { readonly yes?: boolean },
 ): Promise<number> {
-  const { nodes_behind: behind, phase } = await cli.request('GET /ca');
+  const { nodes_pending: behind, phase } = await cli.request('GET /ca');
   if (phase !== 'settled') {
     const names = behind.map(({ name }) => printable(name)).join(', ');
     await cli.note(
@@ -115,7 +115,7 @@ export async function retireAuthorities(
     );
     if (!yes && !(await isWanted(cli, 'whom a cluster trusts is changed by people'))) return 1;
   }
-  await cli.request('DELETE /ca/former');
+  await cli.request('DELETE /ca/previous');
   await cli.note('Only the CA that signs now is trusted.');
   return 0;
 }
@@ -176,8 +176,8 @@ export async function trustIn(cli: Cli, pem: string): Promise<readonly Removal[]
 
 /** CAs of this cluster that count for nothing any more must not count here: a key may have been stolen. */
 async function forgetFormer(cli: Cli, stores: readonly TrustStore[]): Promise<void> {
-  const former = (await standingOf(cli))?.former.filter((ca) => !ca.is_trusted) ?? [];
-  for (const { fingerprint } of former) {
+  const previous = (await standingOf(cli))?.previous.filter((ca) => !ca.is_trusted) ?? [];
+  for (const { fingerprint } of previous) {
     const authority = { storeName: storeNameOf(fingerprint) };
     for (const store of stores) {
       if (!(await store.has(authority))) continue;
@@ -275,15 +275,15 @@ interface AuthorityView extends Partial<CaView> {
 }
 
 /** How it stands with the CAs before. */
-function phaseText({ phase, until, former = [] }: AuthorityView): string {
+function phaseText({ phase, until, previous = [] }: AuthorityView): string {
   if (phase === undefined) return '-';
   if (phase === 'settled') return 'no other is trusted';
-  const others = former.filter((ca) => ca.is_trusted).map((ca) => ca.fingerprint.slice(0, 16));
+  const others = previous.filter((ca) => ca.is_trusted).map((ca) => ca.fingerprint.slice(0, 16));
   const end = until ? ` until ${localTime(until)} (${fromNow(until)})` : '';
   return `${phase}: ${others.join(', ')}… also trusted${end}`;
 }
 
-function moved({ nodes_total: total, nodes_behind: behind }: AuthorityView): string {
+function moved({ nodes_total: total, nodes_pending: behind }: AuthorityView): string {
   if (total === undefined || behind === undefined) return '-';
   const names = behind.map(({ name, state }) => `${printable(name)} (${state})`).join(', ');
   return `${total - behind.length} of ${total}${names === '' ? '' : `; not yet: ${names}`}`;
@@ -302,18 +302,19 @@ const authorityView: View<AuthorityView> = {
       text: (ca) => ca.trusted_by.join(', ') || 'nothing yet: muster ca trust',
     },
     phase: { text: phaseText },
-    nodes_behind: [
+    nodes_pending: [
       {
         key: 'nodes_moved',
         title: 'nodes that use it',
-        value: (ca) => (ca.nodes_total ?? 0) - (ca.nodes_behind?.length ?? 0),
+        value: (ca) => (ca.nodes_total ?? 0) - (ca.nodes_pending?.length ?? 0),
         text: moved,
       },
     ],
-    todo: {
+    next_steps: {
       title: 'to do',
-      value: (ca) => ca.todo?.join('; ') ?? null,
-      text: ({ todo = [] }) => (todo.length === 0 ? 'nothing' : `${todo.length}, see below`),
+      value: (ca) => ca.next_steps?.join('; ') ?? null,
+      text: ({ next_steps = [] }) =>
+        next_steps.length === 0 ? 'nothing' : `${next_steps.length}, see below`,
     },
   }),
 };

@@ -172,13 +172,13 @@ interface CaFacts {
   readonly phase: CaPhase;
   readonly since: string | null;
   readonly until: string | null;
-  readonly nodes_behind: readonly { readonly name: string; readonly state: NodeState }[];
-  readonly keys_void: number;
+  readonly nodes_pending: readonly { readonly name: string; readonly state: NodeState }[];
+  readonly invalid_api_keys: number;
 }
 
 /** What people still have to do after the CA was replaced. */
 export function caTodo(ca: CaFacts): readonly string[] {
-  const { phase, since, until, nodes_behind: behind, keys_void: keys } = ca;
+  const { phase, since, until, nodes_pending: behind, invalid_api_keys: keys } = ca;
   if (since === null) return [];
   const end = until?.slice(0, 16).replace('T', ' ');
   const away = behind.filter(({ state }) => state !== 'online').map(({ name }) => name);

@@ -18,7 +18,7 @@ const firing: AlertView = {
   since: '2026-01-01T00:00:00.000Z',
   fired_at: '2026-01-01T00:05:00.000Z',
   resolved_at: null,
-  ending: null,
+  resolution: null,
   acknowledged_by: 'key:ann',
   acknowledged_at: '2026-01-01T00:06:00.000Z',
   note: 'new fan',
@@ -29,7 +29,7 @@ const over: AlertView = {
   id: '16',
   state: 'resolved',
   resolved_at: '2026-01-01T01:00:00.000Z',
-  ending: 'GPU 0 of rig has 60 °C',
+  resolution: 'GPU 0 of rig has 60 °C',
 };
 
 test('alerts alone lists them, what they say cannot reach the terminal, and quiet is ids', async (t) => {
@@ -49,7 +49,7 @@ test('alerts alone lists them, what they say cannot reach the terminal, and quie
 test('what is asked of a rule, an alert and a silence is sent, and nothing else', async (t) => {
   const node = await startTestNode(({ url }, response) => {
     const name = url.pathname.split('/').at(-1);
-    const rule = { name: 'gpu_hot', about: 'x', enabled: true, threshold: 80, unit: '°C' };
+    const rule = { name: 'gpu_hot', description: 'x', enabled: true, threshold: 80, unit: '°C' };
     const silence = { id: 'a', rule: null, node: 'nas', by: 'x', note: null, until: over.since };
     if (name === 'gpu_hot') return sendData(response, { ...rule, hold_ms: 120_000 });
     sendData(response, name === 'silences' ? silence : firing);
@@ -90,7 +90,7 @@ test('what is asked of a rule, an alert and a silence is sent, and nothing else'
 });
 
 test('a trial that a channel did not take ends with 1', async (t) => {
-  const trial = { channel: 'email', target: 'ann@example.org', ok: false, problem: 'no post' };
+  const trial = { channel: 'email', target: 'ann@example.org', ok: false, error: 'no post' };
   const node = await startTestNode((_, response) => sendData(response, [trial]));
   t.after(() => node.close());
   const { stdout, code } = await askCli(['alerts', 'test'], { home: node.home });

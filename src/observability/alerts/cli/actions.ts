@@ -3,7 +3,7 @@ import type { Tone } from '../../../cli/output.ts';
 import { ago, columnsOf, type Fields, fromNow, viewOf, yesNo } from '../../../cli/render/column.ts';
 import { formatDuration } from '../../../lib/duration.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import type { AlertChannelView, AlertRuleView, AlertTrialView, SilenceView } from '../api.ts';
+import type { AlertChannelView, AlertRuleView, AlertTestResultView, SilenceView } from '../api.ts';
 import type { AlertView } from '../model/alert.ts';
 import type { AlertRuleName } from '../model/rules.ts';
 
@@ -101,7 +101,7 @@ const alertListView = { id: ({ id }: AlertView) => id, columns: columnsOf<AlertV
 /** One alert with all there is to say about it. */
 const alertView = viewOf<AlertView>('id', {
   ...listed,
-  ending: { title: 'over because' },
+  resolution: {},
   acknowledged_by: { title: 'looked after by' },
   note: {},
   // Told by the state and by the text.
@@ -125,8 +125,8 @@ const alertRuleView = viewOf<AlertRuleView>('name', {
     align: 'right',
   },
   hold_ms: { title: 'for', as: formatDuration, align: 'right' },
-  is_changed: { title: 'set by', as: (isChanged) => (isChanged ? 'you' : 'default') },
-  about: { title: 'what', mayShrink: true },
+  is_modified: { title: 'set by', as: (isChanged) => (isChanged ? 'you' : 'default') },
+  description: { mayShrink: true },
   unit: [],
 });
 
@@ -164,7 +164,7 @@ const alertChannelView = viewOf<AlertChannelView>('name', {
   waiting: { align: 'right' },
   last_sent_at: { title: 'last sent', as: ago },
   last_failed_at: { title: 'last failed', as: ago },
-  problem: { mayShrink: true },
+  error: { mayShrink: true },
 });
 
 export const listChannels = listing(
@@ -173,9 +173,9 @@ export const listChannels = listing(
   noChannels,
 );
 
-const alertTrialView = viewOf<AlertTrialView>('channel', {
+const alertTrialView = viewOf<AlertTestResultView>('channel', {
   channel: {},
   target: { mayShrink: true },
   ok: { title: 'sent', as: yesNo, tone: ({ ok }) => (ok ? 'ok' : 'danger') },
-  problem: { mayShrink: true },
+  error: { mayShrink: true },
 });

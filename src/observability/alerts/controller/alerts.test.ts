@@ -218,7 +218,7 @@ test('what could not be told is told later, also after a restart, and how it doe
   await pass(it, first, 5 * minuteMs);
   const view = first.channels[0]?.view();
   assert.equal(view?.state, 'failing');
-  assert.equal(view.problem, 'nobody there: ');
+  assert.equal(view.error, 'nobody there: ');
   assert.equal(view.waiting, 1);
   await first.stop();
   const second = await it.start();

@@ -423,7 +423,7 @@ export function alertOperations({
         alerts.channels.map(async (channel) => {
           const { name, target } = channel.view();
           const problem = await channel.sendNow(message).then(() => null, errorText);
-          return { channel: name, target, ok: problem === null, problem };
+          return { channel: name, target, ok: problem === null, error: problem };
         }),
       );
     },
@@ -435,12 +435,12 @@ function viewOfRule(name: AlertRuleName, alerts: Alerts): AlertRuleView {
   const { about, unit } = alertRules[name];
   return {
     name,
-    about,
+    description: about,
     enabled,
     threshold: unit === null ? null : threshold,
     unit,
     hold_ms: holdMs,
-    is_changed: alerts.isChanged(name),
+    is_modified: alerts.isChanged(name),
   };
 }
 

@@ -119,7 +119,7 @@ export class ChannelFeeder<Item> {
       waiting: [...waiting].reduce((sum, count) => sum + count(), 0),
       lastSentAt,
       lastFailedAt,
-      problem,
+      error: problem,
     };
   }
 

@@ -109,7 +109,7 @@ export const AlertSchema = Type.Object({
   since: Time,
   fired_at: nullable(Time),
   resolved_at: nullable(Time),
-  ending: nullable(Type.String({ description: 'why it is over' })),
+  resolution: nullable(Type.String({ description: 'why it is over' })),
   acknowledged_by: nullableText,
   acknowledged_at: nullable(Time),
   note: nullableText,
@@ -120,7 +120,7 @@ export type AlertView = Wire<typeof AlertSchema>;
 const nothingYet = {
   fired_at: null,
   resolved_at: null,
-  ending: null,
+  resolution: null,
   acknowledged_by: null,
   acknowledged_at: null,
   note: null,
@@ -137,7 +137,7 @@ export function alertView(alert: AlertRecord, isQuiet: boolean): AlertView {
     state,
     fired_at: isoTime(firedAt),
     resolved_at: resolvedAt === null ? null : isoTime(resolvedAt),
-    ending,
+    resolution: ending,
     acknowledged_by: acknowledged?.by ?? null,
     acknowledged_at: acknowledged ? isoTime(acknowledged.at) : null,
     note: acknowledged?.note ?? null,
@@ -187,9 +187,9 @@ export function messageOf(
 }
 
 /** `FIRING  GPU 0 of rig has 91 °C` */
-function alertLine({ state, text, ending }: AlertView): string {
+function alertLine({ state, text, resolution }: AlertView): string {
   if (state !== 'resolved') return `${state.toUpperCase()}  ${text}`;
-  return `RESOLVED  ${text}; now: ${ending ?? 'unknown'}`;
+  return `RESOLVED  ${text}; now: ${resolution ?? 'unknown'}`;
 }
 
 function titleOf(alerts: readonly AlertView[]): string {

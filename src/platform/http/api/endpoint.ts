@@ -151,17 +151,17 @@ export function pageOf<Item>(
 export const roleRequirements = {
   viewer: 'Requires the `viewer` role.',
   submitter: 'Requires the `submitter` role.',
-  'submitter of it':
+  owner:
     'Requires the `submitter` role for your own resources, and `operator` for those of other users.',
   operator: 'Requires the `operator` role.',
   admin: 'Requires the `admin` role.',
-  'admin or oneself': 'Requires the `admin` role, except for your own account.',
+  'admin or self': 'Requires the `admin` role, except for your own account.',
   'operator or node': 'Requires the `operator` role or a node certificate.',
   'submitter or node': 'Requires the `submitter` role or a node certificate.',
-  'anybody known': 'Requires any valid credential, including a node certificate.',
+  authenticated: 'Requires any valid credential, including a node certificate.',
   node: 'Requires a node certificate.',
   local: 'Requires the local socket of the node.',
-  nobody: 'Public: no authentication required.',
+  public: 'Public: no authentication required.',
 } as const;
 
 export type RoleRequirement = keyof typeof roleRequirements;
@@ -203,7 +203,7 @@ export function changesOf<Out extends TSchema>(resource: string, output: Out) {
     endpoint({
       route,
       summary,
-      role: 'submitter of it',
+      role: 'owner',
       input: { id: Id },
       output,
       audit: ({ id }) => ({

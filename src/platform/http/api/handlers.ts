@@ -106,7 +106,7 @@ export const conductAlone: EndpointMiddleware<AuthenticatedContext> = async (
  * resource ownership. Throws UNAUTHENTICATED or PERMISSION_DENIED.
  */
 export function requireNeeds(caller: Caller, requirement: RoleRequirement): void {
-  if (requirement === 'nobody') return;
+  if (requirement === 'public') return;
   requireSignedIn(caller);
   if (requirement === 'node') return void requireNode(caller);
   const [role = '', other] = requirement.split(' or ');
@@ -128,15 +128,15 @@ export function roleFor(
     case 'operator':
     case 'admin':
       return requirement;
-    case 'submitter of it':
+    case 'owner':
       // The handler checks ownership.
       return 'submitter';
-    case 'admin or oneself':
+    case 'admin or self':
       return 'name' in input && userOf(caller) === input.name ? 'viewer' : 'admin';
     case 'local':
       requireLocal(caller);
       return 'admin';
-    case 'anybody known':
+    case 'authenticated':
       return null;
     default:
       throw new Error(`unsupported role requirement for an endpoint: "${requirement}"`);

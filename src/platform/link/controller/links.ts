@@ -13,7 +13,7 @@ const formerLinkMs = 2000;
 
 /** What else people can do while a node is not connected. */
 const otherwise: Readonly<Partial<Record<MessageType, string>>> = {
-  lending_asked: 'change how it is lent on that machine: muster lend set',
+  lending_request: 'change how it is lent on that machine: muster lend set',
   node_log_request: 'read its log on that machine: muster logs',
 };
 

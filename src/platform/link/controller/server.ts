@@ -5,7 +5,13 @@ import type { LineConnection, LineHandlers, LineListener } from '../../../lib/po
 import type { Queue } from '../../../tasks/controller/queue.ts';
 import { handle, isQuestion, type LinkHandlers } from '../api.ts';
 import { type Decoded, decodeLine, type LinkEnvelope } from '../model/line-codec.ts';
-import type { DataOf, LinkMessage, OutgoingMessage } from '../model/messages.ts';
+import {
+  type DataOf,
+  type LinkMessage,
+  linkVersion,
+  type OutgoingMessage,
+  versionMismatch,
+} from '../model/messages.ts';
 import type { LinkSession } from './links.ts';
 
 /** A peer must say who it is within this time. */
@@ -95,10 +101,14 @@ export class LinkServer {
       if (message.message_type === 'register') {
         cancelDeadline();
         isRegistered =
+          this.#isCompatible(connection, message.data) &&
           !this.#isSecond(connection, message.data) &&
           queue.register(peerNodeId, session, message.data);
         if (!isRegistered) return connection.close();
-        const ack = { original_message_id: message.message_id, result: { registered: true } };
+        const ack = {
+          original_message_id: message.message_id,
+          result: { registered: true, link_version: linkVersion },
+        };
         session.send({ message_type: 'ack', reply_to: message.message_id, data: ack });
         return this.#deps.registered(peerNodeId, message.data).forEach(session.send);
       }
@@ -155,6 +165,24 @@ export class LinkServer {
     };
   }
 
+  /** Whether the node uses this link protocol version. If not, sends it the reason. */
+  #isCompatible(
+    connection: LineConnection,
+    { link_version: version = 1 }: DataOf<'register'>,
+  ): boolean {
+    if (version === linkVersion) return true;
+    const data = versionMismatch(version, linkVersion);
+    const { peerNodeId: node, address } = connection;
+    this.#deps.log.warn(data.message, {
+      node,
+      address,
+      details: data.detail,
+      suggestion: data.hint,
+    });
+    this.#send(connection, { message_type: 'error', data });
+    return false;
+  }
+
   /** Does another daemon have its identity? Then it is told so. */
   #isSecond(connection: LineConnection, { boot }: DataOf<'register'>): boolean {
     const { queue, log } = this.#deps;
@@ -184,7 +212,7 @@ function secondDaemon(other: string): OutgoingMessage {
     message_type: 'error',
     data: {
       code: 'CONFLICT',
-      other_at: other,
+      other_address: other,
       message: 'another daemon with the identity of this node is connected',
       detail: `it runs at ${other}; this one works on a copy of its data`,
       hint: 'stop one of them, or give this one an identity of its own: muster join --new-identity',

@@ -144,7 +144,7 @@ test('a __proto__ in a message is data, and changes no object', () => {
 });
 
 test('every type has a schema, and none that asks for something accepts empty data', () => {
-  const asksNothing = ['regions_asked', 'caller_asked'];
+  const asksNothing = ['region_list_request', 'auth_request'];
   for (const type of Object.keys(linkMessages)) {
     if (asksNothing.includes(type)) continue;
     assert.match(refusal(changed({ message_type: type, data: {} })), /^bad_message/, type);

@@ -15,6 +15,12 @@ import { VolumeName } from '../../../tasks/model/spec.ts';
  * are allowed for forward compatibility. Unknown message types are an error.
  */
 
+/**
+ * The version of the link protocol. Increment it when a message or field is renamed or removed. Both ends
+ * exchange it during registration and close the link on a mismatch. Version 1 peers do not send it.
+ */
+export const linkVersion = 2;
+
 const text = (max: number) => Type.String({ maxLength: max });
 const Id = Type.String({ minLength: 1, maxLength: 64, pattern: '^[A-Za-z0-9_-]+$' });
 const Count = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
@@ -60,6 +66,8 @@ export const HardwareSpecs = Type.Object({
 });
 
 export const Register = message('register', {
+  /** The sender's `linkVersion`. Absent means 1. */
+  link_version: Type.Optional(Count),
   /**
    * Identifies this run of the daemon, which also exposes a second daemon on a copied data
    * directory.
@@ -145,7 +153,7 @@ export const Metrics = message('metrics', Measurement);
 export const Lending = message('lending', LendingState.properties);
 
 /** Changes a node's lending rules on behalf of an admin. The `ack` contains a `LendingState`. */
-export const LendingAsked = message('lending_asked', {
+export const LendingRequest = message('lending_request', {
   change: LendingChange,
   /** The caller and its source address, for the node's log. */
   actor: text(256),
@@ -218,10 +226,13 @@ const RetainedFileSelector = {
 };
 
 /** Requests a list of the retained files. The `ack` contains `KeptFiles`. */
-export const KeptAsked = message('kept_asked', RetainedFileSelector);
+export const RetainedListRequest = message('retained_list_request', RetainedFileSelector);
 
 /** Requests an upload of the retained files over HTTPS to `/internal/streams/{stream_id}`. */
-export const KeptRequest = message('kept_request', { ...RetainedFileSelector, stream_id: Id });
+export const RetainedFilesRequest = message('retained_files_request', {
+  ...RetainedFileSelector,
+  stream_id: Id,
+});
 
 /** The task was deleted, so the node deletes everything that it retains for the attempt. */
 export const AttemptDeleted = message('attempt_deleted', AttemptRef);
@@ -286,7 +297,7 @@ export const CertifyService = message('certify_service', {
 });
 
 /** Requests the secrets of an attempt that the node is about to start. */
-export const SecretsAsked = message('secrets_asked', AttemptRef);
+export const SecretsRequest = message('secrets_request', AttemptRef);
 
 /** Requests deletion of an unused volume's files. Confirmed by an `ack`. */
 export const VolumeDeleted = message('volume_deleted', { name: VolumeName });
@@ -295,7 +306,7 @@ export const VolumeDeleted = message('volume_deleted', { name: VolumeName });
 export const CacheDeleted = message('cache_deleted', { account: text(512), name: VolumeName });
 
 /** Requests the digest of the node's image with this name. */
-export const ImageAsked = message('image_asked', { name: text(limits.pathLengthMax) });
+export const ImageInfoRequest = message('image_info_request', { name: text(limits.pathLengthMax) });
 
 /** Requests an upload of an image over HTTPS to `/internal/streams/{stream_id}`. */
 export const ImageRequest = message('image_request', {
@@ -307,8 +318,8 @@ export const ImageRequest = message('image_request', {
  * Requests access to a node's memory server for a principal. The `ack` contains a port and a
  * ticket.
  */
-export const MemoryAsked = message('memory_asked', {
-  whom: text(512),
+export const MemoryAccessRequest = message('memory_access_request', {
+  principal: text(512),
   /** Selects GPU memory. Absent means main memory. */
   is_gpu: Type.Optional(Type.Boolean()),
   /** Also requests the node's role for this region. */
@@ -316,7 +327,7 @@ export const MemoryAsked = message('memory_asked', {
 });
 
 /** Claims a role for a replicated region. See `ReplicaClaim`. */
-export const ReplicaAsked = message('replica_asked', {
+export const ReplicaClaimRequest = message('replica_claim_request', {
   handle: text(16),
   kind: Type.Enum(['join', 'alone', 'take', 'freed']),
   epoch: Type.Integer({ minimum: 0, maximum: 2 ** 32 - 1 }),
@@ -326,7 +337,7 @@ export const ReplicaAsked = message('replica_asked', {
 });
 
 /** Requests another node with enough free memory to hold a backup of the sender's region. */
-export const BackupAsked = message('backup_asked', {
+export const ReplicaPlacementRequest = message('replica_placement_request', {
   handle: text(16),
   /** Used only for a new region. The controller already knows the owners of existing regions. */
   owner: text(256),
@@ -337,19 +348,21 @@ export const BackupAsked = message('backup_asked', {
  * Requests access to a region that an attempt reads, or to free memory for its output. The access
  * does not extend to the owner's other regions.
  */
-export const RegionAsked = message('region_asked', {
+export const RegionAccessRequest = message('region_access_request', {
   ...AttemptRef,
   handle: Type.Optional(text(16)),
   size_bytes: Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER }),
 });
 
 /** Requests the list of regions on a node. */
-export const RegionsAsked = message('regions_asked', { is_gpu: Type.Optional(Type.Boolean()) });
+export const RegionListRequest = message('region_list_request', {
+  is_gpu: Type.Optional(Type.Boolean()),
+});
 
 /**
  * Authenticates an API key or a node, or rechecks a principal by name. The `ack` contains the name.
  */
-export const CallerAsked = message('caller_asked', {
+export const AuthRequest = message('auth_request', {
   key: Type.Optional(text(512)),
   node_id: Type.Optional(Id),
   name: Type.Optional(text(256)),
@@ -359,7 +372,7 @@ export const CallerAsked = message('caller_asked', {
  * Locates the memory server for the handle prefix `node` or, if that is 0, one with `size_bytes`
  * free.
  */
-export const RoomAsked = message('room_asked', {
+export const MemoryRouteRequest = message('memory_route_request', {
   node: Type.Integer({ minimum: 0, maximum: 65_535 }),
   size_bytes: Type.Number(),
   /** The full handle, because the region may have moved to another node. */
@@ -368,15 +381,15 @@ export const RoomAsked = message('room_asked', {
 });
 
 /** The service routing table. Sent when a link opens and on every change. */
-export const ServiceRoutesTold = message('service_routes', ServiceRoutes.properties);
+export const ServiceRoutesMessage = message('service_routes', ServiceRoutes.properties);
 
 /**
  * Custom certificates and their keys, for the gateway. Sent when a link opens and on every change.
  */
-export const OwnCertificatesTold = message('own_certificates', OwnCertificates.properties);
+export const CustomCertificatesMessage = message('custom_certificates', OwnCertificates.properties);
 
 /** Requests the access log and request counters of a node's gateway. */
-export const GatewayAsked = message('gateway_asked', {
+export const AccessLogRequest = message('access_log_request', {
   /** The number of most recent requests to return. */
   lines: Type.Integer({ minimum: 0, maximum: limits.accessLinesMax }),
   /** Limits the log to one service. */
@@ -384,7 +397,7 @@ export const GatewayAsked = message('gateway_asked', {
 });
 
 /** Cluster-wide settings that every member needs. Sent when a link opens and on every change. */
-export const ClusterFactsTold = message('cluster_facts', {
+export const ClusterInfoMessage = message('cluster_info', {
   ...ClusterFacts.properties,
   /** The name of the receiving node. Absent means unchanged. */
   node_name: Type.Optional(text(limits.nodeNameLengthMax)),
@@ -402,7 +415,7 @@ export const LinkError = message('error', {
   detail: Type.Optional(text(4096)),
   hint: Type.Optional(text(4096)),
   /** Address of another daemon that uses this node's identity. */
-  other_at: Type.Optional(text(64)),
+  other_address: Type.Optional(text(64)),
 });
 
 /** The schema of every message type. The published JSON Schema is generated from this table. */
@@ -412,7 +425,7 @@ export const linkMessages = {
   metrics_request: MetricsRequest,
   metrics: Metrics,
   lending: Lending,
-  lending_asked: LendingAsked,
+  lending_request: LendingRequest,
   task_assign: TaskAssign,
   task_accepted: TaskAccepted,
   task_rejected: TaskRejected,
@@ -420,30 +433,30 @@ export const linkMessages = {
   task_result: TaskResult,
   task_cancel: TaskCancel,
   log_request: LogRequest,
-  kept_asked: KeptAsked,
-  kept_request: KeptRequest,
+  retained_list_request: RetainedListRequest,
+  retained_files_request: RetainedFilesRequest,
   attempt_deleted: AttemptDeleted,
   node_log_request: NodeLogRequest,
   terminal_request: TerminalRequest,
   connection_request: ConnectionRequest,
   renew: Renew,
-  cluster_facts: ClusterFactsTold,
+  cluster_info: ClusterInfoMessage,
   certify_service: CertifyService,
-  secrets_asked: SecretsAsked,
+  secrets_request: SecretsRequest,
   volume_deleted: VolumeDeleted,
   cache_deleted: CacheDeleted,
-  image_asked: ImageAsked,
+  image_info_request: ImageInfoRequest,
   image_request: ImageRequest,
-  memory_asked: MemoryAsked,
-  replica_asked: ReplicaAsked,
-  backup_asked: BackupAsked,
-  region_asked: RegionAsked,
-  regions_asked: RegionsAsked,
-  caller_asked: CallerAsked,
-  room_asked: RoomAsked,
-  service_routes: ServiceRoutesTold,
-  own_certificates: OwnCertificatesTold,
-  gateway_asked: GatewayAsked,
+  memory_access_request: MemoryAccessRequest,
+  replica_claim_request: ReplicaClaimRequest,
+  replica_placement_request: ReplicaPlacementRequest,
+  region_access_request: RegionAccessRequest,
+  region_list_request: RegionListRequest,
+  auth_request: AuthRequest,
+  memory_route_request: MemoryRouteRequest,
+  service_routes: ServiceRoutesMessage,
+  custom_certificates: CustomCertificatesMessage,
+  access_log_request: AccessLogRequest,
   ack: Ack,
   error: LinkError,
 } as const;
@@ -468,4 +481,14 @@ export type DataOf<Kind extends MessageType> = Static<(typeof linkMessages)[Kind
 /** Whether the message carries periodic node metrics. */
 export function isMeasurement({ message_type: type }: LinkMessage): boolean {
   return type === 'heartbeat' || type === 'metrics';
+}
+
+/** The error that either end reports when the link protocol versions differ. */
+export function versionMismatch(nodeVersion: number, controllerVersion: number): DataOf<'error'> {
+  return {
+    code: 'VERSION_MISMATCH',
+    message: 'incompatible link protocol versions',
+    detail: `the node uses version ${nodeVersion} and the controller uses version ${controllerVersion}`,
+    hint: `upgrade Muster on the ${nodeVersion < controllerVersion ? 'node' : 'controller'}`,
+  };
 }

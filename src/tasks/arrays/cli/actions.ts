@@ -273,7 +273,7 @@ const counts = {
   failed: { align: 'right' },
   running: { align: 'right' },
 } as const;
-const left: Fields<GroupView>['left_ms'] = {
+const left: Fields<GroupView>['remaining_ms'] = {
   title: 'left',
   as: (ms) => formatDuration(Math.ceil(ms / 1000) * 1000),
   align: 'right',
@@ -291,7 +291,7 @@ const groupListView = {
     name: { mayShrink: true },
     state,
     ...counts,
-    left_ms: left,
+    remaining_ms: left,
     command,
   }),
 };
@@ -311,12 +311,12 @@ const groupView = viewOf<GroupView>('id', {
   ...counts,
   cancelled: {},
   max_running: {},
-  left_ms: left,
+  remaining_ms: left,
   owner: {},
   created_at: { as: timeAndAge },
   ended_at: { as: timeAndAge },
-  files_by: [],
-  is_own: [],
+  outputs_keyed_by: [],
+  is_owner: [],
 });
 
 export const showGroup = showing(groupView, (cli, id) => cli.request('GET /groups/:id', { id }));

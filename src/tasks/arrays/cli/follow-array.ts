@@ -79,8 +79,8 @@ export async function readGroup(
       bar ??= { count: showProgress(cli, id, group.count, String), shown: 0 };
       for (const result of results) {
         await bar.count.end();
-        if (!isSilent) await printResult(cli, client, result, group.files_by === 'node');
-        if (files) await fetchFilesOf(cli, client, result.task, group.files_by, files);
+        if (!isSilent) await printResult(cli, client, result, group.outputs_keyed_by === 'node');
+        if (files) await fetchFilesOf(cli, client, result.task, group.outputs_keyed_by, files);
         after = keepOrder ? (result.task.index ?? 0) : result.rank;
         const notice = result.task.state === 'failed' ? endNotice(result.task) : undefined;
         if (notice !== undefined && noticesLeft-- > 0) await cli.note(notice);
@@ -224,7 +224,7 @@ async function fetchFilesOf(
   cli: Cli,
   client: MusterClient,
   task: TaskView,
-  filesBy: GroupView['files_by'],
+  filesBy: GroupView['outputs_keyed_by'],
   { patterns, directory, onFiles }: FilesWanted,
 ): Promise<void> {
   if (task.outputs.length === 0) return;

@@ -66,7 +66,7 @@ export class GroupOperations {
     },
     show: ({ id }, { caller }) => {
       const group = this.#find(id);
-      return { ...this.#view(group), is_own: this.#deps.tasks.isOwner(caller, group) };
+      return { ...this.#view(group), is_owner: this.#deps.tasks.isOwner(caller, group) };
     },
     submit: async (wanted, { caller, commit }) => {
       const { groups } = this.#deps;
@@ -330,8 +330,8 @@ export class GroupOperations {
       cancelled,
       running,
       max_running: group.maxRunning,
-      left_ms: this.#leftMs(group, progress),
-      files_by: filesBy(group),
+      remaining_ms: this.#leftMs(group, progress),
+      outputs_keyed_by: filesBy(group),
       created_at: isoTime(group.createdAt),
       ended_at: isoTimeOrNull(progress.endedAt),
     };
@@ -373,7 +373,7 @@ export class GroupOperations {
   }
 }
 
-function filesBy({ items, spec: { outputs = [] } }: GroupRecord): GroupView['files_by'] {
+function filesBy({ items, spec: { outputs = [] } }: GroupRecord): GroupView['outputs_keyed_by'] {
   if (items?.[0]?.node !== undefined) return 'node';
   return outputs.length > 0 && outputs.every(hasPlaceholder) ? 'name' : 'index';
 }

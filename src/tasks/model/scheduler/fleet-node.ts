@@ -299,7 +299,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
   }
 
   get directories(): readonly string[] {
-    return this.lending?.rules.folders ?? [];
+    return this.lending?.rules.directories ?? [];
   }
 
   /** What it says of attempts that run there; null: they go on. */

@@ -28,7 +28,7 @@ export async function forward(
     try {
       const targets = await targetsOf(client, name);
       const target = targets[turn++ % targets.length] ?? name;
-      await client.carryTo(target, port, connection);
+      await client.forwardConnection(target, port, connection);
     } catch (error) {
       await cli.note(`muster: ${errorText(error)}`);
     } finally {
