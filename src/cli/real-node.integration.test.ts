@@ -350,7 +350,10 @@ test('tasks read the folders that are shared, and write only in caches', async (
   await chmod(data, 0o755);
   await writeFile(join(data, 'weights'), 'w');
   const place = `--mount ${data}:/models`;
-  assert.match((await muster(`run ${place} -- ls`)).stderr, /shares none: muster shares, there/);
+  assert.match(
+    (await muster(`run ${place} -- ls`)).stderr,
+    /shares none: run muster shares on that node/,
+  );
   assert.equal((await muster(`share ${data} -q`)).stdout, `${data}\n`);
   const script = 'cat weights; touch new 2>/dev/null; echo $?; echo kept > ~/.cache/x/y';
   const flags = `${place} --workdir /models --cache x`;

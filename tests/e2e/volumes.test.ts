@@ -77,7 +77,7 @@ describe('volumes', () => {
     await other.powerOff();
     const client = await controller.client();
     await client.request('POST /services/:id/start', { id: 'db' });
-    const why = /^other, where its volume data is, cannot take it now: its link is down/;
+    const why = /^other has volume data but cannot run the task now: its link is down/;
     const isTold = ({ reason }: ServiceView) => why.test(reason ?? '');
     const show = () => client.request('GET /services/:id', { id: 'db' });
     await until('the reason is told', async () => isTold(await show()));

@@ -144,7 +144,7 @@ export class Daemon {
 
   #rejects(data: DataOf<'task_rejected'>): void {
     const key = `${data.task_id}/${data.attempt}`;
-    if (this.#rejected.has(key) || !data.reason.endsWith('in use')) return;
+    if (this.#rejected.has(key) || !/^not enough free |in use$/.test(data.reason)) return;
     this.#rejected.add(key);
     const ongoing = [...this.#ongoing.values()].filter(({ isOver }) => !isOver);
     const specs = ongoing.map(({ assignment }) => assignment.spec);

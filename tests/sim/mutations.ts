@@ -55,8 +55,8 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'results are acknowledged before they are stored',
     file: dispatcher,
-    from: 'this.#send(node, ackDraft(message.message_id, { accepted: task !== undefined }));\n  }\n\n  /** The node could',
-    to: 'this.#outbox.sendPromptly({ nodeId: node.id, session: node.session ?? 0, draft: ackDraft(message.message_id, {}) });\n  }\n\n  /** The node could',
+    from: 'this.#send(node, ackDraft(message.message_id, { accepted: task !== undefined }));\n  }\n\n  /** Treats an assignment',
+    to: 'this.#outbox.sendPromptly({ nodeId: node.id, session: node.session ?? 0, draft: ackDraft(message.message_id, {}) });\n  }\n\n  /** Treats an assignment',
   },
   {
     name: 'assignments leave before they are stored',
@@ -103,7 +103,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'history of submissions that never happened is stored',
     file: outbox,
-    from: 'attempts.filter(({ taskId }) => !never.has(taskId))',
+    from: 'attempts.filter(({ taskId }) => !discarded.has(taskId))',
     to: 'attempts',
   },
   {
@@ -170,7 +170,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'a node that is admitted again is a new one',
     file: fleet,
-    from: 'if (known) {',
+    from: 'if (existing) {',
     to: 'if (false) {',
   },
   {
@@ -182,19 +182,19 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'a worker does not end exclusive work with its lease',
     file: executor,
-    from: 'const isLeased = isExclusive(held)',
-    to: 'const isLeased = held === undefined',
+    from: 'const isLeased = isExclusive(tracked)',
+    to: 'const isLeased = tracked === undefined',
   },
   {
     name: 'a supervisor is given a whole lease at the start',
     file: executor,
-    from: 'return held ? this.#leaseEndMs(held) - nowMs : 0;',
-    to: 'return held && isExclusive(held) ? this.#timing.leaseMs : Number.POSITIVE_INFINITY;',
+    from: 'return tracked ? this.#leaseEndMs(tracked) - nowMs : 0;',
+    to: 'return tracked && isExclusive(tracked) ? this.#timing.leaseMs : Number.POSITIVE_INFINITY;',
   },
   {
     name: 'a supervisor is given no lease',
     file: executor,
-    from: 'return held ? this.#leaseEndMs(held) - nowMs : 0;',
+    from: 'return tracked ? this.#leaseEndMs(tracked) - nowMs : 0;',
     to: 'return Number.POSITIVE_INFINITY;',
   },
   {
@@ -207,7 +207,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'what a node came back without is not lost',
     file: dispatcher,
-    from: "this.#endAttempt(at, task, 'lost', 'its node came back without it', null);",
+    from: "this.#endAttempt(at, task, 'lost', 'its node reconnected without the attempt', null);",
     to: '',
   },
   {
@@ -244,20 +244,20 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'results are not sent again after a reconnect, nor later',
     file: executor,
-    from: 'if (!held.result) return;\n    held.resendAtMs',
-    to: 'if (!held.result || Number.isFinite(held.resendAtMs)) return;\n    held.resendAtMs',
+    from: 'if (!tracked.result) return;\n    tracked.resendAtMs',
+    to: 'if (!tracked.result || Number.isFinite(tracked.resendAtMs)) return;\n    tracked.resendAtMs',
   },
   {
     name: 'stale results are not acknowledged',
     file: dispatcher,
-    from: 'this.#send(node, ackDraft(message.message_id, { accepted: task !== undefined }));\n  }\n\n  /** The node could',
-    to: 'if (task) this.#send(node, ackDraft(message.message_id, {}));\n  }\n\n  /** The node could',
+    from: 'this.#send(node, ackDraft(message.message_id, { accepted: task !== undefined }));\n  }\n\n  /** Treats an assignment',
+    to: 'if (task) this.#send(node, ackDraft(message.message_id, {}));\n  }\n\n  /** Treats an assignment',
   },
   {
     name: 'SIGTERM is not followed by SIGKILL',
     file: executor,
-    from: "else if (held.killAtMs <= nowMs) this.#end(nowMs, held, 'lost', '', 'SIGKILL');",
-    to: "else if (held.killAtMs <= nowMs) this.#end(nowMs, held, 'lost', '', 'SIGTERM');",
+    from: "else if (tracked.killAtMs <= nowMs) this.#end(nowMs, tracked, 'lost', '', 'SIGKILL');",
+    to: "else if (tracked.killAtMs <= nowMs) this.#end(nowMs, tracked, 'lost', '', 'SIGTERM');",
   },
   {
     name: 'timeouts are not kept',
@@ -268,8 +268,8 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'an exit while outputs are stored is judged by what came after it',
     file: executor,
-    from: "if (held && mayRun(held)) held.phase = 'exited';",
-    to: 'void held;',
+    from: "if (tracked && mayRun(tracked)) tracked.phase = 'exited';",
+    to: 'void tracked;',
   },
   {
     name: 'a success counts as cancelled',
@@ -318,14 +318,14 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'a worker takes more than it has',
     file: executor,
-    from: "if (total.milliCpus > capacity.milliCpus) return 'its CPUs are in use';",
+    from: "if (total.milliCpus > capacity.milliCpus) return 'not enough free CPUs';",
     to: '',
   },
   {
     name: 'a worker forgets to free what has ended',
     file: executor,
-    from: "held.phase = 'ended';\n    this.#reserved = subtractResources(this.#reserved, held.demand.resources);",
-    to: "held.phase = 'ended';",
+    from: "tracked.phase = 'ended';\n    this.#reserved = subtractResources(this.#reserved, tracked.demand.resources);",
+    to: "tracked.phase = 'ended';",
   },
   {
     name: 'two folders of one task are both adopted',
@@ -368,12 +368,12 @@ export const mutations: readonly Mutation[] = [
     name: 'gossip gives up a daemon that stops on purpose',
     file: after,
     from: 'return Math.max(node.leaseUntilMs, node.disconnectedMs + timing.stoppingMs);',
-    to: 'return Math.min(unheardMs, node.disconnectedMs + timing.stoppingMs);',
+    to: 'return Math.min(silenceDeadlineMs, node.disconnectedMs + timing.stoppingMs);',
   },
   {
     name: 'what gossip says is not acted upon',
     file: dispatcher,
-    from: 'for (const node of this.#fleet.values()) take(node);\n    this.#sweep(at);',
-    to: 'for (const node of this.#fleet.values()) take(node);',
+    from: 'for (const node of this.#fleet.values()) apply(node);\n    this.#sweep(at);',
+    to: 'for (const node of this.#fleet.values()) apply(node);',
   },
 ];

@@ -15,7 +15,7 @@ import type { World } from './world.ts';
 
 /** Timers that were set before a machine slept have fired this long after it woke up. */
 const lateMsMax = 60_000;
-const cameBackWithout = 'its node came back without it';
+const cameBackWithout = 'its node reconnected without the attempt';
 /** After this a machine that woke up must have ended what it may not run any more. */
 const wakingMs = 2 * watchdogMs + killMsMax;
 
@@ -102,7 +102,9 @@ export class Oracle {
     }
     if (task.losses > limits.lostAttemptsMax || task.reason?.startsWith('given up')) {
       // The last one is not counted.
-      const hasFelled = task.reason?.includes('fell silent right after it began there');
+      const hasFelled = task.reason?.includes(
+        'stopped responding right after the task started there',
+      );
       const lossesMin = hasFelled ? limits.felledNodesMax - 1 : limits.lostAttemptsMax;
       if (task.losses < lossesMin) lie(`only ${task.losses} attempts were lost`);
       return;

@@ -65,7 +65,7 @@ export class Referee {
   #loses(attempt: AttemptRecord, tasks: ReadonlyMap<string, TaskRecord>): void {
     const task = tasks.get(attempt.taskId);
     const sight = this.#mirror.sights.get(attempt.nodeId);
-    if (attempt.reason === 'its node came back without it' || !task || !sight) return;
+    if (attempt.reason === 'its node reconnected without the attempt' || !task || !sight) return;
     const { on_disconnect: onDisconnect = 'reschedule', replace_after_ms: replaceMs } = task.spec;
     const early = (why: string) =>
       this.#world.fail(`${keyOf(attempt)} (${onDisconnect}) is given up ${why}: ${attempt.reason}`);

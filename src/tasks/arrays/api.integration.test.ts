@@ -80,7 +80,7 @@ test('all results are one archive, which says what it lacks, and who is cut off 
   });
   assert.match(
     missing,
-    /^5\/gone: it is not kept any more\n10: failed: exit code 3\n10\/stderr\.txt: 10000 bytes .* --stderr\n15: it is running\n20: it is running\n25: it has not begun\n$/,
+    /^5\/gone: no longer stored\n10: failed: exit code 3\n10\/stderr\.txt: too large \(10000 bytes\).* --stderr\n15: still running\n20: still running\n25: not started\n$/,
   );
   for (const attempt of rest) worker.end(attempt);
   worker.end(await worker.run());

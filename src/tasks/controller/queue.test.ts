@@ -284,12 +284,8 @@ test('an unknown node name or selector is rejected with a suggestion', async () 
     const submitted = queue.submit('ada', [{ ...spec, requirements: { node: requested } }]);
     await assert.rejects(submitted, { code: 'UNSATISFIABLE', message, suggestion });
   };
-  await assertRejected('nsa', 'no node is called nsa', /^did you mean nas\?$/);
-  await assertRejected(
-    'rack=7',
-    'there is no node with rack=7',
-    /^ask for name, .*vram, or a label/,
-  );
+  await assertRejected('nsa', 'no node is named nsa', /^did you mean nas\?$/);
+  await assertRejected('rack=7', 'no node matches rack=7', /^select by name, .*vram, or a label/);
 });
 
 test('a task is queued with an explanation when the cluster is full', async () => {
@@ -300,7 +296,7 @@ test('a task is queued with an explanation when the cluster is full', async () =
   assert.equal((await queue.task(second))?.state, 'queued');
   assert.match(
     (await queue.explain(second)).summary,
-    /all 2 CPUs of nas are reserved: true \(ada\) has them/,
+    /all 2 CPUs of nas are reserved: held by true \(ada\)/,
   );
   node.complete(first, 1);
   assert.equal((await node.next('task_assign')).data.task.task_id, second);

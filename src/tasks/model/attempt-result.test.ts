@@ -1,3 +1,4 @@
+/** Tests of how a worker derives an attempt's result from its outcome. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { limits } from '../../lib/limits.ts';
@@ -29,7 +30,7 @@ function status(ending: string, outcome: AttemptOutcome, interrupted = false): s
   return attemptResult(assignment, endings[ending] ?? null, outcome, interrupted).status;
 }
 
-test('what a process did by itself counts, whatever was asked of it meanwhile', () => {
+test('a process that exits by itself completes or fails, even if it was being stopped', () => {
   for (const ending of Object.keys(endings)) assert.equal(status(ending, ended(0)), 'completed');
   assert.equal(status('none', ended(3)), 'failed');
   assert.equal(status('none', ended(null)), 'failed');
@@ -41,7 +42,7 @@ test('what a process did by itself counts, whatever was asked of it meanwhile', 
   assert.equal(status('cancel', ended(3)), 'cancelled');
 });
 
-test('an end that nobody knows is a loss, or what the process was being ended for', () => {
+test('an unknown outcome is reported as lost, or as the reason for stopping the attempt', () => {
   assert.equal(status('none', ended(0), true), 'lost');
   assert.equal(status('cancel', ended(0), true), 'cancelled');
   assert.equal(status('timeout', ended(3, 1000), true), 'timeout');
@@ -49,19 +50,19 @@ test('an end that nobody knows is a loss, or what the process was being ended fo
   assert.equal(status('lease', ended(null), true), 'lost');
 });
 
-test('a limit that ended it, or outputs that are missing, are a failure with that reason', () => {
+test('an outcome with a reason fails with that reason despite exit status 0', () => {
   const outcome = { ...ended(0), reason: 'OOM killed' };
   const result = attemptResult(assignment, null, outcome, false);
   assert.deepEqual([result.status, result.result.reason], ['failed', 'OOM killed']);
 });
 
-test('the reason of an ending is told in place of what the process said', () => {
+test('the reason for stopping an attempt overrides the reason in its outcome', () => {
   const ending = { status: 'cancelled', reason: 'cancelled' } as const;
   const { result } = attemptResult(assignment, ending, { ...ended(1), reason: 'x' }, false);
   assert.equal(result.reason, 'cancelled');
 });
 
-test('output files whose names fill the line are left out, and the attempt has failed', () => {
+test('an output list that is too large for the link is dropped and fails the attempt', () => {
   const outputs = Array.from({ length: 1000 }, (_, index) => ({
     path: `${'\u0001'.repeat(limits.pathLengthMax - 4)}${index}`,
     sha256: 'a'.repeat(64),
@@ -81,7 +82,7 @@ test('output files whose names fill the line are left out, and the attempt has f
   assert.equal(decodeLine(line).ok, true);
 });
 
-test('a result that the controller cannot read is told again in words that it can', () => {
+test('an unparsable result is replaced with a minimal one that parses', () => {
   const outputs = [{ path: 'a\\b', sha256: 'a'.repeat(64), size_bytes: 1 }];
   const result = attemptResult(assignment, null, { ...ended(0), outputs }, false);
   const readable = (data: typeof result) =>

@@ -1,3 +1,4 @@
+/** Builds the `task_result` message that a worker sends when an attempt ends. */
 import { limits } from '../../lib/limits.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { Assignment } from './executor.ts';
@@ -6,18 +7,18 @@ import type { AttemptOutcome } from './outcome.ts';
 export type AttemptResult = DataOf<'task_result'>;
 export type ResultStatus = AttemptResult['status'];
 
-/** Why this node is ending an attempt; its result says so, unless it ended by itself before. */
+/** Why this node is stopping an attempt. The result reports it unless the process exited first. */
 export interface Ending {
   readonly status: ResultStatus;
   readonly reason: string;
 }
 
-/** A result must fit on one line of the link, with its envelope and room to spare. */
+/** A result and its envelope must fit on one line of the control link, with a safety margin. */
 const outcomeBytesMax = limits.linkLineBytesMax / 2;
 
 /**
- * What to tell the controller of an attempt that has ended.
- * @param interrupted how it ended is not known
+ * Returns the result to report to the controller for an attempt that has ended.
+ * @param interrupted True if it is not known how the process ended.
  */
 export function attemptResult(
   { taskId, attempt, spec }: Assignment,
@@ -25,25 +26,28 @@ export function attemptResult(
   outcome: AttemptOutcome,
   interrupted: boolean,
 ): AttemptResult {
-  const told = bounded(outcome);
-  const { status, reason } = verdictOn(spec.timeout_ms ?? 0, ending, told, interrupted);
+  const reported = bounded(outcome);
+  const { status, reason } = verdictOn(spec.timeout_ms ?? 0, ending, reported, interrupted);
   return {
     task_id: taskId,
     attempt,
     status,
     execution_time: outcome.execution_ms / 1000,
-    result: { ...told, ...(reason === undefined ? {} : { reason }) },
+    result: { ...reported, ...(reason === undefined ? {} : { reason }) },
   };
 }
 
-/** The controller could not read the result: what is certain in any case, and why it has failed now. */
+/** Returns a minimal failed result to send in place of one that the controller could not parse. */
 export function plainResult(result: AttemptResult, problem: string): AttemptResult {
   const { exit_code, execution_ms } = result.result;
   const reason = `the controller could not read its result: ${problem}`.slice(0, 4096);
   return { ...result, status: 'failed', result: { exit_code, execution_ms, reason } };
 }
 
-/** Only names of output files can be this long; without them the attempt has failed. */
+/**
+ * Drops the list of output files if it is too large to send, which fails the attempt. No other
+ * field can exceed the limit.
+ */
 function bounded(outcome: AttemptOutcome): AttemptOutcome {
   const { outputs, ...rest } = outcome;
   if (outputs === undefined || outputs.length === 0) return outcome;
@@ -56,7 +60,9 @@ function bounded(outcome: AttemptOutcome): AttemptOutcome {
   };
 }
 
-/** A process that ended by itself before it was ended has completed or failed, and nothing else. */
+/**
+ * Chooses the status. A process that exited before it was stopped has either completed or failed.
+ */
 function verdictOn(
   timeoutMs: number,
   ending: Ending | null,
@@ -64,16 +70,17 @@ function verdictOn(
   interrupted: boolean,
 ): { readonly status: ResultStatus; readonly reason: string | undefined } {
   const { exit_code: exitCode, execution_ms: executionMs, reason } = outcome;
-  // It did not do what it is for, however politely it ended then.
+  // A failure that the node detected stands even if the process then exits cleanly.
   if (ending?.status === 'failed') return ending;
   const isKnown = !interrupted && exitCode !== null;
   if (isKnown && exitCode === 0 && reason === undefined) return { status: 'completed', reason };
   if (ending === null) return { status: interrupted ? 'lost' : 'failed', reason };
-  // While this daemon stood still: SIGKILL leaves no exit status, and its time was not up.
+  // The process may have exited by itself while the daemon was stalled. That is the case if it has
+  // an exit status (SIGKILL leaves none), or if it ran for less than its timeout.
   const wasKilled = ending.status === 'lost';
   const isEarly = ending.status === 'timeout' && executionMs < timeoutMs;
   if (isKnown && (wasKilled || isEarly)) return { status: 'failed', reason };
-  // Its supervisor ended it with its lease, and nobody was there to see that.
+  // The supervisor killed the process when its lease expired, and the daemon did not observe that.
   if (interrupted && isEarly) return { status: 'lost', reason };
   return ending;
 }

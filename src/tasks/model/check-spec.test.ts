@@ -1,3 +1,4 @@
+/** Tests of task spec validation. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { limits } from '../../lib/limits.ts';
@@ -8,12 +9,12 @@ import { TaskSpec } from './spec.ts';
 const input = (path: string) => ({ path, sha256: 'a'.repeat(64), size_bytes: 1 });
 
 function details(spec: Partial<TaskSpec>): string | undefined {
-  const fault = checkSpec({ command: ['true'], ...spec });
-  if (fault) assert.ok(['INVALID_ARGUMENT', 'PAYLOAD_TOO_LARGE'].includes(fault.code));
-  return fault && `${fault.message}: ${fault.details}`;
+  const error = checkSpec({ command: ['true'], ...spec });
+  if (error) assert.ok(['INVALID_ARGUMENT', 'PAYLOAD_TOO_LARGE'].includes(error.code));
+  return error && `${error.message}: ${error.details}`;
 }
 
-test('a sound task has no fault', () => {
+test('a valid spec is accepted', () => {
   assert.equal(
     details({
       command: ['sh', '-c', 'a; b | $(c) `d`', ''],
@@ -27,22 +28,19 @@ test('a sound task has no fault', () => {
   );
 });
 
-test('a demand on GPUs without any GPU is a fault', () => {
-  const wish = { gpus: 0, gpu_memory_bytes: 2 ** 30 };
-  assert.match(
-    details({ resources: wish }) ?? '',
-    /field resources\/gpu_memory_bytes .* gpus is 0/,
-  );
-  assert.equal(details({ resources: { ...wish, gpus: 1 } }), undefined);
+test('a GPU requirement with gpus set to 0 is rejected', () => {
+  const resources = { gpus: 0, gpu_memory_bytes: 2 ** 30 };
+  assert.match(details({ resources }) ?? '', /field resources\/gpu_memory_bytes .* gpus set to 0/);
+  assert.equal(details({ resources: { ...resources, gpus: 1 } }), undefined);
   assert.equal(details({ resources: { gpus: 0 } }), undefined);
 });
 
-test('an empty program name is a fault of command/0', () => {
-  assert.match(details({ command: [''] }) ?? '', /field command\/0 .* no name/);
+test('an empty program name is reported as command/0', () => {
+  assert.match(details({ command: [''] }) ?? '', /field command\/0 .* name is empty/);
 });
 
-test('only an image has a command of its own, and it has to be there and in a sandbox', () => {
-  assert.match(details({ command: [] }) ?? '', /field command .* there is no image/);
+test('an empty command requires an image, which must exist and run in a sandbox', () => {
+  assert.match(details({ command: [] }) ?? '', /field command .* unless an image is set/);
   const image = { command: [], image: './a.tar' };
   assert.match(details(image) ?? '', /field image .* no input "a\.tar"/);
   assert.equal(details({ ...image, inputs: [input('a.tar')] }), undefined);
@@ -50,24 +48,24 @@ test('only an image has a command of its own, and it has to be there and in a sa
   assert.match(details({ ...image, isolation }) ?? '', /field isolation .* sandbox/);
 });
 
-test('a variable needs the name of a variable', () => {
-  assert.match(details({ env: { 'A-B': 'x' } }) ?? '', /env .*"A-B" is no name/);
+test('invalid environment variable names are rejected', () => {
+  assert.match(details({ env: { 'A-B': 'x' } }) ?? '', /env .*"A-B" is not a valid/);
   assert.match(details({ env: { '1A': 'x' } }) ?? '', /env .*"1A"/);
   assert.match(details({ env: { ['A\u0000'.repeat(99)]: 'x' } }) ?? '', /\\u0000.*…/);
 });
 
-test('a secret has a place of its own, and as a file a sandbox', () => {
+test('a secret needs a unique target, and a file target needs a sandbox', () => {
   const variable = 'PASSWORD';
   const file = '/run/secrets/key';
   assert.equal(details({ secrets: { a: variable, b: file }, env: { OTHER: '' } }), undefined);
-  const taken = /secrets .*"PASSWORD" has another value already/;
+  const taken = /secrets .*"PASSWORD" is already set/;
   assert.match(details({ secrets: { a: variable, b: variable } }) ?? '', taken);
   assert.match(details({ secrets: { a: variable }, env: { PASSWORD: '' } }) ?? '', taken);
   assert.equal(details({ secrets: { a: variable }, isolation: 'limits' }), undefined);
   assert.match(details({ secrets: { a: file }, isolation: 'limits' }) ?? '', /isolation .*limits/);
 });
 
-test('a volume has a place that is nobody else’s', () => {
+test('a volume needs a unique mount point outside the system directories', () => {
   assert.equal(details({ volumes: { a: '/tmp/x', b: '/var/lib/postgresql/data' } }), undefined);
   const image = 'nginx:1';
   for (const path of ['/usr/share/nginx/html', '/etc/nginx/conf.d', '/opt/x', '/etcetera']) {
@@ -79,7 +77,7 @@ test('a volume has a place that is nobody else’s', () => {
   for (const path of ['/', '/etc', '/usr/x', '/work/x', '/a/../etc', '/a//b', '/a/']) {
     assert.match(details({ volumes: { a: path } }) ?? '', /the field volumes is not valid/, path);
   }
-  assert.match(details({ volumes: { a: '/data', b: '/data' } }) ?? '', /"\/data" is named twice/);
+  assert.match(details({ volumes: { a: '/data', b: '/data' } }) ?? '', /"\/data" is listed twice/);
   assert.match(details({ volumes: { a: '/data' }, isolation: 'none' }) ?? '', /isolation/);
 });
 
@@ -100,15 +98,15 @@ test('a mount point cannot be inside a volume or a shared directory', () => {
   assert.equal(details({ volumes: { a: '/a', b: '/ab', c: '/b/a', d: '/données' } }), undefined);
 });
 
-test('two inputs at one path, or a file where a folder must be, are faults', () => {
-  assert.match(details({ inputs: [input('a'), input('a')] }) ?? '', /"a" is named twice/);
+test('duplicate input paths and file-directory conflicts are rejected', () => {
+  assert.match(details({ inputs: [input('a'), input('a')] }) ?? '', /"a" is listed twice/);
   assert.match(
     details({ inputs: [input('a/b/c'), input('a/b')] }) ?? '',
-    /"a\/b" cannot be a file and the folder of "a\/b\/c"/,
+    /"a\/b" cannot be both a file and a parent directory of "a\/b\/c"/,
   );
 });
 
-test('a region stands in the work folder, and where no other file does', () => {
+test('a memory input must be inside the working directory and not collide with an input', () => {
   const region = '0123456789abcdef';
   const taken = (path: string) =>
     matches(TaskSpec, { command: ['true'], memory_inputs: { [path]: region } });
@@ -120,41 +118,41 @@ test('a region stands in the work folder, and where no other file does', () => {
     false,
   ]);
   const both = { inputs: [input('a')], memory_inputs: { a: region } };
-  assert.match(details(both) ?? '', /"a" is named twice/);
+  assert.match(details(both) ?? '', /"a" is listed twice/);
 });
 
-test('paths with empty and dot parts are faults', () => {
+test('paths with empty or dot segments are rejected', () => {
   assert.match(details({ inputs: [input('a//b')] }) ?? '', /"a\/\/b" has an empty/);
   assert.match(details({ outputs: ['./out'] }) ?? '', /outputs .*"\.\/out"/);
   assert.match(details({ outputs: ['out/'] }) ?? '', /"out\/"/);
-  assert.match(details({ outputs: ['out/{a,b}'] }) ?? '', /has a brace/);
+  assert.match(details({ outputs: ['out/{a,b}'] }) ?? '', /contains a brace/);
 });
 
-test('replace_after_ms belongs to reschedule', () => {
+test('replace_after_ms requires on_disconnect reschedule', () => {
   assert.match(
     details({ on_disconnect: 'wait', replace_after_ms: 5000 }) ?? '',
     /replace_after_ms .*"wait"/,
   );
 });
 
-test('a task must fit on a line of the link, counted in bytes of its JSON', () => {
+test('the size limit applies to the bytes of the spec as JSON', () => {
   const argument = '\u0001'.repeat(1 << 16);
   assert.equal(details({ command: ['echo', argument] }), undefined);
   assert.match(
     details({ command: ['echo', argument, argument] }) ?? '',
-    /too large.*at most 524288/,
+    /too large.*the limit is 524288/,
   );
   assert.equal(details({ command: ['echo', 'a'.repeat(limits.specBytesMax - 100)] }), undefined);
 });
 
-test('what listens nowhere cannot be asked how it is', () => {
+test('a health check requires a port', () => {
   const health = { http: '/' };
-  const fault = checkSpec({ command: ['x'], health });
-  assert.match(fault?.details ?? '', /has none: name one in ports/);
+  const error = checkSpec({ command: ['x'], health });
+  assert.match(error?.details ?? '', /add one to ports/);
   assert.equal(checkSpec({ command: ['x'], health, ports: { http: {} } }), undefined);
 });
 
-test('a task is as long as all that it says, wherever that stands', () => {
+test('every field counts towards the size limit', () => {
   const words = Array.from({ length: 40 }, () => 'x'.repeat(16_000));
   const ports = { http: {} };
   for (const spec of [
@@ -164,7 +162,7 @@ test('a task is as long as all that it says, wherever that stands', () => {
     { after: Object.fromEntries(words.map((word, at) => [`${at}${word}`, 'ok' as const])) },
     { command: ['é'.repeat(limits.specBytesMax / 2)] },
   ]) {
-    assert.match(details(spec) ?? '', /^the task is too large: as JSON it takes \d+ bytes/);
+    assert.match(details(spec) ?? '', /^the task is too large: the spec is \d+ bytes as JSON/);
   }
   assert.equal(details({ command: ['é'.repeat(limits.specBytesMax / 2 - 100)] }), undefined);
 });

@@ -1,3 +1,4 @@
+/** Validates the rules of a task spec that its JSON schema cannot express. */
 import { parseImageName } from '../../drivers/images/model/reference.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
@@ -6,13 +7,13 @@ import { needsSandbox } from './placement/demand.ts';
 import { whereOf } from './placement/selector.ts';
 import { inputOfImage, type TaskSpec } from './spec.ts';
 
-/** Not `__proto__`, which is no name like any other where names are keys of objects. */
+/** Excludes `__proto__`, which is unsafe as an object key. */
 const environmentName = /^(?!__proto__$)[A-Za-z_][A-Za-z0-9_]*$/;
 
 /**
- * What the schema of a task cannot say. Undefined when the spec is sound; else the first fault, as
- * INVALID_ARGUMENT or PAYLOAD_TOO_LARGE that names the field. The schema has been checked before.
- * @param where stands before the names of fields, e.g. `tasks/3/`
+ * Checks a spec that has already passed schema validation. Returns undefined if it is valid.
+ * Otherwise returns the first error: INVALID_ARGUMENT with the field's name, or PAYLOAD_TOO_LARGE.
+ * @param where Prefix for field names, such as `tasks/3/`.
  */
 export function checkSpec(spec: TaskSpec, where = ''): MusterError | undefined {
   for (const check of checks) {
@@ -22,15 +23,15 @@ export function checkSpec(spec: TaskSpec, where = ''): MusterError | undefined {
   return undefined;
 }
 
-interface Fault {
+interface Violation {
   readonly field: string;
   readonly details: string;
   readonly tooLarge?: boolean;
 }
 
-const checks: readonly ((spec: TaskSpec) => Fault | undefined)[] = [
+const checks: readonly ((spec: TaskSpec) => Violation | undefined)[] = [
   checkCommand,
-  checkWhere,
+  checkNodeSelector,
   checkImage,
   checkTerminal,
   checkHealth,
@@ -47,7 +48,7 @@ const checks: readonly ((spec: TaskSpec) => Fault | undefined)[] = [
   checkSize,
 ];
 
-function toError({ field, details, tooLarge }: Fault, where: string): MusterError {
+function toError({ field, details, tooLarge }: Violation, where: string): MusterError {
   if (!tooLarge) {
     return new MusterError('INVALID_ARGUMENT', `the field ${where}${field} is not valid`, {
       details,
@@ -59,114 +60,133 @@ function toError({ field, details, tooLarge }: Fault, where: string): MusterErro
   });
 }
 
-function checkCommand(spec: TaskSpec): Fault | undefined {
+function checkCommand(spec: TaskSpec): Violation | undefined {
   if (spec.command.length === 0 && spec.image === undefined) {
-    return fault('command', 'it must have at least 1 items, as there is no image');
+    return violation('command', 'a command is required unless an image is set');
   }
-  return spec.command[0] === '' ? fault('command/0', 'the program has no name') : undefined;
+  return spec.command[0] === '' ? violation('command/0', 'the program name is empty') : undefined;
 }
 
-function checkWhere({ requirements }: TaskSpec): Fault | undefined {
+function checkNodeSelector({ requirements }: TaskSpec): Violation | undefined {
   const problem = requirements?.node === undefined ? null : whereOf(requirements.node).problem;
-  return problem === null ? undefined : fault('requirements/node', problem);
+  return problem === null ? undefined : violation('requirements/node', problem);
 }
 
-/** In its own network, one port is for one of the two. */
-function checkLinks({ links, ports = {}, isolation }: TaskSpec): Fault | undefined {
+/**
+ * Links share the task's network namespace with its own ports, so their port numbers must differ.
+ */
+function checkLinks({ links, ports = {}, isolation }: TaskSpec): Violation | undefined {
   if (links === undefined) return undefined;
-  const own = Object.values(ports).map(({ number }) => number);
-  const name = Object.keys(links).find((each) => own.includes(links[each]));
-  if (name !== undefined) return fault(`links/${name}`, 'it listens at this port itself');
+  const ownPorts = Object.values(ports).map(({ number }) => number);
+  const name = Object.keys(links).find((each) => ownPorts.includes(links[each]));
+  if (name !== undefined) return violation(`links/${name}`, 'the task itself listens on this port');
   const isOpen = isolation === 'none' || isolation === 'limits';
   if (Object.keys(links).length === 0 || !isOpen) return undefined;
-  return fault('links', `it has no network of its own with isolation ${isolation}`);
+  return violation(
+    'links',
+    `links need a network namespace, which isolation ${isolation} does not provide`,
+  );
 }
 
-function checkPublished({ lifetime, ports }: TaskSpec): Fault | undefined {
+function checkPublished({ lifetime, ports }: TaskSpec): Violation | undefined {
   if (lifetime === 'service' || ports === undefined) return undefined;
   const name = Object.keys(ports).find((each) => ports[each]?.publish !== undefined);
   if (name === undefined) return undefined;
-  return fault(`ports/${name}/publish`, 'only ports of services are published');
+  return violation(`ports/${name}/publish`, 'only a service can publish ports');
 }
 
-function checkPrivatePorts({ ports = {} }: TaskSpec): Fault | undefined {
+function checkPrivatePorts({ ports = {} }: TaskSpec): Violation | undefined {
   const entries = Object.entries(ports);
   for (const [index, [name, { number, publish, private: isPrivate }]] of entries.entries()) {
     if (!isPrivate) continue;
     const field = `ports/${name}`;
     if (publish !== undefined) {
-      return fault(field, 'a private port cannot be published; remove `private` or `publish`');
+      return violation(field, 'a private port cannot be published; remove `private` or `publish`');
     }
     if (number === undefined && index > 0) {
-      return fault(field, `links select this port by number; give it one, such as ${name}=9000`);
+      return violation(
+        field,
+        `links select this port by number; give it one, such as ${name}=9000`,
+      );
     }
     if (number !== undefined && entries.some(([, it]) => it.number === number && !it.private)) {
-      return fault(field, `port ${number} is both public and private; list it only once`);
+      return violation(field, `port ${number} is both public and private; list it only once`);
     }
   }
   return undefined;
 }
 
-function checkTerminal({ terminal, stdin, lifetime }: TaskSpec): Fault | undefined {
+function checkTerminal({ terminal, stdin, lifetime }: TaskSpec): Violation | undefined {
   if (!terminal) return undefined;
-  if (lifetime === 'service') return fault('terminal', 'nobody sits at a service');
+  if (lifetime === 'service') return violation('terminal', 'a service cannot have a terminal');
   return stdin === 'stream'
-    ? fault('stdin', 'what is typed at its terminal is its input')
+    ? violation('stdin', 'a task with a terminal reads its input from the terminal')
     : undefined;
 }
 
-function checkHealth({ health, ports = {} }: TaskSpec): Fault | undefined {
+function checkHealth({ health, ports = {} }: TaskSpec): Violation | undefined {
   if (health === undefined) return undefined;
   if (health.http !== undefined && health.command !== undefined)
-    return fault('health', 'it is asked by http or by command, not both');
+    return violation('health', 'set either http or command, not both');
   if (Object.keys(ports).length > 0) return undefined;
-  return fault('health', 'it is asked on its first port, and it has none: name one in ports');
+  return violation('health', 'a health check uses the first port of the task; add one to ports');
 }
 
-function checkImage({ image, entrypoint, inputs = [], isolation }: TaskSpec): Fault | undefined {
+function checkImage({
+  image,
+  entrypoint,
+  inputs = [],
+  isolation,
+}: TaskSpec): Violation | undefined {
   if (image === undefined) {
-    if (entrypoint !== undefined) return fault('entrypoint', 'only an image has one');
-    return isolation === 'container' ? fault('isolation', 'a container needs an image') : undefined;
+    if (entrypoint !== undefined) return violation('entrypoint', 'an entrypoint requires an image');
+    return isolation === 'container'
+      ? violation('isolation', 'a container needs an image')
+      : undefined;
   }
   if (isolation === 'none' || isolation === 'limits') {
-    return fault('isolation', `an image needs a sandbox, and this is ${quote(isolation)}`);
+    return violation(
+      'isolation',
+      `an image requires a sandbox, but isolation is ${quote(isolation)}`,
+    );
   }
   const path = inputOfImage(image);
   if (path === null) {
     return parseImageName(image)
       ? undefined
-      : fault('image', `${quote(image)} is no name of an image, such as python:3 or ./site.tar`);
+      : violation('image', `${quote(image)} is not an image name such as python:3 or ./site.tar`);
   }
   if (inputs.some((input) => input.path === path)) return undefined;
-  return fault('image', `there is no input ${quote(path)}`);
+  return violation('image', `there is no input ${quote(path)}`);
 }
 
-function checkEnvironment(spec: TaskSpec): Fault | undefined {
+function checkEnvironment(spec: TaskSpec): Violation | undefined {
   if (spec.env === undefined) return undefined;
   for (const name of Object.keys(spec.env)) {
     if (environmentName.test(name)) continue;
-    return fault(
+    return violation(
       'env',
-      `${quote(name)} is no name of a variable: letters, digits and _ are allowed, no digit first`,
+      `${quote(name)} is not a valid environment variable name: use letters, digits and _, and do not start with a digit`,
     );
   }
   return undefined;
 }
 
-function checkSecrets({ secrets, env = {} }: TaskSpec): Fault | undefined {
+function checkSecrets({ secrets, env = {} }: TaskSpec): Violation | undefined {
   if (secrets === undefined) return undefined;
-  const places = Object.values(secrets);
-  for (const [index, place] of places.entries()) {
-    const isTaken = places.indexOf(place) !== index || Object.hasOwn(env, place);
-    if (isTaken) return fault('secrets', `${quote(place)} has another value already`);
-    if (!place.startsWith('/') && !environmentName.test(place)) {
-      return fault('secrets', `${quote(place)} is no name of a variable`);
+  const targets = Object.values(secrets);
+  for (const [index, target] of targets.entries()) {
+    const isTaken = targets.indexOf(target) !== index || Object.hasOwn(env, target);
+    if (isTaken)
+      return violation('secrets', `${quote(target)} is already set by env or another secret`);
+    if (!target.startsWith('/') && !environmentName.test(target)) {
+      return violation('secrets', `${quote(target)} is not a valid environment variable name`);
     }
   }
   return undefined;
 }
 
-function checkVolumes({ volumes, mounts, image }: TaskSpec): Fault | undefined {
+function checkVolumes({ volumes, mounts, image }: TaskSpec): Violation | undefined {
   if (volumes === undefined && mounts === undefined) return undefined;
   return checkMountPoints({
     volumes: Object.values(volumes ?? {}),
@@ -175,79 +195,84 @@ function checkVolumes({ volumes, mounts, image }: TaskSpec): Fault | undefined {
   });
 }
 
-function checkIsolation(spec: TaskSpec): Fault | undefined {
+function checkIsolation(spec: TaskSpec): Violation | undefined {
   const { isolation = 'sandbox' } = spec;
   if (isolation === 'sandbox' || isolation === 'container' || !needsSandbox(spec)) return undefined;
-  return fault('isolation', `only a sandbox has files in places of their own: ${isolation}`);
+  return violation('isolation', `mounting files requires a sandbox, but isolation is ${isolation}`);
 }
 
-function checkFiles(spec: TaskSpec): Fault | undefined {
+function checkFiles(spec: TaskSpec): Violation | undefined {
   if (!spec.inputs && !spec.memory_inputs && !spec.outputs) return undefined;
   const seen = new Set<string>();
   const paths = (spec.inputs ?? []).map(({ path }) => path);
   for (const path of [...paths, ...Object.keys(spec.memory_inputs ?? {})]) {
-    if (!isPlainPath(path)) return fault('inputs', `${quote(path)} ${plainPath}`);
-    if (seen.has(path)) return fault('inputs', `${quote(path)} is named twice`);
+    if (!isPlainPath(path)) return violation('inputs', `${quote(path)} ${plainPath}`);
+    if (seen.has(path)) return violation('inputs', `${quote(path)} is listed twice`);
     seen.add(path);
   }
   for (const path of seen) {
     const directory = [...parents(path)].find((parent) => seen.has(parent));
     if (directory !== undefined) {
-      return fault(
+      return violation(
         'inputs',
-        `${quote(directory)} cannot be a file and the folder of ${quote(path)}`,
+        `${quote(directory)} cannot be both a file and a parent directory of ${quote(path)}`,
       );
     }
   }
   for (const output of spec.outputs ?? []) {
-    if (!isPlainPath(output)) return fault('outputs', `${quote(output)} ${plainPath}`);
-    if (output.includes('{')) return fault('outputs', `${quote(output)} ${noBraces}`);
+    if (!isPlainPath(output)) return violation('outputs', `${quote(output)} ${plainPath}`);
+    if (output.includes('{')) return violation('outputs', `${quote(output)} ${noBraces}`);
   }
   return undefined;
 }
 
-function checkGpus({ resources }: TaskSpec): Fault | undefined {
+function checkGpus({ resources }: TaskSpec): Violation | undefined {
   if (resources?.gpus !== 0) return undefined;
   const field = (['gpu_memory_bytes', 'gpu_compute_capability'] as const).find(
     (name) => resources[name] !== undefined,
   );
   if (field === undefined) return undefined;
-  return fault(`resources/${field}`, 'it says what GPUs must be like, and gpus is 0');
+  return violation(
+    `resources/${field}`,
+    'this GPU requirement cannot be combined with gpus set to 0',
+  );
 }
 
-function checkTimes(spec: TaskSpec): Fault | undefined {
+function checkTimes(spec: TaskSpec): Violation | undefined {
   if (spec.start_at !== undefined && Number.isNaN(Date.parse(spec.start_at))) {
-    return fault('start_at', `${quote(spec.start_at)} is no time`);
+    return violation('start_at', `${quote(spec.start_at)} is not a valid time`);
   }
   if (
     spec.replace_after_ms !== undefined &&
     (spec.on_disconnect ?? 'reschedule') !== 'reschedule'
   ) {
-    return fault(
+    return violation(
       'replace_after_ms',
-      `it only has a meaning with on_disconnect "reschedule", not with ${quote(spec.on_disconnect ?? '')}`,
+      `it requires on_disconnect "reschedule", not ${quote(spec.on_disconnect ?? '')}`,
     );
   }
   return undefined;
 }
 
-function checkSize(spec: TaskSpec): Fault | undefined {
+function checkSize(spec: TaskSpec): Violation | undefined {
   const text = JSON.stringify(spec);
-  // None takes more than three bytes.
+  // Fast path: a UTF-16 code unit takes at most three bytes in UTF-8.
   if (text.length * 3 <= limits.specBytesMax) return undefined;
   const bytes = new TextEncoder().encode(text).length;
   if (bytes <= limits.specBytesMax) return undefined;
   return {
     field: '',
-    details: `as JSON it takes ${bytes} bytes; at most ${limits.specBytesMax} are allowed`,
+    details: `the spec is ${bytes} bytes as JSON; the limit is ${limits.specBytesMax}`,
     tooLarge: true,
   };
 }
 
-const noBraces = 'has a brace: name each file by itself; for a brace in a name write "?"';
-const plainPath = 'has an empty or "." part: write the path without them';
+const noBraces = 'contains a brace: list each file separately, or use "?" to match a literal brace';
+const plainPath = 'has an empty or "." path segment: remove it';
 
-/** No empty and no `.` segments; the schema already refuses `..`, absolute paths, NUL and backslash. */
+/**
+ * Whether a path has no empty or `.` segment. The schema rejects `..`, absolute paths, NUL and `\`.
+ */
 function isPlainPath(path: string): boolean {
   return path.split('/').every((segment) => segment !== '' && segment !== '.');
 }
@@ -259,11 +284,11 @@ function* parents(path: string): Generator<string> {
   }
 }
 
-/** Shows text that came from outside: bounded, control characters visible. */
+/** Quotes untrusted text for an error message: truncates it and escapes control characters. */
 function quote(text: string): string {
   return JSON.stringify(text.length > 80 ? `${text.slice(0, 80)}…` : text);
 }
 
-function fault(field: string, details: string): Fault {
+function violation(field: string, details: string): Violation {
   return { field, details };
 }

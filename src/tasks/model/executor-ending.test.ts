@@ -1,3 +1,4 @@
+/** Tests of how the executor handles cancellation, timeouts, lease expiry and adopted attempts. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { failure, success } from '../testing/cluster.ts';
@@ -15,7 +16,7 @@ function running(spec: Parameters<TestWorker['assign']>[2] = {}) {
 const killed = { exit_code: null, signal: 'SIGTERM', execution_ms: 1 };
 const exclusive = { on_disconnect: 'exclusive' } as const;
 
-test('a cancel is SIGTERM, SIGKILL after ten seconds, and again every ten', () => {
+test('a cancel sends SIGTERM, then SIGKILL every ten seconds', () => {
   const worker = running();
   worker.cancel('t');
   assert.deepEqual(worker.done(), ['SIGTERM t/1']);
@@ -29,7 +30,7 @@ test('a cancel is SIGTERM, SIGKILL after ten seconds, and again every ten', () =
   assert.deepEqual(worker.done(), ['cancelled t/1: cancelled']);
 });
 
-test('a task has the time to save its work that it asked for, if the owner allows it', () => {
+test('a task gets its requested grace period, up to the limit of the node', () => {
   const worker = running({ grace_ms: 30_000 });
   worker.cancel('t');
   worker.advance(29_999);
@@ -46,7 +47,7 @@ test('a task has the time to save its work that it asked for, if the owner allow
   assert.deepEqual(greedy.done(), ['SIGKILL t/1']);
 });
 
-test('another cancel does not put off the SIGKILL', () => {
+test('a second cancel does not postpone SIGKILL', () => {
   const worker = running();
   worker.cancel('t');
   worker.advance(3000);
@@ -56,7 +57,7 @@ test('another cancel does not put off the SIGKILL', () => {
   assert.deepEqual(worker.done(), ['SIGKILL t/1']);
 });
 
-test('a process that succeeds in spite of a cancel has completed', () => {
+test('a process that exits with 0 despite a cancel is reported as completed', () => {
   const worker = running();
   worker.cancel('t');
   worker.done();
@@ -64,7 +65,7 @@ test('a process that succeeds in spite of a cancel has completed', () => {
   assert.deepEqual(worker.done(), ['completed t/1']);
 });
 
-test('a cancel that comes after the process has ended changes nothing', () => {
+test('a cancel after the process has exited has no effect', () => {
   const worker = running();
   worker.exit('t');
   worker.cancel('t');
@@ -73,7 +74,7 @@ test('a cancel that comes after the process has ended changes nothing', () => {
   assert.deepEqual(worker.done(), ['failed t/1']);
 });
 
-test('a cancel before the start ends what is being prepared', () => {
+test('a cancel before the start aborts the preparation', () => {
   const worker = new TestWorker();
   worker.assign('t');
   worker.done();
@@ -82,7 +83,7 @@ test('a cancel before the start ends what is being prepared', () => {
   assert.deepEqual(worker.done(), ['SIGTERM t/1', 'cancelled t/1: cancelled']);
 });
 
-test('a stale cancel ends an attempt without a word', () => {
+test('a stale cancel kills the attempt without reporting a result', () => {
   const worker = running();
   worker.cancel('t', 1, 'SIGKILL', true);
   assert.deepEqual(worker.attempts(), []);
@@ -101,7 +102,7 @@ test('a stale cancel ends an attempt without a word', () => {
   assert.deepEqual(storing.done(), ['retire t/1']);
 });
 
-test('a stale attempt that starts late is not announced', () => {
+test('the late start of a stale attempt is not reported', () => {
   const worker = new TestWorker();
   worker.assign('t');
   worker.cancel('t', 1, 'SIGKILL', true);
@@ -110,14 +111,14 @@ test('a stale attempt that starts late is not announced', () => {
   assert.deepEqual(worker.done(), []);
 });
 
-test('a cancel of an attempt that waits for an older one is answered, a stale one is not', () => {
+test('cancelling an attempt that waits for an older one rejects it, unless the cancel is stale', () => {
   for (const stale of [false, true]) {
     const worker = running();
     worker.assign('t', 2);
     worker.done();
     worker.cancel('t', 2, 'SIGTERM', stale);
-    const answer = stale ? [] : ['rejected t/2: cancelled before it was started'];
-    assert.deepEqual(worker.done(), answer);
+    const expected = stale ? [] : ['rejected t/2: cancelled before it was started'];
+    assert.deepEqual(worker.done(), expected);
     worker.end('t', 1);
     assert.deepEqual(worker.done(), ['retire t/1']);
     worker.assign('t', 2);
@@ -125,7 +126,7 @@ test('a cancel of an attempt that waits for an older one is answered, a stale on
   }
 });
 
-test('an attempt that runs longer than it may is ended, and has timed out', () => {
+test('an attempt that exceeds its timeout is stopped and reported as timed out', () => {
   const worker = running({ timeout_ms: 2000 });
   worker.advance(1999);
   assert.deepEqual(worker.done(), []);
@@ -137,7 +138,7 @@ test('an attempt that runs longer than it may is ended, and has timed out', () =
   assert.deepEqual(worker.done(), ['timeout t/1: timed out after 2s']);
 });
 
-test('a timeout counts from the start, and not while outputs are stored', () => {
+test('the timeout excludes preparation and the storing of outputs', () => {
   const worker = new TestWorker();
   worker.assign('t', 1, { timeout_ms: 2000 });
   worker.advance(60_000);
@@ -151,7 +152,7 @@ test('a timeout counts from the start, and not while outputs are stored', () => 
   assert.deepEqual(worker.done(), ['failed t/1']);
 });
 
-test('the reason that came first is the one that is told', () => {
+test('the first reason for stopping an attempt is reported', () => {
   const worker = running({ timeout_ms: 1000 });
   worker.advance(1000);
   worker.cancel('t');
@@ -159,14 +160,14 @@ test('the reason that came first is the one that is told', () => {
   assert.equal(worker.done().at(-1), 'timeout t/1: timed out after 1s');
 });
 
-test('a process that handles SIGTERM after its timeout has timed out, whatever its exit status', () => {
+test('a process that handles SIGTERM after its timeout is reported as timed out', () => {
   const worker = running({ timeout_ms: 1000 });
   worker.advance(1000);
   worker.end('t', 1, { exit_code: 143, execution_ms: 1020 });
   assert.equal(worker.done().at(-1), 'timeout t/1: timed out after 1s');
 });
 
-test('a process that had ended by itself when a daemon that stood still looked has failed', () => {
+test('a process that exited with an error during a daemon stall is reported as failed', () => {
   const late = running({ timeout_ms: 1000 });
   late.advance(60_000);
   late.end('t', 1, { exit_code: 3, execution_ms: 200 });
@@ -177,17 +178,17 @@ test('a process that had ended by itself when a daemon that stood still looked h
   assert.equal(leased.done().at(-1), 'failed t/1');
 });
 
-test('exclusive work is killed when the lease is over, and is lost', () => {
+test('an exclusive attempt is killed and reported as lost when the lease expires', () => {
   const worker = running(exclusive);
   worker.advance(29_999);
   assert.deepEqual(worker.done(), []);
   worker.advance(1);
   assert.deepEqual(worker.done(), ['SIGKILL t/1']);
   worker.end('t', 1, { exit_code: null, signal: 'SIGKILL', execution_ms: 1 });
-  assert.deepEqual(worker.done(), ['lost t/1: its lease ended while the node was cut off']);
+  assert.deepEqual(worker.done(), ['lost t/1: the lease expired while the node was disconnected']);
 });
 
-test('other work does not mind the end of the lease', () => {
+test('non-exclusive attempts keep running after the lease expires', () => {
   for (const onDisconnect of ['reschedule', 'wait'] as const) {
     const worker = running({ on_disconnect: onDisconnect });
     worker.advance(3_600_000);
@@ -195,7 +196,7 @@ test('other work does not mind the end of the lease', () => {
   }
 });
 
-test('a lease counts from when the heartbeat left, and an older answer does not shorten it', () => {
+test('a lease starts when the heartbeat was sent, and an older response does not shorten it', () => {
   const worker = running(exclusive);
   worker.advance(10_000);
   worker.lease(4000);
@@ -208,14 +209,14 @@ test('a lease counts from when the heartbeat left, and an older answer does not 
   assert.deepEqual(worker.done(), ['SIGKILL t/1']);
 });
 
-test('a lease that has ended is not revived by a late answer', () => {
+test('a late response does not revive an expired lease', () => {
   const worker = running(exclusive);
   worker.nowMs += 30_000;
   worker.lease();
   assert.deepEqual(worker.done(), ['SIGKILL t/1']);
 });
 
-test('exclusive work that is being ended gets no grace past the lease, and no renewal', () => {
+test('an exclusive attempt that is being stopped gets no renewal and no grace past the lease', () => {
   const worker = running(exclusive);
   worker.advance(28_000);
   worker.cancel('t');
@@ -231,7 +232,7 @@ test('exclusive work that is being ended gets no grace past the lease, and no re
   assert.deepEqual(late.done(), ['SIGKILL t/1']);
 });
 
-test('exclusive work is rejected without a lease, and when it has ended', () => {
+test('an exclusive attempt is rejected if the lease is missing or expired', () => {
   const worker = new TestWorker();
   worker.assign('t', 1, exclusive);
   worker.lease();
@@ -239,13 +240,13 @@ test('exclusive work is rejected without a lease, and when it has ended', () => 
   worker.nowMs += 30_000;
   worker.assign('v', 1, exclusive);
   assert.deepEqual(worker.done(), [
-    'rejected t/1: it holds no lease',
+    'rejected t/1: the node holds no lease',
     'launch u/1',
-    'rejected v/1: it holds no lease',
+    'rejected v/1: the node holds no lease',
   ]);
 });
 
-test('a launch is told what is left of the lease', () => {
+test('leaseLeftMs returns the remaining lease of an attempt', () => {
   const worker = new TestWorker();
   worker.lease();
   worker.assign('t', 1, exclusive);
@@ -260,7 +261,7 @@ test('a launch is told what is left of the lease', () => {
   assert.ok(left('t') <= 0);
 });
 
-test('the supervisor of a process that has started gets the newest lease', () => {
+test('the supervisor receives the latest lease when the process starts', () => {
   const worker = new TestWorker();
   worker.lease();
   worker.assign('t', 1, exclusive);
@@ -271,7 +272,7 @@ test('the supervisor of a process that has started gets the newest lease', () =>
   assert.ok(worker.done().includes('renew t/1 30000'));
 });
 
-test('an attempt of an earlier daemon goes on: it is registered, watched and reported', () => {
+test('an adopted attempt is registered, timed out and reported', () => {
   const worker = new TestWorker();
   worker.adopt('t', 2, { timeout_ms: 5000 });
   assert.deepEqual(worker.attempts(), ['t/2 starting']);
@@ -284,7 +285,7 @@ test('an attempt of an earlier daemon goes on: it is registered, watched and rep
   assert.deepEqual(worker.done(), ['timeout t/2: timed out after 5s']);
 });
 
-test('an adopted attempt that ended meanwhile is reported once there is a link', () => {
+test('the result of an adopted attempt is sent when the link connects', () => {
   const worker = new TestWorker();
   worker.adopt('t');
   worker.end('t');
@@ -293,7 +294,7 @@ test('an adopted attempt that ended meanwhile is reported once there is a link',
   assert.deepEqual(worker.done(), ['completed t/1']);
 });
 
-test('exclusive work of an earlier daemon is left to its supervisor until there is a lease', () => {
+test('the supervisor enforces the lease of an adopted exclusive attempt until the first renewal', () => {
   const worker = new TestWorker();
   worker.adopt('t', 1, exclusive);
   worker.start('t');
@@ -305,7 +306,7 @@ test('exclusive work of an earlier daemon is left to its supervisor until there 
   assert.deepEqual(worker.done(), ['SIGKILL t/1']);
 });
 
-test('of two adopted attempts of one task the older is retired, in any order', () => {
+test('the older of two adopted attempts of a task is retired, in either order', () => {
   for (const order of [
     [1, 2],
     [2, 1],
@@ -321,9 +322,9 @@ test('of two adopted attempts of one task the older is retired, in any order', (
   }
 });
 
-test('adopted attempts count against what the node lends', () => {
+test('adopted attempts count against the capacity of the node', () => {
   const worker = new TestWorker(1);
   worker.adopt('t');
   worker.assign('u');
-  assert.deepEqual(worker.done(), ['rejected u/1: its CPUs are in use']);
+  assert.deepEqual(worker.done(), ['rejected u/1: not enough free CPUs']);
 });

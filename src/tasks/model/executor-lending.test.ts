@@ -1,3 +1,4 @@
+/** Tests of how the executor reacts when lending opens, closes or shrinks. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { failure, success } from '../testing/cluster.ts';
@@ -12,7 +13,7 @@ function running(spec: Parameters<TestWorker['assign']>[2] = {}) {
   return worker;
 }
 
-test('a machine that is not lent now rejects what comes, and says why', () => {
+test('a node rejects assignments with the reason while lending is closed', () => {
   const worker = new TestWorker();
   worker.lend('its owner lends it at night');
   worker.assign('t');
@@ -22,7 +23,7 @@ test('a machine that is not lent now rejects what comes, and says why', () => {
   assert.deepEqual(worker.done(), ['launch u/1']);
 });
 
-test('what runs may finish when its owner wants no more', () => {
+test('running attempts finish by default when lending closes', () => {
   const worker = running();
   worker.lend('not now');
   assert.deepEqual(worker.done(), []);
@@ -30,14 +31,14 @@ test('what runs may finish when its owner wants no more', () => {
   assert.deepEqual(worker.done(), ['completed t/1']);
 });
 
-test('less is lent from now on, and what runs keeps what it has', () => {
+test('running attempts keep their resources when the capacity shrinks', () => {
   const worker = running({ resources: { cpus: 3 } });
   worker.lend(null, 'finish', 1);
   worker.assign('u');
-  assert.deepEqual(worker.done(), ['rejected u/1: its CPUs are in use']);
+  assert.deepEqual(worker.done(), ['rejected u/1: not enough free CPUs']);
 });
 
-test('what runs is returned gracefully when its owner wants the machine back', () => {
+test('in return mode, running attempts are stopped gracefully when lending closes', () => {
   const worker = running();
   worker.lend('somebody uses it', 'return');
   assert.deepEqual(worker.done(), ['SIGTERM t/1']);
@@ -49,7 +50,7 @@ test('what runs is returned gracefully when its owner wants the machine back', (
   assert.deepEqual(worker.done(), ['returned t/1: somebody uses it']);
 });
 
-test('a task that completes while it is returned has completed', () => {
+test('a task that exits with 0 while it is being returned is reported as completed', () => {
   const worker = running();
   worker.lend('somebody uses it', 'return');
   worker.done();
@@ -57,7 +58,7 @@ test('a task that completes while it is returned has completed', () => {
   assert.deepEqual(worker.done(), ['completed t/1']);
 });
 
-test('the time in which a task is paused does not count for its timeout', () => {
+test('time spent paused does not count towards the timeout', () => {
   const worker = running({ timeout_ms: 10_000 });
   worker.advance(6000);
   worker.lend('somebody uses it', 'pause');
@@ -72,7 +73,7 @@ test('the time in which a task is paused does not count for its timeout', () => 
   assert.deepEqual(worker.done(), ['SIGTERM t/1']);
 });
 
-test('a paused task can be cancelled, and then hears it', () => {
+test('cancelling a paused task resumes it so that it receives the signal', () => {
   const worker = running();
   worker.lend('somebody uses it', 'pause');
   worker.done();
@@ -82,7 +83,7 @@ test('a paused task can be cancelled, and then hears it', () => {
   assert.deepEqual(worker.done(), []);
 });
 
-test('what starts while the machine is not lent is paused at once', () => {
+test('an attempt that starts while lending is closed is paused immediately', () => {
   const worker = new TestWorker();
   worker.assign('t');
   worker.lend('somebody uses it', 'pause');
@@ -91,7 +92,7 @@ test('what starts while the machine is not lent is paused at once', () => {
   assert.deepEqual(worker.done(), ['started t/1 at 5', 'pause t/1'].toSorted());
 });
 
-test('a daemon that takes up a paused task keeps it so while the machine is not lent', () => {
+test('an adopted paused task stays paused while lending is closed', () => {
   const worker = new TestWorker();
   worker.lend('somebody uses it', 'pause');
   worker.adopt('t', 1, { timeout_ms: 10_000 });
@@ -105,7 +106,7 @@ test('a daemon that takes up a paused task keeps it so while the machine is not 
   assert.deepEqual(worker.done(), ['SIGTERM t/1']);
 });
 
-test('a daemon that takes up a paused task lets it go on when it may', () => {
+test('an adopted paused task is resumed if lending is open', () => {
   const worker = new TestWorker();
   worker.adopt('t', 1, { timeout_ms: 10_000 });
   const started = { type: 'started', taskId: 't', attempt: 1, startedAtWallMs: 5 } as const;

@@ -1,3 +1,4 @@
+/** Tests of how the executor accepts, rejects, launches and reports attempts. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { message, newRecord, success } from '../testing/cluster.ts';
@@ -27,7 +28,7 @@ test('an assignment is launched, reported and retired', () => {
   assert.equal(worker.executor.wakeAt(), null);
 });
 
-test('what is launched is the spec with its environment', () => {
+test('the launched assignment contains the spec and its environment', () => {
   const executor = new Executor(lending({}));
   const spec = { command: ['a', 'b'], env: { A: '1' }, timeout_ms: 7 };
   const draft = assignDraft(
@@ -40,7 +41,7 @@ test('what is launched is the spec with its environment', () => {
   assert.deepEqual(executor.drain(), []);
 });
 
-test('an attempt is accepted in words only when it takes long to begin, and before it would be sent again', () => {
+test('task_accepted is sent only for a slow start, before the assignment would be resent', () => {
   const worker = new TestWorker(8);
   for (const id of ['slow', 'gone', 'quick', 'failed', 'stale']) worker.assign(id);
   worker.exit('gone');
@@ -55,7 +56,7 @@ test('an attempt is accepted in words only when it takes long to begin, and befo
   assert.deepEqual(accepted(), []);
 });
 
-test('an assignment that comes again is accepted at once and launched once', () => {
+test('a duplicate assignment is accepted immediately and launched only once', () => {
   const worker = new TestWorker();
   worker.assign('t');
   worker.done();
@@ -68,7 +69,7 @@ test('an assignment that comes again is accepted at once and launched once', () 
   assert.deepEqual(worker.done(), ['completed t/1']);
 });
 
-test('an older attempt than the one that runs is ignored', () => {
+test('an assignment older than the current attempt is ignored', () => {
   const worker = new TestWorker();
   worker.assign('t', 2);
   worker.done();
@@ -77,7 +78,7 @@ test('an older attempt than the one that runs is ignored', () => {
   assert.deepEqual(worker.attempts(), ['t/2 starting']);
 });
 
-test('a newer attempt waits until the older one is gone, which is ended without a word', () => {
+test('a newer attempt waits for the older one, which is killed without a result', () => {
   const worker = new TestWorker();
   worker.assign('t', 1);
   worker.start('t', 1);
@@ -91,7 +92,7 @@ test('a newer attempt waits until the older one is gone, which is ended without 
   assert.deepEqual(worker.done(), ['retire t/1', 'launch t/2']);
 });
 
-test('a newer attempt takes the place of an older one whose result nobody wants', () => {
+test('a newer attempt replaces an older one with an unacknowledged result', () => {
   const worker = new TestWorker();
   worker.assign('t', 1);
   worker.end('t', 1);
@@ -100,7 +101,7 @@ test('a newer attempt takes the place of an older one whose result nobody wants'
   assert.deepEqual(worker.done(), ['retire t/1', 'launch t/2']);
 });
 
-test('of several newer attempts the newest is started', () => {
+test('only the newest of several waiting attempts is started', () => {
   const worker = new TestWorker();
   worker.assign('t', 1);
   worker.assign('t', 2);
@@ -126,7 +127,7 @@ test('a result is sent again until it is acknowledged, and after every reconnect
   assert.deepEqual(worker.done(), ['completed t/1']);
 });
 
-test('acknowledgements of other things retire nothing', () => {
+test('unrelated acknowledgements retire no attempt', () => {
   const worker = new TestWorker();
   worker.assign('t');
   worker.done();
@@ -138,7 +139,7 @@ test('acknowledgements of other things retire nothing', () => {
   assert.deepEqual(worker.attempts(), ['t/1 ended']);
 });
 
-test('results say how it ended: completed, failed, lost', () => {
+test('results are reported as completed, failed or lost', () => {
   const worker = new TestWorker();
   for (const taskId of ['a', 'b', 'c', 'd']) worker.assign(taskId);
   worker.done();
@@ -154,7 +155,7 @@ test('results say how it ended: completed, failed, lost', () => {
   ]);
 });
 
-test('an attempt that could not be prepared has failed, or is lost when that was nobody’s fault', () => {
+test('an attempt that could not be prepared is reported as failed or lost', () => {
   const worker = new TestWorker();
   worker.assign('a');
   worker.assign('b');
@@ -181,9 +182,9 @@ test('events of attempts that are not current are ignored', () => {
   assert.deepEqual(worker.done(), ['completed t/2']);
 });
 
-test('what does not fit is rejected with the reason', () => {
-  const reasons = (lends: Partial<Lending>, spec: Parameters<TestWorker['assign']>[2]) => {
-    const executor = new Executor(lending(lends));
+test('an assignment that does not fit is rejected with a reason', () => {
+  const reasons = (overrides: Partial<Lending>, spec: Parameters<TestWorker['assign']>[2]) => {
+    const executor = new Executor(lending(overrides));
     const draft = assignDraft(
       { ...newRecord('t', spec), attempt: 1 },
       { leaseMs: 30_000, account: 'ada' },
@@ -195,32 +196,32 @@ test('what does not fit is rejected with the reason', () => {
     return command.draft.data.reason;
   };
   assert.equal(reasons({}, {}), 'taken');
-  assert.equal(reasons({}, { resources: { cpus: 5 } }), 'its CPUs are in use');
-  assert.equal(reasons({}, { resources: { memory_bytes: 2 ** 40 } }), 'its memory is in use');
-  assert.equal(reasons({}, { resources: { gpus: 1 } }), 'it was given too few GPUs');
-  assert.equal(reasons({ drivers: new Set() }, {}), 'it has no driver exec');
-  assert.equal(reasons({}, { isolation: 'microvm' }), 'it has no isolation level 4');
+  assert.equal(reasons({}, { resources: { cpus: 5 } }), 'not enough free CPUs');
+  assert.equal(reasons({}, { resources: { memory_bytes: 2 ** 40 } }), 'not enough free memory');
+  assert.equal(reasons({}, { resources: { gpus: 1 } }), 'too few GPUs were assigned');
+  assert.equal(reasons({ drivers: new Set() }, {}), 'driver exec is not available');
+  assert.equal(reasons({}, { isolation: 'microvm' }), 'isolation level 4 is not available');
 });
 
 test('resources are free again once an attempt has ended', () => {
   const worker = new TestWorker(2);
   worker.assign('a', 1, { resources: { cpus: 2 } });
   worker.assign('b', 1, { resources: { cpus: 1 } });
-  assert.deepEqual(worker.done().at(-1), 'rejected b/1: its CPUs are in use');
+  assert.deepEqual(worker.done().at(-1), 'rejected b/1: not enough free CPUs');
   worker.exit('a');
   worker.end('a');
   worker.assign('b', 2, { resources: { cpus: 2 } });
   assert.deepEqual(worker.done().at(-1), 'launch b/2');
 });
 
-test('a rejected attempt is never taken when it is assigned again, until that is acknowledged', () => {
+test('a rejected attempt is rejected again until the rejection is acknowledged', () => {
   const worker = new TestWorker(1);
   worker.assign('a');
   worker.assign('b');
   worker.end('a');
   worker.done();
   worker.assign('b');
-  assert.deepEqual(worker.done(), ['rejected b/1: its CPUs are in use']);
+  assert.deepEqual(worker.done(), ['rejected b/1: not enough free CPUs']);
   worker.assign('b', 2);
   assert.deepEqual(worker.done(), ['launch b/2']);
   const other = new TestWorker(1);
@@ -228,13 +229,13 @@ test('a rejected attempt is never taken when it is assigned again, until that is
   other.done();
   other.ack('x/2/rejected');
   other.assign('x', 1, { resources: { cpus: 1 } });
-  assert.deepEqual(other.done(), ['rejected x/1: its CPUs are in use']);
+  assert.deepEqual(other.done(), ['rejected x/1: not enough free CPUs']);
   other.ack('x/1/rejected');
   other.assign('x', 1, { resources: { cpus: 1 } });
   assert.deepEqual(other.done(), ['launch x/1']);
 });
 
-test('a new link forgets rejections, since they are missing in its registration', () => {
+test('reconnecting clears rejections, because the registration omits those attempts', () => {
   const worker = new TestWorker(1);
   worker.assign('x', 1, { resources: { cpus: 2 } });
   worker.handle({ type: 'connected' });
@@ -243,22 +244,22 @@ test('a new link forgets rejections, since they are missing in its registration'
   assert.deepEqual(worker.done(), ['launch x/1']);
 });
 
-test('a result that the controller could not read is sent again in plain words, once', () => {
+test('an unparsable result is replaced with a minimal one only once', () => {
   const worker = new TestWorker();
   worker.assign('t');
   worker.end('t');
   worker.done();
-  const refuse = (original_message_id: string) => {
+  const sendError = (original_message_id: string) => {
     const data = { original_message_id, code: 'BAD_MESSAGE', message: 'x', detail: '/data bad' };
     worker.handle({ type: 'message', message: message({ message_type: 'error', data }) });
     return worker.done();
   };
   for (const other of ['t/1/rejected', 't/2/result', 'u/1/result', 'x']) {
-    assert.deepEqual(refuse(other), []);
+    assert.deepEqual(sendError(other), []);
   }
   const plain = 'failed t/1: the controller could not read its result: /data bad';
-  assert.deepEqual(refuse('t/1/result'), [plain]);
-  assert.deepEqual(refuse('t/1/result'), []);
+  assert.deepEqual(sendError('t/1/result'), [plain]);
+  assert.deepEqual(sendError('t/1/result'), []);
   worker.advance(10_000);
   assert.deepEqual(worker.done(), [plain]);
   worker.ack('t/1/result');
@@ -273,13 +274,13 @@ test('messages that controllers do not send are ignored', () => {
   assert.equal(worker.executor.wakeAt(), null);
 });
 
-function lending(lends: Partial<Lending>): Lending {
+function lending(overrides: Partial<Lending>): Lending {
   return {
     capacity: { milliCpus: 4000, memoryBytes: 2 ** 32 },
     closedBecause: null,
     whenClosed: 'finish',
     drivers: new Set(['exec']),
     isolationLevels: new Set([0]),
-    ...lends,
+    ...overrides,
   };
 }

@@ -1,3 +1,15 @@
+/**
+ * The worker's state machine for attempts, from assignment until the controller acknowledges the
+ * result.
+ *
+ * Phases: `starting` (inputs are being fetched), `running`, `exited` (the processes are gone and
+ * outputs are being stored) and `ended` (the result is resent until acknowledged). Phases only
+ * advance, and may be skipped.
+ *
+ * Invariants: two attempts of one task never run at the same time on this node; an attempt's
+ * resources stay reserved until it has ended; an `exclusive` attempt is killed when the lease
+ * expires; a stale attempt reports no result.
+ */
 import type { ClosingWay } from '../../cluster/lending/model/rules.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import type { DataOf, LinkMessage, OutgoingMessage } from '../../platform/link/model/messages.ts';
@@ -19,54 +31,59 @@ import { defaultTiming, type Timing } from './timing.ts';
 type Phase = 'starting' | 'running' | 'exited' | 'ended';
 
 /**
- * Of the time after which an assignment is sent again, a worker waits so much before it accepts it in words,
- * as TCP delays its acknowledgements: most attempts have begun by then, and to tell that says both.
+ * Delay before sending `task_accepted`, as a fraction of the resend interval, like TCP's delayed
+ * ACK. Most attempts start within that time, and their `task_progress` message implies acceptance.
  */
 const acceptDelayShare = 1 / 10;
 
-interface Held {
+interface TrackedAttempt {
   readonly assignment: Assignment;
   readonly demand: Demand;
   phase: Phase;
-  /** Why it is being ended; its result will say so whatever the exit status. */
+  /** Why the attempt is being stopped, or null if it is not. See `attemptResult`. */
   ending: Ending | null;
-  /** When to say that it was taken; Infinity: that was said, or something that says it, too. */
+  /**
+   * When to send `task_accepted`. Infinity once it, or a message that implies it, has been sent.
+   */
   acceptAtMs: number;
-  /** When to send SIGKILL; Infinity: not being ended. */
+  /** When to send SIGKILL. Infinity if the attempt is not being stopped. */
   killAtMs: number;
   timeoutAtMs: number;
-  /** While it is paused, what is left of its timeout; null: it is not. */
+  /** Remaining timeout while the attempt is paused, or null if it is not paused. */
   timeoutLeftMs: number | null;
-  /** Not current any more: its end is reported to nobody. */
+  /** Whether the controller has superseded this attempt, so that its result is not reported. */
   stale: boolean;
   result: AttemptResult | null;
-  /** The result has been reduced to what every controller can read. */
+  /** Whether the result has been replaced with a minimal one that any controller can parse. */
   isPlain: boolean;
   /** When to send the result again. */
   resendAtMs: number;
 }
 
-/** What this worker lends; the last word on what it takes. */
+/**
+ * The resources and capabilities that this worker offers. It rejects any assignment that exceeds
+ * them.
+ */
 export interface Lending extends LentNow {
   readonly drivers: ReadonlySet<string>;
   readonly isolationLevels: ReadonlySet<number>;
-  /** The most that the owner lets a task have between SIGTERM and SIGKILL; absent: what it asks for. */
+  /** The owner's limit on the grace period between SIGTERM and SIGKILL. Absent means no limit. */
   readonly graceMsMax?: number;
 }
 
 /**
- * The worker's machine: every attempt from its assignment until the controller has acknowledged its
- * result. It does no I/O: feed it with `handle`, call it again at `wakeAt`, carry out `drain`.
+ * Tracks the attempts on one worker, without I/O. Pass events to `handle`, send a `tick` at
+ * `wakeAt`, and execute the commands from `drain`.
  */
 export class Executor {
   readonly #timing: Timing;
   #lending: Lending;
-  readonly #held = new Map<string, Held>();
-  /** A newer attempt of a task that waits for the older one to be gone. */
+  readonly #tracked = new Map<string, TrackedAttempt>();
+  /** Newer attempts that wait for an older attempt of the same task to end, by task id. */
   readonly #waiting = new Map<string, Assignment>();
   /**
-   * Rejections that are not acknowledged: an assignment that comes again meanwhile must not be taken
-   * any more, since the controller goes on as soon as it reads the first answer.
+   * Unacknowledged rejections. A resent assignment must be rejected again, because the controller
+   * reschedules the task as soon as it receives the first rejection.
    */
   readonly #rejected = new Map<string, DataOf<'task_rejected'>>();
   #reserved: Resources = noResources;
@@ -79,14 +96,17 @@ export class Executor {
     this.#timing = timing;
   }
 
-  /** For the register message: everything that runs or will, or whose result is not acknowledged. */
+  /**
+   * Lists the unfinished attempts and those with an unacknowledged result, for the `register`
+   * message.
+   */
   attempts(): DataOf<'register'>['attempts'] {
     const attempts: DataOf<'register'>['attempts'] = [];
-    for (const { assignment, phase, stale } of this.#held.values()) {
+    for (const { assignment, phase, stale } of this.#tracked.values()) {
       const { taskId, attempt, gpus } = assignment;
       const state = phase === 'exited' ? 'running' : phase;
-      const held = gpus === undefined ? {} : { gpus: [...gpus] };
-      if (!stale) attempts.push({ task_id: taskId, attempt, state, ...held });
+      const gpuFields = gpus === undefined ? {} : { gpus: [...gpus] };
+      if (!stale) attempts.push({ task_id: taskId, attempt, state, ...gpuFields });
     }
     for (const { taskId, attempt } of this.#waiting.values()) {
       attempts.push({ task_id: taskId, attempt, state: 'starting' });
@@ -95,32 +115,35 @@ export class Executor {
   }
 
   /**
-   * How long the process of this attempt may run without this daemon, from now on; Infinity: without
-   * end, 0 or less: it must not be started any more.
+   * Returns how long the attempt's process may run from now without a lease renewal. Infinity means
+   * no limit. Zero or less means that it must not be started.
    */
   leaseLeftMs(nowMs: number, ref: { readonly taskId: string; readonly attempt: number }): number {
-    const held = this.#current(ref);
-    return held ? this.#leaseEndMs(held) - nowMs : 0;
+    const tracked = this.#current(ref);
+    return tracked ? this.#leaseEndMs(tracked) - nowMs : 0;
   }
 
-  /** Attempts that are not ended. */
+  /** Number of attempts that have not ended. */
   get activeCount(): number {
     let count = 0;
-    for (const held of this.#held.values()) if (held.phase !== 'ended') count += 1;
+    for (const tracked of this.#tracked.values()) if (tracked.phase !== 'ended') count += 1;
     return count;
   }
 
-  /** Attempts that were given back and do not run, and of which the controller has not said that it knows. */
+  /**
+   * Returned attempts that have stopped running and that the controller has not yet acknowledged.
+   */
   get returned(): readonly Assignment[] {
-    return [...this.#held.values()]
+    return [...this.#tracked.values()]
       .filter(({ phase }) => phase === 'exited' || phase === 'ended')
       .filter(({ result, ending }) => (result ?? ending)?.status === 'returned')
       .map(({ assignment }) => assignment);
   }
 
-  /** Those of them that end with their lease. */
+  /** Number of active `exclusive` attempts, which are killed when the lease expires. */
   get exclusiveCount(): number {
-    return [...this.#held.values()].filter((it) => it.phase !== 'ended' && isExclusive(it)).length;
+    return [...this.#tracked.values()].filter((it) => it.phase !== 'ended' && isExclusive(it))
+      .length;
   }
 
   handle(nowMs: number, input: ExecutorInput): void {
@@ -130,7 +153,8 @@ export class Executor {
       case 'message':
         return this.#message(nowMs, input.message);
       case 'lease':
-        // A lease that has ended meanwhile is not revived: the controller counts on that.
+        // Expire attempts first: the controller relies on a late renewal not reviving an expired
+        // lease.
         this.#tick(nowMs);
         return this.#renew(nowMs, input.sentMs);
       case 'started':
@@ -140,21 +164,22 @@ export class Executor {
         return this.#ended(nowMs, { ...input, outcome, interrupted: input.lost });
       }
       case 'unhealthy': {
-        const held = this.#current(input);
-        if (held?.phase !== 'running' || held.ending) return;
-        return this.#end(nowMs, held, 'failed', input.reason, 'SIGTERM');
+        const tracked = this.#current(input);
+        if (tracked?.phase !== 'running' || tracked.ending) return;
+        return this.#end(nowMs, tracked, 'failed', input.reason, 'SIGTERM');
       }
       case 'exited':
         return this.#exited(input);
       case 'ended':
         return this.#ended(nowMs, input);
       case 'connected':
-        // What is missing in the registration is over for the controller.
+        // The controller treats any attempt that is missing from the registration as ended.
         this.#rejected.clear();
-        for (const held of this.#held.values()) if (held.result) this.#sendResult(nowMs, held);
+        for (const tracked of this.#tracked.values())
+          if (tracked.result) this.#sendResult(nowMs, tracked);
         return;
       case 'lent':
-        return this.#lent(nowMs, input.lent);
+        return this.#onLendingChanged(nowMs, input.lent);
       case 'tick':
         return this.#tick(nowMs);
     }
@@ -162,7 +187,7 @@ export class Executor {
 
   wakeAt(): number | null {
     let wake = Number.POSITIVE_INFINITY;
-    for (const held of this.#held.values()) wake = Math.min(wake, this.#wakeOf(held));
+    for (const tracked of this.#tracked.values()) wake = Math.min(wake, this.#wakeOf(tracked));
     return Number.isFinite(wake) ? wake : null;
   }
 
@@ -172,17 +197,17 @@ export class Executor {
     return commands;
   }
 
-  #wakeOf(held: Held): number {
-    if (held.phase === 'ended') return held.resendAtMs;
-    if (held.phase === 'exited') return held.acceptAtMs;
-    const leaseEndMs = held.ending ? Number.POSITIVE_INFINITY : this.#leaseEndMs(held);
-    return Math.min(held.acceptAtMs, held.timeoutAtMs, held.killAtMs, leaseEndMs);
+  #wakeOf(tracked: TrackedAttempt): number {
+    if (tracked.phase === 'ended') return tracked.resendAtMs;
+    if (tracked.phase === 'exited') return tracked.acceptAtMs;
+    const leaseEndMs = tracked.ending ? Number.POSITIVE_INFINITY : this.#leaseEndMs(tracked);
+    return Math.min(tracked.acceptAtMs, tracked.timeoutAtMs, tracked.killAtMs, leaseEndMs);
   }
 
-  /** When it must be gone if nothing is heard; Infinity: it need not. */
-  #leaseEndMs(held: Held): number {
-    // Without a lease yet (a restarted daemon) the supervisor keeps watch by itself.
-    const isLeased = isExclusive(held) && Number.isFinite(this.#leaseUntilMs);
+  /** Returns when the attempt must be killed unless the lease is renewed, or Infinity if never. */
+  #leaseEndMs(tracked: TrackedAttempt): number {
+    // A restarted daemon has no lease yet. Until it does, the supervisor enforces the previous one.
+    const isLeased = isExclusive(tracked) && Number.isFinite(this.#leaseUntilMs);
     return isLeased ? this.#leaseUntilMs : Number.POSITIVE_INFINITY;
   }
 
@@ -195,7 +220,7 @@ export class Executor {
       case 'ack':
         return this.#acknowledged(nowMs, message.data.original_message_id);
       case 'error':
-        return this.#refused(nowMs, message.data);
+        return this.#onParseError(nowMs, message.data);
       default:
         return;
     }
@@ -203,7 +228,8 @@ export class Executor {
 
   #assigned(nowMs: number, message: Extract<LinkMessage, { message_type: 'task_assign' }>): void {
     const { task } = message.data;
-    // The controller validated the spec at submission; the link proves that it is the sender.
+    // The controller validated the spec at submission, and the control link authenticates the
+    // controller.
     const spec = { ...(task.payload as TaskSpec), env: task.environment };
     const assignment = {
       taskId: task.task_id,
@@ -215,22 +241,23 @@ export class Executor {
     };
     const rejected = this.#rejected.get(assignment.taskId);
     if (rejected?.attempt === assignment.attempt) return this.#sendRejection(rejected);
-    const older = this.#held.get(assignment.taskId);
+    const older = this.#tracked.get(assignment.taskId);
     if (older && older.assignment.attempt > assignment.attempt) return;
     if (older?.assignment.attempt === assignment.attempt) return this.#accept(nowMs, older);
     if (older) {
-      // Never two attempts of one task side by side, whatever the controller has given up on.
+      // Never run two attempts of one task at once, even if the controller has abandoned the older
+      // one.
       this.#waiting.set(assignment.taskId, assignment);
       return this.#abandon(nowMs, older);
     }
-    this.#take(nowMs, assignment);
+    this.#admit(nowMs, assignment);
   }
 
-  #take(nowMs: number, assignment: Assignment): void {
+  #admit(nowMs: number, assignment: Assignment): void {
     const demand = demandOf(assignment.spec);
-    const refusal = this.#refusal(nowMs, demand, assignment);
-    if (refusal !== null) return this.#reject(assignment, refusal);
-    this.#hold(assignment, demand).acceptAtMs = nowMs + this.#timing.resendMs * acceptDelayShare;
+    const rejectionReason = this.#rejectionReason(nowMs, demand, assignment);
+    if (rejectionReason !== null) return this.#reject(assignment, rejectionReason);
+    this.#track(assignment, demand).acceptAtMs = nowMs + this.#timing.resendMs * acceptDelayShare;
     this.#commands.push({ type: 'launch', assignment });
   }
 
@@ -245,20 +272,23 @@ export class Executor {
     this.#send({ message_type: 'task_rejected', message_id, data });
   }
 
-  /** Of two attempts of one task the older has ended: the newer is only started after that. */
+  /**
+   * Adopts an attempt after a daemon restart. If a task has two, the older one has already ended,
+   * because the newer one starts only after that.
+   */
   #adopt(assignment: Assignment): void {
-    const other = this.#held.get(assignment.taskId);
+    const other = this.#tracked.get(assignment.taskId);
     if (other && other.assignment.attempt > assignment.attempt) return this.#dispose(assignment);
     if (other) {
       this.#reserved = subtractResources(this.#reserved, other.demand.resources);
       this.#gpus.release(assignment.taskId);
       this.#dispose(other.assignment);
     }
-    this.#hold(assignment, demandOf(assignment.spec));
+    this.#track(assignment, demandOf(assignment.spec));
   }
 
-  #hold(assignment: Assignment, demand: Demand): Held {
-    const held: Held = {
+  #track(assignment: Assignment, demand: Demand): TrackedAttempt {
+    const tracked: TrackedAttempt = {
       assignment,
       demand,
       phase: 'starting',
@@ -272,100 +302,104 @@ export class Executor {
       isPlain: false,
       resendAtMs: Number.POSITIVE_INFINITY,
     };
-    this.#held.set(assignment.taskId, held);
+    this.#tracked.set(assignment.taskId, tracked);
     this.#reserved = addResources(this.#reserved, demand.resources);
     this.#gpus.reserve(assignment.taskId, gpuReservation(assignment, demand));
-    return held;
+    return tracked;
   }
 
-  #refusal(nowMs: number, demand: Demand, assignment: Assignment): string | null {
+  #rejectionReason(nowMs: number, demand: Demand, assignment: Assignment): string | null {
     const { spec, gpus = [] } = assignment;
     const { resources, driver, isolationLevels: needed } = demand;
     const { capacity, closedBecause, drivers, isolationLevels } = this.#lending;
     if (closedBecause !== null) return closedBecause;
     const total = addResources(this.#reserved, resources);
-    if (total.milliCpus > capacity.milliCpus) return 'its CPUs are in use';
-    if (total.memoryBytes > capacity.memoryBytes) return 'its memory is in use';
-    if (gpus.length < (demand.gpus?.count ?? 0)) return 'it was given too few GPUs';
-    if (this.#gpus.conflictsWith(gpuReservation(assignment, demand))) return 'its GPUs are in use';
-    if (!drivers.has(driver)) return `it has no driver ${driver}`;
-    if (isolationLevels.size === 0) return 'it cannot run commands now';
+    if (total.milliCpus > capacity.milliCpus) return 'not enough free CPUs';
+    if (total.memoryBytes > capacity.memoryBytes) return 'not enough free memory';
+    if (gpus.length < (demand.gpus?.count ?? 0)) return 'too few GPUs were assigned';
+    if (this.#gpus.conflictsWith(gpuReservation(assignment, demand)))
+      return 'the assigned GPUs are in use';
+    if (!drivers.has(driver)) return `driver ${driver} is not available`;
+    if (isolationLevels.size === 0) return 'the node cannot run commands at the moment';
     if (needed && !needed.some((level) => isolationLevels.has(level))) {
-      return `it has no isolation level ${needed.join(' or ')}`;
+      return `isolation level ${needed.join(' or ')} is not available`;
     }
     if (spec.on_disconnect === 'exclusive' && this.#leaseUntilMs <= nowMs) {
-      return 'it holds no lease';
+      return 'the node holds no lease';
     }
     return null;
   }
 
-  /** What runs keeps what it has, also when less is lent from now on. */
-  #lent(nowMs: number, lent: LentNow): void {
+  /**
+   * Applies a lending change. Running attempts keep their resources even if the capacity shrinks.
+   */
+  #onLendingChanged(nowMs: number, lent: LentNow): void {
     this.#lending = { ...this.#lending, ...lent };
-    for (const held of this.#held.values()) this.#follow(nowMs, held);
+    for (const tracked of this.#tracked.values()) this.#applyLending(nowMs, tracked);
   }
 
-  /** Does with an attempt what the owner of this machine wants just now. */
-  #follow(nowMs: number, held: Held): void {
+  /** Returns, pauses or resumes an attempt according to the current lending state. */
+  #applyLending(nowMs: number, tracked: TrackedAttempt): void {
     const { closedBecause, whenClosed } = this.#lending;
-    if (held.ending || !mayRun(held)) return;
-    // Whoever uses a service would wait for hours for one that stands still.
-    const isService = held.assignment.spec.lifetime === 'service';
-    if (closedBecause !== null && (whenClosed === 'return' || (isService && this.#isToPause))) {
-      return this.#end(nowMs, held, 'returned', closedBecause, 'SIGTERM');
+    if (tracked.ending || !mayRun(tracked)) return;
+    // Return a service instead of pausing it: its clients could otherwise hang for hours.
+    const isService = tracked.assignment.spec.lifetime === 'service';
+    if (closedBecause !== null && (whenClosed === 'return' || (isService && this.#shouldPause))) {
+      return this.#end(nowMs, tracked, 'returned', closedBecause, 'SIGTERM');
     }
-    if (!this.#isToPause) return this.#resume(nowMs, held);
-    if (held.phase === 'running') this.#pause(nowMs, held);
+    if (!this.#shouldPause) return this.#resume(nowMs, tracked);
+    if (tracked.phase === 'running') this.#pause(nowMs, tracked);
   }
 
-  get #isToPause(): boolean {
+  get #shouldPause(): boolean {
     const { closedBecause, whenClosed } = this.#lending;
     return closedBecause !== null && whenClosed === 'pause';
   }
 
-  #pause(nowMs: number, held: Held): void {
-    if (held.timeoutLeftMs !== null) return;
-    const { taskId, attempt } = held.assignment;
+  #pause(nowMs: number, tracked: TrackedAttempt): void {
+    if (tracked.timeoutLeftMs !== null) return;
+    const { taskId, attempt } = tracked.assignment;
     this.#commands.push({ type: 'pause', taskId, attempt });
-    held.timeoutLeftMs = held.timeoutAtMs - nowMs;
-    held.timeoutAtMs = Number.POSITIVE_INFINITY;
+    tracked.timeoutLeftMs = tracked.timeoutAtMs - nowMs;
+    tracked.timeoutAtMs = Number.POSITIVE_INFINITY;
   }
 
-  /** The time in between does not count for its timeout. */
-  #resume(nowMs: number, held: Held): void {
-    if (held.timeoutLeftMs === null) return;
-    const { taskId, attempt } = held.assignment;
+  /** Resumes a paused attempt. Time spent paused does not count towards its timeout. */
+  #resume(nowMs: number, tracked: TrackedAttempt): void {
+    if (tracked.timeoutLeftMs === null) return;
+    const { taskId, attempt } = tracked.assignment;
     this.#commands.push({ type: 'resume', taskId, attempt });
-    held.timeoutAtMs = nowMs + held.timeoutLeftMs;
-    held.timeoutLeftMs = null;
+    tracked.timeoutAtMs = nowMs + tracked.timeoutLeftMs;
+    tracked.timeoutLeftMs = null;
   }
 
-  #accept(nowMs: number, held: Held): void {
-    held.acceptAtMs = Number.POSITIVE_INFINITY;
-    if (held.result) return this.#sendResult(nowMs, held);
-    const { taskId, attempt } = held.assignment;
+  #accept(nowMs: number, tracked: TrackedAttempt): void {
+    tracked.acceptAtMs = Number.POSITIVE_INFINITY;
+    if (tracked.result) return this.#sendResult(nowMs, tracked);
+    const { taskId, attempt } = tracked.assignment;
     this.#send({ message_type: 'task_accepted', data: { task_id: taskId, attempt } });
   }
 
-  #current(ref: { readonly taskId: string; readonly attempt: number }): Held | undefined {
-    const held = this.#held.get(ref.taskId);
-    return held?.assignment.attempt === ref.attempt ? held : undefined;
+  #current(ref: { readonly taskId: string; readonly attempt: number }): TrackedAttempt | undefined {
+    const tracked = this.#tracked.get(ref.taskId);
+    return tracked?.assignment.attempt === ref.attempt ? tracked : undefined;
   }
 
   #started(nowMs: number, input: Extract<ExecutorInput, { type: 'started' }>): void {
-    const held = this.#current(input);
-    if (held?.phase !== 'starting') return;
-    held.phase = 'running';
-    held.acceptAtMs = Number.POSITIVE_INFINITY;
-    const timeoutMs = held.assignment.spec.timeout_ms ?? Number.POSITIVE_INFINITY;
+    const tracked = this.#current(input);
+    if (tracked?.phase !== 'starting') return;
+    tracked.phase = 'running';
+    tracked.acceptAtMs = Number.POSITIVE_INFINITY;
+    const timeoutMs = tracked.assignment.spec.timeout_ms ?? Number.POSITIVE_INFINITY;
     const leftMs = timeoutMs - input.runningForMs;
-    held.timeoutAtMs = nowMs + leftMs;
-    // If it is to stand still it is paused again: the earlier daemon may have died while it did that.
-    if (input.isPaused && !this.#isToPause) held.timeoutLeftMs = leftMs;
-    // Its supervisor has the lease of the moment of its launch; there may be a newer one.
-    this.#renewOne(nowMs, held);
-    this.#follow(nowMs, held);
-    if (held.stale) return;
+    tracked.timeoutAtMs = nowMs + leftMs;
+    // If it should stay paused, pause it again below: the previous daemon may have died part-way
+    // through.
+    if (input.isPaused && !this.#shouldPause) tracked.timeoutLeftMs = leftMs;
+    // The supervisor has the lease from launch time, which may have been renewed since.
+    this.#renewOne(nowMs, tracked);
+    this.#applyLending(nowMs, tracked);
+    if (tracked.stale) return;
     const data = {
       task_id: input.taskId,
       attempt: input.attempt,
@@ -375,61 +409,64 @@ export class Executor {
   }
 
   #exited(input: { readonly taskId: string; readonly attempt: number }): void {
-    const held = this.#current(input);
-    if (held && mayRun(held)) held.phase = 'exited';
+    const tracked = this.#current(input);
+    if (tracked && mayRun(tracked)) tracked.phase = 'exited';
   }
 
   #ended(nowMs: number, input: Omit<Extract<ExecutorInput, { type: 'ended' }>, 'type'>): void {
-    const held = this.#current(input);
-    if (!held || held.phase === 'ended') return;
-    held.phase = 'ended';
-    this.#reserved = subtractResources(this.#reserved, held.demand.resources);
-    this.#gpus.release(held.assignment.taskId);
-    if (held.stale) return this.#retire(nowMs, held);
-    const { assignment, ending } = held;
-    held.result = attemptResult(assignment, ending, input.outcome, input.interrupted);
-    this.#sendResult(nowMs, held);
+    const tracked = this.#current(input);
+    if (!tracked || tracked.phase === 'ended') return;
+    tracked.phase = 'ended';
+    this.#reserved = subtractResources(this.#reserved, tracked.demand.resources);
+    this.#gpus.release(tracked.assignment.taskId);
+    if (tracked.stale) return this.#retire(nowMs, tracked);
+    const { assignment, ending } = tracked;
+    tracked.result = attemptResult(assignment, ending, input.outcome, input.interrupted);
+    this.#sendResult(nowMs, tracked);
   }
 
-  #sendResult(nowMs: number, held: Held): void {
-    if (!held.result) return;
-    held.resendAtMs = nowMs + this.#timing.resendMs;
-    const { task_id: taskId, attempt } = held.result;
+  #sendResult(nowMs: number, tracked: TrackedAttempt): void {
+    if (!tracked.result) return;
+    tracked.resendAtMs = nowMs + this.#timing.resendMs;
+    const { task_id: taskId, attempt } = tracked.result;
     this.#send({
       message_type: 'task_result',
       message_id: `${taskId}/${attempt}/result`,
-      data: held.result,
+      data: tracked.result,
     });
   }
 
-  /** The controller could not read a message. A result that it will never read must not be its last word. */
-  #refused(nowMs: number, error: DataOf<'error'>): void {
+  /**
+   * Handles a message that the controller could not parse. An unparsable result is replaced with a
+   * minimal one, because it would otherwise be resent forever.
+   */
+  #onParseError(nowMs: number, error: DataOf<'error'>): void {
     const [taskId = '', attempt, kind] = error.original_message_id?.split('/') ?? [];
-    const held = this.#current({ taskId, attempt: Number(attempt) });
-    if (kind !== 'result' || !held?.result || held.isPlain) return;
-    held.isPlain = true;
-    held.result = plainResult(held.result, error.detail ?? error.message);
-    this.#sendResult(nowMs, held);
+    const tracked = this.#current({ taskId, attempt: Number(attempt) });
+    if (kind !== 'result' || !tracked?.result || tracked.isPlain) return;
+    tracked.isPlain = true;
+    tracked.result = plainResult(tracked.result, error.detail ?? error.message);
+    this.#sendResult(nowMs, tracked);
   }
 
-  /** The controller has stored what the message with this id said. */
+  /** Handles the controller's acknowledgement that it has stored a result or rejection. */
   #acknowledged(nowMs: number, messageId: string): void {
     const [taskId = '', attempt, kind] = messageId.split('/');
-    const held = this.#current({ taskId, attempt: Number(attempt) });
-    if (kind === 'result' && held?.result) this.#retire(nowMs, held);
+    const tracked = this.#current({ taskId, attempt: Number(attempt) });
+    if (kind === 'result' && tracked?.result) this.#retire(nowMs, tracked);
     const isRejected = this.#rejected.get(taskId)?.attempt === Number(attempt);
     if (kind === 'rejected' && isRejected) this.#rejected.delete(taskId);
   }
 
-  /** Forgets an attempt that has ended, and starts the newer one that waited for it. */
-  #retire(nowMs: number, held: Held): void {
-    const { taskId } = held.assignment;
-    this.#held.delete(taskId);
-    this.#dispose(held.assignment);
+  /** Removes an ended attempt, and starts the newer attempt that was waiting for it, if any. */
+  #retire(nowMs: number, tracked: TrackedAttempt): void {
+    const { taskId } = tracked.assignment;
+    this.#tracked.delete(taskId);
+    this.#dispose(tracked.assignment);
     const next = this.#waiting.get(taskId);
     if (!next) return;
     this.#waiting.delete(taskId);
-    this.#take(nowMs, next);
+    this.#admit(nowMs, next);
   }
 
   #dispose({ taskId, attempt }: Assignment): void {
@@ -442,65 +479,78 @@ export class Executor {
       this.#waiting.delete(data.task_id);
       return data.stale ? undefined : this.#reject(waiting, 'cancelled before it was started');
     }
-    const held = this.#current({ taskId: data.task_id, attempt: data.attempt });
-    if (!held) return;
-    if (data.stale) return this.#abandon(nowMs, held);
-    if (!mayRun(held)) return;
-    this.#end(nowMs, held, 'cancelled', 'cancelled', data.signal);
+    const tracked = this.#current({ taskId: data.task_id, attempt: data.attempt });
+    if (!tracked) return;
+    if (data.stale) return this.#abandon(nowMs, tracked);
+    if (!mayRun(tracked)) return;
+    this.#end(nowMs, tracked, 'cancelled', 'cancelled', data.signal);
   }
 
-  /** The controller has moved on: end it without a word. */
-  #abandon(nowMs: number, held: Held): void {
-    held.stale = true;
-    held.acceptAtMs = Number.POSITIVE_INFINITY;
-    if (held.phase === 'ended') return this.#retire(nowMs, held);
-    if (mayRun(held)) this.#end(nowMs, held, 'lost', 'replaced by a newer attempt', 'SIGKILL');
+  /** Kills an attempt that the controller has superseded, without reporting a result. */
+  #abandon(nowMs: number, tracked: TrackedAttempt): void {
+    tracked.stale = true;
+    tracked.acceptAtMs = Number.POSITIVE_INFINITY;
+    if (tracked.phase === 'ended') return this.#retire(nowMs, tracked);
+    if (mayRun(tracked))
+      this.#end(nowMs, tracked, 'lost', 'replaced by a newer attempt', 'SIGKILL');
   }
 
-  #end(nowMs: number, held: Held, status: ResultStatus, reason: string, signal: Signal): void {
-    held.ending ??= { status, reason };
-    const { taskId, attempt } = held.assignment;
+  #end(
+    nowMs: number,
+    tracked: TrackedAttempt,
+    status: ResultStatus,
+    reason: string,
+    signal: Signal,
+  ): void {
+    tracked.ending ??= { status, reason };
+    const { taskId, attempt } = tracked.assignment;
     this.#commands.push({ type: 'signal', taskId, attempt, signal });
-    // A stopped process takes no other signal than SIGKILL.
-    this.#resume(nowMs, held);
+    // A stopped process acts on no signal except SIGKILL until it is resumed.
+    this.#resume(nowMs, tracked);
     const graceEndMs =
-      nowMs + (signal === 'SIGKILL' ? this.#timing.killGraceMs : this.#graceMs(held));
-    // No grace past the lease.
-    const killAtMs = Math.min(graceEndMs, Math.max(nowMs, this.#leaseEndMs(held)));
-    // After SIGKILL too: a process in an uninterruptible wait may need it again.
-    held.killAtMs = signal === 'SIGKILL' ? graceEndMs : Math.min(held.killAtMs, killAtMs);
-    held.timeoutAtMs = Number.POSITIVE_INFINITY;
+      nowMs + (signal === 'SIGKILL' ? this.#timing.killGraceMs : this.#graceMs(tracked));
+    // The grace period never extends past the lease.
+    const killAtMs = Math.min(graceEndMs, Math.max(nowMs, this.#leaseEndMs(tracked)));
+    // Repeat SIGKILL as well: a process in uninterruptible sleep may need another one.
+    tracked.killAtMs = signal === 'SIGKILL' ? graceEndMs : Math.min(tracked.killAtMs, killAtMs);
+    tracked.timeoutAtMs = Number.POSITIVE_INFINITY;
   }
 
-  #graceMs({ assignment: { spec } }: Held): number {
+  #graceMs({ assignment: { spec } }: TrackedAttempt): number {
     const { graceMsMax = Number.POSITIVE_INFINITY } = this.#lending;
     return Math.min(spec.grace_ms ?? this.#timing.killGraceMs, graceMsMax);
   }
 
   #renew(nowMs: number, sentMs: number): void {
     this.#leaseUntilMs = Math.max(this.#leaseUntilMs, sentMs + this.#timing.leaseMs);
-    for (const held of this.#held.values()) this.#renewOne(nowMs, held);
+    for (const tracked of this.#tracked.values()) this.#renewOne(nowMs, tracked);
   }
 
-  #renewOne(nowMs: number, held: Held): void {
-    const leaseEndMs = this.#leaseEndMs(held);
-    if (held.phase !== 'running' || held.ending || !Number.isFinite(leaseEndMs)) return;
-    const { taskId, attempt } = held.assignment;
+  #renewOne(nowMs: number, tracked: TrackedAttempt): void {
+    const leaseEndMs = this.#leaseEndMs(tracked);
+    if (tracked.phase !== 'running' || tracked.ending || !Number.isFinite(leaseEndMs)) return;
+    const { taskId, attempt } = tracked.assignment;
     const remainingMs = Math.max(0, leaseEndMs - nowMs);
     this.#commands.push({ type: 'renew', taskId, attempt, remainingMs });
   }
 
   #tick(nowMs: number): void {
-    for (const held of [...this.#held.values()]) {
-      if (held.phase !== 'ended' && held.acceptAtMs <= nowMs) this.#accept(nowMs, held);
-      if (this.#wakeOf(held) > nowMs) continue;
-      if (held.phase === 'ended') this.#sendResult(nowMs, held);
-      else if (held.killAtMs <= nowMs) this.#end(nowMs, held, 'lost', '', 'SIGKILL');
-      else if (held.timeoutAtMs <= nowMs) {
-        const limit = `timed out after ${formatDuration(held.assignment.spec.timeout_ms ?? 0)}`;
-        this.#end(nowMs, held, 'timeout', limit, 'SIGTERM');
+    for (const tracked of [...this.#tracked.values()]) {
+      if (tracked.phase !== 'ended' && tracked.acceptAtMs <= nowMs) this.#accept(nowMs, tracked);
+      if (this.#wakeOf(tracked) > nowMs) continue;
+      if (tracked.phase === 'ended') this.#sendResult(nowMs, tracked);
+      else if (tracked.killAtMs <= nowMs) this.#end(nowMs, tracked, 'lost', '', 'SIGKILL');
+      else if (tracked.timeoutAtMs <= nowMs) {
+        const limit = `timed out after ${formatDuration(tracked.assignment.spec.timeout_ms ?? 0)}`;
+        this.#end(nowMs, tracked, 'timeout', limit, 'SIGTERM');
       } else
-        this.#end(nowMs, held, 'lost', 'its lease ended while the node was cut off', 'SIGKILL');
+        this.#end(
+          nowMs,
+          tracked,
+          'lost',
+          'the lease expired while the node was disconnected',
+          'SIGKILL',
+        );
     }
   }
 
@@ -513,25 +563,25 @@ function gpuReservation({ gpus = [] }: Assignment, demand: Demand): GpuReservati
   return { uuids: gpus, memoryBytes: demand.gpus?.memoryBytes ?? null };
 }
 
-/** Is there a process, or will there be one? */
-function mayRun({ phase }: Held): boolean {
+/** Whether the attempt has a process or is about to start one. */
+function mayRun({ phase }: TrackedAttempt): boolean {
   return phase === 'starting' || phase === 'running';
 }
 
-function isExclusive(held: Held): boolean {
-  return held.assignment.spec.on_disconnect === 'exclusive';
+function isExclusive(tracked: TrackedAttempt): boolean {
+  return tracked.assignment.spec.on_disconnect === 'exclusive';
 }
 
-/** How the owner of this machine lends it just now. */
+/** The current lending state of this machine. */
 export interface LentNow {
   readonly capacity: Resources;
-  /** Why it takes nothing new; null: it does. */
+  /** Why the node accepts no new attempts, or null if it accepts them. */
   readonly closedBecause: string | null;
-  /** What becomes of running attempts while it is closed. */
+  /** What happens to running attempts while lending is closed. */
   readonly whenClosed: ClosingWay;
 }
 
-/** One assignment as the worker keeps it. */
+/** The worker's record of one assigned attempt. */
 export interface Assignment {
   readonly taskId: string;
   readonly attempt: number;
@@ -539,30 +589,32 @@ export interface Assignment {
   readonly leaseMs: number;
   /** UUIDs of the GPUs reserved for it. */
   readonly gpus?: readonly string[];
-  /** Whose it is, and so which caches it finds. */
+  /** The owner's account, which selects the caches that the attempt uses. */
   readonly account?: string;
-  /** Where it listens, by the names of its spec: chosen by the node when it starts. */
+  /** Port numbers by their names in the spec. The node chooses them at start. */
   readonly ports?: Readonly<Record<string, number>>;
 }
 
-/** What may happen to a worker. Times are monotonic ms. */
+/** Events that the executor handles. Times are monotonic ms. */
 export type ExecutorInput =
-  /** After a restart of the daemon: an attempt that an earlier one had launched. */
+  /** An attempt that the previous daemon launched, found after a restart. */
   | { readonly type: 'adopted'; readonly assignment: Assignment }
   | { readonly type: 'message'; readonly message: LinkMessage }
-  /** The controller answered a register or heartbeat that left this worker at `sentMs`. */
+  /** The controller responded to a `register` or heartbeat message that was sent at `sentMs`. */
   | { readonly type: 'lease'; readonly sentMs: number }
   | {
       readonly type: 'started';
       readonly taskId: string;
       readonly attempt: number;
       readonly startedAtWallMs: number;
-      /** Since then, without pauses; more than 0 when an earlier daemon started it. */
+      /**
+       * Run time so far, excluding pauses. Greater than 0 if a previous daemon started the process.
+       */
       readonly runningForMs: number;
-      /** An earlier daemon has paused it. */
+      /** Whether a previous daemon paused the process. */
       readonly isPaused?: boolean;
     }
-  /** Inputs could not be fetched, or the process not be started. */
+  /** The inputs could not be fetched, or the process could not be started. */
   | {
       readonly type: 'unprepared';
       readonly taskId: string;
@@ -570,16 +622,19 @@ export type ExecutorInput =
       readonly reason: string;
       readonly lost: boolean;
     }
-  /** It runs, and does not do what it is for. */
+  /** The process is running but has failed its health check. */
   | {
       readonly type: 'unhealthy';
       readonly taskId: string;
       readonly attempt: number;
       readonly reason: string;
     }
-  /** The process tree is gone: time, leases and signals matter no more. Its outputs are being stored. */
+  /**
+   * The process tree has exited and outputs are being stored. Timeouts, leases and signals stop
+   * applying.
+   */
   | { readonly type: 'exited'; readonly taskId: string; readonly attempt: number }
-  /** Its outputs are stored. `interrupted`: how it ended is not known. */
+  /** The outputs are stored. `interrupted` means that it is not known how the process ended. */
   | {
       readonly type: 'ended';
       readonly taskId: string;
@@ -591,7 +646,7 @@ export type ExecutorInput =
   | { readonly type: 'lent'; readonly lent: LentNow }
   | { readonly type: 'tick' };
 
-/** What the worker must do. `launch` and `discard` are per attempt and carried out in order. */
+/** Commands for the worker. Those for one attempt must be executed in order. */
 export type ExecutorCommand =
   | { readonly type: 'launch'; readonly assignment: Assignment }
   | {
@@ -600,15 +655,15 @@ export type ExecutorCommand =
       readonly attempt: number;
       readonly signal: Signal;
     }
-  /** Its processes are to stop where they are, or to go on. */
+  /** Pause or resume the attempt's processes. */
   | {
       readonly type: 'pause' | 'resume';
       readonly taskId: string;
       readonly attempt: number;
     }
-  /** The controller has the result: the folder becomes history. */
+  /** The executor is finished with the attempt, so its directory moves to the history. */
   | { readonly type: 'retire'; readonly taskId: string; readonly attempt: number }
-  /** The process may run on for this long without this daemon. */
+  /** Extend the time for which the supervisor lets the process run without the daemon. */
   | {
       readonly type: 'renew';
       readonly taskId: string;

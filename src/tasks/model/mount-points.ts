@@ -6,15 +6,16 @@
  * therefore be redirected to /proc, /etc or /dev by a link that an earlier task left there.
  */
 
-/** Where a sandbox shows what is the machine's or its own. */
+/** Directories that a sandbox takes from the host or creates itself. */
 const systemDirectory =
   /^\/(?:(?:bin|dev|etc|gnu|lib|lib32|lib64|libx32|nix|opt|proc|run|sbin|sys|usr|work)(?:\/|$)|(?:tmp\/?)?$)/;
 
 /**
- * The same where an image brings the system, in which servers keep files. In /etc, a file could have code
- * loaded by what leads into a sandbox.
+ * Reserved directories when an image provides the root file system. Fewer are reserved, because
+ * servers store their files in system directories. A file at /etc/ld.so* could inject code into the
+ * programs that enter the sandbox.
  */
-const directoryOfSandbox = /^\/(?:(?:dev|proc|run|sys|work)(?:\/|$)|etc(?:\/ld\.so|$)|tmp$|$)/;
+const imageSystemDirectory = /^\/(?:(?:dev|proc|run|sys|work)(?:\/|$)|etc(?:\/ld\.so|$)|tmp$|$)/;
 
 export interface MountPoints {
   readonly volumes: readonly string[];
@@ -32,7 +33,7 @@ export interface MountPointFault {
 
 /** Returns the first violation, or undefined if all mount points are valid. */
 export function checkMountPoints(points: MountPoints): MountPointFault | undefined {
-  const reserved = points.hasImage ? directoryOfSandbox : systemDirectory;
+  const reserved = points.hasImage ? imageSystemDirectory : systemDirectory;
   const all = (['volumes', 'mounts', 'caches'] as const).flatMap((field) =>
     (points[field] ?? []).map((path) => ({ field, path })),
   );
@@ -42,7 +43,7 @@ export function checkMountPoints(points: MountPoints): MountPointFault | undefin
     const others = all.filter((other) => other !== point).map((other) => other.path);
     const problem =
       syntaxProblem(path) ??
-      (isReserved ? 'belongs to the system: choose a place like /data' : undefined) ??
+      (isReserved ? 'is a reserved system path: choose a directory such as /data' : undefined) ??
       overlapProblem(path, others);
     if (problem !== undefined) return { field, details: `${JSON.stringify(path)} ${problem}` };
   }
@@ -65,7 +66,7 @@ function syntaxProblem(path: string): string | undefined {
 }
 
 function overlapProblem(path: string, others: readonly string[]): string | undefined {
-  if (others.includes(path)) return 'is named twice';
+  if (others.includes(path)) return 'is listed twice';
   const outer = others.find(
     (other) =>
       path.startsWith(`${other}/`) ||

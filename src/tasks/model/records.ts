@@ -1,31 +1,35 @@
+/** The stored records of tasks, attempts and audit log entries. */
 import { commandText } from '../../lib/command-text.ts';
 import { type AttemptOutcome, withoutTails } from './outcome.ts';
 import type { TaskSpec } from './spec.ts';
 import type { AttemptState, TaskState } from './states.ts';
 
-/** What a task is a part of: something that decides which tasks there should be. */
+/** The job array, schedule or service that created a task. */
 export interface TaskGroup {
   readonly id: string;
-  /** Grows with each change of what the group is to run. */
+  /** Incremented whenever the group's definition changes. */
   readonly generation: number;
-  /** Which element of an array it is: `MUSTER_INDEX`. Absent: the group is a service. */
+  /** The element's index in a job array (`MUSTER_INDEX`). Absent for other groups. */
   readonly index?: number;
 }
 
-/** One task as the store keeps it. Times are wall-clock milliseconds since 1970. */
+/** A stored task. Times are wall-clock milliseconds since 1970. */
 export interface TaskRecord {
   readonly id: string;
   readonly owner: string;
   readonly spec: TaskSpec;
-  /** 1 low … 4 urgent. */
+  /** From 1 (low) to 4 (urgent). */
   readonly priority: number;
   readonly createdAt: number;
-  /** Null: a person has submitted it. */
+  /** Null if the task was submitted directly. */
   readonly group: TaskGroup | null;
   state: TaskState;
-  /** Why it is in this state, for people. */
+  /** Human-readable reason for the current state. */
   reason: string | null;
-  /** Set when a cancel was asked for and the attempt has not ended yet: who asked, for people. */
+  /**
+   * Human-readable reason for a requested cancellation, set while the attempt is still being
+   * stopped.
+   */
   cancelReason: string | null;
   /** Number of the current or last attempt: the fencing epoch. 0 before the first. */
   attempt: number;
@@ -35,34 +39,34 @@ export interface TaskRecord {
   retries: number;
   /** Attempts that ended as lost or rejected. */
   losses: number;
-  /** Not to be placed before this time (its start, or a back-off); null when ready. */
+  /** Earliest time for placement (`start_at` or a retry backoff), or null if the task is ready. */
   notBefore: number | null;
-  /** When the current or last attempt was given to its node. */
+  /** When the current or last attempt was assigned to its node. */
   assignedAt: number | null;
   startedAt: number | null;
   endedAt: number | null;
-  /** Set once the task is terminal, or between attempts from the last one. */
+  /** Outcome of the last attempt that ended, or null if none has. */
   outcome: AttemptOutcome | null;
-  /** Of an element of an array that has ended: its place among those, from 1. */
+  /** For an ended element of a job array, its position in order of ending, starting at 1. */
   rank: number | null;
 }
 
-/** A task as it is at its submission. */
+/** Returns the record of a newly submitted task. */
 export function newTask(
-  about: Pick<TaskRecord, 'id' | 'owner' | 'spec' | 'priority' | 'createdAt'> & {
+  fields: Pick<TaskRecord, 'id' | 'owner' | 'spec' | 'priority' | 'createdAt'> & {
     readonly group?: TaskGroup;
   },
 ): TaskRecord {
-  const { after = {}, start_at: startAt } = about.spec;
-  const isAfter = Object.keys(after).length > 0;
+  const { after = {}, start_at: startAt } = fields.spec;
+  const hasDependencies = Object.keys(after).length > 0;
   const notBefore = startAt === undefined ? null : Date.parse(startAt);
-  const isWaiting = isAfter || (notBefore ?? 0) > about.createdAt;
+  const isWaiting = hasDependencies || (notBefore ?? 0) > fields.createdAt;
   return {
     group: null,
-    ...about,
+    ...fields,
     state: isWaiting ? 'pending' : 'queued',
-    // What it runs after, the dispatcher knows by name.
-    reason: isWaiting && !isAfter ? `it starts at ${startAt}` : null,
+    // The dispatcher sets the reason for a task with dependencies, because it knows their names.
+    reason: isWaiting && !hasDependencies ? `it starts at ${startAt}` : null,
     cancelReason: null,
     attempt: 0,
     nodeId: null,
@@ -77,7 +81,10 @@ export function newTask(
   };
 }
 
-/** One ended attempt: history. The facts of the current one and of `completingAttempt` stand in its task. */
+/**
+ * The history record of an ended attempt. The current attempt and the one that completed the task
+ * (see `completingAttempt`) are described by the task record instead.
+ */
 export interface AttemptRecord {
   readonly taskId: string;
   readonly attempt: number;
@@ -91,42 +98,52 @@ export interface AttemptRecord {
 }
 
 /**
- * The attempt by which a task was completed; null: it was not. The task says all of it, so that it has no
- * record of its own: for most tasks that is a quarter of what would be stored.
+ * Returns the attempt that completed a task, or null if the task has not completed. This attempt is
+ * derived from the task record and not stored, which saves a quarter of the storage for most tasks.
  */
 export function completingAttempt(task: TaskRecord): AttemptRecord | null {
   const { id: taskId, state, attempt, nodeId, reason, startedAt, endedAt, outcome } = task;
   if (state !== 'completed' || nodeId === null || endedAt === null) return null;
   const assignedAt = task.assignedAt ?? task.createdAt;
-  const facts = outcome && withoutTails(outcome);
-  return { taskId, attempt, nodeId, state, reason, assignedAt, startedAt, endedAt, outcome: facts };
+  const summary = outcome && withoutTails(outcome);
+  return {
+    taskId,
+    attempt,
+    nodeId,
+    state,
+    reason,
+    assignedAt,
+    startedAt,
+    endedAt,
+    outcome: summary,
+  };
 }
 
-/** One line of the append-only audit log. */
+/** One entry of the append-only audit log. */
 export interface AuditRecord {
   readonly at: number;
-  /** Who: `local`, `key:ci`, `node:nas`. */
+  /** The caller, such as `local`, `key:ci` or `node:nas`. */
   readonly actor: string;
-  /** Verb, e.g. `node.approve`. */
+  /** The operation, such as `node.approve`. */
   readonly action: string;
-  /** What it was done to. */
+  /** The target of the operation. */
   readonly subject: string;
-  /** Address it came from, or `local`. */
+  /** The caller's address, or `local`. */
   readonly source: string;
   readonly result: 'ok' | 'denied' | 'failed';
   readonly details: string | null;
 }
 
-/** Characters of a command that tell it from others. */
+/** Maximum length of a title: enough characters to distinguish commands. */
 const lengthMax = 100;
 
-/** What people call a task: its name, else the beginning of its command. */
+/** Returns a task's display name: its name, or else its command or image, truncated. */
 export function taskTitle({ name, command, image }: TaskSpec): string {
   const title = name ?? (commandText(command) || (image ?? ''));
   return title.length > lengthMax ? `${title.slice(0, lengthMax)}…` : title;
 }
 
-/** Why it is in its state, in the words of its reason or, where there is none, by how its command ended. */
+/** Returns the task's reason or, for a failed task that has none, its exit code or signal. */
 export function causeOf({ state, reason, outcome }: TaskRecord): string | null {
   if (reason !== null || state !== 'failed' || outcome === null) return reason;
   const { exit_code: code, signal } = outcome;

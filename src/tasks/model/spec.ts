@@ -2,17 +2,18 @@ import { limits } from '../../lib/limits.ts';
 import { optional, type Static, Type } from '../../lib/schema.ts';
 
 /**
- * What a caller asks for: the body of `POST /api/v1/tasks`, the spec kept in the store, and (with the
- * inputs resolved) the payload of `task_assign`. Snake case, because it is wire data from end to end.
+ * The schema of a task spec. It is the body of `POST /api/v1/tasks`, the stored spec and, with
+ * inputs resolved, the payload of `task_assign`. Fields are snake case because the spec is wire
+ * data throughout.
  */
 
 export const priorities = { low: 1, normal: 2, high: 3, urgent: 4 } as const;
 export type PriorityName = keyof typeof priorities;
 
-/** Which of the machines with room for it a task prefers. */
+/** Strategies for choosing among the nodes that have capacity for a task. */
 export const placements = ['pack', 'spread'] as const;
 
-/** The rungs of the isolation ladder: 0 none, 1 limits, 2 sandbox, 3 container, 4 microVM. */
+/** Isolation levels, from weakest to strongest. */
 export const isolationLevels = {
   none: 0,
   limits: 1,
@@ -22,19 +23,22 @@ export const isolationLevels = {
 } as const;
 export type IsolationName = keyof typeof isolationLevels;
 
-/** Of a record it means the keys, which else are free whatever their pattern says. */
+/** Rejects unknown properties. A record needs this for its key pattern to be enforced. */
 const closed = { additionalProperties: false } as const;
-/** No NUL (C strings end there), at most `max` characters. */
+/** A string of at most `max` characters without NUL, which would terminate a C string. */
 const text = (max: number, description: string) =>
   Type.String({ minLength: 1, maxLength: max, pattern: '^[^\\u0000]*$', description });
 const name = (max: number, description: string) =>
   Type.String({ maxLength: max, pattern: '^[A-Za-z0-9][A-Za-z0-9._-]*$', description });
-/** A path inside the work folder: relative, no `..` segment, no NUL. For `\x…` see `byte-names.ts`. */
+/**
+ * A relative path in the working directory, without `..` or NUL. For `\x…` escapes see
+ * `byte-names.ts`.
+ */
 const relativePath = (description: string) =>
   Type.String({
     minLength: 1,
     maxLength: limits.pathLengthMax,
-    // No dot, which stops at a line end: `a\n/../b` leads out as well.
+    // Use `[\s\S]`, because `.` stops at a newline and `a\n/../b` must be rejected too.
     pattern: '^(?!/)(?!([\\s\\S]*/)?\\.\\.(/|$))([^\\u0000\\\\]|\\\\x(5C|[89A-F][0-9A-F]))+$',
     description,
   });
@@ -43,13 +47,13 @@ export const Sha256 = Type.String({
   description: 'SHA-256, lower-case hex',
 });
 
-export const SecretName = name(limits.secretNameLengthMax, 'of a secret, e.g. DB_PASSWORD');
+export const SecretName = name(limits.secretNameLengthMax, 'secret name, e.g. DB_PASSWORD');
 
-export const VolumeName = name(limits.secretNameLengthMax, 'of a volume, e.g. data');
+export const VolumeName = name(limits.secretNameLengthMax, 'volume name, e.g. data');
 
 export const FileRef = Type.Object(
   {
-    path: relativePath('where the file stands in the work folder'),
+    path: relativePath('path of the file in the working directory'),
     sha256: Sha256,
     size_bytes: Type.Integer({ minimum: 0, maximum: limits.blobBytesMax }),
     mode: Type.Optional(
@@ -68,7 +72,8 @@ export const OutputFile = Type.Object(
       Type.Integer({
         minimum: 1,
         maximum: limits.outputFilesMax,
-        description: 'it is a tar archive of so many output files, which are too many for a list',
+        description:
+          'set if this is a tar archive of output files that were too many to list: the number of files in it',
       }),
     ),
   },
@@ -76,21 +81,21 @@ export const OutputFile = Type.Object(
 );
 export type OutputFile = Static<typeof OutputFile>;
 
-/** In its work folder: what it writes there says how far it is. */
+/** Name of the file in the working directory to which a task can write its progress. */
 export const progressFile = '.muster-progress';
 
-/** The ways to tell people, as alerts call them. */
+/** Notification channels, with the same names as for alerts. */
 export const noticeChannels = ['all', 'browser', 'email', 'ntfy', 'webhook', 'command'] as const;
 
 export const TaskSpec = Type.Object(
   {
-    name: Type.Optional(text(limits.taskNameLengthMax, 'a label for people')),
+    name: Type.Optional(text(limits.taskNameLengthMax, 'display name')),
     driver: Type.Optional(Type.Enum(['exec'], { default: 'exec' })),
     command: Type.Array(
       Type.String({ maxLength: limits.argumentBytesMax, pattern: '^[^\\u0000]*$' }),
       {
         description:
-          'program and arguments; no shell is involved. With an image it may be empty: then the image’s own',
+          'program and arguments, run without a shell; may be empty with an image, to use the image’s default command',
       },
     ),
     ...optional({
@@ -99,20 +104,20 @@ export const TaskSpec = Type.Object(
         maxLength: limits.pathLengthMax,
         pattern: '^[^\\u0000]*$',
         description:
-          'a container image to run it in: `python:3` of a registry, or `./site.tar`, which is one of the inputs',
+          'container image to run in: a registry image such as `python:3`, or an input file such as `./site.tar`',
       }),
       entrypoint: Type.Array(
         Type.String({ maxLength: limits.argumentBytesMax, pattern: '^[^\\u0000]*$' }),
         {
           minItems: 1,
           maxItems: 1024,
-          description: 'stands before the command, instead of what the image has for that',
+          description: 'overrides the image’s entrypoint, which precedes the command',
         },
       ),
       env: Type.Record(
         Type.String({ pattern: '^[A-Za-z_][A-Za-z0-9_]*$', maxLength: 256 }),
         Type.String({ maxLength: limits.argumentBytesMax, pattern: '^[^\\u0000]*$' }),
-        // `checkSpec` says of names what is wrong with them.
+        // `checkSpec` validates the names, so that the error can explain the problem.
         { additionalProperties: true, maxProperties: limits.environmentVariablesMax },
       ),
       secrets: Type.Record(
@@ -124,7 +129,7 @@ export const TaskSpec = Type.Object(
         {
           maxProperties: limits.secretsPerTaskMax,
           description:
-            'by the name of a secret, the variable that holds its value, or a file below /run/secrets',
+            'maps a secret name to the environment variable, or the file under /run/secrets, that receives its value',
         },
       ),
       volumes: Type.Record(
@@ -133,7 +138,7 @@ export const TaskSpec = Type.Object(
         {
           maxProperties: limits.volumesPerTaskMax,
           description:
-            'by the name of a volume, where its files are for the program: they outlive it, on the node on which it was first',
+            'maps a volume name to its mount point; a volume outlives the task and stays on the node where it was created',
         },
       ),
       mounts: Type.Record(
@@ -142,25 +147,25 @@ export const TaskSpec = Type.Object(
         {
           maxProperties: limits.volumesPerTaskMax,
           description:
-            'by the path of a folder that owners of machines share, where the program can read it: it runs on one of these',
+            'maps a directory that nodes share to a read-only mount point; the task runs on a node that shares it',
         },
       ),
       notify: Type.Array(Type.Enum([...noticeChannels]), {
         maxItems: 4,
         description:
-          'who is told when it is done: channels of alerts, as this cluster has them, and browsers',
+          'notification channels to use when the task ends: the cluster’s alert channels and browsers',
       }),
       caches: Type.Array(VolumeName, {
         maxItems: limits.cachesPerTaskMax,
         description:
-          'names of folders below `~/.cache` that later tasks of the same account find again on that node: `pip`',
+          'directories under `~/.cache`, such as `pip`, that persist on a node for later tasks of the same account',
       }),
       workdir: text(
         limits.pathLengthMax,
-        'where it begins: a path in its work folder, or from the root',
+        'directory in which the command starts: absolute, or relative to the working directory',
       ),
       lifetime: Type.Enum(['task', 'service'], {
-        description: 'service: it begins again whenever it ends, however it ended; default task',
+        description: 'service: restart whenever it exits, regardless of exit status; default task',
       }),
       ports: Type.Record(
         Type.String({ pattern: '^[a-z][a-z0-9_]*$', maxLength: limits.portNameLengthMax }),
@@ -170,12 +175,12 @@ export const TaskSpec = Type.Object(
               number: Type.Integer({
                 minimum: 1,
                 maximum: 65_535,
-                description: 'where the program listens whatever it is told; default: a free port',
+                description: 'fixed port on which the program listens; default: a free port',
               }),
               publish: Type.Integer({
                 minimum: 1,
                 maximum: 65_535,
-                description: 'of a service: a TCP port of every gateway that leads there',
+                description: 'services only: TCP port on every gateway that forwards to this port',
               }),
               private: Type.Boolean({
                 description:
@@ -188,7 +193,7 @@ export const TaskSpec = Type.Object(
         {
           maxProperties: limits.portsPerTaskMax,
           description:
-            'where it listens, by name: `MUSTER_PORT_NAME`, the first also `PORT`, in its environment and its arguments',
+            'named listening ports, available in the environment and arguments as `MUSTER_PORT_NAME`; the first is also `PORT`',
         },
       ),
       links: Type.Record(
@@ -196,7 +201,8 @@ export const TaskSpec = Type.Object(
         Type.Integer({ minimum: 1, maximum: 65_535 }),
         {
           maxProperties: limits.linksPerTaskMax,
-          description: 'services that it reaches by their names, each at this port: { db: 5432 }',
+          description:
+            'services that the task can reach by name, each on the given port: { db: 5432 }',
         },
       ),
       health: Type.Object(
@@ -205,13 +211,12 @@ export const TaskSpec = Type.Object(
             http: Type.String({
               maxLength: 1024,
               pattern: '^/[\\x21-\\x7e]*$',
-              description: 'path on its first port that answers with a status below 400',
+              description: 'HTTP path on the first port; a status below 400 is healthy',
             }),
             command: Type.Array(Type.String({ maxLength: 16_384 }), {
               minItems: 1,
               maxItems: 1024,
-              description:
-                'run beside its program, in the same sandbox: it is healthy when this ends with 0',
+              description: 'command to run in the task’s sandbox; exit status 0 is healthy',
             }),
             interval_ms: Type.Integer({
               minimum: 100,
@@ -226,14 +231,13 @@ export const TaskSpec = Type.Object(
             start_ms: Type.Integer({
               minimum: 1000,
               maximum: limits.timeoutMsMax,
-              description: 'how long it may take until it is healthy at first; default 120000',
+              description: 'time allowed for the first successful check; default 120000',
             }),
           }),
         },
         {
           ...closed,
-          description:
-            'how to find out whether it can be used; default: its first port accepts connections',
+          description: 'health check; default: the first port accepts connections',
         },
       ),
       stdin: Type.Enum(['none', 'stream'], {
@@ -242,12 +246,12 @@ export const TaskSpec = Type.Object(
       }),
       terminal: Type.Boolean({
         description:
-          'its command runs on a terminal, from when somebody first opens that: GET /api/v1/attach?task={id}',
+          'run the command on a terminal, starting when a client first attaches: GET /api/v1/attach?task={id}',
       }),
       start_at: Type.String({
         maxLength: 40,
         pattern: '^\\d{4}-\\d\\d-\\d\\dT[0-9:.]+(Z|[+-]\\d\\d:?\\d\\d)$',
-        description: 'it does not start before this time, ISO 8601',
+        description: 'earliest start time, ISO 8601',
       }),
       after: Type.Record(
         Type.String({ pattern: '^[^\\u0000]+$', maxLength: limits.taskNameLengthMax }),
@@ -255,21 +259,21 @@ export const TaskSpec = Type.Object(
         {
           maxProperties: limits.batchTasksMax,
           description:
-            'tasks and groups that it runs after, by id, or by name in one submission, and how these are to end: when ' +
-            'one ends otherwise, it is cancelled',
+            'tasks and job arrays to wait for, by id or by name within one submission, each with its required outcome; ' +
+            'the task is cancelled if one has a different outcome',
         },
       ),
       inputs: Type.Array(FileRef, { maxItems: limits.filesPerTaskMax }),
-      outputs: Type.Array(relativePath('a file, a folder or a glob, e.g. out/*'), {
+      outputs: Type.Array(relativePath('a file, a directory or a glob, e.g. out/*'), {
         maxItems: limits.filesPerTaskMax,
       }),
       memory_inputs: Type.Record(
-        relativePath('where it stands in the work folder'),
+        relativePath('path of the file in the working directory'),
         Type.String({ pattern: '^[0-9a-f]{16}$' }),
         {
           maxProperties: limits.memoryFilesPerTaskMax,
           description:
-            'regions of remote memory that it finds as files, by their handles: they come straight from their nodes',
+            'maps a file path to the handle of a remote memory region, which is read directly from its node',
         },
       ),
       memory_outputs: Type.Array(
@@ -281,7 +285,7 @@ export const TaskSpec = Type.Object(
         {
           maxItems: limits.memoryFilesPerTaskMax,
           description:
-            'files that it leaves in remote memory for a day, labelled with its id and their path',
+            'files to store in remote memory for a day, labelled with the task id and their path',
         },
       ),
       resources: Type.Object(
@@ -290,28 +294,29 @@ export const TaskSpec = Type.Object(
             cpus: Type.Number({
               exclusiveMinimum: 0,
               maximum: 4096,
-              description: 'default 1, of a service 0; a limit when given',
+              description: 'default 1, or 0 for a service; also a limit when set',
             }),
             memory_bytes: Type.Integer({
               minimum: 1 << 20,
               maximum: 2 ** 50,
-              description: 'default 64 MiB reserved; a limit when given',
+              description: 'default 64 MiB reserved; also a limit when set',
             }),
             disk_bytes: Type.Integer({ minimum: 0, maximum: 2 ** 53 - 1 }),
             gpus: Type.Integer({
               minimum: 0,
               maximum: 64,
-              description: 'whole GPUs; with gpu_memory_bytes, GPUs shared with other tasks',
+              description:
+                'number of GPUs; exclusive unless gpu_memory_bytes is set, which allows sharing',
             }),
             gpu_memory_bytes: Type.Integer({
               minimum: 1 << 20,
               maximum: 2 ** 50,
-              description: 'measured free memory that each GPU must have, reserved',
+              description: 'free memory that each GPU must have; it is reserved for the task',
             }),
             gpu_compute_capability: Type.Number({
               minimum: 1,
               maximum: 99,
-              description: 'the least, e.g. 8.6',
+              description: 'minimum compute capability, e.g. 8.6',
             }),
           }),
         },
@@ -330,23 +335,26 @@ export const TaskSpec = Type.Object(
           ...optional({
             node: text(
               limits.whereLengthMax,
-              'where it may run: name or id of a node, or what is true of it: `vram>8g os:debian -rack:2`',
+              'node name, id or selector, such as `vram>8g os:debian -rack:2`',
             ),
             platform: name(32, 'linux, darwin, android …'),
             architecture: name(32, 'x64, arm64 …'),
-            tags: Type.Array(name(64, 'tag'), { maxItems: 32, description: 'all are needed' }),
+            tags: Type.Array(name(64, 'tag'), {
+              maxItems: 32,
+              description: 'the node needs all tags',
+            }),
           }),
         },
         closed,
       ),
       isolation: Type.Enum(['none', 'limits', 'sandbox', 'container', 'microvm'], {
-        description: 'the level to run at; default: the highest the node has, up to sandbox',
+        description: 'isolation level; default: the highest that the node supports, up to sandbox',
       }),
-      network: Type.Boolean({ description: 'may a sandboxed task use the network? default false' }),
+      network: Type.Boolean({ description: 'allow network access in a sandbox; default false' }),
       placement: Type.Enum([...placements], {
         description:
-          'pack: the fullest machine with room for it; spread: the emptiest, away from the rest of its group. ' +
-          'Default: the emptiest',
+          'pack: the fullest node that fits; spread: the emptiest node, away from other tasks of the same group. ' +
+          'Default: the emptiest node',
       }),
       priority: Type.Enum(['low', 'normal', 'high', 'urgent']),
       timeout_ms: Type.Integer({
@@ -358,7 +366,7 @@ export const TaskSpec = Type.Object(
         minimum: 0,
         maximum: limits.graceMsMax,
         description:
-          'time to save its work between SIGTERM and SIGKILL; default 10000; the owner of a node may allow less',
+          'grace period between SIGTERM and SIGKILL; default 10000; the owner of a node may set a lower limit',
       }),
       max_retries: Type.Integer({
         minimum: 0,
@@ -367,16 +375,16 @@ export const TaskSpec = Type.Object(
       }),
       retry_on: Type.Array(Type.Enum(['failed', 'timeout']), {
         maxItems: 2,
-        description: 'which ends are retried; default failed and timeout',
+        description: 'outcomes that are retried; default failed and timeout',
       }),
       retry_delay_ms: Type.Integer({
         minimum: 0,
         maximum: limits.timeoutMsMax,
-        description: 'first back-off, doubled each time; default 1000',
+        description: 'initial retry backoff, doubled after each retry; default 1000',
       }),
       on_oom: Type.Enum(['fail', 'continue'], {
         description:
-          'when the kernel kills a part of it for want of memory, and the command ends with 0 all the same: default fail',
+          'outcome if the OOM killer terminates a process but the command still exits with 0; default fail',
       }),
       on_disconnect: Type.Enum(['reschedule', 'exclusive', 'wait']),
       replace_after_ms: Type.Integer({ minimum: 1000, maximum: limits.timeoutMsMax }),
@@ -388,10 +396,10 @@ export const TaskSpec = Type.Object(
   closed,
 );
 export type TaskSpec = Static<typeof TaskSpec>;
-/** How a task is to end for another to run after it. */
+/** The outcome that a task requires of a dependency. */
 export type AfterEnd = NonNullable<TaskSpec['after']>[string];
 
-/** `./site.tar` → `site.tar`; null: it is in a registry. */
+/** Returns the input path of an image (`./site.tar` → `site.tar`), or null for a registry image. */
 export function inputOfImage(image: string): string | null {
   return image.startsWith('./') ? image.slice(2) : null;
 }

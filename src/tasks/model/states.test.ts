@@ -1,3 +1,4 @@
+/** Tests of the task and attempt transition tables. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
@@ -8,10 +9,10 @@ import {
   taskTransitions,
 } from './states.ts';
 
-/** Keys of a closed record are its states. */
+/** The cast is safe because the table's keys are exactly the task states. */
 const states = Object.keys(taskTransitions) as TaskState[];
 
-test('terminal states never change, all others can end', () => {
+test('terminal states have no transitions, and all other states can be cancelled', () => {
   for (const state of states) {
     const next = states.filter((to) => mayBecome(state, to));
     assert.equal(next.length === 0, isTerminal(state), state);
@@ -19,7 +20,7 @@ test('terminal states never change, all others can end', () => {
   }
 });
 
-test('every state can be reached from queued, and a terminal one from every other', () => {
+test('every state is reachable from queued and can reach a terminal state', () => {
   const reach = (from: TaskState): Set<TaskState> => {
     const seen = new Set([from]);
     for (const state of seen) for (const to of states) if (mayBecome(state, to)) seen.add(to);
@@ -37,6 +38,6 @@ test('attempts that have ended never change', () => {
   assert.ok(isTerminal('rejected') && isTerminal('lost'));
 });
 
-test('no state follows itself', () => {
+test('no state has a transition to itself', () => {
   for (const state of states) assert.equal(mayBecome(state, state), false);
 });

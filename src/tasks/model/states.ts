@@ -1,6 +1,10 @@
 /**
- * The states of tasks and attempts and every legal step between them, as data: `docs/reference/states.md` is
- * generated from these tables and the property tests walk them.
+ * The states of tasks and attempts, and the legal transitions between them. `docs/reference/states.md`
+ * is generated from these tables, and the property tests check against them.
+ *
+ * A task is `pending`, `queued`, `assigned` or `running` until it ends as `completed`, `failed`,
+ * `cancelled` or `timeout`. An attempt starts as `assigned`, and can also end as `rejected`, `lost`
+ * or `returned`. Invariant: a terminal state never changes.
  */
 
 export type TaskState =
@@ -24,12 +28,12 @@ export type AttemptState =
   | 'lost'
   | 'returned';
 
-/** From each state, the states that may follow, with what makes it happen. */
+/** For each task state, the states that may follow it and the cause of each transition. */
 export const taskTransitions: Readonly<
   Record<TaskState, Readonly<Partial<Record<TaskState, string>>>>
 > = {
   pending: {
-    queued: 'its back-off ended or its dependencies are done',
+    queued: 'its start time or retry backoff has passed, or its dependencies are satisfied',
     cancelled: 'it was cancelled',
   },
   queued: {
@@ -38,20 +42,20 @@ export const taskTransitions: Readonly<
   },
   assigned: {
     running: 'the node started it',
-    queued: 'the node rejected it, was lost, or is not lent any more',
-    pending: 'the attempt failed before it ran and backs off',
-    completed: 'its result came with or before the news of its start',
+    queued: 'the node rejected it, was lost or stopped lending',
+    pending: 'the attempt failed before it ran, and a retry is scheduled',
+    completed: 'its result arrived with or before the report of its start',
     failed: 'the attempt failed and no retry is left',
-    timeout: 'the attempt ran out of time and no retry is left',
+    timeout: 'the attempt timed out and no retry is left',
     cancelled: 'it was cancelled',
   },
   running: {
     completed: 'it exited with status 0 and its outputs are stored',
     failed: 'the attempt failed and no retry is left',
-    timeout: 'the attempt ran out of time and no retry is left',
+    timeout: 'the attempt timed out and no retry is left',
     cancelled: 'it was cancelled',
-    queued: 'its node was lost, or is not lent any more',
-    pending: 'the attempt failed and backs off before the next',
+    queued: 'its node was lost or stopped lending',
+    pending: 'the attempt failed, and a retry is scheduled',
   },
   completed: {},
   failed: {},
@@ -68,17 +72,17 @@ export const attemptTransitions: Readonly<
     failed: 'it could not be prepared or started',
     cancelled: 'it was cancelled before it started',
     timeout: 'it was not ready in time',
-    rejected: 'the node refused it, with a reason',
-    lost: 'the node was gone, or did not know of it any more',
-    returned: 'the owner of the node does not lend it any more',
+    rejected: 'the node rejected it, with a reason',
+    lost: 'the node was lost or no longer had the attempt',
+    returned: 'the node stopped lending',
   },
   running: {
     completed: 'the process exited with status 0',
-    failed: 'the process exited with another status, or was ended by a limit',
+    failed: 'the process exited with a non-zero status or was killed for exceeding a limit',
     cancelled: 'it was cancelled',
-    timeout: 'it ran longer than it may',
-    lost: 'the node was gone past its lease',
-    returned: 'the owner of the node does not lend it any more',
+    timeout: 'it exceeded its timeout',
+    lost: 'the node was unreachable for longer than its lease',
+    returned: 'the node stopped lending',
   },
   completed: {},
   failed: {},
@@ -89,7 +93,7 @@ export const attemptTransitions: Readonly<
   returned: {},
 };
 
-/** A terminal state never changes. */
+/** Whether a state is terminal. A terminal state never changes. */
 export function isTerminal(state: TaskState | AttemptState): boolean {
   return state !== 'pending' && state !== 'queued' && state !== 'assigned' && state !== 'running';
 }
@@ -99,15 +103,18 @@ export const taskStates = Object.keys(taskTransitions) as TaskState[];
 export const activeStates = taskStates.filter((state) => !isTerminal(state));
 export const endedStates = taskStates.filter(isTerminal);
 
-/** Does the table allow this step? */
+/** Whether `taskTransitions` allows this transition. */
 export function mayBecome(from: TaskState, to: TaskState): boolean {
   return taskTransitions[from][to] !== undefined;
 }
 
-/** `40%` where the reason of a running task is its progress and begins so; else empty. */
+/**
+ * Returns the percentage, such as `40%`, at the start of a running task's reason, or '' if it has
+ * none.
+ */
 export function progressOf(reason: string | null): string {
   return /^\d{1,3}(\.\d+)? ?%/.exec(reason ?? '')?.[0] ?? '';
 }
 
-/** How the reason of an attempt begins whose command never ran. */
+/** Prefix of the reason of an attempt whose command never ran. */
 export const notStarted = 'the command could not be started: ';

@@ -1,24 +1,36 @@
-/** Every duration of the task life cycle, in ms. Sources: architecture §5, protocols §3. */
+/** Timeouts and intervals of the task life cycle. */
+
+/** The durations of the task life cycle, in ms. Sources: architecture §5, protocols §3. */
 export interface Timing {
-  /** A worker says it is alive this often. */
+  /** Interval between a worker's heartbeats. */
   readonly heartbeatMs: number;
-  /** Without a heartbeat for this long, an attempt may be replaced. */
+  /** Time without a heartbeat after which a node's attempts may be replaced. */
   readonly leaseMs: number;
-  /** Silent for this long on an open link: suspect, no new work. Three missed heartbeats. */
+  /**
+   * Silence on an open link (three missed heartbeats) after which a node is suspect and gets no new
+   * work.
+   */
   readonly silentMs: number;
-  /** On top of the lease before an `exclusive` attempt is replaced: SIGKILL and clock error fit in. */
+  /**
+   * Extra wait after the lease before replacing an `exclusive` attempt. Covers SIGKILL and clock
+   * error.
+   */
   readonly exclusiveMarginMs: number;
-  /** A restarted controller waits this long for its workers before it calls anything lost. */
+  /**
+   * How long a restarted controller waits for workers to reconnect before it marks attempts lost.
+   */
   readonly reconnectMs: number;
-  /** A controller that acts this much later than it meant to stood still, and accuses no one. */
+  /**
+   * A timer that fires this late means that the controller stalled, so it does not blame the nodes.
+   */
   readonly stallMs: number;
-  /** A daemon that stopped on purpose is waited for this long. */
+  /** How long the controller waits for a daemon that shut down cleanly to return. */
   readonly stoppingMs: number;
-  /** An assignment or result that was not acknowledged is sent again after this. */
+  /** Interval at which an unacknowledged assignment or result is resent. */
   readonly resendMs: number;
-  /** Between SIGTERM and SIGKILL, when the task asks for nothing else. */
+  /** Default grace period between SIGTERM and SIGKILL. */
   readonly killGraceMs: number;
-  /** Longest back-off between retries. */
+  /** Maximum backoff between retries. */
   readonly retryDelayMaxMs: number;
 }
 
@@ -35,7 +47,9 @@ export const defaultTiming: Timing = {
   retryDelayMaxMs: 3_600_000,
 };
 
-/** A moment on both clocks: `nowMs` is monotonic and decides; `wallMs` is for people. */
+/**
+ * One instant on two clocks: `nowMs` is monotonic and drives deadlines; `wallMs` is for timestamps.
+ */
 export interface Moment {
   readonly nowMs: number;
   readonly wallMs: number;

@@ -1,3 +1,7 @@
+/**
+ * The schedule reconciler, which starts recurring tasks, and the handlers of the schedule
+ * endpoints.
+ */
 import type { Call } from '../../accounts/controller/audit.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
@@ -29,12 +33,15 @@ import {
   type ScheduleRecord,
 } from './model/schedule.ts';
 
-/** The number of the last schedule, under its only name. */
+/** Key of the only document in `schedule-numbers`, which holds the last schedule number issued. */
 const lastNumber = 'last';
-/** The wall clock may be set meanwhile. */
-const lookMsMax = 60_000;
+/** Maximum sleep between checks, because the wall clock may be adjusted in the meantime. */
+const pollMsMax = 60_000;
 
-/** Tasks that start again and again. As with groups, what people want stands apart from how far it is. */
+/**
+ * Starts tasks on cron schedules. As with job arrays, the definition (`ScheduleRecord`) is stored
+ * separately from the progress (`ScheduleProgress`).
+ */
 export class Schedules implements Reconciler {
   readonly #store: Store;
   readonly #clock: Clock;
@@ -42,12 +49,12 @@ export class Schedules implements Reconciler {
   readonly #schedules = new Collection<ScheduleRecord>('schedules');
   readonly #progress = new Collection<ScheduleProgress>('schedule-progress');
   readonly #numbers = new Collection<number>('schedule-numbers');
-  /** When one is due next, wall-clock ms. */
+  /** The earliest time at which any schedule is due, in wall-clock ms. */
   #nextAt = Number.NEGATIVE_INFINITY;
-  /** When that was found out, by the same clock. */
-  #lookedAt = Number.NEGATIVE_INFINITY;
+  /** When `#nextAt` was computed, in wall-clock ms. */
+  #computedAt = Number.NEGATIVE_INFINITY;
 
-  /** @param wake has the queue decide anew */
+  /** @param wake Schedules a tick of the queue. */
   constructor(store: Store, clock: Clock, wake: () => void) {
     this.#store = store;
     this.#clock = clock;
@@ -70,12 +77,12 @@ export class Schedules implements Reconciler {
     return this.#progress.get(id) ?? neverRun;
   }
 
-  /** Hashes of the files that its tasks need. */
+  /** Returns the hashes of the input files that the schedules need. */
   neededFiles(): readonly string[] {
     return this.all.flatMap(({ spec }) => (spec.inputs ?? []).map(({ sha256 }) => sha256));
   }
 
-  /** Gives it an id. */
+  /** Assigns an id and stores the schedule. */
   async add(schedule: Omit<ScheduleRecord, 'id'>, commit: AuditedCommit): Promise<ScheduleRecord> {
     const number = (this.#numbers.get(lastNumber) ?? 0) + 1;
     const id = `s${number}`;
@@ -90,12 +97,15 @@ export class Schedules implements Reconciler {
     return schedule;
   }
 
-  /** Its next run is due now; those after it are when they always were. Rejects with CONFLICT. */
+  /**
+   * Makes a run due now, without moving later runs. Rejects with CONFLICT if the schedule is
+   * paused, or if a run is still active and the overlap policy is `skip`.
+   */
   async runNow(schedule: ScheduleRecord, commit: AuditedCommit): Promise<void> {
     const before = this.progressOf(schedule);
-    const goesOn = before.last !== null && !isTerminal(before.last.state);
-    if (schedule.isPaused) throw notNow(schedule, null);
-    if (goesOn && schedule.overlap === 'skip') throw notNow(schedule, before.last.taskId);
+    const isActive = before.last !== null && !isTerminal(before.last.state);
+    if (schedule.isPaused) throw cannotRunNow(schedule, null);
+    if (isActive && schedule.overlap === 'skip') throw cannotRunNow(schedule, before.last.taskId);
     const progress = { ...before, nextAt: this.#clock.wallNow() };
     await this.#change(commit, [this.#progress.put(schedule.id, progress)]);
   }
@@ -110,31 +120,37 @@ export class Schedules implements Reconciler {
     this.#wake();
   }
 
-  /** On the monotonic clock. */
+  /** Returns the monotonic time of the next check. */
   wakeAt(): number {
     if (this.#schedules.size === 0) return Number.POSITIVE_INFINITY;
     const leftMs = Math.max(0, this.#nextAt - this.#clock.wallNow());
-    return this.#clock.now() + Math.min(leftMs, lookMsMax);
+    return this.#clock.now() + Math.min(leftMs, pollMsMax);
   }
 
   reconcile(at: Moment, tasks: Dispatcher, { places }: WhatChanged): ReconcileResult {
-    const steered: ReconcileResult = { start: [], stop: [], steps: [] };
-    // What was found out while the clock was ahead may be wrong, also before this controller began.
-    const isSure = Number.isFinite(this.#lookedAt) && this.#lookedAt <= at.wallMs;
-    if (this.#nextAt > at.wallMs && isSure) return steered;
-    this.#lookedAt = at.wallMs;
+    const result: ReconcileResult = { start: [], stop: [], steps: [] };
+    // Due times computed while the clock was ahead may be wrong, including those from before a
+    // restart.
+    const isCacheValid = Number.isFinite(this.#computedAt) && this.#computedAt <= at.wallMs;
+    if (this.#nextAt > at.wallMs && isCacheValid) return result;
+    this.#computedAt = at.wallMs;
     this.#nextAt = Number.POSITIVE_INFINITY;
     for (const schedule of this.all) {
       const { id, owner, spec } = schedule;
       const before = this.progressOf(schedule);
-      // To find out when one is due takes milliseconds, and there may be a thousand.
-      if (isSure && before.nextAt !== null && before.nextAt > at.wallMs && !schedule.isPaused) {
+      // Computing a due time takes milliseconds, and there may be a thousand schedules.
+      if (
+        isCacheValid &&
+        before.nextAt !== null &&
+        before.nextAt > at.wallMs &&
+        !schedule.isPaused
+      ) {
         this.#nextAt = Math.min(this.#nextAt, before.nextAt);
         continue;
       }
       const all = tasks.membersOf(id);
       const members = all.filter(({ record }) => record.cancelReason === null);
-      // Where its owner has no place left in the queue, one run at a time is all there is.
+      // If the owner has no free queue slots, allow only one run at a time.
       const isFull = all.length > 0 && places.take(owner, spec, 1) === 0;
       const { isStarted, isReplacing, progress } = dueRun(
         isFull ? { ...schedule, overlap: 'skip' } : schedule,
@@ -142,18 +158,18 @@ export class Schedules implements Reconciler {
         at.wallMs,
         isFull || members.length > 0,
       );
-      const reason = 'its schedule has started it anew';
+      const reason = 'replaced by the next run of its schedule';
       if (isReplacing) {
-        steered.stop.push(...members.map(({ record }) => ({ taskId: record.id, reason })));
+        result.stop.push(...members.map(({ record }) => ({ taskId: record.id, reason })));
       }
-      if (isStarted) steered.start.push({ owner, spec, group: { id, generation: progress.runs } });
-      if (progress !== before) steered.steps.push(this.#progress.put(id, progress));
+      if (isStarted) result.start.push({ owner, spec, group: { id, generation: progress.runs } });
+      if (progress !== before) result.steps.push(this.#progress.put(id, progress));
       this.#nextAt = Math.min(this.#nextAt, progress.nextAt ?? Number.POSITIVE_INFINITY);
     }
-    return steered;
+    return result;
   }
 
-  /** Notes how the last run does, in the commit that stores it. */
+  /** Records the state of each schedule's latest run, in the commit that stores the task. */
   counted(_at: Moment, { inserts, updates }: Batch): readonly Step[] {
     if (this.#schedules.size === 0) return [];
     return [...inserts, ...updates].flatMap(({ id: taskId, group, state }) => {
@@ -166,7 +182,7 @@ export class Schedules implements Reconciler {
   }
 }
 
-/** What people do with schedules. */
+/** Returns the handlers of the schedule endpoints. */
 export function scheduleOperations(deps: {
   readonly schedules: Schedules;
   readonly tasks: TaskOperations;
@@ -176,7 +192,7 @@ export function scheduleOperations(deps: {
   const { schedules, tasks, clock, queue } = deps;
   const view = (schedule: ScheduleRecord) =>
     viewOf(schedule, schedules.progressOf(schedule), clock.wallNow());
-  const findToHandle = (caller: KnownCaller, id: string): ScheduleRecord => {
+  const findForUpdate = (caller: KnownCaller, id: string): ScheduleRecord => {
     const named = schedules.all.filter(({ spec }) => spec.name === id);
     const own = named.findLast((schedule) => tasks.isOwner(caller, schedule));
     const schedule = schedules.find(id.toLowerCase()) ?? own ?? named.at(-1);
@@ -186,7 +202,7 @@ export function scheduleOperations(deps: {
     return schedule;
   };
   const pause = async (id: string, isPaused: boolean, { caller, commit }: Call) => {
-    const schedule = findToHandle(caller, id);
+    const schedule = findForUpdate(caller, id);
     if (!isPaused) tasks.checkLinks(caller, schedule.spec);
     return view(await schedules.save({ ...schedule, isPaused }, commit));
   };
@@ -195,10 +211,11 @@ export function scheduleOperations(deps: {
       const { items, total } = pageOf(schedules.all, page);
       return { items: items.map(view), total };
     },
-    create: async (wanted, { caller, commit }) => {
-      const { cron, zone = 'UTC', overlap = 'skip', missed = 'run' } = wanted;
-      // The schema's own type, which only the wire makes read-only: a copy is ours.
-      const spec = structuredClone(wanted.spec as TaskSpec);
+    create: async (request, { caller, commit }) => {
+      const { cron, zone = 'UTC', overlap = 'skip', missed = 'run' } = request;
+      // The schema describes TaskSpec and only the wire type is read-only, so a copy is safe to
+      // cast.
+      const spec = structuredClone(request.spec as TaskSpec);
       const createdAt = clock.wallNow();
       if (nextRun({ cron, zone }, createdAt) === null) throw neverDue(cron);
       const once = (['after', 'start_at', 'stdin'] as const).find((field) => spec[field]);
@@ -208,25 +225,26 @@ export function scheduleOperations(deps: {
       queue.refuseImpossible(spec);
       refuseTooMany('schedules', schedules.all, caller.principal.actor, limits.schedulesMax);
       const state = { overlap, missed, isPaused: false };
-      const about = { owner: caller.principal.actor, createdAt, spec, cron, zone, ...state };
-      return view(await schedules.add(about, commit));
+      const definition = { owner: caller.principal.actor, createdAt, spec, cron, zone, ...state };
+      return view(await schedules.add(definition, commit));
     },
     pause: ({ id }, call) => pause(id, true, call),
     resume: ({ id }, call) => pause(id, false, call),
     run: async ({ id }, { caller, commit }) => {
-      const schedule = findToHandle(caller, id);
+      const schedule = findForUpdate(caller, id);
       tasks.checkLinks(caller, schedule.spec);
       queue.refuseFull(schedule.owner, schedule.spec);
       await schedules.runNow(schedule, commit);
-      // Whoever asks wants to follow what has begun.
+      // Wait for the tick, so that the response has the id of the new task for the caller to
+      // follow.
       await queue.decided();
       return view(schedule);
     },
     remove: async ({ id }, { caller, commit }) => {
-      const schedule = findToHandle(caller, id);
-      const seen = view(schedule);
+      const schedule = findForUpdate(caller, id);
+      const removed = view(schedule);
       await schedules.remove(schedule, commit);
-      return seen;
+      return removed;
     },
   };
 }
@@ -256,24 +274,29 @@ function viewOf(
   };
 }
 
-/** @param taskId the run that goes on; null: there is none */
-function notNow({ id }: ScheduleRecord, taskId: string | null): MusterError {
+/**
+ * Returns the error for a manual run. `taskId` is the active run, or null if the schedule is
+ * paused.
+ */
+function cannotRunNow({ id }: ScheduleRecord, taskId: string | null): MusterError {
   return taskId === null
     ? new MusterError('CONFLICT', 'the schedule is paused', {
-        suggestion: `go on with it first: muster schedules resume ${id}`,
+        suggestion: `resume it first: muster schedules resume ${id}`,
       })
-    : new MusterError('CONFLICT', 'the run before goes on', {
-        details: `task ${taskId}; this schedule has one at a time`,
-        suggestion: `wait for it, or end it: muster tasks cancel ${taskId}`,
+    : new MusterError('CONFLICT', 'the previous run is still active', {
+        details: `task ${taskId} has not ended, and this schedule allows one run at a time`,
+        suggestion: `wait for it, or cancel it: muster tasks cancel ${taskId}`,
       });
 }
 
 function neverDue(cron: string): MusterError {
-  return new MusterError('INVALID_ARGUMENT', 'this time never comes', { details: cron });
+  return new MusterError('INVALID_ARGUMENT', 'the cron expression matches no future date', {
+    details: cron,
+  });
 }
 
 function onlyOnce(field: string): MusterError {
-  return new MusterError('INVALID_ARGUMENT', 'a schedule cannot have this', {
-    details: `${field} is for a task that starts once`,
+  return new MusterError('INVALID_ARGUMENT', 'this field is not allowed in a schedule', {
+    details: `${field} applies only to a task that runs once`,
   });
 }

@@ -1,3 +1,4 @@
+/** A test harness for the dispatcher, and fixtures for tasks, nodes and link messages. */
 import assert from 'node:assert/strict';
 import type { Gpu } from '../../cluster/inventory/model/schemas.ts';
 import { makeTaskId } from '../../lib/ids.ts';
@@ -17,10 +18,10 @@ import type { TaskSpec } from '../model/spec.ts';
 import { isTerminal, type TaskState } from '../model/states.ts';
 import type { Moment } from '../model/timing.ts';
 
-/** What a node says of itself when it registers; the rest is the same for all. */
+/** Overrides for a test node's registration. */
 export interface Registration {
   readonly session?: number;
-  /** Of its daemon; default: always the same. */
+  /** The daemon's boot id. By default it is omitted, so registrations do not look like restarts. */
   readonly boot?: string;
   readonly cpus?: number;
   readonly memoryBytes?: number;
@@ -32,7 +33,7 @@ export interface Registration {
   readonly attempts?: DataOf<'register'>['attempts'];
 }
 
-export function registration(of: Registration = {}): DataOf<'register'> {
+export function registration(overrides: Registration = {}): DataOf<'register'> {
   return {
     device_info: {
       hostname: 'host',
@@ -42,53 +43,60 @@ export function registration(of: Registration = {}): DataOf<'register'> {
       version: '0.1.0',
     },
     hardware_specs: {
-      cpu_cores: of.cpus ?? 4,
-      memory_total: of.memoryBytes ?? 2 ** 33,
-      disk_space: of.diskBytes ?? 2 ** 40,
+      cpu_cores: overrides.cpus ?? 4,
+      memory_total: overrides.memoryBytes ?? 2 ** 33,
+      disk_space: overrides.diskBytes ?? 2 ** 40,
       network_interfaces: [],
-      gpus: Array.from({ length: of.gpus ?? 0 }, (_, id) => testGpu(id)),
+      gpus: Array.from({ length: overrides.gpus ?? 0 }, (_, id) => testGpu(id)),
     },
-    capabilities: [...(of.tags ?? [])],
-    drivers: [...(of.drivers ?? ['exec'])],
-    isolation_levels: [...(of.isolationLevels ?? [0, 1, 2])],
-    attempts: of.attempts ?? [],
+    capabilities: [...(overrides.tags ?? [])],
+    drivers: [...(overrides.drivers ?? ['exec'])],
+    isolation_levels: [...(overrides.isolationLevels ?? [0, 1, 2])],
+    attempts: overrides.attempts ?? [],
     heartbeat_ms: 5000,
     addresses: [],
     https_port: 0,
-    ...(of.boot !== undefined && { boot: of.boot }),
+    ...(overrides.boot !== undefined && { boot: overrides.boot }),
   };
 }
 
-/** A GPU of 8 GiB, all of it free. */
-export function testGpu(id: number, of: Partial<Gpu> = {}): Gpu {
+/** Returns a GPU with 8 GiB of memory, all of it free. */
+export function testGpu(id: number, overrides: Partial<Gpu> = {}): Gpu {
   const memory = { memory_total_bytes: 2 ** 33, memory_free_bytes: 2 ** 33 };
-  return { id, model: 'model', uuid: `GPU-${id}`, compute_capability: '8.6', ...memory, ...of };
+  return {
+    id,
+    model: 'model',
+    uuid: `GPU-${id}`,
+    compute_capability: '8.6',
+    ...memory,
+    ...overrides,
+  };
 }
 
 export function message(draft: OutgoingMessage): LinkMessage {
   const { message_type, message_id = 'm-1', data } = draft;
   const envelope = { sender_id: 'a', target_id: 'b', message_id, timestamp: '' };
-  // Type and data come from one draft, so that they belong together.
+  // The cast is safe because the type and the data come from the same draft.
   return { ...envelope, message_type, data } as LinkMessage;
 }
 
 export function newRecord(id: string, spec: Partial<TaskSpec> = {}): TaskRecord {
-  const whole: TaskSpec = { command: ['true'], ...spec };
-  const priority = priorityOf(whole);
-  return newTask({ id, owner: 'local', spec: whole, priority, createdAt: 0 });
+  const fullSpec: TaskSpec = { command: ['true'], ...spec };
+  const priority = priorityOf(fullSpec);
+  return newTask({ id, owner: 'local', spec: fullSpec, priority, createdAt: 0 });
 }
 
 export const success: AttemptOutcome = { exit_code: 0, execution_ms: 10 };
 export const failure: AttemptOutcome = { exit_code: 1, execution_ms: 10 };
 
-/** A dispatcher with its clocks, a disk, and shorthand for what nodes and people say. */
+/** A dispatcher with fake clocks, an in-memory store, and helpers for node and user events. */
 export class TestCluster {
   dispatcher = new Dispatcher();
   nowMs = 10_000;
   readonly members = new Map<string, Member>();
   readonly stored = new Map<string, TaskRecord>();
   readonly attempts: AttemptRecord[] = [];
-  /** Everything that was sent and not looked at, as `node: type task/attempt …`. */
+  /** Messages sent since the last call of `sent`, as `node: type task/attempt …`. */
   #sent: string[] = [];
   #sessions = new Map<string, number>();
   #count = 0;
@@ -101,13 +109,14 @@ export class TestCluster {
     this.dispatcher.handle(this.at, input);
   }
 
-  /** Drains, and stores the batch unless told that the disk is full. */
+  /** Drains the dispatcher and stores the batch. See `failCommit` for a failing store. */
   commit(): Batch {
     const batch = this.dispatcher.drain(this.at);
     for (const task of [...batch.inserts, ...batch.updates]) this.stored.set(task.id, task);
     this.attempts.push(...endedAttempts(batch));
     for (const send of [...batch.promptSends, ...batch.sends]) {
-      if (this.dispatcher.isCurrent(send)) this.#sent.push(`${send.nodeId}: ${shown(send.draft)}`);
+      if (this.dispatcher.isCurrent(send))
+        this.#sent.push(`${send.nodeId}: ${formatMessage(send.draft)}`);
     }
     return batch;
   }
@@ -116,7 +125,7 @@ export class TestCluster {
     this.dispatcher.undrain(this.dispatcher.drain(this.at));
   }
 
-  /** What was sent since this was asked last. */
+  /** Commits, and returns the messages sent since the last call. */
   sent(): readonly string[] {
     this.commit();
     const sent = this.#sent;
@@ -124,11 +133,11 @@ export class TestCluster {
     return sent;
   }
 
-  /** Lets time pass, with every tick that is due. */
+  /** Advances time and runs every tick that becomes due. */
   advance(ms: number): void {
     const untilMs = this.nowMs + ms;
     for (let rounds = 0; ; rounds++) {
-      assert.ok(rounds < 10_000, 'the dispatcher never rests');
+      assert.ok(rounds < 10_000, 'the dispatcher keeps requesting ticks');
       const wakeAt = this.dispatcher.wakeAt();
       if (wakeAt === null || wakeAt > untilMs) break;
       this.nowMs = Math.max(this.nowMs, wakeAt);
@@ -138,7 +147,7 @@ export class TestCluster {
     this.nowMs = untilMs;
   }
 
-  /** Time passes, and these nodes are alive all the while. */
+  /** Advances time while the given nodes send heartbeats. */
   advanceWith(nodeIds: readonly string[], ms: number): void {
     for (let left = ms; left > 0; left -= 5000) {
       this.advance(Math.min(left, 5000));
@@ -146,11 +155,11 @@ export class TestCluster {
     }
   }
 
-  join(id: string, of: Registration = {}): void {
+  join(id: string, overrides: Registration = {}): void {
     const member = { id, name: `name-${id}`, draining: false };
     this.members.set(id, member);
     this.handle({ type: 'member', member });
-    this.register(id, of);
+    this.register(id, overrides);
   }
 
   drain(nodeId: string, enabled: boolean): void {
@@ -161,10 +170,10 @@ export class TestCluster {
     this.handle({ type: 'member', member });
   }
 
-  register(nodeId: string, of: Registration = {}): void {
-    const session = of.session ?? (this.#sessions.get(nodeId) ?? 0) + 1;
+  register(nodeId: string, overrides: Registration = {}): void {
+    const session = overrides.session ?? (this.#sessions.get(nodeId) ?? 0) + 1;
     this.#sessions.set(nodeId, Math.max(session, this.#sessions.get(nodeId) ?? 0));
-    this.handle({ type: 'register', nodeId, session, data: registration(of) });
+    this.handle({ type: 'register', nodeId, session, data: registration(overrides) });
     this.commit();
   }
 
@@ -191,7 +200,7 @@ export class TestCluster {
     return id;
   }
 
-  /** Submits and stores. */
+  /** Submits a task and commits. */
   add(spec: Partial<TaskSpec> = {}): string {
     const id = this.submit(spec);
     this.commit();
@@ -203,7 +212,7 @@ export class TestCluster {
     this.commit();
   }
 
-  /** The node of the task's current attempt says that its process runs. */
+  /** Reports from the task's node that the current attempt has started. */
   start(taskId: string): void {
     const data = { ...this.#ref(taskId), started_at: 0 };
     this.say(this.task(taskId).nodeId ?? '', { message_type: 'task_progress', data });
@@ -229,7 +238,7 @@ export class TestCluster {
     this.say(this.task(taskId).nodeId ?? '', { message_type: 'task_result', message_id, data });
   }
 
-  /** As stored last. */
+  /** Returns the task as it was last stored. */
   task(taskId: string): TaskRecord {
     const task = this.stored.get(taskId);
     assert.ok(task, `${taskId} is stored`);
@@ -240,9 +249,9 @@ export class TestCluster {
     return this.task(taskId).state;
   }
 
-  /** The controller is killed and starts again after a while with what is stored. */
-  restart(awayMs = 0): void {
-    this.nowMs += awayMs;
+  /** Simulates a controller crash and, after `downtimeMs`, a restart from the stored state. */
+  restart(downtimeMs = 0): void {
+    this.nowMs += downtimeMs;
     this.dispatcher = new Dispatcher();
     this.#sessions = new Map();
     const active = [...this.stored.values()].filter(({ state }) => !isTerminal(state));
@@ -250,7 +259,7 @@ export class TestCluster {
     this.commit();
   }
 
-  /** Millis of CPU reserved on the node. */
+  /** Returns the thousandths of a CPU that are reserved on the node. */
   reserved(nodeId: string): number | undefined {
     return this.dispatcher.node(nodeId)?.reserved.milliCpus;
   }
@@ -264,7 +273,7 @@ export class TestCluster {
   }
 }
 
-function shown({ message_type, data }: OutgoingMessage): string {
+function formatMessage({ message_type, data }: OutgoingMessage): string {
   if (message_type === 'task_assign') return `assign ${data.task.task_id}/${data.task.attempt}`;
   if (message_type === 'task_cancel') {
     return `${data.stale ? 'stale ' : ''}${data.signal} ${data.task_id}/${data.attempt}`;
@@ -272,7 +281,7 @@ function shown({ message_type, data }: OutgoingMessage): string {
   return message_type === 'ack' ? `ack ${data.original_message_id}` : message_type;
 }
 
-/** All that ended in a batch, with those that their tasks tell. */
+/** Returns all attempts that ended in a batch, including those derived from completed tasks. */
 export function endedAttempts({ attempts, inserts, updates }: Batch): readonly AttemptRecord[] {
   return [
     ...attempts,

@@ -1,3 +1,4 @@
+/** A test harness for the executor. */
 import type { OutgoingMessage } from '../../platform/link/model/messages.ts';
 import {
   type Assignment,
@@ -11,7 +12,7 @@ import { assignDraft, cancelDraft, type Signal } from '../model/scheduler/outbox
 import type { TaskSpec } from '../model/spec.ts';
 import { failure, message, newRecord, success } from './cluster.ts';
 
-/** An executor with its clock, and shorthand for what its controller and its driver say. */
+/** An executor with a fake clock, and helpers for controller and driver events. */
 export class TestWorker {
   executor: Executor;
   nowMs = 1000;
@@ -30,17 +31,17 @@ export class TestWorker {
 
   handle(input: ExecutorInput): void {
     this.executor.handle(this.nowMs, input);
-    for (const command of this.executor.drain()) this.#done.push(shown(command));
+    for (const command of this.executor.drain()) this.#done.push(formatCommand(command));
   }
 
-  /** What was to be done since this was asked last. */
+  /** Returns the commands issued since the last call, as strings. */
   done(): readonly string[] {
     const done = this.#done;
     this.#done = [];
     return done;
   }
 
-  /** Lets time pass, with every tick that is due. */
+  /** Advances time and runs every tick that becomes due. */
   advance(ms: number): void {
     const untilMs = this.nowMs + ms;
     for (let rounds = 0; rounds < 1000; rounds++) {
@@ -75,13 +76,13 @@ export class TestWorker {
     this.handle({ type: 'message', message: message({ message_type: 'ack', data }) });
   }
 
-  /** The owner of the machine wants it so. @param closedBecause null: it is lent */
+  /** Changes the lending state. A `closedBecause` of null opens lending. */
   lend(closedBecause: string | null, whenClosed: LentNow['whenClosed'] = 'finish', cpus = 4): void {
     const capacity = { milliCpus: cpus * 1000, memoryBytes: 2 ** 32 };
     this.handle({ type: 'lent', lent: { capacity, closedBecause, whenClosed } });
   }
 
-  /** The controller has answered a heartbeat that left this long ago. */
+  /** Simulates the controller's response to a heartbeat that was sent `agoMs` ago. */
   lease(agoMs = 0): void {
     this.handle({ type: 'lease', sentMs: this.nowMs - agoMs });
   }
@@ -107,12 +108,12 @@ export class TestWorker {
   }
 
   adopt(taskId: string, attempt = 1, spec: Partial<TaskSpec> = {}): void {
-    const whole = { command: ['true'], ...spec };
-    const assignment: Assignment = { taskId, attempt, spec: whole, leaseMs: 30_000 };
+    const fullSpec = { command: ['true'], ...spec };
+    const assignment: Assignment = { taskId, attempt, spec: fullSpec, leaseMs: 30_000 };
     this.handle({ type: 'adopted', assignment });
   }
 
-  /** As registered, e.g. `t/1 running`. */
+  /** Returns the attempts as a registration would list them, such as `t/1 running`. */
   attempts(): readonly string[] {
     return this.executor
       .attempts()
@@ -120,8 +121,8 @@ export class TestWorker {
   }
 }
 
-function shown(command: ExecutorCommand): string {
-  if (command.type === 'send') return shownDraft(command.draft);
+function formatCommand(command: ExecutorCommand): string {
+  if (command.type === 'send') return formatMessage(command.draft);
   if (command.type === 'launch') {
     return `launch ${command.assignment.taskId}/${command.assignment.attempt}`;
   }
@@ -132,7 +133,7 @@ function shown(command: ExecutorCommand): string {
     : `${command.type} ${key}`;
 }
 
-function shownDraft({ message_type, data }: OutgoingMessage): string {
+function formatMessage({ message_type, data }: OutgoingMessage): string {
   switch (message_type) {
     case 'task_accepted':
       return `accepted ${data.task_id}/${data.attempt}`;

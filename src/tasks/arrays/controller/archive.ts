@@ -1,3 +1,4 @@
+/** Streams the output and output files of a job array as a ZIP archive. */
 import { Readable } from 'node:stream';
 import { crc32, deflateRawSync, inflateRawSync } from 'node:zlib';
 import { MusterError } from '../../../lib/errors.ts';
@@ -12,29 +13,29 @@ import type { Blobs } from '../../ports/blobs.ts';
 import { resultsMax } from '../api.ts';
 import { type GroupProgress, type GroupRecord, indexOf } from '../model/array.ts';
 
-/** Where bytes go. */
+/** The consumer of the archive's bytes. */
 export interface ArchiveReader {
-  /** Resolves when there is room for more. */
-  take(piece: Uint8Array): Promise<void>;
-  /** Aborts when nobody reads any more. */
+  /** Receives a chunk. Resolves when the consumer is ready for the next one (backpressure). */
+  take(chunk: Uint8Array): Promise<void>;
+  /** Aborts when the consumer disconnects. */
   readonly life: AbortSignal;
 }
 
 type Content = AsyncIterable<Uint8Array> & Pick<Readable, 'destroy'>;
-/** Undefined: it is not there. */
+/** Opens a file's content. Resolves with undefined if the file does not exist. */
 type Open = () => Promise<Content | undefined>;
 
 export interface GroupArchiveDeps {
   readonly store: Pick<Store, 'elements'>;
   readonly blobs: Pick<Blobs, 'get'>;
-  /** What the folder of an element is called. */
+  /** Returns the name of an element's directory in the archive. */
   directoryOf(task: TaskRecord): string;
 }
 
 /**
- * Everything that there is of a group as one ZIP archive: a folder for each element, with its files and
- * with what it wrote. What is missing is said in the last file. Holds no more in memory than a few bytes
- * for each file.
+ * Writes a job array as one ZIP archive, with a directory per element that holds its output files,
+ * stdout and stderr. The last file, MISSING.txt, lists anything that could not be included. Content
+ * is streamed, so memory use is only a few bytes per file.
  */
 export async function writeGroupArchive(
   deps: GroupArchiveDeps,
@@ -45,12 +46,12 @@ export async function writeGroupArchive(
   const archive = new Archive(group.id, reader);
   let position = 0;
   const skipTo = (end: number) => {
-    // Tasks begin in the order of their elements.
-    archive.lacks(
+    // Elements start in order, so one before `next` without a task record has been pruned.
+    archive.noteMissing(
       range(group, position, Math.min(end, next)),
-      'it ended so long ago that it is not kept',
+      'removed from the task history',
     );
-    archive.lacks(range(group, Math.max(position, next), end), 'it has not begun');
+    archive.noteMissing(range(group, Math.max(position, next), end), 'not started');
     position = end + 1;
   };
   for (let after = group.first - 1; ; ) {
@@ -66,7 +67,7 @@ export async function writeGroupArchive(
   await archive.end(group.createdAt);
 }
 
-/** Elements from one position to before another, for people. */
+/** Formats the indexes of the elements at positions `start` (inclusive) to `end` (exclusive). */
 function range(group: GroupRecord, start: number, end: number): string {
   if (end <= start) return '';
   const first = indexOf(group, start);
@@ -80,103 +81,106 @@ async function addElement(
 ): Promise<void> {
   const { id, state, reason, outcome, endedAt } = task;
   const directory = directoryOf(task);
-  if (!isTerminal(state)) return archive.lacks(directory, `it is ${state}`);
+  if (!isTerminal(state)) return archive.noteMissing(directory, `still ${state}`);
   const why = reason ?? `exit code ${outcome?.exit_code ?? 'unknown'}`;
-  if (state !== 'completed') archive.lacks(directory, `${state}: ${why}`);
+  if (state !== 'completed') archive.noteMissing(directory, `${state}: ${why}`);
   const names = new PortableNames();
   const add = async (name: string, mode: number, open: Open) => {
-    const about = { name: `${directory}/${names.place(name)}`, mode: mode & 0o777 };
-    const problem = await archive.add({ ...about, changedAt: endedAt ?? task.createdAt }, open);
-    if (problem !== undefined) archive.lacks(`${directory}/${name}`, problem);
+    const entry = { name: `${directory}/${names.place(name)}`, mode: mode & 0o777 };
+    const problem = await archive.add({ ...entry, changedAt: endedAt ?? task.createdAt }, open);
+    if (problem !== undefined) archive.noteMissing(`${directory}/${name}`, problem);
   };
   for (const stream of ['stdout', 'stderr'] as const) {
     const { size_bytes: size, tail_base64: tail }: OutputTail = outcome?.[stream] ?? noOutput;
     if (size === 0) continue;
     const bytes = Buffer.from(tail, 'base64');
-    const isWhole = bytes.length >= size;
-    await add(isWhole ? `${stream}.txt` : `${stream}-end.txt`, 0o644, async () =>
+    const isComplete = bytes.length >= size;
+    await add(isComplete ? `${stream}.txt` : `${stream}-end.txt`, 0o644, async () =>
       Readable.from(bytes),
     );
-    if (isWhole) continue;
+    if (isComplete) continue;
     const all = `muster tasks logs ${id} --${stream}`;
-    archive.lacks(
+    archive.noteMissing(
       `${directory}/${stream}.txt`,
-      `${size} bytes are too many, its end is here; all: ${all}`,
+      `too large (${size} bytes), so only the tail is included; for the full output run: ${all}`,
     );
   }
   for (const { path, sha256, mode = 0o644 } of outcome?.outputs ?? []) {
     await add(path, mode, async () => (await blobs.get(sha256))?.stream);
   }
   if (outcome?.lacks_outputs) {
-    archive.lacks(
+    archive.noteMissing(
       directory,
-      `files could not be stored; its machine keeps them for a day: muster fetch ${id}`,
+      `output files could not be stored; the node keeps them for a day: muster fetch ${id}`,
     );
   }
 }
 
 export const noOutput: OutputTail = { size_bytes: 0, tail_base64: '' };
 
-/** A ZIP archive that grows while it is sent. */
+/** A ZIP archive that is streamed while it is built. */
 class Archive {
   readonly #top: string;
   readonly #reader: ArchiveReader;
-  readonly #directory = new PackedBytes();
-  readonly #lacking = new PackedBytes();
+  readonly #directory = new CompressedBuffer();
+  readonly #missing = new CompressedBuffer();
   #offset = 0;
   #count = 0;
 
-  /** @param top the folder that all is in */
+  /** @param top Name of the top-level directory. */
   constructor(top: string, reader: ArchiveReader) {
     this.#top = top;
     this.#reader = reader;
   }
 
-  /** Notes what is not in it. @param what empty: nothing */
-  lacks(what: string, why: string): void {
-    if (what !== '') this.#lacking.add(Buffer.from(`${printable(what)}: ${printable(why)}\n`));
+  /** Adds a line to MISSING.txt. Does nothing if `what` is empty. */
+  noteMissing(what: string, why: string): void {
+    if (what !== '') this.#missing.add(Buffer.from(`${printable(what)}: ${printable(why)}\n`));
   }
 
-  /** Adds a file. Resolves with why it could not. */
+  /** Adds a file. Resolves with undefined on success, or with the reason for omitting the file. */
   async add(
-    about: Pick<ZipFile, 'name' | 'mode' | 'changedAt'>,
+    entry: Pick<ZipFile, 'name' | 'mode' | 'changedAt'>,
     open: Open,
   ): Promise<string | undefined> {
     if (this.#count >= limits.archiveFilesMax) return 'there are too many files for one archive';
-    return (await this.#add(about, open)) ? undefined : 'it is not kept any more';
+    return (await this.#add(entry, open)) ? undefined : 'no longer stored';
   }
 
-  /** Ends it. @param at when, in wall-clock ms */
+  /** Writes MISSING.txt and the central directory. `at` is the file's mtime in wall-clock ms. */
   async end(at: number): Promise<void> {
-    if (this.#lacking.sizeBytes > 0) {
-      const about = { name: 'MISSING.txt', mode: 0o644, changedAt: at };
-      await this.#add(about, async () => Readable.from(this.#lacking.all()));
+    if (this.#missing.sizeBytes > 0) {
+      const entry = { name: 'MISSING.txt', mode: 0o644, changedAt: at };
+      await this.#add(entry, async () => Readable.from(this.#missing.all()));
     }
     const directory = { offset: this.#offset, sizeBytes: this.#directory.sizeBytes };
-    for (const piece of this.#directory.all()) await this.#send(piece);
+    for (const chunk of this.#directory.all()) await this.#send(chunk);
     await this.#send(zipEnd({ ...directory, count: this.#count }));
   }
 
-  /** Reads it twice: its checksum stands before it. False: it is not there. */
-  async #add(about: Pick<ZipFile, 'name' | 'mode' | 'changedAt'>, open: Open): Promise<boolean> {
+  /**
+   * Reads the file twice, because its checksum precedes its content in the archive. Resolves with
+   * false if the file does not exist.
+   */
+  async #add(entry: Pick<ZipFile, 'name' | 'mode' | 'changedAt'>, open: Open): Promise<boolean> {
     let checksum = 0;
     let sizeBytes = 0;
-    for await (const piece of (await open()) ?? []) {
-      checksum = crc32(piece, checksum);
-      sizeBytes += piece.length;
-      // Who is gone waits for no large file.
+    for await (const chunk of (await open()) ?? []) {
+      checksum = crc32(chunk, checksum);
+      sizeBytes += chunk.length;
+      // Stop reading a large file as soon as the consumer disconnects.
       this.#reader.life.throwIfAborted();
     }
     const content = await open();
     if (content === undefined) return false;
     try {
-      const name = `${this.#top}/${about.name}`;
-      const file = { ...about, name, sizeBytes, checksum };
+      const name = `${this.#top}/${entry.name}`;
+      const file = { ...entry, name, sizeBytes, checksum };
       this.#directory.add(zipEntry(file, this.#offset));
       this.#count += 1;
       await this.#send(zipHeader(file));
       const end = this.#offset + sizeBytes;
-      for await (const piece of content) await this.#send(piece);
+      for await (const chunk of content) await this.#send(chunk);
       if (this.#offset === end) return true;
       throw new MusterError('INTERNAL', `the file ${printable(name)} changed while it was read`);
     } finally {
@@ -184,15 +188,15 @@ class Archive {
     }
   }
 
-  async #send(piece: Uint8Array): Promise<void> {
-    this.#offset += piece.length;
-    await this.#reader.take(piece);
+  async #send(chunk: Uint8Array): Promise<void> {
+    this.#offset += chunk.length;
+    await this.#reader.take(chunk);
   }
 }
 
-/** Bytes that are read again at the end, and much alike: packed they take a tenth. */
-class PackedBytes {
-  readonly #packed: Uint8Array[] = [];
+/** A compressed append-only buffer. Its content is repetitive and shrinks to about a tenth. */
+class CompressedBuffer {
+  readonly #compressed: Uint8Array[] = [];
   #open: Uint8Array[] = [];
   #openBytes = 0;
   sizeBytes = 0;
@@ -202,13 +206,13 @@ class PackedBytes {
     this.#openBytes += bytes.length;
     this.sizeBytes += bytes.length;
     if (this.#openBytes < 1 << 17) return;
-    this.#packed.push(deflateRawSync(Buffer.concat(this.#open)));
+    this.#compressed.push(deflateRawSync(Buffer.concat(this.#open)));
     this.#open = [];
     this.#openBytes = 0;
   }
 
   *all(): Generator<Uint8Array> {
-    for (const piece of this.#packed) yield inflateRawSync(piece);
+    for (const chunk of this.#compressed) yield inflateRawSync(chunk);
     yield* this.#open;
   }
 }

@@ -1,3 +1,7 @@
+/**
+ * Tests of the job array and schedule reconcilers with a real queue, an in-memory store and a fake
+ * node.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { until } from '../../../../tests/support/until.ts';
@@ -21,16 +25,19 @@ import { Groups } from './arrays.ts';
 
 const nodeId = 'a'.repeat(32);
 const systemClock = createSystemClock();
-/** How far the wall clock has leapt. */
-let leapMs = 0;
-const clock = { ...systemClock, wallNow: () => systemClock.wallNow() + leapMs };
+/** Offset added to the wall clock, to simulate a jump. */
+let clockOffsetMs = 0;
+const clock = { ...systemClock, wallNow: () => systemClock.wallNow() + clockOffsetMs };
 
-/** A node that completes what it is given, unless told otherwise, and says so to the next controller, too. */
-class PlayedNode {
+/**
+ * A fake node that completes every task except those whose index is in `failing`. It resends its
+ * results after a controller restart.
+ */
+class FakeNode {
   readonly #held = new Map<string, { attempt: number; index: number }>();
   readonly #failing: ReadonlySet<number>;
   session = 0;
-  /** How many attempts of each element were begun. */
+  /** Number of attempts started, by element index. */
   readonly begun = new Map<number, number>();
 
   constructor(failing: ReadonlySet<number> = new Set()) {
@@ -39,17 +46,17 @@ class PlayedNode {
 
   connect(queue: Queue): void {
     const id = ++this.session;
-    const say = (draft: OutgoingMessage) => {
+    const report = (message: OutgoingMessage) => {
       const envelope = { sender_id: nodeId, target_id: 'c', message_id: 'm', timestamp: '' };
-      if (id === this.session) queue.message(nodeId, id, { ...envelope, ...draft });
+      if (id === this.session) queue.message(nodeId, id, { ...envelope, ...message });
     };
-    const send = (draft: OutgoingMessage) => {
-      if (draft.message_type !== 'task_assign') return;
-      const { task_id: taskId, attempt, environment } = draft.data.task;
+    const send = (message: OutgoingMessage) => {
+      if (message.message_type !== 'task_assign') return;
+      const { task_id: taskId, attempt, environment } = message.data.task;
       const index = Number(environment['MUSTER_INDEX']);
       if (!this.#held.has(taskId)) this.begun.set(index, (this.begun.get(index) ?? 0) + 1);
       this.#held.set(taskId, { attempt, index });
-      setImmediate(() => say(this.#resultOf(taskId)));
+      setImmediate(() => report(this.#resultOf(taskId)));
     };
     const attempts = [...this.#held].map(([taskId, { attempt }]) => ({
       task_id: taskId,
@@ -58,7 +65,7 @@ class PlayedNode {
     }));
     const session = { id, address: '127.0.0.1', send, close: () => {} };
     assert.equal(queue.register(nodeId, session, { ...registration, attempts }), true);
-    for (const taskId of this.#held.keys()) say(this.#resultOf(taskId));
+    for (const taskId of this.#held.keys()) report(this.#resultOf(taskId));
   }
 
   #resultOf(taskId: string): OutgoingMessage {
@@ -91,7 +98,8 @@ const registration: DataOf<'register'> = {
   drivers: ['exec'],
   isolation_levels: [0, 1, 2],
   attempts: [],
-  // It says nothing but results: on a busy machine it must not be given up for that.
+  // This node sends no heartbeats. A long interval keeps it from being marked lost on a slow
+  // machine.
   heartbeat_ms: 3_600_000,
   addresses: [],
   https_port: 7443,
@@ -106,7 +114,7 @@ async function newStore(): Promise<MemoryStore> {
   return store;
 }
 
-async function openGroups(store: MemoryStore, node: PlayedNode) {
+async function openGroups(store: MemoryStore, node: FakeNode) {
   const groups = new Groups(store, () => queue.wake());
   const schedules = new Schedules(store, clock, () => queue.wake());
   const random = createSystemRandom();
@@ -119,7 +127,7 @@ async function openGroups(store: MemoryStore, node: PlayedNode) {
   return { groups, schedules, queue };
 }
 
-const wanted: Omit<GroupRecord, 'id'> = {
+const baseArray: Omit<GroupRecord, 'id'> = {
   owner: 'local',
   createdAt: 1,
   spec: { command: ['true'] },
@@ -137,11 +145,11 @@ const wanted: Omit<GroupRecord, 'id'> = {
 
 const indexOf = ({ group }: TaskRecord) => group?.index ?? 0;
 
-test('every element ends once, however often the controller is killed meanwhile', async () => {
+test('every element ends exactly once across controller crashes', async () => {
   const store = await newStore();
-  const node = new PlayedNode();
+  const node = new FakeNode();
   let { groups, queue } = await openGroups(store, node);
-  const { id } = await groups.add(wanted, commitWith());
+  const { id } = await groups.add(baseArray, commitWith());
   const endedOf = () => store.elements(id, { by: 'rank', after: 0, limit: 1000 });
   for (const [kill, survivors] of [
     [50, 0],
@@ -155,10 +163,10 @@ test('every element ends once, however often the controller is killed meanwhile'
     ({ groups, queue } = await openGroups(store, node));
     void stopped;
   }
-  const progress = () => groups.progressOf({ id, ...wanted });
+  const progress = () => groups.progressOf({ id, ...baseArray });
   await until('all have ended', async () => progress().endedAt !== null);
   const ended = await endedOf();
-  const numbers = Array.from({ length: wanted.count }, (_, at) => at + 1);
+  const numbers = Array.from({ length: baseArray.count }, (_, at) => at + 1);
   assert.deepEqual(
     ended.map(({ rank }) => rank),
     numbers,
@@ -167,16 +175,16 @@ test('every element ends once, however often the controller is killed meanwhile'
     ended.map(indexOf).toSorted((a, b) => a - b),
     numbers,
   );
-  assert.equal(progress().done, wanted.count);
+  assert.equal(progress().done, baseArray.count);
   await queue.stop();
 });
 
-test('what has failed runs again under the same id, and nothing else', async () => {
+test('a retry reruns only the failed elements, under the same array id', async () => {
   const failing = new Set([3, 399]);
   const store = await newStore();
-  const node = new PlayedNode(failing);
+  const node = new FakeNode(failing);
   const { groups, queue } = await openGroups(store, node);
-  const group = await groups.add(wanted, commitWith());
+  const group = await groups.add(baseArray, commitWith());
   const isOver = async () => groups.progressOf(group).endedAt !== null;
   await until('it has ended', isOver);
   const { done, failed } = groups.progressOf(group);
@@ -192,13 +200,13 @@ test('what has failed runs again under the same id, and nothing else', async () 
   await queue.stop();
 });
 
-test('a group begins when another is over, also when it comes later, or the controller is new', async () => {
+test('array dependencies resolve for early and late submissions and after a controller restart', async () => {
   const store = await newStore();
-  const node = new PlayedNode(new Set([7]));
+  const node = new FakeNode(new Set([7]));
   let { groups, queue } = await openGroups(store, node);
-  const first = await groups.add({ ...wanted, count: 10 }, commitWith());
+  const first = await groups.add({ ...baseArray, count: 10 }, commitWith());
   const after = (end: 'ok' | 'failed') => ({ command: ['true'], after: { [first.id]: end } });
-  const second = { ...wanted, count: 2000, spec: after('failed') };
+  const second = { ...baseArray, count: 2000, spec: after('failed') };
   const early = await groups.add(second, commitWith());
   const stateOf = (group: GroupRecord) => {
     const { done, cancelled, endedAt } = groups.progressOf(group);
@@ -213,46 +221,49 @@ test('a group begins when another is over, also when it comes later, or the cont
   const never = await groups.add({ ...second, spec: after('ok') }, commitWith());
   await queue.stop();
   ({ groups, queue } = await openGroups(store, node));
-  const ended = await until('one that cannot run has ended', async () => stateOf(never));
+  const ended = await until('the blocked array has ended', async () => stateOf(never));
   assert.deepEqual(ended, { done: 0, cancelled: 1 });
   await queue.stop();
 });
 
-test('a schedule starts its task when it is due, once for all days that were missed', async () => {
+test('a schedule runs once to catch up on several missed days', async () => {
   const store = await newStore();
-  let { schedules, queue } = await openGroups(store, new PlayedNode());
+  let { schedules, queue } = await openGroups(store, new FakeNode());
   const daily = { cron: '@daily', zone: 'UTC', overlap: 'skip', missed: 'run' } as const;
   const spec = { name: 'nightly', command: ['true'] };
-  const about = { owner: 'local', createdAt: clock.wallNow(), spec };
-  const schedule = await schedules.add({ ...about, ...daily, isPaused: false }, commitWith());
+  const common = { owner: 'local', createdAt: clock.wallNow(), spec };
+  const schedule = await schedules.add({ ...common, ...daily, isPaused: false }, commitWith());
   const isDue = async () => schedules.progressOf(schedule).nextAt !== null;
-  await until('it knows when it is due', isDue);
+  await until('the next run time is set', isDue);
   await queue.stop();
-  leapMs = 5 * 24 * 3600 * 1000;
-  ({ schedules, queue } = await openGroups(store, new PlayedNode()));
+  clockOffsetMs = 5 * 24 * 3600 * 1000;
+  ({ schedules, queue } = await openGroups(store, new FakeNode()));
   const last = async () => schedules.progressOf(schedule).last?.state === 'completed';
   await until('it has run', last);
   assert.equal(schedules.progressOf(schedule).runs, 1);
   assert.equal((await store.tasks({ name: 'nightly' }, { offset: 0, limit: 9 })).total, 1);
-  // The clock was ahead all the time, and is set right.
-  leapMs = 0;
+  // Simulate the correction of a clock that was running ahead.
+  clockOffsetMs = 0;
   queue.wake();
-  await until('it is due on the next day again', async () => {
+  await until('the next run is within a day again', async () => {
     return (schedules.progressOf(schedule).nextAt ?? 0) - clock.wallNow() <= 24 * 3600 * 1000;
   });
   await queue.stop();
 });
 
-test('a schedule starts a run at once when somebody asks, and the next one when it is due', async () => {
-  const { schedules, queue } = await openGroups(await newStore(), new PlayedNode());
+test('a manual run starts immediately and does not move the next scheduled run', async () => {
+  const { schedules, queue } = await openGroups(await newStore(), new FakeNode());
   const yearly = { cron: '@yearly', zone: 'UTC', overlap: 'skip', missed: 'run' } as const;
-  const about = { owner: 'local', createdAt: clock.wallNow(), spec: { command: ['true'] } };
-  const schedule = await schedules.add({ ...about, ...yearly, isPaused: false }, commitWith());
-  await until('it is due', async () => schedules.progressOf(schedule).nextAt !== null);
+  const common = { owner: 'local', createdAt: clock.wallNow(), spec: { command: ['true'] } };
+  const schedule = await schedules.add({ ...common, ...yearly, isPaused: false }, commitWith());
+  await until(
+    'the next run time is set',
+    async () => schedules.progressOf(schedule).nextAt !== null,
+  );
   const { nextAt } = schedules.progressOf(schedule);
   await schedules.runNow(schedule, commitWith());
   await queue.decided();
-  assert.ok(schedules.progressOf(schedule).last?.taskId, 'who asked can follow it');
+  assert.ok(schedules.progressOf(schedule).last?.taskId, 'the task id is available to the caller');
   await until('it has run', async () => {
     return schedules.progressOf(schedule).last?.state === 'completed';
   });
@@ -261,14 +272,14 @@ test('a schedule starts a run at once when somebody asks, and the next one when 
   await queue.stop();
 });
 
-test('when one is due is found out once, not in each turn: that takes time', async () => {
+test('the next run time is computed once, not on every tick', async () => {
   const store = await newStore();
   const schedules = new Schedules(store, clock, () => {});
   await schedules.start();
-  const about = { owner: 'local', createdAt: 1, spec: { command: ['true'] }, isPaused: false };
-  const usual = { ...about, zone: 'UTC', overlap: 'skip', missed: 'run' } as const;
-  const rare = await schedules.add({ ...usual, cron: '0 0 29 2 *' }, commitWith());
-  await schedules.add({ ...usual, cron: '* * * * *' }, commitWith());
+  const common = { owner: 'local', createdAt: 1, spec: { command: ['true'] }, isPaused: false };
+  const defaults = { ...common, zone: 'UTC', overlap: 'skip', missed: 'run' } as const;
+  const rare = await schedules.add({ ...defaults, cron: '0 0 29 2 *' }, commitWith());
+  await schedules.add({ ...defaults, cron: '* * * * *' }, commitWith());
   const tasks = new Dispatcher();
   const turn = (wallMs: number) => {
     const places = new PlacesLeft(tasks, roomIn(Number.POSITIVE_INFINITY));
@@ -278,15 +289,15 @@ test('when one is due is found out once, not in each turn: that takes time', asy
     return start.length;
   };
   assert.equal(turn(0), 0);
-  let asked = 0;
-  Object.defineProperty(rare, 'cron', { get: () => (asked++, '0 0 29 2 *') });
-  assert.deepEqual([turn(60_000), turn(120_000), asked], [1, 1, 0]);
+  let cronReads = 0;
+  Object.defineProperty(rare, 'cron', { get: () => (cronReads++, '0 0 29 2 *') });
+  assert.deepEqual([turn(60_000), turn(120_000), cronReads], [1, 1, 0]);
 });
 
-test('who has no place left in the queue starts no more by schedules, groups or services', async () => {
+test('schedules, arrays and services respect the queue limit of their owner', async () => {
   const store = await newStore();
   const owner = 'local';
-  const about = { owner, createdAt: 1, spec: { command: ['true'] } };
+  const common = { owner, createdAt: 1, spec: { command: ['true'] } };
   const schedules = new Schedules(store, clock, () => {});
   const groups = new Groups(store, () => {});
   const services = new Services({
@@ -298,11 +309,11 @@ test('who has no place left in the queue starts no more by schedules, groups or 
     tellRoutes() {},
   });
   const times = { cron: '* * * * *', zone: 'UTC', overlap: 'allow', missed: 'run' } as const;
-  await schedules.add({ ...about, ...times, isPaused: false }, commitWith());
-  await groups.add({ ...wanted, owner, count: 10 }, commitWith());
+  await schedules.add({ ...common, ...times, isPaused: false }, commitWith());
+  await groups.add({ ...baseArray, owner, count: 10 }, commitWith());
   const state = { isStopped: false, isProven: false, earlier: [], failure: null, isEach: false };
   const version = { image: null, generation: 1, lastGeneration: 1, replicas: 5, ...state };
-  await services.save({ ...about, ...version, id: 'a'.repeat(16), name: 'web' }, commitWith());
+  await services.save({ ...common, ...version, id: 'a'.repeat(16), name: 'web' }, commitWith());
   const tasks = new Dispatcher();
   let taken = 2 * limits.ownActiveTasksMax;
   const turn = (minute: number) => {
@@ -339,12 +350,15 @@ test('who has no place left in the queue starts no more by schedules, groups or 
   assert.deepEqual(turn(4), [1, 9, 4]);
 });
 
-test('who has most groups makes room for more, and nobody else', async () => {
+test('eviction removes arrays only from the owner with the largest share', async () => {
   const store = await newStore();
-  const { groups, queue } = await openGroups(store, new PlayedNode());
+  const { groups, queue } = await openGroups(store, new FakeNode());
   const listBytes = limits.groupListsBytesMax / 3;
   const add = async (owner: string, bytes: number) => {
-    const group = await groups.add({ ...wanted, count: 1, owner, listBytes: bytes }, commitWith());
+    const group = await groups.add(
+      { ...baseArray, count: 1, owner, listBytes: bytes },
+      commitWith(),
+    );
     await until('it has ended', async () => groups.progressOf(group).endedAt !== null);
     return group.id;
   };
@@ -357,15 +371,15 @@ test('who has most groups makes room for more, and nobody else', async () => {
   await queue.stop();
 });
 
-test('groups are in the order of their submission, after a restart, too', async () => {
+test('arrays are listed in submission order after a restart', async () => {
   const store = await newStore();
-  const { groups, queue } = await openGroups(store, new PlayedNode());
+  const { groups, queue } = await openGroups(store, new FakeNode());
   const ids: string[] = [];
   for (let count = 0; count < 11; count++) {
-    ids.push((await groups.add({ ...wanted, count: 1 }, commitWith())).id);
+    ids.push((await groups.add({ ...baseArray, count: 1 }, commitWith())).id);
   }
   await queue.stop();
-  const next = await openGroups(store, new PlayedNode());
+  const next = await openGroups(store, new FakeNode());
   assert.deepEqual(
     next.groups.all.map(({ id }) => id),
     ids,

@@ -1,3 +1,4 @@
+/** The job array reconciler: stores arrays, creates their tasks and counts the results. */
 import { MusterError } from '../../../lib/errors.ts';
 import { isGroupId } from '../../../lib/ids.ts';
 import { limits } from '../../../lib/limits.ts';
@@ -24,12 +25,13 @@ import {
   newProgress,
 } from '../model/array.ts';
 
-/** The number of the last group, under its only name. */
+/** Key of the only document in `group-numbers`, which holds the last array number issued. */
 const lastNumber = 'last';
 
 /**
- * Many tasks under one id: starts as many as there is room for, and counts how they end. Only a turn of the
- * queue changes how far a group is; what people want of it stands apart.
+ * Manages job arrays. Creates as many element tasks as the queue has capacity for, and counts how
+ * they end. Only a tick of the queue changes an array's `GroupProgress`. User requests (cancel,
+ * retry) change the separate `GroupRecord`.
  */
 export class Groups implements Reconciler {
   readonly #store: Store;
@@ -37,16 +39,18 @@ export class Groups implements Reconciler {
   readonly #notices: Pick<Notices, 'ended'> | undefined;
   readonly #groups = new Collection<GroupRecord>('groups');
   readonly #progress = new Collection<GroupProgress>('group-progress');
-  /** By group and stretch: `g12/0`. */
+  /** Keyed by array id and block number, such as `g12/0`. */
   readonly #marks = new Collection<ElementMarks>('group-marks');
   readonly #numbers = new Collection<number>('group-numbers');
   readonly #due = new Set<string>();
-  /** Those that have ended, for what runs after them. */
-  readonly #over = new Set<string>();
+  /**
+   * Ids of ended arrays to report in the next tick, so that tasks that depend on them can proceed.
+   */
+  readonly #ended = new Set<string>();
 
   /**
-   * @param wake has the queue decide anew
-   * @param notices absent: nobody is told of their ends
+   * @param wake Schedules a tick of the queue.
+   * @param notices If absent, no notification is sent when an array ends.
    */
   constructor(store: Store, wake: () => void, notices?: Pick<Notices, 'ended'>) {
     this.#store = store;
@@ -60,7 +64,7 @@ export class Groups implements Reconciler {
     }
     for (const group of this.all) {
       if (this.progressOf(group).endedAt === null) this.#due.add(group.id);
-      else this.#over.add(group.id);
+      else this.#ended.add(group.id);
     }
   }
 
@@ -76,7 +80,7 @@ export class Groups implements Reconciler {
     return this.#progress.get(id) ?? newProgress(createdAt);
   }
 
-  /** Hashes of the files that tasks need which are still to come. */
+  /** Returns the hashes of the input files that unfinished arrays still need. */
   neededFiles(): readonly string[] {
     const live = this.all.filter((group) => this.progressOf(group).endedAt === null);
     return live.flatMap(({ spec, items }) => {
@@ -85,31 +89,31 @@ export class Groups implements Reconciler {
     });
   }
 
-  /** Gives it an id. What ended long ago makes room. */
+  /** Assigns an id and stores the array. At the limit, evicts old ended arrays. */
   async add(group: Omit<GroupRecord, 'id'>, commit: AuditedCommit): Promise<GroupRecord> {
     const number = (this.#numbers.get(lastNumber) ?? 0) + 1;
     const added = { ...group, id: `g${number}` };
     const steps = [
-      ...this.#makeRoom(group),
+      ...this.#evict(group),
       this.#numbers.put(lastNumber, number),
       this.#groups.put(added.id, added),
     ];
     await commit.saying({ subject: added.id }).commit(this.#store, [], steps);
-    this.#lookAt(added);
+    this.#markDue(added);
     return added;
   }
 
   async save(group: GroupRecord, commit: AuditedCommit): Promise<void> {
     await commit.commit(this.#store, [], [this.#groups.put(group.id, group)]);
-    this.#lookAt(group);
+    this.#markDue(group);
   }
 
-  #lookAt({ id }: GroupRecord): void {
+  #markDue({ id }: GroupRecord): void {
     this.#due.add(id);
     this.#wake();
   }
 
-  #makeRoom({ listBytes, owner }: Omit<GroupRecord, 'id'>): readonly Step[] {
+  #evict({ listBytes, owner }: Omit<GroupRecord, 'id'>): readonly Step[] {
     const { groupsMax, groupListsBytesMax: bytesMax } = limits;
     const unfinished = new Set(this.unfinished());
     const own = [...unfinished].filter((group) => group.owner === owner).length;
@@ -119,19 +123,19 @@ export class Groups implements Reconciler {
       this.all.filter((group) => !unfinished.has(group)),
       (group) => group.owner,
     );
-    const gone: GroupRecord[] = [];
+    const evicted: GroupRecord[] = [];
     while (count >= groupsMax || bytes > bytesMax) {
-      const [oldest] = mostOf(ended.values());
+      const [oldest] = largestShare(ended.values());
       if (oldest === undefined) {
-        throw tooManyGroups(`${count} have not ended, with lists of ${bytes} bytes`);
+        throw tooManyGroups(`${count} are unfinished, and their item lists total ${bytes} bytes`);
       }
       ended.set(oldest.owner, ended.get(oldest.owner)?.slice(1) ?? []);
       count -= 1;
       bytes -= oldest.listBytes;
-      gone.push(oldest);
+      evicted.push(oldest);
     }
-    if (own >= groupsMax / 2) throw tooManyGroups(`${own} of yours have not ended`);
-    const ids = new Set(gone.map(({ id }) => id));
+    if (own >= groupsMax / 2) throw tooManyGroups(`${own} of yours are unfinished`);
+    const ids = new Set(evicted.map(({ id }) => id));
     const marks = this.#marks.all().filter(([id]) => ids.has(id.split('/')[0] ?? ''));
     return [
       ...[...ids].flatMap((id) => [this.#groups.delete(id), this.#progress.delete(id)]),
@@ -139,34 +143,36 @@ export class Groups implements Reconciler {
     ];
   }
 
-  /** Never by itself: what it waits for is a change. */
+  /**
+   * Returns 0 if work is pending, otherwise infinity: arrays react to changes and have no timers.
+   */
   wakeAt(): number {
-    return this.#due.size + this.#over.size > 0 ? 0 : Number.POSITIVE_INFINITY;
+    return this.#due.size + this.#ended.size > 0 ? 0 : Number.POSITIVE_INFINITY;
   }
 
   reconcile(at: Moment, tasks: Dispatcher, changed: WhatChanged): ReconcileResult {
     const { isFleetChanged, changedGroups, places } = changed;
-    const ended = [...this.#over].flatMap((id) => {
+    const ended = [...this.#ended].flatMap((id) => {
       const group = this.find(id);
       if (group === undefined) return [];
       const progress = this.progressOf(group);
       const { name = id } = group.spec;
       return progress.endedAt === null ? [] : [{ id, state: endStateOf(group, progress), name }];
     });
-    this.#over.clear();
-    const steered: ReconcileResult = { start: [], stop: [], steps: [], ended };
-    const looked = new Set([...this.#due, ...changedGroups].filter(isGroupId));
+    this.#ended.clear();
+    const result: ReconcileResult = { start: [], stop: [], steps: [], ended };
+    const dueIds = new Set([...this.#due, ...changedGroups].filter(isGroupId));
     this.#due.clear();
-    const live = isFleetChanged || looked.size > 0 ? this.unfinished() : [];
+    const live = isFleetChanged || dueIds.size > 0 ? this.unfinished() : [];
     for (const group of live) {
-      if (isFleetChanged || looked.has(group.id)) {
-        this.#reconcileOne(at, tasks, group, { count: live.length, places }, steered);
+      if (isFleetChanged || dueIds.has(group.id)) {
+        this.#reconcileOne(at, tasks, group, { count: live.length, places }, result);
       }
     }
-    return steered;
+    return result;
   }
 
-  /** Those that may start tasks. */
+  /** Returns the arrays that may still start tasks. */
   unfinished(): readonly GroupRecord[] {
     return this.all.filter((group) => {
       const { endedAt, repeats } = this.progressOf(group);
@@ -188,17 +194,18 @@ export class Groups implements Reconciler {
     if (members.some(({ record }) => record.state !== 'pending')) turn.open();
     if (isEnding(group, turn.progress)) {
       const { blockedBecause } = turn.progress;
-      const reason = group.cancelReason ?? blockedBecause ?? 'another task of its group has failed';
+      const reason = group.cancelReason ?? blockedBecause ?? 'another task in the job array failed';
       for (const { record } of members) {
         if (record.cancelReason === null) out.stop.push({ taskId: record.id, reason });
       }
     }
     const placed = members.filter(({ isPlaced }) => isPlaced).length;
-    // Whose end would have it looked at again, if it had no task at all?
-    const grant = (wanted: number) =>
+    // An array with no tasks always gets one: otherwise no task change would trigger its next
+    // reconcile.
+    const grant = (requested: number) =>
       Math.max(
-        members.length === 0 ? Math.min(1, wanted) : 0,
-        places.take(owner, group.spec, wanted),
+        members.length === 0 ? Math.min(1, requested) : 0,
+        places.take(owner, group.spec, requested),
       );
     const started = turn.start({ placed, waiting: members.length - placed }, count, grant);
     for (const position of started) {
@@ -211,17 +218,17 @@ export class Groups implements Reconciler {
   }
 
   #turnOf(group: GroupRecord): GroupTurn {
-    const marksOf = (stretch: number) => this.#marks.get(`${group.id}/${stretch}`);
+    const marksOf = (block: number) => this.#marks.get(`${group.id}/${block}`);
     return new GroupTurn(group, this.progressOf(group), marksOf);
   }
 
   #stepsOf(group: GroupRecord, { progress, marks }: GroupTurn): readonly Step[] {
     const { id } = group;
-    if (progress.endedAt !== null) this.#over.add(id);
+    if (progress.endedAt !== null) this.#ended.add(id);
     return [
       ...this.#noticesOf(group, progress),
       ...(progress === this.#progress.get(id) ? [] : [this.#progress.put(id, progress)]),
-      ...[...marks].map(([stretch, marked]) => this.#marks.put(`${id}/${stretch}`, marked)),
+      ...[...marks].map(([block, marked]) => this.#marks.put(`${id}/${block}`, marked)),
     ];
   }
 
@@ -229,19 +236,22 @@ export class Groups implements Reconciler {
     const { id, count, spec } = group;
     if (progress.endedAt === null || this.progressOf(group).endedAt !== null) return [];
     const state = endStateOf(group, progress);
-    const how = state === 'cancelled' ? 'was cancelled' : `has ${state}`;
-    const text = `${spec.name ?? id} ${how}: ${progress.done} of ${count} have completed`;
+    const verb = state === 'cancelled' ? 'was cancelled' : state;
+    const text = `${spec.name ?? id} ${verb}: ${progress.done} of ${count} tasks completed`;
     return this.#notices?.ended(spec, { id, path: `/tasks?q=group:${id}`, text }) ?? [];
   }
 
-  /** Counts what has ended, in the commit that stores it, so that each is counted once. */
+  /**
+   * Counts ended tasks in the same commit that stores them, so that each is counted exactly once.
+   */
   counted(at: Moment, { inserts, updates }: Batch): readonly Step[] {
     const turns = new Map<string, GroupTurn>();
     for (const record of [...inserts, ...updates]) {
       const { group: member, state, spec } = record;
       if (state === 'pending') {
-        // It may have come too late to hear of it.
-        for (const id of Object.keys(spec.after ?? {})) if (isGroupId(id)) this.#over.add(id);
+        // The task may have been submitted after the array it depends on ended, so report that
+        // again.
+        for (const id of Object.keys(spec.after ?? {})) if (isGroupId(id)) this.#ended.add(id);
       }
       if (member?.index === undefined || !isTerminal(state)) continue;
       const group = this.find(member.id);
@@ -254,15 +264,18 @@ export class Groups implements Reconciler {
       const group = this.find(id);
       if (group === undefined) return [];
       turn.settle(at.wallMs);
-      // The others are to end.
+      // Reconcile again to cancel the remaining tasks.
       if (group.failFast && turn.progress.failed > 0) this.#due.add(id);
       return this.#stepsOf(group, turn);
     });
   }
 }
 
-/** Of the owner whose groups take most: nobody pushes out those of others. Empty: there are none. */
-function mostOf(all: Iterable<readonly GroupRecord[]>): readonly GroupRecord[] {
+/**
+ * Returns the arrays of the owner who uses the largest share of the limits, or [] if there are
+ * none. Evicting from that owner stops one user from displacing the arrays of others.
+ */
+function largestShare(all: Iterable<readonly GroupRecord[]>): readonly GroupRecord[] {
   const { groupsMax, groupListsBytesMax } = limits;
   const shareOf = (groups: readonly GroupRecord[]) =>
     groups.reduce((sum, each) => sum + 1 / groupsMax + each.listBytes / groupListsBytesMax, 0);
@@ -271,7 +284,7 @@ function mostOf(all: Iterable<readonly GroupRecord[]>): readonly GroupRecord[] {
   return most;
 }
 
-/** Of one that is over. */
+/** Returns the final state of an array that has ended. */
 export function endStateOf(
   { cancelReason, count }: GroupRecord,
   { done, failed }: GroupProgress,
@@ -281,8 +294,8 @@ export function endStateOf(
 }
 
 function tooManyGroups(details: string): MusterError {
-  return new MusterError('RESOURCE_EXHAUSTED', 'there are too many groups of tasks', {
+  return new MusterError('RESOURCE_EXHAUSTED', 'too many job arrays', {
     details,
-    suggestion: 'wait until one has ended, or cancel one: muster groups list',
+    suggestion: 'wait for one to finish, or cancel one; to list them, run: muster groups list',
   });
 }

@@ -1,3 +1,7 @@
+/**
+ * Handlers of the job array endpoints: submit, list, show, wait, results, cancel, retry and
+ * archive.
+ */
 import type { Call } from '../../../accounts/controller/audit.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { limits } from '../../../lib/limits.ts';
@@ -26,10 +30,9 @@ import { filledLengthMax, hasPlaceholder } from '../model/template.ts';
 import { type ArchiveReader, noOutput, writeGroupArchive } from './archive.ts';
 import { endStateOf, type Groups } from './arrays.ts';
 
-/** Elements that are looked at before others have their turn. */
+/** Number of elements to validate before yielding to the event loop. */
 const checkedAtOnce = 500;
 
-/** What the operations on groups are made of. */
 export interface GroupOperationsDeps {
   readonly groups: Groups;
   readonly tasks: TaskOperations;
@@ -41,19 +44,22 @@ export interface GroupOperationsDeps {
   };
 }
 
-/** What is packed while it is read. */
+/** An archive that is generated while it is read. */
 interface GroupArchive {
   readonly name: string;
-  /** Rejects with RESOURCE_EXHAUSTED, and with what `take` of the reader rejects with. */
+  /**
+   * Rejects with RESOURCE_EXHAUSTED at the limit of concurrent downloads, or with the reader's
+   * error.
+   */
   read(reader: ArchiveReader): Promise<void>;
 }
 
 type Submission = Input<(typeof endpoints)['submit']>;
 
-/** What people do with groups. */
+/** Implements the job array API. */
 export class GroupOperations {
   readonly #deps: GroupOperationsDeps;
-  readonly #archivePlaces = new CallerQuota(limits.archiveReadersMax);
+  readonly #archiveQuota = new CallerQuota(limits.archiveReadersMax);
 
   constructor(deps: GroupOperationsDeps) {
     this.#deps = deps;
@@ -68,19 +74,19 @@ export class GroupOperations {
       const group = this.#find(id);
       return { ...this.#view(group), is_owner: this.#deps.tasks.isOwner(caller, group) };
     },
-    submit: async (wanted, { caller, commit }) => {
+    submit: async (submission, { caller, commit }) => {
       const { groups } = this.#deps;
       const { actor } = caller.principal;
-      const { idempotency_key: key = null } = wanted;
-      const known = groups.all.find((one) => one.key === key && one.owner === actor);
-      if (key !== null && known !== undefined) return this.#view(known);
-      const group = await this.#fresh(caller, wanted);
+      const { idempotency_key: key = null } = submission;
+      const existing = groups.all.find((one) => one.key === key && one.owner === actor);
+      if (key !== null && existing !== undefined) return this.#view(existing);
+      const group = await this.#newRecord(caller, submission);
       return this.#view(await groups.add(group, commit));
     },
     wait: async ({ id, timeout_ms: timeoutMs }, { life }) => {
       const group = this.#find(id);
-      const isOver = () => this.#deps.groups.progressOf(group).endedAt !== null;
-      await this.#until(id, async () => isOver(), timeoutMs, life());
+      const hasFinished = () => this.#deps.groups.progressOf(group).endedAt !== null;
+      await this.#until(id, async () => hasFinished(), timeoutMs, life());
       return this.#view(this.#find(id));
     },
     results: async ({ id, order = 'ended', after, timeout_ms: timeoutMs = 0 }, { life }) => {
@@ -88,41 +94,42 @@ export class GroupOperations {
       const by = order === 'ended' ? 'rank' : 'index';
       const last = after ?? (by === 'rank' ? 0 : -1);
       let results: readonly GroupResultView[] = [];
-      // Before the last look, so that nothing which ends meanwhile is missed by who trusts it.
+      // The view is taken before the results, so a client that sees an ended array has missed none.
       let view = this.#view(group);
-      const look = async () => {
+      const poll = async () => {
         view = this.#view(this.#find(id));
         if (view.ended_at !== null) {
-          // It is over as soon as that is being stored: what has ended last may not be there yet.
+          // The array counts as ended while its last commit is still in flight. Wait for that
+          // commit.
           await this.#deps.store.commit([]);
           view = this.#view(this.#find(id));
         }
         results = await this.#results(group, by, last, view.ended_at !== null);
         return results.length > 0 || view.ended_at !== null;
       };
-      await this.#until(id, look, timeoutMs, life());
+      await this.#until(id, poll, timeoutMs, life());
       return { group: view, results };
     },
     cancel: async ({ id }, { caller, commit }) => {
-      const group = this.#findToHandle(caller, id);
+      const group = this.#findForUpdate(caller, id);
       if (this.#deps.groups.progressOf(group).endedAt !== null) throw hasEnded(group);
       const cancelReason = `cancelled by ${caller.principal.actor}`;
       await this.#deps.groups.save({ ...group, cancelReason }, commit);
       return this.#view(this.#find(id));
     },
     retry: async ({ id }, { caller, commit }) => {
-      const group = this.#findToHandle(caller, id);
+      const group = this.#findForUpdate(caller, id);
       const { failed, cancelled, next, endedAt } = this.#deps.groups.progressOf(group);
       const isLeft = endedAt !== null && next < group.count;
       if (failed + cancelled === 0 && !isLeft) throw nothingFailed(group);
       this.#deps.tasks.refuseForeign(caller, group.spec, group);
-      const again = { ...group, cancelReason: null, repeats: group.repeats + 1 };
-      await this.#deps.groups.save(again, commit);
+      const retried = { ...group, cancelReason: null, repeats: group.repeats + 1 };
+      await this.#deps.groups.save(retried, commit);
       return this.#view(this.#find(id));
     },
   };
 
-  /** Everything that there is of a group, as a ZIP archive of a size that is not known. */
+  /** Opens the results of an array as a ZIP archive. The size is not known in advance. */
   openArchive(caller: KnownCaller, id: string): GroupArchive {
     const { groups, tasks } = this.#deps;
     const group = this.#find(id);
@@ -135,31 +142,31 @@ export class GroupOperations {
     const write = async (reader: ArchiveReader) =>
       writeGroupArchive({ ...this.#deps, directoryOf }, group, groups.progressOf(group), reader);
     const read = async (reader: ArchiveReader) =>
-      this.#archivePlaces.during(caller, () => write(reader));
+      this.#archiveQuota.during(caller, () => write(reader));
     return { name: `${group.id}.zip`, read };
   }
 
-  async #fresh(caller: KnownCaller, wanted: Submission): Promise<Omit<GroupRecord, 'id'>> {
+  async #newRecord(caller: KnownCaller, submission: Submission): Promise<Omit<GroupRecord, 'id'>> {
     const { tasks, queue, clock } = this.#deps;
-    // The schema's own type, which only the wire makes read-only: a copy is ours.
-    const own = structuredClone(wanted.spec as TaskSpec);
+    // The schema describes TaskSpec and only the wire type is read-only, so a copy is safe to cast.
+    const own = structuredClone(submission.spec as TaskSpec);
     const [spec = own] = await tasks.withWholeIds(caller, [own]);
-    refuseUnrepeatable(spec);
-    const elements = this.#elementsOf(wanted, spec);
+    rejectUnsupportedSpec(spec);
+    const elements = this.#elementsOf(submission, spec);
     const group = {
       owner: caller.principal.actor,
       createdAt: clock.wallNow(),
       spec,
       ...elements,
-      maxRunning: wanted.max_running ?? null,
-      failFast: wanted.fail_fast ?? false,
+      maxRunning: submission.max_running ?? null,
+      failFast: submission.fail_fast ?? false,
       cancelReason: null,
       repeats: 0,
-      key: wanted.idempotency_key ?? null,
+      key: submission.idempotency_key ?? null,
     };
     await this.#check({ ...group, id: '' });
     tasks.refuseForeign(caller, spec);
-    if (!wanted.each_node) queue.refuseImpossible(spec);
+    if (!submission.each_node) queue.refuseImpossible(spec);
     return group;
   }
 
@@ -168,23 +175,26 @@ export class GroupOperations {
     spec: TaskSpec,
   ): Pick<GroupRecord, 'count' | 'first' | 'step' | 'items' | 'listBytes'> {
     if ([array, items, isEach || undefined].filter((one) => one !== undefined).length !== 1) {
-      throw invalid('say one of array, items and each_node', 'it says what the elements are');
+      throw invalid(
+        'specify exactly one of array, items and each_node',
+        'they define the elements',
+      );
     }
     if (array !== undefined) {
       const { first, last, step = 1 } = array;
       const count = Math.floor((last - first) / step) + 1;
       if (count < 1)
-        throw invalid('the array has no element', `it begins at ${first}, and ends at ${last}`);
+        throw invalid('the array is empty', `the first index is ${first} and the last is ${last}`);
       if (count > limits.groupElementsMax) {
         throw invalid(
           'the array has too many elements',
-          `${count}, of at most ${limits.groupElementsMax}`,
+          `it has ${count}; the limit is ${limits.groupElementsMax}`,
         );
       }
       return { count, first, step, items: null, listBytes: 0 };
     }
     if (items !== undefined) {
-      // See `#fresh`.
+      // Safe for the same reason as the cast in `#newRecord`.
       const own = structuredClone(items) as NonNullable<GroupRecord['items']>;
       const listBytes = JSON.stringify(own).length;
       return { count: own.length, first: 1, step: 1, items: own, listBytes };
@@ -192,39 +202,44 @@ export class GroupOperations {
     const nodes = this.#deps.queue.dispatcher.nodesFor(spec).map(({ id }) => ({ node: id }));
     if (nodes.length === 0) {
       this.#deps.queue.refuseImpossible(spec);
-      throw new MusterError('UNSATISFIABLE', 'no machine that is online matches', {
+      throw new MusterError('UNSATISFIABLE', 'no online node matches the requirements', {
         suggestion: 'see: muster nodes list',
       });
     }
     return { count: nodes.length, first: 1, step: 1, items: nodes, listBytes: 0 };
   }
 
-  /** What an item makes of its task must be as sound as what is said of all. */
+  /**
+   * Validates the element specs, which can be invalid after substitution even if the template is
+   * valid.
+   */
   async #check(group: GroupRecord): Promise<void> {
     const { spec, items } = group;
-    const isOwn = spec.outputs?.some(hasPlaceholder) || items?.some(({ inputs }) => inputs);
+    const hasPerElementFiles =
+      spec.outputs?.some(hasPlaceholder) || items?.some(({ inputs }) => inputs);
     const lengths = items?.map(({ text = '' }) => text.length) ?? [0];
     const longest = lengths.indexOf(lengths.reduce((most, length) => Math.max(most, length), 0));
-    // Before it is filled in: placeholders by the thousand, and a long text, would take all memory.
+    // Check the size before substituting: many placeholders times a long item could exhaust memory.
     const templates = [...spec.command, ...(spec.outputs ?? [])];
     const filled = templates.map((each) => filledLengthMax(each, lengths[longest] ?? 0));
     if (filled.reduce((sum, length) => sum + length, 0) > limits.specBytesMax) {
       throw invalid(
-        'the tasks become too large',
-        `with their items in place, command and outputs have more than ${limits.specBytesMax} bytes`,
+        'the tasks are too large',
+        `after substitution, the command and outputs exceed ${limits.specBytesMax} bytes`,
       );
     }
     const sizes = new Map<string, number | undefined>();
     await this.#checkElement(group, longest, sizes);
-    if (!isOwn) return;
+    if (!hasPerElementFiles) return;
     const { inputs = [], outputs = [] } = spec;
     if (lengths.length * (inputs.length + outputs.length) > limits.groupFilesMax) {
       throw invalid(
-        'the elements have too many files together',
-        `${lengths.length} elements with ${inputs.length + outputs.length} each; at most ${limits.groupFilesMax}`,
+        'the job array has too many files in total',
+        `${lengths.length} elements with ${inputs.length + outputs.length} files each; the limit is ${limits.groupFilesMax}`,
       );
     }
-    // All else is the same for all. Others have their turn meanwhile.
+    // Only the files still need checking per element. Yield regularly to keep the event loop
+    // responsive.
     const files = { ...group, spec: { command: ['true'], inputs, outputs } };
     for (const position of lengths.keys()) {
       if (position % checkedAtOnce === 0) await new Promise(setImmediate);
@@ -239,11 +254,11 @@ export class GroupOperations {
   ): Promise<void> {
     const own = elementSpec(group, position);
     const where = group.items === null ? '' : `items/${position}/`;
-    const leadsOut = own.outputs?.find((path) => /^\/|(^|\/)\.\.(\/|$)/.test(path));
-    if (leadsOut !== undefined) {
+    const escapingPath = own.outputs?.find((path) => /^\/|(^|\/)\.\.(\/|$)/.test(path));
+    if (escapingPath !== undefined) {
       throw invalid(
-        'an output file must lie in the work folder',
-        `${where}${JSON.stringify(leadsOut.slice(0, 80))} leads out of it`,
+        'an output file must be inside the working directory',
+        `${where}${JSON.stringify(escapingPath.slice(0, 80))} is outside it`,
       );
     }
     await this.#deps.tasks.check(own, where, sizes);
@@ -253,7 +268,7 @@ export class GroupOperations {
     { id, first, step }: GroupRecord,
     by: 'rank' | 'index',
     after: number,
-    isOver: boolean,
+    hasFinished: boolean,
   ): Promise<readonly GroupResultView[]> {
     const { store, tasks } = this.#deps;
     const found = await store.elements(id, { by, after, limit: resultsMax });
@@ -262,8 +277,8 @@ export class GroupOperations {
     for (const task of found) {
       const { rank, outcome, group } = task;
       const index = group?.index ?? 0;
-      // One that has not ended, or that had no task yet, holds up those behind it.
-      if (by === 'index' && !isOver && (rank === null || index !== expected)) break;
+      // In index order, an element that has not ended or has no task yet blocks the later ones.
+      if (by === 'index' && !hasFinished && (rank === null || index !== expected)) break;
       if (rank === null) continue;
       expected = index + step;
       const { stdout = noOutput, stderr = noOutput } = outcome ?? {};
@@ -272,10 +287,13 @@ export class GroupOperations {
     return results;
   }
 
-  /** Until it is so, the time is over, or the caller is gone. Looks when a task of the group has changed. */
+  /**
+   * Waits until the condition holds, the timeout expires or the caller disconnects. Re-evaluates
+   * the condition whenever a task of the array changes.
+   */
   async #until(
     id: string,
-    isSo: () => Promise<boolean>,
+    condition: () => Promise<boolean>,
     timeoutMs = waitMsMax,
     life: AbortSignal,
   ): Promise<void> {
@@ -283,14 +301,14 @@ export class GroupOperations {
     const over = new AbortController();
     let next = Promise.withResolvers<void>();
     const stopWatching = queue.watch(id, () => next.resolve());
-    const giveUp = () => {
+    const stopWaiting = () => {
       over.abort();
       next.resolve();
     };
-    const stopTimer = clock.after(Math.min(timeoutMs, waitMsMax), giveUp);
-    life.addEventListener('abort', giveUp, { once: true });
+    const stopTimer = clock.after(Math.min(timeoutMs, waitMsMax), stopWaiting);
+    life.addEventListener('abort', stopWaiting, { once: true });
     try {
-      while (!(await isSo()) && !over.signal.aborted && !life.aborted) {
+      while (!(await condition()) && !over.signal.aborted && !life.aborted) {
         await next.promise;
         next = Promise.withResolvers();
       }
@@ -306,7 +324,7 @@ export class GroupOperations {
     throw noSuch('group', id, []);
   }
 
-  #findToHandle(caller: KnownCaller, id: string): GroupRecord {
+  #findForUpdate(caller: KnownCaller, id: string): GroupRecord {
     const group = this.#find(id);
     if (!this.#deps.tasks.isOwner(caller, group)) requireRole(caller, 'operator');
     return group;
@@ -378,12 +396,12 @@ function filesBy({ items, spec: { outputs = [] } }: GroupRecord): GroupView['out
   return outputs.length > 0 && outputs.every(hasPlaceholder) ? 'name' : 'index';
 }
 
-function refuseUnrepeatable({ stdin, lifetime }: TaskSpec): void {
+function rejectUnsupportedSpec({ stdin, lifetime }: TaskSpec): void {
   if (stdin === 'stream') {
-    throw invalid('many tasks cannot read one standard input', 'send it along as a file: inputs');
+    throw invalid('a job array cannot stream standard input', 'pass the data as a file in inputs');
   }
   if (lifetime === 'service') {
-    throw invalid('a group has no services', 'they never end; make one with replicas instead');
+    throw invalid('a job array cannot contain services', 'create a service with replicas instead');
   }
 }
 
@@ -392,13 +410,13 @@ function invalid(message: string, details: string): MusterError {
 }
 
 function hasEnded({ id }: GroupRecord): MusterError {
-  return new MusterError('CONFLICT', `the group ${id} has ended`, {
-    suggestion: `run again what failed: muster tasks retry ${id}`,
+  return new MusterError('CONFLICT', `job array ${id} has already ended`, {
+    suggestion: `to retry its failed tasks, run: muster tasks retry ${id}`,
   });
 }
 
 function nothingFailed({ id }: GroupRecord): MusterError {
-  return new MusterError('CONFLICT', 'there is nothing to run again', {
-    details: `no task of ${id} has failed or was cancelled`,
+  return new MusterError('CONFLICT', 'there is nothing to retry', {
+    details: `${id} has no failed or cancelled tasks`,
   });
 }

@@ -1,3 +1,4 @@
+/** Tests of how a job array starts, counts and retries its elements. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
@@ -31,24 +32,24 @@ function group(changes: Partial<GroupRecord> = {}): GroupRecord {
   };
 }
 
-/** A group with the tasks that it has, turn by turn, as the store keeps it between them. */
-class Played {
+/** Drives an array tick by tick, and holds the state that the store would hold between ticks. */
+class ArrayHarness {
   group: GroupRecord;
   progress: GroupProgress = newProgress(0);
   readonly marks = new Map<number, ElementMarks>();
-  /** By index. */
+  /** Indexes of the elements that have an unfinished task. */
   readonly live = new Set<number>();
 
-  constructor(wanted: GroupRecord) {
-    this.group = wanted;
+  constructor(definition: GroupRecord) {
+    this.group = definition;
   }
 
   turn(work: (turn: GroupTurn) => void): void {
-    const turn = new GroupTurn(this.group, this.progress, (stretch) => this.marks.get(stretch));
+    const turn = new GroupTurn(this.group, this.progress, (block) => this.marks.get(block));
     work(turn);
     turn.settle(1);
     this.progress = turn.progress;
-    for (const [stretch, marks] of turn.marks) this.marks.set(stretch, marks);
+    for (const [block, marks] of turn.marks) this.marks.set(block, marks);
   }
 
   start(placed = 0): readonly number[] {
@@ -59,7 +60,7 @@ class Played {
       const members = { placed, waiting: this.live.size - placed };
       indexes = turn.start(members, 1).map((position) => first + position * step);
       for (const index of indexes) {
-        assert.ok(!this.live.has(index), `${index} runs already`);
+        assert.ok(!this.live.has(index), `${index} is already running`);
         this.live.add(index);
       }
     });
@@ -72,7 +73,7 @@ class Played {
   }
 }
 
-test('whatever fails and is repeated when, each element completes once, and the counts agree', () => {
+test('each element completes once and the counts agree, for any order of failures and retries', () => {
   const steps = fc.array(fc.record({ pick: fc.nat(), end: fc.nat(3), repeats: fc.nat(9) }));
   const shape = fc.record({
     count: fc.oneof(fc.integer({ min: 1, max: 30 }), fc.constant(stretchLength + 3)),
@@ -81,66 +82,66 @@ test('whatever fails and is repeated when, each element completes once, and the 
     maxRunning: fc.option(fc.integer({ min: 1, max: 9 })),
   });
   fc.assert(
-    fc.property(shape, steps, (wanted, ends) => {
-      const played = new Played(group(wanted));
+    fc.property(shape, steps, (definition, ends) => {
+      const harness = new ArrayHarness(group(definition));
       const completed = new Set<number>();
       const endOne = (pick: number, state: TaskState) => {
-        const index = [...played.live][pick % played.live.size];
+        const index = [...harness.live][pick % harness.live.size];
         if (index === undefined) return;
-        played.end(index, state);
+        harness.end(index, state);
         if (state !== 'completed') return;
         assert.ok(!completed.has(index), `${index} has completed twice`);
         completed.add(index);
       };
       const repeat = () => {
-        played.group = { ...played.group, repeats: played.group.repeats + 1 };
+        harness.group = { ...harness.group, repeats: harness.group.repeats + 1 };
       };
       for (const { pick, end, repeats } of ends) {
-        played.start();
-        assert.ok(played.live.size <= (wanted.maxRunning ?? 1000));
+        harness.start();
+        assert.ok(harness.live.size <= (definition.maxRunning ?? 1000));
         endOne(pick, (['completed', 'failed', 'timeout', 'cancelled'] as const)[end] ?? 'failed');
         if (repeats === 0) repeat();
-        const { next, again, done, failed, cancelled } = played.progress;
-        assert.equal(next - again, done + failed + cancelled + played.live.size);
+        const { next, again, done, failed, cancelled } = harness.progress;
+        assert.equal(next - again, done + failed + cancelled + harness.live.size);
       }
       repeat();
       do {
-        played.start();
-        while (played.live.size > 0) endOne(0, 'completed');
-      } while (played.progress.endedAt === null);
-      assert.equal(completed.size, wanted.count);
-      assert.equal(played.progress.done, wanted.count);
+        harness.start();
+        while (harness.live.size > 0) endOne(0, 'completed');
+      } while (harness.progress.endedAt === null);
+      assert.equal(completed.size, definition.count);
+      assert.equal(harness.progress.done, definition.count);
     }),
     { numRuns: 60 },
   );
 });
 
-test('a group is over once all ends are counted', () => {
-  const played = new Played(group({ count: 2 }));
-  played.start();
-  played.end(0, 'completed');
-  // The other one has ended, too, and that is being stored.
-  played.live.clear();
-  played.start();
-  assert.equal(played.progress.endedAt, null);
+test('an array does not end until every ended task is counted', () => {
+  const harness = new ArrayHarness(group({ count: 2 }));
+  harness.start();
+  harness.end(0, 'completed');
+  // The other task has ended too, but its commit has not counted it yet.
+  harness.live.clear();
+  harness.start();
+  assert.equal(harness.progress.endedAt, null);
 });
 
-test('no more tasks wait than machines need, however large the group is', () => {
-  const played = new Played(group({ count: 1_000_000 }));
-  assert.equal(played.start().length, 1000);
-  assert.equal(played.start().length, 0);
-  assert.equal(played.start(600).length, 600);
-  assert.equal(played.progress.endedAt, null);
+test('the number of waiting tasks is bounded regardless of the array size', () => {
+  const harness = new ArrayHarness(group({ count: 1_000_000 }));
+  assert.equal(harness.start().length, 1000);
+  assert.equal(harness.start().length, 0);
+  assert.equal(harness.start(600).length, 600);
+  assert.equal(harness.progress.endedAt, null);
 });
 
-test('the first failure ends a group that wants it so, and a repetition goes on', () => {
-  const played = new Played(group({ failFast: true, maxRunning: 2 }));
-  assert.deepEqual(played.start(), [0, 1]);
-  played.end(0, 'failed');
-  assert.deepEqual(played.start(), []);
-  played.end(1, 'cancelled');
-  assert.equal(played.progress.endedAt, 1);
-  played.group = { ...played.group, repeats: 1 };
-  assert.deepEqual(played.start(), [0, 1]);
-  assert.equal(played.progress.endedAt, null);
+test('fail-fast ends an array at the first failure, and a retry resumes it', () => {
+  const harness = new ArrayHarness(group({ failFast: true, maxRunning: 2 }));
+  assert.deepEqual(harness.start(), [0, 1]);
+  harness.end(0, 'failed');
+  assert.deepEqual(harness.start(), []);
+  harness.end(1, 'cancelled');
+  assert.equal(harness.progress.endedAt, 1);
+  harness.group = { ...harness.group, repeats: 1 };
+  assert.deepEqual(harness.start(), [0, 1]);
+  assert.equal(harness.progress.endedAt, null);
 });

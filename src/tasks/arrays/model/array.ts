@@ -1,55 +1,64 @@
+/**
+ * The state of a job array, and the rules for starting, counting and retrying its elements.
+ *
+ * An element is unstarted (its position is at least `next`), live (it has an unfinished task),
+ * completed, failed, cancelled, or queued for a retry (its bit in `again` is set).
+ *
+ * Invariants: an element has at most one live task and completes at most once, and `next - again =
+ * done + failed + cancelled + live`.
+ */
 import type { TaskRecord } from '../../model/records.ts';
 import type { TaskSpec } from '../../model/spec.ts';
 import { type GroupItem, specOf } from './template.ts';
 
 /**
- * Many tasks under one id, as the store keeps them: what is said once. Its elements have positions from 0;
- * their tasks come and go. Times are wall-clock milliseconds since 1970.
+ * The stored definition of a job array. Elements have positions from 0, and their tasks are created
+ * on demand. Times are wall-clock milliseconds since 1970.
  */
 export interface GroupRecord {
   readonly id: string;
   readonly owner: string;
   readonly createdAt: number;
-  /** Of each element, before its own things are put in. */
+  /** Template for the spec of every element, before its item is substituted. */
   readonly spec: TaskSpec;
   readonly count: number;
-  /** `MUSTER_INDEX` of the first element, and how much it grows with each. */
+  /** `MUSTER_INDEX` of the first element. Each later element adds `step`. */
   readonly first: number;
   readonly step: number;
-  /** Null: the index is all that tells one from another. */
+  /** Per-element data, or null if the elements differ only by index. */
   readonly items: readonly GroupItem[] | null;
-  /** What these take. */
+  /** Size of `items` as JSON. */
   readonly listBytes: number;
-  /** How many run at once at most; null: as many as there is room for. */
+  /** Maximum number of concurrent tasks, or null for no limit. */
   readonly maxRunning: number | null;
-  /** The first failure ends all. */
+  /** Whether the first failure cancels the remaining elements. */
   readonly failFast: boolean;
-  /** Who wanted it to end, for people; null: nobody. */
+  /** Human-readable reason for the cancellation, or null if the array was not cancelled. */
   readonly cancelReason: string | null;
-  /** How often what had not completed was asked for again. */
+  /** Number of times that a retry of the failed and cancelled elements was requested. */
   readonly repeats: number;
-  /** Under which it was submitted; null: without one. */
+  /** Idempotency key of the submission, or null if it had none. */
   readonly key: string | null;
 }
 
-/** How far a group is: changes in the same commit as its tasks. */
+/** The progress of a job array. It is updated in the same commit as the array's tasks. */
 export interface GroupProgress {
-  /** Position of the first element that never had a task. */
+  /** Position of the first element that has never had a task. */
   readonly next: number;
-  /** Elements that are to be repeated and have no new task yet. */
+  /** Number of elements that are queued for a retry and have no new task yet. */
   readonly again: number;
   readonly done: number;
   readonly failed: number;
   readonly cancelled: number;
-  /** Tasks of it that have ended, repeated ones each time. */
+  /** Number of tasks that have ended. A retried element counts once per task. */
   readonly ended: number;
-  /** Of `GroupRecord.repeats`, those that were begun. */
+  /** Number of retry requests (`GroupRecord.repeats`) that have been applied. */
   readonly repeats: number;
-  /** What it runs after has ended as it should. */
+  /** Whether the array's dependencies (`after`) are satisfied. */
   readonly isOpen: boolean;
-  /** Why it never runs; null: nothing that it runs after has ended otherwise. */
+  /** Why a dependency can never be satisfied, or null if the array is not blocked. */
   readonly blockedBecause: string | null;
-  /** Since when it runs without a break, and how many tasks had ended then. */
+  /** Time of the submission or latest retry, and the value of `ended` at that time. */
   readonly since: { readonly at: number; readonly ended: number };
   readonly endedAt: number | null;
 }
@@ -59,78 +68,88 @@ export function newProgress(at: number): GroupProgress {
   return { ...none, isOpen: false, blockedBecause: null, since: { at, ended: 0 }, endedAt: null };
 }
 
-/** Elements of one stretch that have not completed, or are to be repeated: a hexadecimal digit for four. */
+/**
+ * Bitmaps for one block of elements, as hexadecimal strings with four elements per digit.
+ * `unfinished` marks failed and cancelled elements, and `again` marks those queued for a retry.
+ */
 export interface ElementMarks {
   readonly unfinished: string;
   readonly again: string;
 }
 
-/** Elements of one stretch. */
+/** Number of elements per block of bitmaps. */
 export const stretchLength = 4096;
 const noMarks: ElementMarks = { unfinished: '', again: '' };
 
-/** Tasks that wait for a node, of all groups together: more only take memory. */
+/** Limit on waiting tasks across all arrays. More would only use memory. */
 const waitingMax = 20_000;
-/** The same of one group: enough for the machines until the next look, even of the largest cluster. */
-const ownWaitingMax = 1000;
-const ownWaitingMin = 20;
+/**
+ * Limit on waiting tasks per array: enough to keep the largest cluster busy until the next tick.
+ */
+const arrayWaitingMax = 1000;
+const arrayWaitingMin = 20;
 
-/** What of the tasks of a group counts here. */
+/** Counts of an array's unfinished tasks. */
 export interface LiveMembers {
   readonly placed: number;
   readonly waiting: number;
 }
 
-/** Is it to start nothing more? */
+/** Whether the array must start no more tasks: it is cancelled, blocked or has failed fast. */
 export function isEnding(group: GroupRecord, progress: GroupProgress): boolean {
   const isCancelled = group.cancelReason !== null || progress.blockedBecause !== null;
   return isCancelled || (group.failFast && progress.failed > 0);
 }
 
-/** Does a group wait for others? Its first task alone waits with it, and tells when it may begin. */
-function isClosed({ spec }: GroupRecord, { isOpen }: GroupProgress): boolean {
+/**
+ * Whether the array is still waiting for its dependencies. Only its first task is created and waits
+ * for them. The array opens when that task is released.
+ */
+function awaitsDependencies({ spec }: GroupRecord, { isOpen }: GroupProgress): boolean {
   return spec.after !== undefined && !isOpen;
 }
 
-/** The index of an element, as its task sees it. */
+/** Returns the index (`MUSTER_INDEX`) of the element at a position. */
 export function indexOf({ first, step }: GroupRecord, position: number): number {
   return first + position * step;
 }
 
-/** What the element at this position is to do. */
+/** Returns the task spec of the element at a position. */
 export function elementSpec(group: GroupRecord, position: number): TaskSpec {
   return specOf(group.spec, group.items?.[position], indexOf(group, position));
 }
 
 type EndedElement = Pick<TaskRecord, 'state' | 'attempt' | 'reason'>;
 
-/** The part of a turn that concerns one group: what starts, what has ended, what is to be stored of that. */
+/**
+ * Accumulates one tick's changes to one array. The caller stores `progress` and `marks` afterwards.
+ */
 export class GroupTurn {
   readonly #group: GroupRecord;
-  readonly #marksOf: (stretch: number) => ElementMarks | undefined;
-  /** Changed stretches. */
+  readonly #marksOf: (block: number) => ElementMarks | undefined;
+  /** The bitmaps that changed in this tick, by block number. */
   readonly marks = new Map<number, ElementMarks>();
   progress: GroupProgress;
 
   constructor(
     group: GroupRecord,
     progress: GroupProgress,
-    marksOf: (stretch: number) => ElementMarks | undefined,
+    marksOf: (block: number) => ElementMarks | undefined,
   ) {
     this.#group = group;
     this.progress = progress;
     this.#marksOf = marksOf;
   }
 
-  /** Takes up what was asked for again. */
+  /** Applies a pending retry request by queueing all failed and cancelled elements again. */
   repeat(at: number): void {
     const { repeats, count } = this.#group;
     const { ended, failed, cancelled, again } = this.progress;
     if (repeats === this.progress.repeats) return;
-    for (let stretch = 0; stretch * stretchLength < count; stretch++) {
-      const { unfinished, again: earlier } = this.#marks(stretch);
+    for (let block = 0; block * stretchLength < count; block++) {
+      const { unfinished, again: earlier } = this.#marks(block);
       if (!/[1-9a-f]/.test(unfinished)) continue;
-      this.marks.set(stretch, { unfinished: '', again: union(unfinished, earlier) });
+      this.marks.set(block, { unfinished: '', again: union(unfinished, earlier) });
     }
     this.progress = {
       ...this.progress,
@@ -146,62 +165,67 @@ export class GroupTurn {
   }
 
   /**
-   * Positions of the elements that get a task now: what is to be repeated first.
-   * @param grant how many of so many may have one
+   * Returns the positions of the elements that get a task now, retries first.
+   * @param grant Given a requested number of tasks, returns how many may be created.
    */
   start(
     { placed, waiting }: LiveMembers,
     groupsCount: number,
-    grant = (wanted: number) => wanted,
+    grant = (requested: number) => requested,
   ): readonly number[] {
     if (isEnding(this.#group, this.progress)) return [];
     const share = Math.floor(waitingMax / Math.max(1, groupsCount));
-    const room = Math.max(ownWaitingMin, Math.min(ownWaitingMax, share)) - waiting;
+    const capacity = Math.max(arrayWaitingMin, Math.min(arrayWaitingMax, share)) - waiting;
     const { count } = this.#group;
-    const max = isClosed(this.#group, this.progress) ? 1 : this.#group.maxRunning;
+    const max = awaitsDependencies(this.#group, this.progress) ? 1 : this.#group.maxRunning;
     const allowed = (max ?? Number.POSITIVE_INFINITY) - placed - waiting;
     const { again, next } = this.progress;
-    const wanted = grant(Math.max(0, Math.min(room, allowed, again + count - next)));
-    const repeated = this.#takeAgain(Math.min(wanted, again));
-    const fresh = wanted - repeated.length;
+    const requested = grant(Math.max(0, Math.min(capacity, allowed, again + count - next)));
+    const repeated = this.#takeRetries(Math.min(requested, again));
+    const fresh = requested - repeated.length;
     this.progress = { ...this.progress, again: again - repeated.length, next: next + fresh };
     return [...repeated, ...Array.from({ length: fresh }, (_, index) => next + index)];
   }
 
-  /** What it runs after has ended. */
+  /** Records that the array's dependencies are satisfied. */
   open(): void {
     if (!this.progress.isOpen) this.progress = { ...this.progress, isOpen: true };
   }
 
-  /** What the task of an element is to do. It waits for others only while the whole group does. */
+  /**
+   * Returns an element's task spec. It includes `after` only while the array waits for
+   * dependencies.
+   */
   specOf(position: number): TaskSpec {
     const spec = elementSpec(this.#group, position);
-    if (spec.after === undefined || isClosed(this.#group, this.progress)) return spec;
+    if (spec.after === undefined || awaitsDependencies(this.#group, this.progress)) return spec;
     const { after: _after, ...others } = spec;
     return others;
   }
 
-  #takeAgain(count: number): number[] {
+  #takeRetries(count: number): number[] {
     const taken: number[] = [];
-    for (let stretch = 0; taken.length < count; stretch++) {
-      // Never: the count says how many there are.
-      if (stretch * stretchLength >= this.#group.count) break;
-      const marks = this.#marks(stretch);
-      const found = marked(marks.again, count - taken.length);
+    for (let block = 0; taken.length < count; block++) {
+      // Unreachable: `count` never exceeds the number of bits that are set.
+      if (block * stretchLength >= this.#group.count) break;
+      const marks = this.#marks(block);
+      const found = setBits(marks.again, count - taken.length);
       if (found.length === 0) continue;
-      const again = found.reduce((left, place) => changed(left, place, false), marks.again);
-      this.marks.set(stretch, { ...marks, again });
-      taken.push(...found.map((place) => stretch * stretchLength + place));
+      const again = found.reduce((left, offset) => withBit(left, offset, false), marks.again);
+      this.marks.set(block, { ...marks, again });
+      taken.push(...found.map((offset) => block * stretchLength + offset));
     }
     return taken;
   }
 
-  /** The task of an element has ended. Returns its place among those that have. */
+  /**
+   * Records that an element's task has ended. Returns its rank in order of ending, starting at 1.
+   */
   end(index: number, { state, attempt, reason }: EndedElement): number {
     const { first, step } = this.#group;
     const position = (index - first) / step;
     const { done, failed, cancelled, ended } = this.progress;
-    const isFirst = isClosed(this.#group, this.progress);
+    const isFirst = awaitsDependencies(this.#group, this.progress);
     const counted = {
       ...this.progress,
       ended: ended + 1,
@@ -209,10 +233,10 @@ export class GroupTurn {
     };
     if (state === 'completed') this.progress = { ...counted, done: done + 1 };
     else {
-      const stretch = Math.floor(position / stretchLength);
-      const marks = this.#marks(stretch);
-      const unfinished = changed(marks.unfinished, position % stretchLength, true);
-      this.marks.set(stretch, { ...marks, unfinished });
+      const block = Math.floor(position / stretchLength);
+      const marks = this.#marks(block);
+      const unfinished = withBit(marks.unfinished, position % stretchLength, true);
+      this.marks.set(block, { ...marks, unfinished });
       const isCancelled = state === 'cancelled';
       this.progress = isCancelled
         ? { ...counted, cancelled: cancelled + 1 }
@@ -221,7 +245,10 @@ export class GroupTurn {
     return ended + 1;
   }
 
-  /** Is all over? What has ended counts only with the commit that stores it. */
+  /**
+   * Sets `endedAt` if no task is live and none will start. A task stays live until `end` has
+   * counted it, in the commit that stores its result.
+   */
   settle(at: number): void {
     const { next, again, done, failed, cancelled, endedAt } = this.progress;
     const live = next - again - done - failed - cancelled;
@@ -231,13 +258,13 @@ export class GroupTurn {
     this.progress = { ...this.progress, endedAt: at };
   }
 
-  #marks(stretch: number): ElementMarks {
-    return this.marks.get(stretch) ?? this.#marksOf(stretch) ?? noMarks;
+  #marks(block: number): ElementMarks {
+    return this.marks.get(block) ?? this.#marksOf(block) ?? noMarks;
   }
 }
 
-/** The first places that are marked. */
-function marked(marks: string, countMax: number): number[] {
+/** Returns the offsets of the first `countMax` bits that are set. */
+function setBits(marks: string, countMax: number): number[] {
   const found: number[] = [];
   for (let digit = 0; digit < marks.length && found.length < countMax; digit++) {
     const bits = Number.parseInt(marks.charAt(digit), 16);
@@ -246,13 +273,13 @@ function marked(marks: string, countMax: number): number[] {
   return found.slice(0, countMax);
 }
 
-function changed(marks: string, place: number, isMarked: boolean): string {
-  const digit = place >> 2;
-  const whole = marks.padEnd(digit + 1, '0');
-  const bit = 1 << (place & 3);
-  const bits = Number.parseInt(whole.charAt(digit), 16);
+function withBit(marks: string, offset: number, isMarked: boolean): string {
+  const digit = offset >> 2;
+  const padded = marks.padEnd(digit + 1, '0');
+  const bit = 1 << (offset & 3);
+  const bits = Number.parseInt(padded.charAt(digit), 16);
   const next = isMarked ? bits | bit : bits & ~bit;
-  return whole.slice(0, digit) + next.toString(16) + whole.slice(digit + 1);
+  return padded.slice(0, digit) + next.toString(16) + padded.slice(digit + 1);
 }
 
 function union(left: string, right: string): string {

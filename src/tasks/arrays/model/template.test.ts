@@ -1,9 +1,10 @@
+/** Tests of placeholder substitution and shell quoting in job array templates. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { test } from 'node:test';
 import { filledIn, shellCommand, specOf } from './template.ts';
 
-test('placeholders are parts of a path, as GNU parallel has them', () => {
+test('placeholders select path components as in GNU parallel', () => {
   const parts = (text: string) => filledIn('{}|{.}|{/}|{//}|{/.}|{#}|{x}', text, 7);
   assert.equal(parts('a/b.c/d.tar.gz'), 'a/b.c/d.tar.gz|a/b.c/d.tar|d.tar.gz|a/b.c|d.tar|7|{x}');
   assert.equal(parts('.bashrc'), '.bashrc|.bashrc|.bashrc|.|.bashrc|7|{x}');
@@ -11,7 +12,7 @@ test('placeholders are parts of a path, as GNU parallel has them', () => {
   assert.equal(parts('a.b/c'), 'a.b/c|a.b/c|c|a.b|c|7|{x}');
 });
 
-test('whatever a value holds and whatever quotes stand around it, the program gets it as it is', () => {
+test('a value reaches the program unchanged, whatever its content and the surrounding quotes', () => {
   const value = ` a'b"c $(id) \`id\` \\ * .x`;
   const run = (script: string) => {
     const { command } = specOf({ command: shellCommand(script) }, { text: value }, 1);
@@ -35,7 +36,7 @@ test('whatever a value holds and whatever quotes stand around it, the program ge
   assert.equal(run('printf \'%s,\' {#} "$((1+{#}))" {}'), `1,2,${value},`);
 });
 
-test('an element has its own command, outputs, files and node, and the rest of all', () => {
+test('an item sets the command, outputs, inputs and node, and inherits the rest of the template', () => {
   const file = { path: 'a', sha256: '0'.repeat(64), size_bytes: 1 };
   const spec = { command: ['x', '{}'], outputs: ['{.}.png'], requirements: { tags: ['gpu'] } };
   assert.deepEqual(specOf(spec, { text: 'a.jpg', inputs: [file], node: 'n' }, 1), {

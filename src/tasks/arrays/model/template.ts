@@ -1,19 +1,23 @@
+/**
+ * Substitutes the items of a job array into its task template, using the placeholders of GNU
+ * parallel.
+ */
 import { pinned } from '../../model/placement/selector.ts';
 import type { FileRef, TaskSpec } from '../../model/spec.ts';
 
-/** What one element of a group has of its own. */
+/** The data that is specific to one element of a job array. */
 export interface GroupItem {
-  /** Takes the place of `{}` and the like in the command and the outputs. */
+  /** Replaces `{}` and the other placeholders in the command and the output paths. */
   readonly text?: string;
-  /** Files of it alone, besides those of all. */
+  /** Input files for this element, in addition to the template's. */
   readonly inputs?: readonly FileRef[];
-  /** Id of the only node for it. */
+  /** Id of the node that this element is pinned to. */
   readonly node?: string;
 }
 
 const placeholder = /\{(|\.|\/|\/\/|\/\.|#)\}/g;
 
-/** As GNU parallel has them; `{#}` is the number of the element. */
+/** Replaces the placeholders as GNU parallel does. `{#}` becomes the element's index. */
 export function filledIn(template: string, text: string, index: number): string {
   return template.replace(placeholder, (_, kind: string) => partOf(text, kind, index));
 }
@@ -22,7 +26,7 @@ export function hasPlaceholder(template: string): boolean {
   return template.search(placeholder) >= 0;
 }
 
-/** How long it can become with a text of this length. */
+/** Estimates the maximum length of a template after substituting a text of the given length. */
 export function filledLengthMax(template: string, textLength: number): number {
   const count = template.match(placeholder)?.length ?? 0;
   return template.length + count * textLength;
@@ -31,7 +35,7 @@ export function filledLengthMax(template: string, textLength: number): number {
 function partOf(text: string, kind: string, index: number): string {
   const slash = text.lastIndexOf('/') + 1;
   const dot = text.lastIndexOf('.');
-  // A dot at the beginning of a name hides the file, and begins no ending.
+  // A leading dot marks a hidden file and does not start an extension.
   const end = dot > slash ? dot : text.length;
   switch (kind) {
     case '.':
@@ -49,7 +53,7 @@ function partOf(text: string, kind: string, index: number): string {
   }
 }
 
-/** What the task of one element is to do. */
+/** Builds the task spec of one element from the template. */
 export function specOf(spec: TaskSpec, item: GroupItem | undefined, index: number): TaskSpec {
   if (item === undefined) return spec;
   const { text, inputs = [], node } = item;
@@ -58,7 +62,7 @@ export function specOf(spec: TaskSpec, item: GroupItem | undefined, index: numbe
   return {
     ...spec,
     command: spec.command.map(fill),
-    // `find .` begins every path like this.
+    // Strip a leading `./`, which `find .` puts on every path.
     ...(spec.outputs && {
       outputs: spec.outputs.map((path) => fill(path).replace(/^(\.\/+)+/, '')),
     }),
@@ -67,16 +71,17 @@ export function specOf(spec: TaskSpec, item: GroupItem | undefined, index: numbe
   };
 }
 
-/** What a shell script is made of, as far as quotes are concerned. */
+/** Splits a shell script into the tokens that are needed to track quoting. */
 const shellWord = /\{(?:|\.|\/|\/\/|\/\.|#)\}|\$\(\(|\)\)|\$\(|[\s\S]/gy;
 
 /**
- * Arguments of `sh` that run a script with placeholders in it. What takes their place is handed over as
- * arguments, so that no letter of a file name means anything to the shell, whatever quotes stand around it.
+ * Returns the `sh` command line for a script that contains placeholders. Their values are passed as
+ * positional parameters, so the shell never interprets a character of a file name, whatever quotes
+ * surround the placeholder.
  */
 export function shellCommand(script: string): string[] {
   const values: string[] = [];
-  // What ends each of the quotes and parentheses that are open.
+  // Stack of the closing tokens of the open quotes and parentheses.
   const ends: string[] = [];
   let text = '';
   let isEscaped = false;

@@ -1,3 +1,4 @@
+/** The view of a node that placement uses, and arithmetic on resources. */
 import type { Resources } from './demand.ts';
 import type { NodeGpus } from './node-gpus.ts';
 import type { VolumePlaces } from './volume-locations.ts';
@@ -6,42 +7,47 @@ import type { VolumePlaces } from './volume-locations.ts';
 export interface Candidate {
   readonly id: string;
   readonly name: string;
-  /** What else tasks find it by: what people have written on it (`rack=2`), former names. Absent: nothing. */
+  /** Other names that selectors match: labels such as `rack=2`, and the node's previous names. */
   readonly labels?: ReadonlySet<string>;
-  /** False: it has not said yet what it is, and only its names and labels are known. Absent: it has. */
+  /**
+   * False if the node has not registered yet, so only its names and labels are known. Default true.
+   */
   readonly isSeen?: boolean;
-  /** Its link is up and it was heard from in time. */
+  /** Whether its control link is up and its last heartbeat is recent. */
   readonly online: boolean;
   readonly draining: boolean;
-  /** Why its owner does not lend it now; null: it is lent. */
+  /** Why lending is closed on this node, or null if it is open. */
   readonly closedBecause: string | null;
   readonly capacity: Resources;
-  /** Sum of the demands of everything assigned to it; never above `capacity`. */
+  /** Sum of the requests of all attempts assigned to the node. Never above `capacity`. */
   readonly reserved: Resources;
-  /** Measured free memory less what is reserved and not used yet; Infinity: not measured. */
+  /** Measured free memory minus reservations that are not yet in use. Infinity if not measured. */
   readonly memoryFreeBytes: number;
   readonly diskFreeBytes: number;
   readonly gpus: NodeGpus;
   readonly platform: string;
-  /** `linux debian Debian GNU/Linux 13`; absent: not known. */
+  /** Such as `linux debian Debian GNU/Linux 13`. Absent if unknown. */
   readonly os?: string;
   readonly architecture: string;
   readonly tags: ReadonlySet<string>;
   readonly drivers: ReadonlySet<string>;
-  /** Parts of a spec that it understands. */
+  /** The spec fields that the node's version supports. See `features`. */
   readonly features: ReadonlySet<string>;
   readonly isolationLevels: ReadonlySet<number>;
-  /** All of the cluster; absent: there are none. */
+  /** The locations of all volumes in the cluster. Absent if there are none. */
   readonly volumes?: VolumePlaces;
-  /** Folders that its owner lets tasks read; absent: none. */
+  /** Directories that the node shares with tasks, read-only. */
   readonly directories?: readonly string[];
-  /** Caches that are there, by account and name; absent: none is known. */
+  /** Caches known to be on the node, as `account/name`. */
   readonly caches?: ReadonlySet<string>;
-  /** How many members of each group it holds; absent: none. */
+  /** Number of tasks on the node, by group id. */
   readonly groups?: ReadonlyMap<string, number>;
-  /** Attempts it holds now. */
+  /** Number of attempts currently assigned to the node. */
   readonly attemptCount: number;
-  /** The last attempt that ended there was lost: something may be wrong with it. */
+  /**
+   * Whether the last attempt to end on the node was lost, which suggests that the node is
+   * unhealthy.
+   */
   readonly isDoubtful: boolean;
 }
 

@@ -1,67 +1,72 @@
+/**
+ * Converts a task spec to a `Demand`: the resource request and constraints that placement checks.
+ */
 import { limits } from '../../../lib/limits.ts';
 import { isolationLevels, priorities, type TaskSpec } from '../spec.ts';
 import type { LentGpu } from './node-gpus.ts';
 import { type Where, whereOf } from './selector.ts';
 
-/** Memory reserved for a task that names none: room for a small interpreter. */
+/** Default memory reservation of a task: enough for a small interpreter. */
 export const defaultMemoryBytes = 64 * 2 ** 20;
-/** CPUs reserved for a task that names none. */
+/** Default CPU reservation of a task. */
 export const defaultCpus = 1;
-/** The same for a service: it waits for most of its time, and others need whole ones. */
+/** A service reserves no CPU by default, because it is mostly idle and tasks need whole CPUs. */
 const defaultServiceCpus = 0;
 
-/** Countable resources. CPUs are thousandths, so that sums stay exact. */
+/** Countable resources. CPUs are counted in thousandths, so that sums are exact. */
 export interface Resources {
   readonly milliCpus: number;
   readonly memoryBytes: number;
 }
 
-/** The GPUs that a task asks for. */
+/** A task's GPU request. */
 export interface GpuDemand {
   readonly count: number;
-  /** Of each, shared with others; null: it wants them for itself. */
+  /** Memory to reserve on each shared GPU, or null for exclusive use. */
   readonly memoryBytes: number | null;
-  /** The least that each must have, e.g. 8.6; null: any. */
+  /** Minimum compute capability, such as 8.6, or null for any. */
   readonly computeCapability: number | null;
-  /** Absent: any is. */
+  /** Filter from the node selector. If absent, any GPU is acceptable. */
   readonly isWanted?: (gpu: LentGpu) => boolean;
 }
 
-/** What a task asks of a node, in the scheduler's terms. */
+/** A task's resource request and placement constraints. */
 export interface Demand {
   readonly resources: Resources;
-  /** Null: none. */
+  /** Null if the task needs no GPU. */
   readonly gpus: GpuDemand | null;
-  /** Free space; never less than `limits.diskFreeBytesMin`. */
+  /** Required free disk space. Never less than `limits.diskFreeBytesMin`. */
   readonly diskBytes: number;
   readonly driver: string;
-  /** What of the spec the node must understand. */
+  /** The spec fields that the node must support. */
   readonly features: readonly Feature[];
-  /** Names of the volumes that it uses. */
+  /** Names of the volumes that the task uses. */
   readonly volumes: readonly string[];
-  /** Folders of machines that it reads. */
+  /** Host paths of the shared directories that the task mounts. */
   readonly mounts: readonly string[];
-  /** Whose caches it uses, with their names. */
+  /** The caches that the task uses, as `account/name`. */
   readonly caches: readonly string[];
-  /** What it is a part of: its members keep away from each other. Null: nothing. */
+  /** Id of the group whose tasks are spread across nodes (anti-affinity), or null. */
   readonly group: string | null;
-  /** Does it prefer full machines, so that others stay free? */
+  /** Whether to prefer full nodes (bin packing), so that other nodes stay free. */
   readonly isPacked: boolean;
-  /** As it was written; null: anywhere. */
+  /** The text of the node selector, or null for any node. `where` is its parsed form. */
   readonly node: string | null;
   readonly where: Where | null;
   readonly platform: string | null;
   readonly architecture: string | null;
   readonly tags: readonly string[];
-  /** It must run at one of these levels; null: at the node's best up to sandbox. */
+  /** Acceptable isolation levels. Null means the node's highest level, up to sandbox. */
   readonly isolationLevels: readonly number[] | null;
-  /** Does it listen where only a network of its own lets everybody listen? */
+  /** Whether the task listens on a port below 1024, which requires its own network namespace. */
   readonly hasSystemPort: boolean;
 }
 
 const systemPorts = 1024;
 
-/** Fields of a spec that earlier versions of Muster ignore: a node says which of them it understands. */
+/**
+ * Spec fields that older versions of Muster ignore. Each node reports which of them it supports.
+ */
 export const features = [
   'ports',
   'secrets',
@@ -79,21 +84,22 @@ export type Feature = (typeof features)[number];
 const isFeature: ReadonlySet<string> = new Set(features);
 
 function featuresOf(spec: TaskSpec): readonly Feature[] {
-  // A spec has few fields: to look for each of these by its name takes longer than all the rest of a demand.
+  // Fast path: a spec has few fields, and looking up every feature by name would dominate
+  // `demandOf`.
   for (const name in spec) {
     if (isFeature.has(name)) return features.filter((one) => spec[one] !== undefined);
   }
   return none;
 }
 
-/** Of the many tasks that ask for nothing of a kind. */
+/** A shared empty list, which avoids allocations in the common case. */
 const none: readonly never[] = [];
 
 function namesOf(named: object | undefined): readonly string[] {
   return named === undefined ? none : Object.keys(named);
 }
 
-/** @param account whose task it is */
+/** Returns the demand of a spec. `account` is the task's owner, which scopes its caches. */
 export function demandOf(spec: TaskSpec, group: string | null = null, account = ''): Demand {
   const { node = null } = spec.requirements ?? {};
   const where = node === null ? null : whereOf(node);
@@ -125,13 +131,18 @@ function hasSystemPort(ports: NonNullable<TaskSpec['ports']>): boolean {
   return Object.values(ports).some(({ number = systemPorts }) => number < systemPorts);
 }
 
-/** What shows a program files in places of their own is a sandbox. */
+/**
+ * Whether the spec uses a feature that mounts files at given paths, which only a sandbox can do.
+ */
 export function needsSandbox({ secrets, volumes, mounts, workdir, caches }: TaskSpec): boolean {
   if ((volumes ?? mounts ?? workdir ?? caches) !== undefined) return true;
-  return secrets !== undefined && Object.values(secrets).some((place) => place.startsWith('/'));
+  return secrets !== undefined && Object.values(secrets).some((target) => target.startsWith('/'));
 }
 
-/** An image has its place in a container, or in a sandbox. */
+/**
+ * Returns the acceptable isolation levels, or null for any. An image needs a container or a
+ * sandbox.
+ */
 export function levelsOf(spec: TaskSpec): readonly number[] | null {
   const { sandbox, container } = isolationLevels;
   const { isolation, image } = spec;
@@ -146,18 +157,21 @@ function cpusOf({ resources, lifetime }: TaskSpec): number {
 }
 
 function gpuDemandOf(
-  wanted: NonNullable<TaskSpec['resources']>,
+  requested: NonNullable<TaskSpec['resources']>,
   where: Where | null,
 ): GpuDemand | null {
-  const { gpu_memory_bytes: memoryBytes = null, gpu_compute_capability: capability } = wanted;
-  const isAsked = memoryBytes !== null || capability !== undefined;
-  const count = wanted.gpus ?? (isAsked ? 1 : 0);
+  const { gpu_memory_bytes: memoryBytes = null, gpu_compute_capability: capability } = requested;
+  const impliesGpu = memoryBytes !== null || capability !== undefined;
+  const count = requested.gpus ?? (impliesGpu ? 1 : 0);
   if (count === 0) return null;
   const isWanted = where?.gpu && { isWanted: where.gpu };
   return { count, memoryBytes, computeCapability: capability ?? null, ...isWanted };
 }
 
-/** Tasks with equal keys ask for the same: what suits one of them best suits all. */
+/**
+ * Returns a key that is equal for tasks with the same demand and priority, so they can share a
+ * ranking.
+ */
 export function demandKey(demand: Demand, priority: number): string {
   const { resources, gpus, tags } = demand;
   return [
@@ -180,13 +194,13 @@ export function demandKey(demand: Demand, priority: number): string {
     demand.platform,
     demand.architecture,
     ...tags,
-    // The last: see `anywhereKey`.
+    // Must be last: see `anywhereKey`.
     demand.node,
-    // No name in a spec can hold a NUL, so that no name can pass for two fields.
+    // Names in a spec cannot contain NUL, so one name cannot be mistaken for two fields.
   ].join('\u0000');
 }
 
-/** The key of the same demand, were it not for where it is to run: `Demand.node`. */
+/** Returns the key of the same demand without its node selector (`Demand.node`). */
 export function anywhereKey(key: string, node: string): string {
   return key.slice(0, key.length - node.length);
 }

@@ -1,12 +1,13 @@
+/** Types that explain a placement decision, and the error for a task that no node can ever run. */
 import { suggestionFor } from '../../../lib/compare-names.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { whereWords } from './selector.ts';
 
-/** What one rule said about one node. */
+/** The result of one rule for one node. */
 export interface RuleVerdict {
   readonly rule: string;
   readonly pass: boolean;
-  /** For people: `needs 4 CPUs, 1.5 of 2 are free`. */
+  /** Human-readable, such as `needs 4 CPUs, 1.5 of 2 are free`. */
   readonly detail: string;
 }
 
@@ -15,39 +16,41 @@ export interface NodeVerdict {
   readonly node: string;
   readonly fits: boolean;
   readonly rules: readonly RuleVerdict[];
-  /** Lower is better; only where it fits. */
+  /** Lower is better. Present only if the task fits. */
   readonly score?: number;
 }
 
-/** Why a task waits, or would wait, node by node. Wire data of `GET /api/v1/tasks/{id}/why`. */
+/**
+ * Why a task is waiting, or would wait, for each node. Returned by `GET /api/v1/tasks/{id}/why`.
+ */
 export interface Explanation {
   /** One sentence. */
   readonly summary: string;
   readonly nodes: readonly NodeVerdict[];
 }
 
-/** Names of nodes in an error, and reasons. */
-const namesTold = 10;
-const reasonsTold = 4;
+/** Maximum numbers of node names and of reasons in an error. */
+const namesShownMax = 10;
+const reasonsShownMax = 4;
 
-/** Undefined: there are nodes where it may run. */
-function nowhere({ nodes }: Explanation, wanted: string): MusterError | undefined {
+/** Returns the error for a selector that matches no node, or undefined if it matches one. */
+function noMatchingNode({ nodes }: Explanation, selector: string): MusterError | undefined {
   const verdicts = nodes.flatMap(({ rules }) => rules.find(({ rule }) => rule === 'node') ?? []);
   if (verdicts.some(({ pass }) => pass)) return undefined;
-  if (/[:=<>]/.test(wanted)) {
-    return new MusterError('UNSATISFIABLE', `there is no node with ${wanted}`, {
+  if (/[:=<>]/.test(selector)) {
+    return new MusterError('UNSATISFIABLE', `no node matches ${selector}`, {
       details: verdicts
         .slice(0, 3)
         .map(({ detail }) => detail)
         .join('; '),
-      suggestion: `ask for ${whereWords}, or a label; or wait for such a node: --queue-if-unsatisfiable`,
+      suggestion: `select by ${whereWords}, or a label; or wait for a matching node: --queue-if-unsatisfiable`,
     });
   }
   const names = nodes.map(({ node }) => node);
-  return new MusterError('UNSATISFIABLE', `no node is called ${wanted}`, {
-    details: `there are: ${shortList(names)}`,
+  return new MusterError('UNSATISFIABLE', `no node is named ${selector}`, {
+    details: `known nodes: ${shortList(names)}`,
     suggestion: suggestionFor(
-      wanted,
+      selector,
       names,
       'see: muster nodes list; or wait for such a node: --queue-if-unsatisfiable',
     ),
@@ -55,13 +58,14 @@ function nowhere({ nodes }: Explanation, wanted: string): MusterError | undefine
 }
 
 /**
- * Names what stands in the way, each reason once, with the first nodes that have it.
- * @param wanted what the task says of its node
+ * Returns the UNSATISFIABLE error for a task. It lists each distinct reason with the nodes it
+ * applies to.
+ * @param selector The task's node selector.
  */
-export function impossibleTask(refusal: Explanation, wanted?: string): MusterError {
-  const missing = wanted === undefined ? undefined : nowhere(refusal, wanted);
+export function impossibleTask(explanation: Explanation, selector?: string): MusterError {
+  const missing = selector === undefined ? undefined : noMatchingNode(explanation, selector);
   if (missing !== undefined) return missing;
-  const { nodes, summary } = refusal;
+  const { nodes, summary } = explanation;
   const reasons = new Map<string, string[]>();
   for (const { node, rules } of nodes) {
     const blocker = rules.find((rule) => !rule.pass);
@@ -69,16 +73,16 @@ export function impossibleTask(refusal: Explanation, wanted?: string): MusterErr
     reasons.set(reason, [...(reasons.get(reason) ?? []), node]);
   }
   const details = [...reasons]
-    .slice(0, reasonsTold)
+    .slice(0, reasonsShownMax)
     .map(([reason, names]) => `${shortList(names)}: ${reason}`)
     .join('; ');
   return new MusterError('UNSATISFIABLE', 'no node of this cluster could ever run this task', {
     details: details || summary,
     suggestion:
-      'ask for less, add a node, or queue it all the same: --queue-if-unsatisfiable, or queue_if_unsatisfiable in its spec',
+      'request fewer resources, add a node, or queue the task anyway with --queue-if-unsatisfiable (queue_if_unsatisfiable in the spec)',
   });
 }
 
 function shortList(names: readonly string[]): string {
-  return `${names.slice(0, namesTold).join(', ')}${names.length > namesTold ? ' …' : ''}`;
+  return `${names.slice(0, namesShownMax).join(', ')}${names.length > namesShownMax ? ' …' : ''}`;
 }

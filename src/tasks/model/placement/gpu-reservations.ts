@@ -1,17 +1,21 @@
+/** Tracks which tasks have reserved which GPUs of a node. */
+
 /** The GPUs that one task holds. */
 export interface GpuReservation {
   readonly uuids: readonly string[];
-  /** Of each of them; null: it has them for itself. */
+  /** Memory reserved on each GPU, or null for exclusive use. */
   readonly memoryBytes: number | null;
 }
 
 export interface GpuHolder {
   readonly taskId: string;
-  /** Null: it has the GPU for itself. */
+  /** Null if the task has exclusive use of the GPU. */
   readonly memoryBytes: number | null;
 }
 
-/** Who holds which GPUs of one node. A GPU has one holder for itself, or any number that share it. */
+/**
+ * The GPU reservations of one node. A GPU has either one exclusive holder or any number of sharers.
+ */
 export class GpuReservations {
   readonly #held = new Map<string, GpuReservation>();
 
@@ -23,7 +27,7 @@ export class GpuReservations {
     this.#held.delete(taskId);
   }
 
-  /** UUIDs of what the task holds. */
+  /** Returns the UUIDs of the GPUs that the task holds. */
   of(taskId: string): readonly string[] {
     return this.#held.get(taskId)?.uuids ?? [];
   }
@@ -35,17 +39,17 @@ export class GpuReservations {
       .map(([taskId, { memoryBytes }]) => ({ taskId, memoryBytes }));
   }
 
-  /** Does nobody hold the GPU? */
+  /** Whether no task holds the GPU. */
   isFree(uuid: string): boolean {
     return !this.#held.values().some(({ uuids }) => uuids.includes(uuid));
   }
 
-  /** Could somebody who shares use it: is nobody there who has it for himself? */
+  /** Whether the GPU has no exclusive holder. */
   isShareable(uuid: string): boolean {
     return this.holdersOf(uuid).every(({ memoryBytes }) => memoryBytes !== null);
   }
 
-  /** Would this reservation take what others hold? */
+  /** Whether this reservation conflicts with an existing one. */
   conflictsWith({ uuids, memoryBytes }: GpuReservation): boolean {
     return uuids.some((uuid) =>
       memoryBytes === null ? !this.isFree(uuid) : !this.isShareable(uuid),

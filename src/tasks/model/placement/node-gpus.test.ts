@@ -1,3 +1,4 @@
+/** Tests of GPU selection and reservation on one node. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
@@ -22,7 +23,7 @@ function hold(all: NodeGpus, task: string, demand: GpuDemand): readonly string[]
   return uuids;
 }
 
-test('a GPU that cannot be used is not lent, and the picture of a laptop is none', () => {
+test('unusable GPUs and integrated graphics are not lent', () => {
   assert.ok(lentGpu(testGpu(0)));
   const not = [
     testGpu(0, { state: 'lost' }),
@@ -38,19 +39,19 @@ test('a GPU that cannot be used is not lent, and the picture of a laptop is none
   );
 });
 
-test('a GPU that shares the memory of its machine is lent', () => {
+test('a GPU with unified memory is lent', () => {
   const unified = testGpu(0, { is_memory_unified: true });
   assert.ok(lentGpu(unified));
   const { memory_total_bytes: _, ...silent } = unified;
   assert.equal(lentGpu(silent)?.memoryBytes, 0);
 });
 
-test('a GPU that is not lent because it is broken says why', () => {
+test('a broken GPU is reported with its reason', () => {
   const all = node(testGpu(0), testGpu(1, { state: 'lost', problem: 'GPU requires reset' }));
   assert.equal(all.offer, 'it lends 1; GPU 1 cannot be used: GPU requires reset');
 });
 
-test('a GPU that takes one process at a time is not shared, and none that somebody has', () => {
+test('a GPU in exclusive compute mode is not shared, and is not assigned while in use', () => {
   const all = node(testGpu(0, { compute_mode: 'exclusive' }));
   assert.deepEqual(hold(all, 'a', shared(gib)), ['GPU-0']);
   assert.equal(hold(all, 'b', shared(gib)), null);
@@ -61,7 +62,7 @@ test('a GPU that takes one process at a time is not shared, and none that somebo
   assert.deepEqual(hold(node(testGpu(0, { processes })), 'a', alone()), ['GPU-0']);
 });
 
-test('who wants a GPU alone gets the emptiest, and nobody else gets it then', () => {
+test('an exclusive request gets the emptiest GPU and blocks other requests for it', () => {
   const all = node(testGpu(0, { memory_free_bytes: gib }), testGpu(1));
   assert.deepEqual(hold(all, 'a', alone()), ['GPU-1']);
   assert.deepEqual(hold(all, 'b', alone()), ['GPU-0']);
@@ -71,14 +72,14 @@ test('who wants a GPU alone gets the emptiest, and nobody else gets it then', ()
   assert.deepEqual(hold(all, 'c', alone()), ['GPU-1']);
 });
 
-test('who shares fills one GPU before the next, up to what is free', () => {
+test('shared requests fill one GPU before using the next', () => {
   const all = node(testGpu(0), testGpu(1));
   const held = ['a', 'b', 'c'].map((task) => hold(all, task, shared(3 * gib)));
   assert.deepEqual(held, [['GPU-0'], ['GPU-0'], ['GPU-1']]);
   assert.equal(hold(all, 'd', alone()), null);
 });
 
-test('an idle GPU comes before a busy one, then a cool one, then the better connected', () => {
+test('GPUs are ordered by utilisation, then temperature, then PCIe bandwidth', () => {
   const link = (bottleneck: string) => ({ max: '4.0 x 16', current: '4.0 x 16', bottleneck });
   const cases: [Partial<Gpu>, Partial<Gpu>][] = [
     [
@@ -96,10 +97,10 @@ test('an idle GPU comes before a busy one, then a cool one, then the better conn
     testGpu(0, { utilization: 4, temperature: 42 }),
     testGpu(1, { utilization: 1, temperature: 40 }),
   );
-  assert.deepEqual(alike.pick(alone()), ['GPU-0'], 'small differences decide nothing');
+  assert.deepEqual(alike.pick(alone()), ['GPU-0'], 'small differences are ignored');
 });
 
-test('who shares does not join those on a GPU that is strained', () => {
+test('a shared request avoids a saturated GPU', () => {
   const all = node(testGpu(0), testGpu(1));
   hold(all, 'a', shared(gib));
   all.measured([testGpu(0, { utilization: 97 }), testGpu(1)]);
@@ -108,13 +109,13 @@ test('who shares does not join those on a GPU that is strained', () => {
   assert.deepEqual(all.pick(shared(gib)), ['GPU-0']);
 });
 
-test('what other programs use is not given away', () => {
+test('memory used by other programs is not available to tasks', () => {
   const all = node(testGpu(0, { memory_free_bytes: 2 * gib }));
   assert.equal(all.pick(shared(3 * gib)), null);
   assert.match(all.describe(shared(3 * gib)), /^GPU 0 has 2048 MiB free$/);
 });
 
-test('what a task of ours already uses of its reservation is not counted twice', () => {
+test('the used part of a reservation is not counted twice', () => {
   const all = node(testGpu(0));
   hold(all, 'a', shared(6 * gib));
   const process = { pid: 1, name: 'x', memory_bytes: 5 * gib, task_id: 'a', attempt: 1 };
@@ -124,7 +125,7 @@ test('what a task of ours already uses of its reservation is not counted twice',
   assert.equal(all.pick(shared(2 * gib + 1)), null);
 });
 
-test('an old GPU is refused to who needs a newer one, for good', () => {
+test('a GPU below the required compute capability never fits', () => {
   const all = node(testGpu(0, { compute_capability: '6.1' }), testGpu(1));
   const modern = { ...alone(), computeCapability: 8.6 };
   assert.deepEqual(all.pick(modern), ['GPU-1']);
@@ -132,7 +133,7 @@ test('an old GPU is refused to who needs a newer one, for good', () => {
   assert.match(all.describe({ ...modern, computeCapability: 9 }), /GPU 1 is too small or too old/);
 });
 
-test('more memory, or a GPU that came, is worth another look; less is not', () => {
+test('a measurement reports a change only for more free memory or a new GPU', () => {
   const all = node(testGpu(0, { memory_free_bytes: gib }));
   assert.equal(all.measured([testGpu(0, { memory_free_bytes: gib })]), false);
   assert.equal(all.measured([testGpu(0, { memory_free_bytes: 2 * gib })]), true);
@@ -140,7 +141,7 @@ test('more memory, or a GPU that came, is worth another look; less is not', () =
   assert.equal(all.measured([testGpu(1)]), true);
 });
 
-test('no two tasks have a GPU for themselves, and no memory is promised twice', () => {
+test('an exclusive GPU has one holder, and shared memory is never overcommitted', () => {
   const demand = fc.record({
     count: fc.integer({ min: 1, max: 3 }),
     memoryBytes: fc.option(fc.integer({ min: 1, max: 9 * gib })),

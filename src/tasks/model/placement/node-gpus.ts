@@ -1,45 +1,47 @@
+/** Decides which of a node's GPUs are schedulable, and selects GPUs for a task. */
 import type { Gpu } from '../../../cluster/inventory/model/schemas.ts';
 import type { GpuDemand } from './demand.ts';
 import { GpuReservations } from './gpu-reservations.ts';
 
-/** A GPU that tasks can have. */
+/** A GPU that is available to tasks. */
 export interface LentGpu {
   readonly id: number;
   readonly uuid: string;
   readonly model: string;
   readonly memoryBytes: number;
-  /** As measured last. */
+  /** Free memory at the last measurement. */
   readonly freeBytes: number;
-  /** 8.9; null: not known. */
+  /** Such as 8.9, or null if unknown. */
   readonly computeCapability: number | null;
-  /** How much of it is taken now, its processor or its memory, in quarters: measurements tremble. */
+  /** The higher of compute and memory utilisation, rounded to quarters (0–4) to ignore noise. */
   readonly takenQuarters: number;
-  /** °C, in steps of ten. */
+  /** Temperature in tens of °C, rounded down. */
   readonly warmth: number;
-  /** It has its hands full, or is so hot that it slows down. */
+  /** Whether the GPU is saturated, or hot enough to throttle. */
   readonly isStrained: boolean;
-  /** It takes one process at a time. */
+  /** Whether the GPU is in exclusive compute mode, which allows one process at a time. */
   readonly isExclusive: boolean;
-  /** Programs that are no tasks compute on it. */
+  /** Whether processes that are not Muster tasks are using the GPU. */
   readonly hasOthers: boolean;
-  /** What comes through to it, in lanes of the first generation of PCIe. */
+  /** PCIe bandwidth, as the equivalent number of PCIe 1.0 lanes. */
   readonly lanes: number;
-  /** What each process of ours uses of it, by task. */
+  /** GPU memory in use, in bytes, by task id. */
   readonly usedByTask: ReadonlyMap<string, number>;
 }
 
-/** Broken GPUs of a node that are explained. */
+/** Maximum number of unusable GPUs per node that an explanation lists. */
 const brokenMax = 4;
-/** Smaller ones draw the picture of an office machine, with memory that is the machine's. */
+/** A GPU with less memory than this is assumed to be integrated graphics that uses system RAM. */
 const lentMemoryBytesMin = 2 ** 30;
 
 /**
- * A GPU as the scheduler uses it; undefined when no task can have it: it is lost, has no driver, no memory of
- * its own, or is cut into instances (MIG), which are shown and not lent.
+ * Converts an inventory GPU to the scheduler's view. Returns undefined if tasks cannot use it: it
+ * is lost, has no driver, has no dedicated memory, or is partitioned with MIG (which is listed but
+ * not lent).
  */
 export function lentGpu(gpu: Gpu): LentGpu | undefined {
   const { uuid, memory_free_bytes: freeBytes, is_memory_unified: isUnified = false } = gpu;
-  // That of a machine which does not tell its memory is lent, but no part of it.
+  // A unified-memory GPU that reports no size can be reserved whole, but not shared by memory.
   const memoryBytes = gpu.memory_total_bytes ?? (isUnified ? 0 : undefined);
   const isUsable = whyNotUsable(gpu) === undefined && gpu.is_mig_enabled !== true;
   if (!isUsable || uuid === undefined || memoryBytes === undefined) return undefined;
@@ -55,7 +57,7 @@ export function lentGpu(gpu: Gpu): LentGpu | undefined {
     model: gpu.model,
     memoryBytes,
     freeBytes: freeBytes ?? memoryBytes,
-    takenQuarters: Math.round(4 * takenShare(gpu)),
+    takenQuarters: Math.round(4 * utilisation(gpu)),
     warmth: Math.floor((gpu.temperature ?? 0) / 10),
     isStrained: (gpu.utilization ?? 0) >= 90 || (gpu.temperature ?? 0) >= 85,
     isExclusive: gpu.compute_mode === 'exclusive',
@@ -66,31 +68,33 @@ export function lentGpu(gpu: Gpu): LentGpu | undefined {
   };
 }
 
-/** For people; undefined: nothing stands against it. */
+/** Returns a human-readable reason why the GPU is unusable, or undefined if it is usable. */
 function whyNotUsable({ state = 'ok', problem, compute_mode: mode }: Gpu): string | undefined {
-  if (state !== 'ok') return problem ?? 'it does not answer';
-  return mode === 'prohibited' ? 'nobody may compute on it (nvidia-smi -c 0)' : undefined;
+  if (state !== 'ok') return problem ?? 'it is not responding';
+  return mode === 'prohibited'
+    ? 'its compute mode is prohibited (to allow it, run nvidia-smi -c 0)'
+    : undefined;
 }
 
-function takenShare(gpu: Gpu): number {
+function utilisation(gpu: Gpu): number {
   const { memory_total_bytes: total = 0, memory_free_bytes: free = total } = gpu;
   return Math.max((gpu.utilization ?? 0) / 100, total > 0 ? 1 - free / total : 0);
 }
 
-/** Of `3.0 x 4`: each generation is twice as fast as the one before. */
+/** Converts a link such as `3.0 x 4` to PCIe 1.0 lanes. Each generation doubles the bandwidth. */
 function lanesOf(link: string | undefined): number {
   const [, generation, width] = /^(\d)\.\d x (\d+)$/.exec(link ?? '') ?? [];
   return generation === undefined ? 0 : 2 ** (Number(generation) - 1) * Number(width);
 }
 
-/** The GPUs of one node: what they are, what was measured, and who holds them. */
+/** The GPUs of one node, with their latest measurements and reservations. */
 export class NodeGpus {
   readonly reservations = new GpuReservations();
   #gpus: readonly LentGpu[] = [];
-  /** Why others are not lent, for people. */
+  /** Human-readable reasons why other GPUs of the node are unusable. */
   #broken: readonly string[] = [];
 
-  /** @returns whether a task that found no GPU might find one now */
+  /** Stores a new measurement. Returns true if a task that did not fit before might fit now. */
   measured(gpus: readonly Gpu[]): boolean {
     const before = new Map(this.#gpus.map((gpu) => [gpu.uuid, gpu.freeBytes]));
     this.#gpus = gpus.map(lentGpu).filter((gpu) => gpu !== undefined);
@@ -102,36 +106,38 @@ export class NodeGpus {
     return this.#gpus.some(({ uuid, freeBytes }) => freeBytes > (before.get(uuid) ?? -1));
   }
 
-  /** Is any of them so? Where there are none, none is asked for. */
+  /** Whether any GPU passes the test. On a node without GPUs, the test is called once with null. */
   some(test: (gpu: LentGpu | null) => boolean): boolean {
     return this.#gpus.length === 0 ? test(null) : this.#gpus.some(test);
   }
 
-  /** GPUs that are lent. */
+  /** Number of GPUs that are lent. */
   get count(): number {
     return this.#gpus.length;
   }
 
-  /** For people: how many it lends, and why not the others. */
+  /** Describes how many GPUs the node lends, and why the others are unusable. */
   get offer(): string {
     return [`it lends ${this.count}`, ...this.#broken].join('; ');
   }
 
-  /** Those that somebody holds, alone or with others. */
+  /** Number of GPUs with an exclusive or shared reservation. */
   get heldCount(): number {
     return this.#gpus.filter(({ uuid }) => !this.reservations.isFree(uuid)).length;
   }
 
-  /** Are there enough that could ever do, whoever holds them now? */
+  /** Whether the node has enough suitable GPUs, ignoring current reservations. */
   couldFit(demand: GpuDemand): boolean {
-    return this.#gpus.filter((gpu) => isOfKind(gpu, demand)).length >= demand.count;
+    return this.#gpus.filter((gpu) => isSuitable(gpu, demand)).length >= demand.count;
   }
 
-  /** UUIDs of the GPUs that the task would get; null: there are not enough now. */
+  /**
+   * Returns the UUIDs of the GPUs that the task would get, or null if too few are available now.
+   */
   pick(demand: GpuDemand): readonly string[] | null {
     const fitting = this.#gpus.filter((gpu) => this.#fits(gpu, demand));
     if (fitting.length < demand.count) return null;
-    // Who shares fills up one GPU before the next, unless that is strained.
+    // Pack sharing tasks onto one GPU before using the next, unless that GPU is saturated or hot.
     const isShared = (gpu: LentGpu) =>
       demand.memoryBytes !== null && !this.reservations.isFree(gpu.uuid) && !gpu.isStrained;
     const order = fitting.toSorted(
@@ -144,8 +150,8 @@ export class NodeGpus {
   }
 
   /**
-   * Measured free memory less what is reserved and not used yet: other programs' use counts, and what our
-   * own tasks use is not counted twice.
+   * Returns measured free memory minus reservations that are not yet in use. This accounts for
+   * other programs, and does not count the usage of Muster's tasks twice.
    */
   availableBytes(gpu: LentGpu): number {
     let bytes = gpu.freeBytes;
@@ -156,23 +162,23 @@ export class NodeGpus {
     return Math.max(0, bytes);
   }
 
-  /** For people: what each of them has to give to this demand. */
+  /** Describes the availability of each GPU for this demand. */
   describe(demand: GpuDemand): string {
     if (this.#gpus.length === 0) return ['it lends no GPU', ...this.#broken].join('; ');
     return this.#gpus.map((gpu) => `GPU ${gpu.id} ${this.#state(gpu, demand)}`).join(', ');
   }
 
   #state(gpu: LentGpu, demand: GpuDemand): string {
-    if (demand.isWanted?.(gpu) === false) return `is none that --on allows (${gpu.model})`;
-    if (!isOfKind(gpu, demand)) return `is too small or too old (${kindText(gpu)})`;
+    if (demand.isWanted?.(gpu) === false) return `does not match --on (${gpu.model})`;
+    if (!isSuitable(gpu, demand)) return `is too small or too old (${kindText(gpu)})`;
     if (!this.reservations.isShareable(gpu.uuid)) return 'is held by a task';
-    if (gpu.isExclusive && gpu.hasOthers) return 'takes one process at a time, and has one';
+    if (gpu.isExclusive && gpu.hasOthers) return 'allows one process at a time and is in use';
     if (demand.memoryBytes !== null) return `has ${mebibytes(this.availableBytes(gpu))} free`;
     return this.reservations.isFree(gpu.uuid) ? 'is free' : 'is shared by tasks';
   }
 
   #fits(gpu: LentGpu, demand: GpuDemand): boolean {
-    if (!isOfKind(gpu, demand)) return false;
+    if (!isSuitable(gpu, demand)) return false;
     if (gpu.isExclusive && (gpu.hasOthers || !this.reservations.isFree(gpu.uuid))) return false;
     if (demand.memoryBytes === null) return this.reservations.isFree(gpu.uuid);
     const isShareable = this.reservations.isShareable(gpu.uuid);
@@ -180,7 +186,10 @@ export class NodeGpus {
   }
 }
 
-/** Idle ones first, then cool ones, then those with the better connection, then the emptiest. */
+/**
+ * Orders GPUs by lowest utilisation, then lowest temperature, highest bandwidth and most free
+ * memory.
+ */
 function compareIdle(a: LentGpu, b: LentGpu): number {
   return (
     a.takenQuarters - b.takenQuarters ||
@@ -190,8 +199,10 @@ function compareIdle(a: LentGpu, b: LentGpu): number {
   );
 }
 
-/** Is it large and new enough, were it empty? */
-function isOfKind(gpu: LentGpu, demand: GpuDemand): boolean {
+/**
+ * Whether the GPU matches the demand's size, compute capability and selector, ignoring current use.
+ */
+function isSuitable(gpu: LentGpu, demand: GpuDemand): boolean {
   const { memoryBytes, computeCapability } = demand;
   const isLarge = memoryBytes === null || gpu.memoryBytes >= memoryBytes;
   const isNew = computeCapability === null || (gpu.computeCapability ?? 0) >= computeCapability;

@@ -1,3 +1,4 @@
+/** Tests of placement rules, node scoring, explanations and node selectors. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
@@ -44,13 +45,13 @@ function reserving(milliCpus: number, attemptCount = 0): Partial<Candidate> {
   return { reserved: { milliCpus, memoryBytes: 0 }, attemptCount };
 }
 
-/** The rule that refuses, or `fits`. */
+/** Returns the name of the first rule that fails, or `fits`. */
 function verdict(of: Partial<Candidate>, spec: Partial<TaskSpec>): string {
   const [only] = explain([node('a', of)], demand(spec)).nodes;
   return only?.rules.find(({ pass }) => !pass)?.rule ?? 'fits';
 }
 
-test('a packed task goes where least is left, and leaves the large machine to others', () => {
+test('a packed task goes to the fullest node that fits', () => {
   const large = node('a', { capacity: { milliCpus: 16_000, memoryBytes: 64 * gib } });
   const nodes = [
     large,
@@ -63,38 +64,38 @@ test('a packed task goes where least is left, and leaves the large machine to ot
   assert.equal(place(nodes, demand({ placement: 'spread' }))?.id, 'a');
 });
 
-test('a task goes where its volume is, once nobody else uses it, or says what keeps that node', () => {
+test('a task waits for the node that has its volume, and the explanation gives the reason', () => {
   const volumes = new VolumePlaces();
   const of = { volumes, features: new Set(['volumes']) };
-  const wish = demand({ volumes: { data: '/data' } });
+  const request = demand({ volumes: { data: '/data' } });
   const a = node('a', of);
   const b = node('b', of);
   volumes.hold('first', ['data'], 'b');
-  assert.equal(place([a, b], wish), null);
-  const why = 'name-b, where its volume data is, cannot take it now: ';
-  assert.equal(explain([a, b], wish).summary, `${why}task first uses its volume data`);
+  assert.equal(place([a, b], request), null);
+  const why = 'name-b has volume data but cannot run the task now: ';
+  assert.equal(explain([a, b], request).summary, `${why}task first is using volume data`);
   volumes.release('first', ['data']);
-  assert.equal(place([a, b], wish), b);
+  assert.equal(place([a, b], request), b);
   const away = node('b', { ...of, online: false });
-  assert.equal(place([a, away], wish), null);
-  assert.equal(explain([a, away], wish).summary, `${why}its link is down`);
+  assert.equal(place([a, away], request), null);
+  assert.equal(explain([a, away], request).summary, `${why}its link is down`);
   assert.equal(place([node('c', { volumes })], demand({ volumes: { new: '/data' } })), null);
 });
 
-test('a task that names nothing asks for one CPU and 64 MiB', () => {
+test('a task requests one CPU and 64 MiB by default', () => {
   const { resources, driver, diskBytes, isolationLevels } = demand();
   assert.deepEqual(resources, { milliCpus: 1000, memoryBytes: 64 * 2 ** 20 });
   assert.deepEqual([driver, diskBytes, isolationLevels], ['exec', limits.diskFreeBytesMin, null]);
 });
 
-test('parts of a CPU are rounded up to thousandths, and are never free', () => {
+test('fractional CPUs are rounded up to thousandths, never down to zero', () => {
   const milliCpus = (cpus: number) => demand({ resources: { cpus } }).resources.milliCpus;
   assert.deepEqual([0.5, 0.0001, 1.0001, 4096].map(milliCpus), [500, 1, 1001, 4_096_000]);
   const { resources } = demand({ lifetime: 'service' });
-  assert.equal(resources.milliCpus, 0, 'a service that says nothing takes no CPU from others');
+  assert.equal(resources.milliCpus, 0, 'a service reserves no CPU by default');
 });
 
-test('a level that a node could do but does not allow names the setting', () => {
+test('an isolation level below the minimum of a node is explained by the setting', () => {
   const [only] = explain(
     [node('a', { isolationLevels: new Set([2]) })],
     demand({ isolation: 'none' }),
@@ -103,7 +104,7 @@ test('a level that a node could do but does not allow names the setting', () => 
   assert.match(detail, /needs level 0, has 2 \(worker\.isolation_min/);
 });
 
-test('each rule refuses what it is there for', () => {
+test('each rule rejects the nodes that violate it', () => {
   const cases: readonly (readonly [Partial<Candidate>, Partial<TaskSpec>, string])[] = [
     [{}, {}, 'fits'],
     [{}, { requirements: { node: 'a' } }, 'fits'],
@@ -142,7 +143,7 @@ test('each rule refuses what it is there for', () => {
   }
 });
 
-test('the least loaded node is chosen, by the fullest of its resources', () => {
+test('the least loaded node is chosen, measured by its fullest resource', () => {
   const nodes = [
     node('a', reserving(2000)),
     node('b', reserving(1000)),
@@ -169,7 +170,7 @@ test('no node is chosen when none admits it', () => {
   assert.equal(place([node('a', { online: false })], demand()), null);
 });
 
-test('what can ever fit depends on what nodes are, not on how they are just now', () => {
+test('couldEverFit ignores the current state of nodes', () => {
   const busy = node('a', {
     online: false,
     draining: true,
@@ -182,7 +183,7 @@ test('what can ever fit depends on what nodes are, not on how they are just now'
   assert.equal(couldEverFit([], demand()), false);
 });
 
-test('an explanation names every rule of every node, and sums up', () => {
+test('an explanation lists every rule for every node and has a summary', () => {
   assert.equal(explain([], demand()).summary, 'the cluster has no worker yet');
   const nodes = [node('a'), node('b', { draining: true }), node('c', { online: false })];
   const fits = explain(nodes, demand({ resources: { cpus: 2 } }));
@@ -202,7 +203,7 @@ test('an explanation names every rule of every node, and sums up', () => {
   assert.match(size?.detail ?? '', /^needs 5 CPUs, 64 MiB; lends 4 CPUs, 8192 MiB$/);
 });
 
-test('tasks with equal keys ask for the same, and others do not', () => {
+test('demand keys are equal exactly when the demands are equal', () => {
   const key = (spec: Partial<TaskSpec>, priority = 2) => demandKey(demand(spec), priority);
   assert.equal(key({ command: ['a'] }), key({ command: ['b'], env: { A: '1' } }));
   const different = [
@@ -225,13 +226,13 @@ test('tasks with equal keys ask for the same, and others do not', () => {
   assert.equal(new Set(different).size, different.length);
 });
 
-test('no name of a node can pass for other requirements', () => {
+test('a crafted node name cannot collide with the key of another demand', () => {
   const forged = demand({ requirements: { node: 'x\nlinux', architecture: 'x64' } });
   const honest = demand({ requirements: { node: 'x', platform: 'linux', tags: ['x64'] } });
   assert.notEqual(demandKey(forged, 2), demandKey(honest, 2));
 });
 
-test('a chosen node admits the task, explains that it does, and is the least loaded of those', () => {
+test('the chosen node admits the task and has the lowest score', () => {
   const amount = fc.integer({ min: 0, max: 4000 });
   const shape = fc.record({
     used: amount,
@@ -247,9 +248,9 @@ test('a chosen node admits the task, explains that it does, and is the least loa
         const nodes = shapes.map(({ used, online, draining, count }, index) =>
           node(String(index), { ...reserving(used, count), online, draining }),
         );
-        const wanted = demand({ resources: { cpus: milli / 1000 } });
-        const chosen = place(nodes, wanted);
-        const fitting = explain(nodes, wanted).nodes.filter(({ fits }) => fits);
+        const requested = demand({ resources: { cpus: milli / 1000 } });
+        const chosen = place(nodes, requested);
+        const fitting = explain(nodes, requested).nodes.filter(({ fits }) => fits);
         assert.equal(chosen === null, fitting.length === 0);
         if (!chosen) return;
         assert.ok(chosen.online && !chosen.draining);
@@ -261,7 +262,7 @@ test('a chosen node admits the task, explains that it does, and is the least loa
   );
 });
 
-test('adding and taking away resources is exact', () => {
+test('adding and subtracting resources is exact', () => {
   const amount = fc.maxSafeInteger().map((value) => Math.floor(value / 4));
   const resources = fc
     .tuple(amount, amount)
@@ -277,7 +278,7 @@ const gpu = (id: number, model: string, gibs: number) => ({
   id,
   model,
   uuid: `GPU-${id}`,
-  // A card keeps some of what is printed on its box.
+  // A GPU reports slightly less memory than its advertised size.
   memory_total_bytes: gibs * gib - 12 * 2 ** 20,
 });
 
@@ -287,7 +288,7 @@ function gpus(...all: Parameters<NodeGpus['measured']>[0]): NodeGpus {
   return found;
 }
 
-test('--on speaks the language of the console’s filter', () => {
+test('--on accepts the filter syntax of the console', () => {
   const rig = {
     os: 'linux debian Debian GNU/Linux 13',
     labels: new Set(['Rack=12', 'ssd=yes', 'old-name']),
@@ -312,15 +313,17 @@ test('--on speaks the language of the console’s filter', () => {
   assert.equal(only?.rules.find(({ pass }) => !pass)?.detail, 'wants os:arch, this is name-a');
 });
 
-test('the GPUs that a task gets are those that its --on names', () => {
+test('a task gets only GPUs that match its --on selector', () => {
   const of = { gpus: gpus(gpu(0, 'RTX 4090', 24), gpu(1, 'GTX 1070', 8), gpu(2, 'RTX 4090', 24)) };
-  const wish = (count: number, where: string) =>
+  const request = (count: number, where: string) =>
     demand({ resources: { gpus: count }, requirements: { node: where } });
   const picked = (count: number, where: string) =>
-    of.gpus.pick(wish(count, where).gpus ?? { count, memoryBytes: null, computeCapability: null });
+    of.gpus.pick(
+      request(count, where).gpus ?? { count, memoryBytes: null, computeCapability: null },
+    );
   assert.deepEqual(picked(1, 'model:1070'), ['GPU-1']);
   assert.deepEqual(picked(2, 'vram>8g'), ['GPU-0', 'GPU-2']);
-  assert.equal(place([node('a', of)], wish(3, 'vram>8g')), null);
+  assert.equal(place([node('a', of)], request(3, 'vram>8g')), null);
   assert.equal(
     verdict(of, { resources: { gpus: 2 }, requirements: { node: 'vram:8g' } }),
     'gpu-kind',

@@ -1,21 +1,26 @@
+/**
+ * Chooses a node for a task by filtering with the placement rules and scoring, and explains the
+ * result.
+ */
 import type { Candidate } from './candidate.ts';
 import type { Demand } from './demand.ts';
 import type { Explanation, NodeVerdict, RuleVerdict } from './explanation.ts';
 import { rules, rulesUnseen } from './rules.ts';
 
-/** The first rule that keeps the task from the node; null: it may run there. */
+/** Returns the name of the first rule that rejects the node, or null if the task may run there. */
 export function refusedBy(node: Candidate, demand: Demand, among = rules): string | null {
   for (const rule of among) if (!rule.passes(node, demand)) return rule.name;
   return null;
 }
 
-/** To fill a cache anew costs as much as a node that is so much fuller. */
+/** Cost of a cold cache, expressed as an equivalent amount of load. */
 const coldLoad = 0.5;
 
 /**
- * How little the node suits the task: the fullest of its resources, with this task, as a share of capacity,
- * 0 to 1; for a task that is packed, what is left of it. One more for each other member of its group there,
- * and for a doubtful node, which so come after all others. Lower is better.
+ * Scores a node for a task; lower is better. The base cost is the utilisation (0 to 1) of the
+ * node's fullest resource with the task added, inverted for a packed task. Each task of the same
+ * group on the node adds 1, as does a doubtful node, so such nodes rank last. A cold cache adds
+ * `coldLoad`.
  */
 export function costOf(node: Candidate, demand: Demand): number {
   const { capacity, reserved, gpus, isDoubtful } = node;
@@ -34,8 +39,8 @@ export function costOf(node: Candidate, demand: Demand): number {
 }
 
 /**
- * The least loaded node that admits the task, or for one that is packed the fullest; ties go to fewer
- * attempts, then to the first of them.
+ * Returns the lowest-cost node that admits the task, or null if none does. Ties go to the node with
+ * fewer attempts, then to the first in the list.
  */
 export function place<Node extends Candidate>(nodes: Iterable<Node>, demand: Demand): Node | null {
   let best: Node | null = null;
@@ -52,13 +57,13 @@ export function place<Node extends Candidate>(nodes: Iterable<Node>, demand: Dem
   return best;
 }
 
-/** Could any of these nodes run it if it were online, empty and not drained? */
+/** Whether any of the nodes could run the task if it were online, empty and not draining. */
 export function couldEverFit(nodes: Iterable<Candidate>, demand: Demand): boolean {
   for (const node of nodes) if (couldFit(node, demand)) return true;
   return false;
 }
 
-/** Those of them that could. */
+/** Returns the nodes that could run the task if they were online, empty and not draining. */
 export function nodesFor<Node extends Candidate>(nodes: Iterable<Node>, demand: Demand): Node[] {
   return [...nodes].filter((node) => couldFit(node, demand));
 }
@@ -67,7 +72,7 @@ function couldFit(node: Candidate, demand: Demand): boolean {
   return rules.every((rule) => !rule.lasting || rule.passes(node, demand));
 }
 
-/** Every rule on every node that is known: the same rules that `place` applies. */
+/** Evaluates every rule on every node. These are the same rules that `place` applies. */
 export function explain(nodes: Iterable<Candidate>, demand: Demand): Explanation {
   const verdicts: NodeVerdict[] = [];
   for (const node of nodes) {
@@ -86,8 +91,11 @@ export function explain(nodes: Iterable<Candidate>, demand: Demand): Explanation
   return { summary: summarise(verdicts, demand), nodes: verdicts };
 }
 
-/** Why the only node that has its volumes does not take it; undefined: there is more than that. */
-function awayWithVolumes(
+/**
+ * If only one node has the task's volumes and it is blocked, returns why. Otherwise returns
+ * undefined.
+ */
+function volumeNodeBlocker(
   verdicts: readonly NodeVerdict[],
   { volumes }: Demand,
 ): string | undefined {
@@ -96,7 +104,7 @@ function awayWithVolumes(
   const [only, ...others] = verdicts.filter((verdict) => !isElsewhere(verdict));
   const blocker = only && blockerOf(only);
   if (blocker === undefined || others.length > 0 || volumes.length === 0) return undefined;
-  return `${only?.node}, where its volume ${volumes.join(', ')} is, cannot take it now: ${blocker.detail}`;
+  return `${only?.node} has volume ${volumes.join(', ')} but cannot run the task now: ${blocker.detail}`;
 }
 
 function summarise(verdicts: readonly NodeVerdict[], demand: Demand): string {
@@ -105,10 +113,13 @@ function summarise(verdicts: readonly NodeVerdict[], demand: Demand): string {
   if (fitting.length > 0) {
     return `${fitting.length} of ${verdicts.length} nodes can take it now`;
   }
-  return awayWithVolumes(verdicts, demand) ?? blockersText(ableVerdicts(verdicts));
+  return volumeNodeBlocker(verdicts, demand) ?? blockersText(ableVerdicts(verdicts));
 }
 
-/** Those of nodes that could take it at another time, or all: only what keeps these matters. */
+/**
+ * Returns the verdicts of the nodes that could run the task later, or all verdicts if there are
+ * none.
+ */
 export function ableVerdicts(verdicts: readonly NodeVerdict[]): readonly NodeVerdict[] {
   const able = verdicts.filter(({ rules: all }) =>
     all.every(({ rule, pass }) => pass || !lasting.has(rule)),
@@ -118,7 +129,7 @@ export function ableVerdicts(verdicts: readonly NodeVerdict[]): readonly NodeVer
 
 const lasting = new Set(rules.filter((rule) => rule.lasting).map(({ name }) => name));
 
-/** So many nodes or tasks are named in a sentence. */
+/** Number of nodes or tasks that a message lists by name. */
 const namedMax = 3;
 
 export function listed(names: readonly string[]): string {
@@ -127,13 +138,15 @@ export function listed(names: readonly string[]): string {
   return shown.join(', ') + (rest > 1 ? ` and ${rest} more` : '');
 }
 
-/** What keeps it from each of them, as the first one puts it. */
+/**
+ * Groups nodes by the rule that blocks them, and describes each group with its first node's detail.
+ */
 export function blockersText(verdicts: readonly NodeVerdict[]): string {
   const blocked = Map.groupBy(verdicts, (verdict) => blockerOf(verdict)?.rule);
   return [...blocked.values()]
     .map(
-      (those) =>
-        `${listed(those.map(({ node }) => node))}: ${those[0] && blockerOf(those[0])?.detail}`,
+      (group) =>
+        `${listed(group.map(({ node }) => node))}: ${group[0] && blockerOf(group[0])?.detail}`,
     )
     .join('; ');
 }

@@ -1,3 +1,4 @@
+/** Tests that the incremental rankings agree with a full scan by `place`. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
@@ -27,7 +28,7 @@ const specs: readonly Partial<TaskSpec>[] = [
 ];
 const demands = specs.map((spec) => demandOf({ command: ['x'], ...spec }));
 
-class Machines {
+class TestFleet {
   readonly rankings = new Rankings<FleetNode>();
   readonly nodes: readonly FleetNode[];
   #count = 0;
@@ -52,24 +53,24 @@ class Machines {
     return this.rankings.best(demandKey(demand, 2), demand, () => true);
   }
 
-  /** One thing that happens to a node; what and how much are numbers. */
-  happen(node: FleetNode, what: number, much: number): void {
+  /** Applies one random event to a node. `kind` selects the event and `amount` parameterises it. */
+  happen(node: FleetNode, kind: number, amount: number): void {
     const [task] = node.tasks.keys();
-    const demand = demands[much % demands.length];
-    switch (what) {
+    const demand = demands[amount % demands.length];
+    switch (kind) {
       case 0:
-        node.online = much % 2 === 0;
+        node.online = amount % 2 === 0;
         return;
       case 1:
-        node.isDoubtful = much % 2 === 0;
+        node.isDoubtful = amount % 2 === 0;
         return;
       case 2:
-        return node.admit({ id: node.id, name: node.id, draining: much % 2 === 0 });
+        return node.admit({ id: node.id, name: node.id, draining: amount % 2 === 0 });
       case 3: {
-        const memory_available_bytes = (much % 9) * gib;
-        const disk_free_bytes = (much % 5) * 20 * gib;
-        const gpus = Array.from({ length: much % 4 }, (_, id) =>
-          testGpu(id, { memory_free_bytes: (much % 9) * gib }),
+        const memory_available_bytes = (amount % 9) * gib;
+        const disk_free_bytes = (amount % 5) * 20 * gib;
+        const gpus = Array.from({ length: amount % 4 }, (_, id) =>
+          testGpu(id, { memory_free_bytes: (amount % 9) * gib }),
         );
         node.measured({ system_metrics: { memory_available_bytes, disk_free_bytes }, gpus });
         return;
@@ -80,34 +81,34 @@ class Machines {
       default:
         if (demand === undefined || this.best(demand) === null) return;
         this.#count += 1;
-        this.best(demand)?.hold(`${this.#count}/${much % demands.length}`, demand, null);
+        this.best(demand)?.hold(`${this.#count}/${amount % demands.length}`, demand, null);
     }
   }
 }
 
 function never(): never {
-  throw new Error('each task was held by one of the demands');
+  throw new Error('unreachable: every task id refers to one of the demands');
 }
 
-test('the best node is the one that a look at all finds, whatever has happened to them', () => {
-  // The last number says who asks then: what is asked for seldom has missed much.
+test('the best node matches a full scan after any sequence of events', () => {
+  // The last number is a bitmask of the demands to query, so that some rankings miss many changes.
   const step = fc.tuple(fc.nat(3), fc.nat(9), fc.nat(1000), fc.nat(2 ** demands.length - 1));
   const property = fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
-    const machines = new Machines();
-    for (const [at, what, much, askers] of steps) {
-      const node = machines.nodes[at];
-      if (node) machines.happen(node, what, much);
+    const fleet = new TestFleet();
+    for (const [at, kind, amount, queryMask] of steps) {
+      const node = fleet.nodes[at];
+      if (node) fleet.happen(node, kind, amount);
       for (const [index, demand] of demands.entries()) {
-        if ((askers & (1 << index)) === 0) continue;
-        assert.equal(machines.best(demand)?.id, place(machines.nodes, demand)?.id);
+        if ((queryMask & (1 << index)) === 0) continue;
+        assert.equal(fleet.best(demand)?.id, place(fleet.nodes, demand)?.id);
       }
     }
   });
   fc.assert(property, { numRuns: 500 });
 });
 
-test('who may not use the best node gets the next, and the best stays for others', () => {
-  const { rankings, nodes } = new Machines();
+test('a node that mayUse excludes is skipped but stays in the ranking', () => {
+  const { rankings, nodes } = new TestFleet();
   const demand = demandOf({ command: ['x'] });
   const best = (barred?: string) => rankings.best('kind', demand, ({ id }) => id !== barred)?.id;
   assert.deepEqual([best(), best('a'), best(), nodes.length], ['a', 'b', 'a', 4]);

@@ -1,54 +1,69 @@
+/**
+ * Incremental node rankings, which keep the cost of a placement independent of the cluster size.
+ */
 import { Heap } from '../../../lib/heap.ts';
 import type { Candidate } from './candidate.ts';
 import { anywhereKey, type Demand } from './demand.ts';
 import { costOf, refusedBy } from './place.ts';
 import { hasCpus, rules } from './rules.ts';
 
-/** Nodes in all rankings together: some 20 MB. Past it all are made anew, each when it is asked for. */
+/**
+ * Limit on entries across all rankings, about 20 MB. At the limit, all are dropped and rebuilt
+ * lazily.
+ */
 const rankedMax = 250_000;
-/** Tasks that name places have a ranking of their own only if none of the first nodes for all is there. */
-const sharedLooksMax = 3;
+/**
+ * A selector gets its own ranking only if it matches none of this many top nodes of the shared
+ * ranking.
+ */
+const sharedProbesMax = 3;
 
-/** What can speak against a node that has not changed: it became fuller, or was measured. */
-const passingRules = rules.filter(({ lasting }) => !lasting);
+/**
+ * The rules that can start to fail without a `Rankings.changed` call: after a reservation or
+ * measurement.
+ */
+const transientRules = rules.filter(({ lasting }) => !lasting);
 
-/** A node that tells when it has changed: see `Rankings.changed`. */
+/** A node that reports its changes through `Rankings.changed`. */
 export interface RankedNode extends Candidate {
-  /** A task did not get in by this rule. When a measurement lets it in, the node has changed. */
+  /**
+   * Records that a rule rejected a task. A later measurement that would admit it counts as a
+   * change.
+   */
   refused(rule: string, demand: Demand): void;
 }
 
 interface Change<Node> {
   readonly node: Node;
-  /** Counts the nodes as they come: ties go to the first. */
-  readonly deps: number;
+  /** The order in which the node was added. Ties go to the earliest. */
+  readonly joinOrder: number;
   readonly number: number;
-  /** Has the node not changed again? */
+  /** Whether this is the node's latest change. */
   isLast: boolean;
-  /** How often it became worse since, for every task. */
+  /** Number of times since this change that the node became worse for every task. */
   worsened: number;
 }
 
 interface Ranked<Node> {
-  /** The last when it was looked at. */
+  /** The node's latest change at the time when it was ranked. */
   readonly change: Change<Node>;
-  /** How often it had become worse then. If it has since, it stands too far in front. */
+  /** `change.worsened` when the cost was computed. If the two differ, this entry ranks too high. */
   worsened: number;
   cost: number;
-  /** Of those that cost the same, who has fewer attempts is first, then who came first. */
+  /** Tie-breaker for equal costs: fewer attempts first, then the node that was added first. */
   tie: number;
 }
 
 interface Ranking<Node> {
   readonly demand: Demand;
-  /** Number of the last change that it knows of. */
+  /** Number of the last change that was applied to this ranking. */
   changeNumber: number;
-  /** The best first. Those that have changed since are no more to be believed. */
+  /** Best node first. An entry is stale if its node has changed since it was added. */
   readonly nodes: Heap<Ranked<Node>>;
 }
 
 interface Kind<Node> {
-  /** What it asks for, were it not for the places that it names. */
+  /** The ranking for the same demand without its node selector. */
   shared: Ranking<Node> | null;
   own: Ranking<Node> | null;
 }
@@ -59,34 +74,39 @@ function newRanking<Node>(demand: Demand): Ranking<Node> {
 }
 
 /**
- * Finds the nodes that `place` finds, for who asks often: of each kind of task it keeps the nodes that
- * admit it in their order, and looks again only at those that have changed.
+ * Returns the same nodes as `place`, but efficiently for repeated calls. For each distinct demand
+ * it keeps a heap of the nodes that admit it, and re-evaluates only the nodes that have changed.
  */
 export class Rankings<Node extends RankedNode> {
   readonly #lastOf = new Map<Node, Change<Node>>();
-  /** Oldest first; of each node at least the last. */
+  /** Log of changes, oldest first. It contains at least the latest change of each node. */
   #changes: Change<Node>[] = [];
   #count = 0;
-  #deps = 0;
+  #nextJoinOrder = 0;
   readonly #rankings = new Map<string, Ranking<Node>>();
   #rankedCount = 0;
-  /** Where to look for those who ask again. */
+  /** Caches each demand object's rankings, to skip the lookup by key. */
   #kinds = new WeakMap<Demand, Kind<Node>>();
-  /** For those the fullest node is the best. */
+  /** Whether any ranking is for packed tasks, for which a fuller node ranks higher. */
   #isAnyPacked = false;
 
-  /** Something is new that rules or costs look at: all but measurements, of which the node decides. */
+  /**
+   * Records a change that affects rules or costs. The node decides which measurements count as one.
+   */
   changed(node: Node): void {
-    const deps = this.#forget(node) ?? this.#deps++;
+    const joinOrder = this.#forget(node) ?? this.#nextJoinOrder++;
     this.#count += 1;
-    const change = { node, deps, number: this.#count, isLast: true, worsened: 0 };
+    const change = { node, joinOrder, number: this.#count, isLast: true, worsened: 0 };
     this.#lastOf.set(node, change);
     this.#changes.push(change);
     if (this.#changes.length < 2 * this.#lastOf.size + 1000) return;
     this.#changes = this.#changes.filter(({ isLast }) => isLast);
   }
 
-  /** It has less left than before. Only who comes to it looks again, since no ranking moves it forward. */
+  /**
+   * Records that a node has fewer free resources. That cannot improve its rank (except for packed
+   * tasks), so it is re-scored only when it reaches the top of a ranking.
+   */
   worsened(node: Node): void {
     const last = this.#lastOf.get(node);
     if (last === undefined || this.#isAnyPacked) return this.changed(node);
@@ -98,30 +118,32 @@ export class Rankings<Node extends RankedNode> {
     this.#lastOf.delete(node);
   }
 
-  /** @returns its seat */
+  /**
+   * Marks the node's latest change as stale. Returns its join order, or undefined for a new node.
+   */
   #forget(node: Node): number | undefined {
     const last = this.#lastOf.get(node);
     if (last) last.isLast = false;
-    return last?.deps;
+    return last?.joinOrder;
   }
 
   /**
-   * The best node for a task; null: none admits it.
-   * @param key equal for tasks that ask for the same: see `demandKey`
-   * @param demand to give the same object for them spares a comparison of keys
-   * @param mayUse says no to few nodes
+   * Returns the best node for a task, or null if no node admits it.
+   * @param key Equal for tasks with the same demand. See `demandKey`.
+   * @param demand Passing the same object for the same key avoids a key lookup.
+   * @param mayUse An extra filter, which should reject only a few nodes.
    */
   best(key: string, demand: Demand, mayUse: (node: Node) => boolean): Node | null {
     const { node, where, volumes } = demand;
-    // Where volumes are concerns all nodes at once: that is looked at each time.
+    // A change of a volume affects all nodes at once, so these rankings are not cached.
     if (volumes.length > 0) return this.#first(newRanking(demand), mayUse) ?? null;
     const kind = this.#kinds.get(demand) ?? { shared: null, own: null };
     this.#kinds.set(demand, kind);
     if (node !== null && where?.gpu === null) {
-      // Each may name other places: what all of them ask for besides is looked at once.
+      // Tasks may differ only by selector, so first try one shared ranking that ignores it.
       kind.shared ??= this.#rankingOf(anywhereKey(key, node), () => anywhere(demand));
-      const isThere = (each: Node) => where.missing(each) === undefined && mayUse(each);
-      const found = this.#first(kind.shared, isThere, sharedLooksMax);
+      const isSelected = (each: Node) => where.missing(each) === undefined && mayUse(each);
+      const found = this.#first(kind.shared, isSelected, sharedProbesMax);
       if (found !== undefined) return found;
     }
     kind.own ??= this.#rankingOf(key, () => demand);
@@ -129,8 +151,8 @@ export class Rankings<Node extends RankedNode> {
   }
 
   #rankingOf(key: string, demandOf: () => Demand): Ranking<Node> {
-    const known = this.#rankings.get(key);
-    if (known) return known;
+    const cached = this.#rankings.get(key);
+    if (cached) return cached;
     if (this.#rankedCount + this.#rankings.size >= rankedMax) {
       this.#rankings.clear();
       this.#kinds = new WeakMap();
@@ -149,13 +171,16 @@ export class Rankings<Node extends RankedNode> {
       if (change === undefined || change.number <= ranking.changeNumber) break;
       if (!change.isLast || !admits(change.node, ranking.demand)) continue;
       const ranked = { change, worsened: 0, cost: 0, tie: 0 };
-      weigh(ranked, ranking.demand);
+      rescore(ranked, ranking.demand);
       ranking.nodes.push(ranked);
     }
     ranking.changeNumber = this.#count;
   }
 
-  /** Undefined: there may be one, but not among the first. */
+  /**
+   * Returns the best usable node, null if there is none, or undefined after skipping `passedMax`
+   * nodes.
+   */
   #first(
     ranking: Ranking<Node>,
     mayUse: (node: Node) => boolean,
@@ -171,10 +196,10 @@ export class Rankings<Node extends RankedNode> {
       if (!change.isLast || !hasCpus(change.node, demand)) nodes.pop();
       else if (worsened !== change.worsened) {
         nodes.pop();
-        weigh(best, demand);
+        rescore(best, demand);
         nodes.push(best);
-        // What was measured since may speak against it, too.
-      } else if (!admits(change.node, demand, passingRules)) nodes.pop();
+        // A measurement since the node was ranked may also rule it out.
+      } else if (!admits(change.node, demand, transientRules)) nodes.pop();
       else if (mayUse(change.node)) break;
       else {
         nodes.pop();
@@ -188,21 +213,21 @@ export class Rankings<Node extends RankedNode> {
   }
 }
 
-/** May the task run there? If not, the node knows what it has missed. */
+/** Whether the task may run on the node. If not, reports the failed rule to the node (`refused`). */
 export function admits(node: RankedNode, demand: Demand, among = rules): boolean {
-  // Most are full, and that they no longer are is no measurement.
+  // Fast path: most nodes are full. No need to record that, because measurements do not free CPUs.
   if (!hasCpus(node, demand)) return false;
   const rule = refusedBy(node, demand, among);
   if (rule !== null) node.refused(rule, demand);
   return rule === null;
 }
 
-/** Says how well the node suits the task now. */
-function weigh(ranked: Ranked<RankedNode>, demand: Demand): void {
-  const { node, deps, worsened } = ranked.change;
+/** Recomputes an entry's cost and tie-breaker from the node's current state. */
+function rescore(ranked: Ranked<RankedNode>, demand: Demand): void {
+  const { node, joinOrder, worsened } = ranked.change;
   ranked.worsened = worsened;
   ranked.cost = costOf(node, demand);
-  ranked.tie = node.attemptCount * 2 ** 32 + deps;
+  ranked.tie = node.attemptCount * 2 ** 32 + joinOrder;
 }
 
 function isBefore(a: Ranked<unknown>, b: Ranked<unknown>): boolean {

@@ -1,23 +1,24 @@
+/** The placement rules: the filters that a node must pass to run a task. */
 import { limits } from '../../../lib/limits.ts';
 import { isolationLevels } from '../spec.ts';
 import type { Candidate } from './candidate.ts';
 import type { Demand, GpuDemand } from './demand.ts';
 
 /**
- * The rules that admit a node, as data. `lasting` rules look only at what the node is; the others at
- * how it is just now. A task that no node passes on the lasting rules can never run as things are.
+ * One placement rule. A `lasting` rule checks static properties of a node, and the others check its
+ * current state. A task that fails a lasting rule on every node cannot run on the current cluster.
  */
 export interface Rule {
   readonly name: string;
   readonly lasting: boolean;
   passes(node: Candidate, demand: Demand): boolean;
-  /** Says for people how demand and node compare; used for passes and refusals alike. */
+  /** Describes how the node compares with the demand, whether the rule passes or fails. */
   describe(node: Candidate, demand: Demand): string;
 }
 
 const cpus = (milliCpus: number) => `${milliCpus / 1000} CPU${milliCpus === 1000 ? '' : 's'}`;
 const mebibytes = (bytes: number) => `${Math.round(bytes / 2 ** 20)} MiB`;
-const wanted = ({ count, memoryBytes, computeCapability }: GpuDemand) =>
+const gpuRequestText = ({ count, memoryBytes, computeCapability }: GpuDemand) =>
   [
     count === 1 ? '1 GPU' : `${count} GPUs`,
     ...(memoryBytes === null ? ['alone'] : [`with ${mebibytes(memoryBytes)} free`]),
@@ -28,11 +29,14 @@ const list = (items: Iterable<string | number>) => [...items].join(', ') || 'non
 export const hasCpus = ({ capacity, reserved }: Candidate, { resources }: Demand) =>
   resources.milliCpus <= capacity.milliCpus - reserved.milliCpus;
 
-/** What is not reserved, as far as programs of others leave it. */
+/** Returns the node's unreserved memory, capped by its measured free memory. */
 export const freeMemory = ({ capacity, reserved, memoryFreeBytes }: Candidate) =>
   Math.max(0, Math.min(capacity.memoryBytes - reserved.memoryBytes, memoryFreeBytes));
 
-/** The first of them that its owner does not let tasks read, by itself or with one that it is in. */
+/**
+ * Returns the first path that the node does not share, either directly or through a parent
+ * directory.
+ */
 const unshared = (node: Candidate, paths: readonly string[]) =>
   paths.find(
     (path) => !node.directories?.some((one) => path === one || path.startsWith(`${one}/`)),
@@ -60,28 +64,28 @@ export const rules: readonly Rule[] = [
     passes: (node, demand) => demand.features.every((name) => node.features.has(name)),
     describe: (node, demand) => {
       const missing = demand.features.filter((name) => !node.features.has(name));
-      if (missing.length === 0) return 'it understands all that is asked for';
-      return `its version of Muster does not know ${list(missing)}: muster upgrade`;
+      if (missing.length === 0) return 'it supports all requested features';
+      return `its version of Muster does not support ${list(missing)}: muster upgrade`;
     },
   },
   {
     name: 'isolation',
     lasting: true,
-    // One without any level cannot run commands at all: its driver did not start.
+    // A node with no isolation level cannot run commands, because its driver did not start.
     passes: ({ isolationLevels: levels }, { isolationLevels: needed }) =>
       needed === null ? levels.size > 0 : needed.some((level) => levels.has(level)),
     describe: ({ isolationLevels: levels }, { isolationLevels: needed }) => {
-      if (levels.size === 0) return 'it cannot run commands: muster doctor there says why';
+      if (levels.size === 0) return 'it cannot run commands: run muster doctor on that node';
       if (needed === null) return `needs any level, has ${list(levels)}`;
       const isRefused = Math.max(...needed) < Math.min(...levels);
-      const setting = isRefused ? ' (worker.isolation_min there says what is allowed)' : '';
+      const setting = isRefused ? ' (worker.isolation_min on that node sets the minimum)' : '';
       return `needs level ${needed.join(' or ')}, has ${list(levels)}${setting}`;
     },
   },
   {
     name: 'system port',
     lasting: true,
-    // Who can link services has networks to give away.
+    // A node that supports links can give each task its own network namespace.
     passes: ({ features, isolationLevels: levels }, demand) =>
       !demand.hasSystemPort ||
       features.has('links') ||
@@ -89,8 +93,8 @@ export const rules: readonly Rule[] = [
         levels.has(isolationLevels.container)),
     describe: (_node, { hasSystemPort }) =>
       hasSystemPort
-        ? 'its port is below 1024, which takes a node that runs as root'
-        : 'it listens on no port of the system',
+        ? 'a port below 1024 requires a node that runs as root'
+        : 'the task uses no port below 1024',
   },
   {
     name: 'platform',
@@ -124,7 +128,7 @@ export const rules: readonly Rule[] = [
     lasting: true,
     passes: ({ gpus }, demand) => demand.gpus === null || gpus.couldFit(demand.gpus),
     describe: ({ gpus }, demand) =>
-      demand.gpus === null ? 'needs none' : `needs ${wanted(demand.gpus)}; ${gpus.offer}`,
+      demand.gpus === null ? 'needs none' : `needs ${gpuRequestText(demand.gpus)}; ${gpus.offer}`,
   },
   {
     name: 'mounts',
@@ -132,8 +136,8 @@ export const rules: readonly Rule[] = [
     passes: (node, { mounts }) => unshared(node, mounts) === undefined,
     describe: (node, { mounts }) => {
       const path = unshared(node, mounts);
-      if (path === undefined) return 'it shares all folders that are asked for';
-      return `needs ${path}, shares ${list(node.directories ?? [])}: muster shares, there`;
+      if (path === undefined) return 'it shares all requested directories';
+      return `needs ${path}, shares ${list(node.directories ?? [])}: run muster shares on that node`;
     },
   },
   {
@@ -142,8 +146,8 @@ export const rules: readonly Rule[] = [
     passes: ({ id, volumes }, demand) => volumes?.elsewhere(id, demand.volumes) === undefined,
     describe: ({ id, volumes }, demand) => {
       const name = volumes?.elsewhere(id, demand.volumes);
-      if (name === undefined) return 'no volume of it is elsewhere';
-      return `its volume ${name} is on another node: see muster volumes list`;
+      if (name === undefined) return 'no requested volume is on another node';
+      return `volume ${name} is on another node: see muster volumes list`;
     },
   },
   {
@@ -156,13 +160,13 @@ export const rules: readonly Rule[] = [
     name: 'lending',
     lasting: false,
     passes: (node) => node.closedBecause === null,
-    describe: (node) => node.closedBecause ?? 'its owner lends it',
+    describe: (node) => node.closedBecause ?? 'lending is open',
   },
   {
     name: 'drain',
     lasting: false,
     passes: (node) => !node.draining,
-    describe: (node) => (node.draining ? 'it is being drained' : 'it takes new work'),
+    describe: (node) => (node.draining ? 'it is being drained' : 'it accepts new tasks'),
   },
   {
     name: 'cpus',
@@ -185,7 +189,7 @@ export const rules: readonly Rule[] = [
     describe: ({ gpus }, demand) =>
       demand.gpus === null
         ? 'needs none'
-        : `needs ${wanted(demand.gpus)}: ${gpus.describe(demand.gpus)}`,
+        : `needs ${gpuRequestText(demand.gpus)}: ${gpus.describe(demand.gpus)}`,
   },
   {
     name: 'disk',
@@ -201,8 +205,8 @@ export const rules: readonly Rule[] = [
     describe: ({ volumes }, demand) => {
       const { name, taskId } = volumes?.inUse(demand.volumes) ?? {};
       return name === undefined
-        ? 'no volume of it is in use'
-        : `task ${taskId} uses its volume ${name}`;
+        ? 'no requested volume is in use'
+        : `task ${taskId} is using volume ${name}`;
     },
   },
   {
@@ -213,5 +217,5 @@ export const rules: readonly Rule[] = [
   },
 ];
 
-/** All that can be said of a node that has not said yet what it is. */
+/** The rules that can be evaluated for a node that has not registered yet. */
 export const rulesUnseen = rules.filter(({ name }) => name === 'node' || name === 'online');

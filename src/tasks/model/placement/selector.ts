@@ -1,3 +1,4 @@
+/** Parses and evaluates node selectors (`--on`, `requirements.node`). */
 import {
   type Fields,
   type FieldValue,
@@ -9,28 +10,31 @@ import type { TaskSpec } from '../spec.ts';
 import type { Candidate } from './candidate.ts';
 import type { LentGpu } from './node-gpus.ts';
 
-/** Where a task may run, in the language of the console's filter: `vram>8g os:debian -rack:2`. */
+/**
+ * A parsed node selector. It has the syntax of the console's filter: `vram>8g os:debian -rack:2`.
+ */
 export interface Where {
-  /** What is wrong with it, for people; null: nothing. */
+  /** Human-readable parse error, or null if the selector is valid. */
   readonly problem: string | null;
   /**
-   * The first of its terms that is not true of the node; undefined: the task may run there.
-   * @param isSeen false: only its names and labels are known, and the rest may yet be true
+   * Returns the first term that the node does not match, or undefined if it matches them all.
+   * @param isSeen If false, only the node's names and labels are known, and other terms are
+   *   skipped.
    */
   missing(node: Candidate, isSeen?: boolean): string | undefined;
-  /** May the task have this GPU? Null: it may have any. */
+  /** Filters the GPUs that the task may use. Null allows any GPU. */
   readonly gpu: ((gpu: LentGpu) => boolean) | null;
 }
 
-/** What of a machine can be asked for: the scheduler knows it of its nodes, and a list of its rows. */
+/** The node properties that a selector can test. Both the scheduler and node lists provide them. */
 export type Place = Pick<
   Candidate,
   'id' | 'name' | 'labels' | 'os' | 'platform' | 'architecture' | 'tags' | 'capacity'
 > & { readonly gpus: Pick<Candidate['gpus'], 'count'> };
-/** The same of a GPU. */
+/** The GPU properties that a selector can test. */
 export type PlaceGpu = Pick<LentGpu, 'model' | 'memoryBytes'>;
 
-/** What has not changed after a start of the machine, under the names of the console's columns. */
+/** Node properties that are constant after startup, named like the console's columns. */
 const nodeFields: Fields<Place> = {
   os: ({ os }) => os,
   platform: ({ platform, architecture }) => `${platform} ${architecture}`,
@@ -42,7 +46,7 @@ const nodeFields: Fields<Place> = {
 
 const gpuFields: Fields<PlaceGpu | null> = {
   model: (gpu) => gpu?.model,
-  // As it is sold: of its 24 GiB, a card tells 23.99.
+  // Round to the advertised size: a 24 GiB card reports 23.99 GiB.
   vram: (gpu) => gpu && Math.round(gpu.memoryBytes / 2 ** 30) * 2 ** 30,
 };
 
@@ -53,28 +57,29 @@ const nameFields: Fields<Place> = {
   labels: ({ labels = [] }) => [...labels].join(' '),
 };
 
-/** What it can ask for besides labels, for people. */
+/** The selector fields other than labels, for use in messages. */
 export const whereWords = ['name', ...Object.keys(nodeFields), ...Object.keys(gpuFields)].join(
   ', ',
 );
 
 /**
- * The same language for a list of machines, or of their GPUs: what it finds there is where `--on` leads.
- * @param text in which labels may be asked for
- * @param own what else the list knows; a label of the same name is not found by it
+ * Returns the filter fields for a list of nodes or GPUs, so that a filter matches what `--on`
+ * matches.
+ * @param text The filter. Any unknown field in it is treated as a label.
+ * @param extra Additional fields of the list. They hide labels with the same name.
  */
 export function whereFields<Row>(
   text: string,
   placeOf: (row: Row) => Place,
   gpuOf: (row: Row) => PlaceGpu | null,
-  own: Fields<Row>,
+  extra: Fields<Row>,
 ): Fields<Row> {
   const labels = parseTerms(text).flatMap(({ field }) =>
     field === null ? [] : Object.entries(namesWith(field)),
   );
   return {
     ...fieldsOf(Object.fromEntries(labels), placeOf),
-    ...own,
+    ...extra,
     ...fieldsOf({ ...nameFields, ...nodeFields }, placeOf),
     ...fieldsOf(gpuFields, gpuOf),
   };
@@ -86,20 +91,22 @@ function fieldsOf<Row, Part>(fields: Fields<Part>, partOf: (row: Row) => Part): 
   );
 }
 
-/** Tasks by the thousand say the same. */
+/** Cache of parsed selectors, because thousands of tasks often use the same one. */
 const parsed = new Map<string, Where>();
 const parsedMax = 256;
 
 export function whereOf(text: string): Where {
-  const known = parsed.get(text);
-  if (known !== undefined) return known;
+  const cached = parsed.get(text);
+  if (cached !== undefined) return cached;
   if (parsed.size >= parsedMax) parsed.clear();
   const where = parseWhere(text);
   parsed.set(text, where);
   return where;
 }
 
-/** The requirements of a task for one node alone, whose GPUs it may still choose among. */
+/**
+ * Returns the task's requirements pinned to one node. The original selector still filters its GPUs.
+ */
 export function pinned(
   { requirements }: TaskSpec,
   nodeId: string,
@@ -107,7 +114,7 @@ export function pinned(
   return { ...requirements, node: [nodeId, requirements?.node ?? ''].join(' ').trim() };
 }
 
-/** The id of that node; null: it is not bound to one. */
+/** Returns the node id that `pinned` added, or null if the spec has no selector. */
 export function pinOf({ requirements }: TaskSpec): string | null {
   return requirements?.node?.split(' ', 1)[0] ?? null;
 }
@@ -115,7 +122,7 @@ export function pinOf({ requirements }: TaskSpec): string | null {
 interface Test {
   readonly text: string;
   readonly passes: (node: Candidate) => boolean;
-  /** A member that was not seen yet can be asked, too. */
+  /** Whether the term tests only names and labels, and so also applies to an unregistered node. */
   readonly isOfNames: boolean;
 }
 
@@ -134,39 +141,39 @@ function parseWhere(text: string): Where {
     }
     const isOfNode = field !== null && Object.hasOwn(nodeFields, field);
     const passes =
-      field === null ? isCalled(term) : termTest(term, isOfNode ? nodeFields : namesWith(field));
+      field === null ? nameTest(term) : termTest(term, isOfNode ? nodeFields : namesWith(field));
     if (typeof passes === 'string') problem ??= passes;
     else tests.push({ text: textOf(term), passes, isOfNames: !isOfNode });
   }
   if (gpuTests.length > 0) {
-    const wanted = parseTerms(text).filter(({ field }) => Object.hasOwn(gpuFields, field ?? ''));
+    const gpuTerms = parseTerms(text).filter(({ field }) => Object.hasOwn(gpuFields, field ?? ''));
     tests.push({
-      text: wanted.map(textOf).join(' '),
+      text: gpuTerms.map(textOf).join(' '),
       passes: ({ gpus }) => gpus.some(fits),
       isOfNames: false,
     });
   }
   return {
-    problem: tests.length + gpuTests.length === 0 ? (problem ?? 'it says nothing') : problem,
+    problem: tests.length + gpuTests.length === 0 ? (problem ?? 'the selector is empty') : problem,
     missing: (node, isSeen = true) =>
       tests.find(({ passes, isOfNames }) => (isSeen || isOfNames) && !passes(node))?.text,
     gpu: gpuTests.length === 0 ? null : fits,
   };
 }
 
-/** A word alone is the whole name of a node: `n2` must never mean `n21`. */
-function isCalled({ value, isNegated }: Term): (node: Candidate) => boolean {
+/** A bare word must equal a node's id, name or label: `n2` must never match `n21`. */
+function nameTest({ value, isNegated }: Term): (node: Candidate) => boolean {
   return ({ id, name, labels }) =>
     (value === id || value === name || labels?.has(value) === true) !== isNegated;
 }
 
-/** Whatever is no field of a node is a label that people write on it. */
+/** Returns the fields for a term. A field that is not built in is looked up as a label. */
 function namesWith(field: string): Fields<Place> {
   if (Object.hasOwn(nameFields, field)) return nameFields;
   return { [field]: ({ labels = [] }) => labelOf(labels, field) };
 }
 
-/** A number is one: `rack:2` is not rack 12. */
+/** Returns a label's value. Digits become a number, so that `rack:2` does not match rack 12. */
 function labelOf(labels: Iterable<string>, field: string): FieldValue {
   for (const label of labels) {
     const equals = label.indexOf('=');
@@ -178,6 +185,6 @@ function labelOf(labels: Iterable<string>, field: string): FieldValue {
 }
 
 function textOf({ field, operator, value, isNegated }: Term): string {
-  const said = /\s/.test(value) ? `"${value}"` : value;
-  return `${isNegated ? '-' : ''}${field === null ? '' : field + operator}${said}`;
+  const quoted = /\s/.test(value) ? `"${value}"` : value;
+  return `${isNegated ? '-' : ''}${field === null ? '' : field + operator}${quoted}`;
 }

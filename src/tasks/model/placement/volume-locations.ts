@@ -1,51 +1,54 @@
-interface VolumePlace {
+/** Tracks the location and current user of each volume, for placement. */
+
+interface VolumeLocation {
   readonly nodeId: string;
-  /** Who uses it; null: nobody. */
+  /** The task that is using the volume, or null if it is free. */
   taskId: string | null;
 }
 
 /**
- * On which node each volume is, and which task uses it: one at a time, since two databases on the same files
- * would destroy them. A volume is wherever the first task that names it is placed.
+ * Records each volume's node and the task that uses it. Only one task may use a volume at a time,
+ * because two databases on the same files would corrupt them. A volume is created on the node where
+ * the first task that names it is placed.
  */
 export class VolumePlaces {
-  readonly #places = new Map<string, VolumePlace>();
+  readonly #locations = new Map<string, VolumeLocation>();
 
   put(name: string, nodeId: string): void {
-    this.#places.set(name, { nodeId, taskId: null });
+    this.#locations.set(name, { nodeId, taskId: null });
   }
 
   delete(name: string): void {
-    this.#places.delete(name);
+    this.#locations.delete(name);
   }
 
-  /** The first of them that is on another node. */
+  /** Returns the first of the volumes that is on a different node. */
   elsewhere(nodeId: string, names: readonly string[]): string | undefined {
-    return names.find((name) => (this.#places.get(name)?.nodeId ?? nodeId) !== nodeId);
+    return names.find((name) => (this.#locations.get(name)?.nodeId ?? nodeId) !== nodeId);
   }
 
-  /** The first of them that a task uses. */
+  /** Returns the first of the volumes that is in use, and the task that is using it. */
   inUse(names: readonly string[]): { readonly name: string; readonly taskId: string } | undefined {
     for (const name of names) {
-      const taskId = this.#places.get(name)?.taskId ?? null;
+      const taskId = this.#locations.get(name)?.taskId ?? null;
       if (taskId !== null) return { name, taskId };
     }
     return undefined;
   }
 
-  /** A node holds a task that uses these. */
+  /** Marks the volumes as used by a task. A new volume is located on the task's node. */
   hold(taskId: string, names: readonly string[], nodeId: string): void {
     for (const name of names) {
-      const place = this.#places.get(name);
-      if (place) place.taskId = taskId;
-      else this.#places.set(name, { nodeId, taskId });
+      const location = this.#locations.get(name);
+      if (location) location.taskId = taskId;
+      else this.#locations.set(name, { nodeId, taskId });
     }
   }
 
   release(taskId: string, names: readonly string[]): void {
     for (const name of names) {
-      const place = this.#places.get(name);
-      if (place?.taskId === taskId) place.taskId = null;
+      const location = this.#locations.get(name);
+      if (location?.taskId === taskId) location.taskId = null;
     }
   }
 }

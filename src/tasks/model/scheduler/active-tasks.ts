@@ -1,3 +1,12 @@
+/**
+ * The dispatcher's in-memory set of unfinished tasks, their state transitions and the queue's
+ * capacity.
+ *
+ * A `pending` task waits for its dependencies or for a time, a `queued` task is in the ready queue,
+ * and an `assigned` or `running` task is held by a node. Invariants: every transition is allowed by
+ * `taskTransitions` and recorded in the outbox, and a task leaves the set when it reaches a
+ * terminal state.
+ */
 import { MusterError } from '../../../lib/errors.ts';
 import { Heap } from '../../../lib/heap.ts';
 import { limits } from '../../../lib/limits.ts';
@@ -13,69 +22,80 @@ import type { Fall } from './fleet-node.ts';
 import type { AttemptRef, Batch, Outbox } from './outbox.ts';
 import { type Decisions, ReadyQueue, type ReadyTask } from './ready-queue.ts';
 
-/** Characters of JSON for which a task takes one place in the queue. */
-const placeLength = 4096;
-/** Where it may run is kept as tests, which take so much more than their text. */
+/** Number of characters of spec JSON that occupy one queue slot. */
+const slotLength = 4096;
+/**
+ * Weight of a node selector's characters: the compiled selector uses far more memory than its text.
+ */
 const whereFactor = 100;
 
-/** All that is not finished is held in memory: what asks for much takes the places of several tasks. */
-function placesOf(spec: TaskSpec): number {
+/**
+ * Returns a task's size in queue slots. Unfinished tasks are held in memory, so a large spec takes
+ * several.
+ */
+function slotsOf(spec: TaskSpec): number {
   const where = spec.requirements?.node ?? '';
-  return Math.ceil((JSON.stringify(spec).length + where.length * whereFactor) / placeLength);
+  return Math.ceil((JSON.stringify(spec).length + where.length * whereFactor) / slotLength);
 }
 
-/** Places of a queue. */
+/** The capacity of the queue, in slots. */
 export interface QueueRoom {
   readonly all: number;
-  /** So many one owner may have. */
+  /** Limit per owner. */
   readonly own: number;
 }
 
-/** What is not finished takes a quarter of this memory at most. */
+/**
+ * Returns the queue capacity at which unfinished tasks use at most a quarter of the given memory.
+ */
 export function roomIn(memoryBytes: number): QueueRoom {
-  const share = Math.min(1, memoryBytes / 4 / placeLength / limits.activeTasksMax);
+  const share = Math.min(1, memoryBytes / 4 / slotLength / limits.activeTasksMax);
   const of = (places: number) => Math.floor(share * places);
   return { all: of(limits.activeTasksMax), own: of(limits.ownActiveTasksMax) };
 }
 
-/** A task that is not finished, with what only the dispatcher needs of it. */
+/** An unfinished task: its record, and transient state that only the dispatcher needs. */
 export class ActiveTask implements ReadyTask {
   readonly record: TaskRecord;
   readonly order: number;
   readonly account: string;
   demand: Demand;
   demandKey: string;
-  /** In the queue. */
+  /** Number of queue slots that the task occupies. */
   readonly places: number;
-  /** Is it in the store yet? */
+  /** Whether the task has been inserted into the store. */
   isStored: boolean;
-  /** When it said last how far it is. */
+  /** When the last progress report was accepted. */
   saidMs = Number.NEGATIVE_INFINITY;
-  /** What its node says of the current attempt, when others use it. */
+  /** Readiness of the current attempt as reported by its node, or null if none was reported. */
   readiness: Readiness | null = null;
-  /** How the attempt before the current one ended, for people; null: nobody here has seen one. */
+  /** Description of how the previous attempt ended, or null if this controller has not seen one. */
   endedBefore: string | null = null;
-  /** Ids of what it runs after and has not ended; absent: it runs after nothing. */
+  /** Ids of the dependencies that have not ended. Absent if the task has no dependencies. */
   waitsFor?: Set<string>;
-  /** Nodes that fell silent right after it began there, one after the other. */
+  /**
+   * The nodes that became unresponsive right after this task started on them, in consecutive
+   * attempts.
+   */
   falls: readonly Fall[] = [];
 
   /**
-   * @param order see `ReadyTask`
-   * @param account who stands behind its owner, which may be a key
+   * @param order See `ReadyTask`.
+   * @param account The account of the task's owner, which may be an API key.
    */
   constructor(record: TaskRecord, isStored: boolean, order = 0, account = record.owner) {
     this.record = record;
     this.order = order;
     this.account = account;
     const { group } = record;
-    // Replicas keep away from each other, unless they are packed; others only where that is asked for.
+    // Replicas are spread across nodes unless they are packed. Array elements are spread only on
+    // request.
     const { placement } = record.spec;
     const isApart = placement === undefined ? group?.index === undefined : placement === 'spread';
     const apart = isApart ? group?.id : null;
     this.demand = demandOf(record.spec, apart, account);
     this.demandKey = demandKey(this.demand, record.priority);
-    this.places = placesOf(record.spec);
+    this.places = slotsOf(record.spec);
     this.isStored = isStored;
   }
 
@@ -83,7 +103,7 @@ export class ActiveTask implements ReadyTask {
     return this.record.id;
   }
 
-  /** Its current attempt, as messages name it. */
+  /** Identifies the current attempt in link messages. */
   get ref(): AttemptRef {
     return { task_id: this.record.id, attempt: this.record.attempt };
   }
@@ -96,34 +116,34 @@ export class ActiveTask implements ReadyTask {
     return this.record.state === 'queued';
   }
 
-  /** Does it do what it is for? Who listens nowhere does so when it runs. */
+  /** Whether the task is running and ready. A task without ports is ready as soon as it runs. */
   get isServing(): boolean {
     const { state, spec } = this.record;
     return state === 'running' && (spec.ports === undefined || this.readiness?.is_ready === true);
   }
 
-  /** Does a node hold its current attempt? */
+  /** Whether a node holds the current attempt. */
   get isPlaced(): boolean {
     return this.record.state === 'assigned' || this.record.state === 'running';
   }
 }
 
-/** Nodes look for progress a little less often. */
+/** Minimum interval between progress reports. Nodes poll for progress slightly less often. */
 const progressMsMin = 4000;
-/** Of what a task runs after, so many are named. */
+/** Maximum number of dependencies that a reason lists by name. */
 const namedMax = 5;
-/** An attempt that ran for so long makes good for earlier losses. */
+/** An attempt that runs for this long resets the count of lost attempts. */
 const settledMs = 600_000;
 
-/** Who stands behind the owner of a task: `user:ann` behind `key:anns-laptop`. */
+/** Maps a task's owner to its account, such as `key:anns-laptop` to `user:ann`. */
 export type AccountOf = (owner: string) => string;
 
-/** Every unfinished task, and its steps from one state to the next. What changed is in the outbox. */
+/** Holds all unfinished tasks and performs their transitions. Changes are written to the outbox. */
 export class ActiveTasks {
   readonly #timing: Timing;
   readonly #outbox: Outbox;
   readonly #tasks = new Map<string, ActiveTask>();
-  readonly #placesByOwner = new Map<string, number>();
+  readonly #slotsByOwner = new Map<string, number>();
   readonly #ready = new ReadyQueue<ActiveTask>();
   readonly #delayed = new DelayedTasks();
   readonly #dependents = new Dependents();
@@ -131,7 +151,7 @@ export class ActiveTasks {
   readonly #accountOf: AccountOf;
   #changedGroups = new Set<string>();
   #count = 0;
-  #places = 0;
+  #slots = 0;
 
   constructor(timing: Timing, outbox: Outbox, accountOf: AccountOf) {
     this.#timing = timing;
@@ -143,13 +163,13 @@ export class ActiveTasks {
     return this.#tasks.size;
   }
 
-  /** In the queue, which all of them take together. */
+  /** Total number of queue slots in use. */
   get places(): number {
-    return this.#places;
+    return this.#slots;
   }
 
   placesTakenBy(owner: string): number {
-    return this.#placesByOwner.get(owner) ?? 0;
+    return this.#slotsByOwner.get(owner) ?? 0;
   }
 
   get(taskId: string): ActiveTask | undefined {
@@ -160,24 +180,24 @@ export class ActiveTasks {
     return this.#tasks.values();
   }
 
-  /** Those of a group that have not ended. */
+  /** Returns the unfinished tasks of a group. */
   membersOf(groupId: string): Iterable<ActiveTask> {
     return this.#groups.get(groupId) ?? [];
   }
 
-  /** Groups of which a member has changed since this was asked last. */
+  /** Returns the ids of the groups whose tasks have changed since the last call. */
   takeChangedGroups(): ReadonlySet<string> {
     const changed = this.#changedGroups;
     this.#changedGroups = new Set();
     return changed;
   }
 
-  /** When a task's back-off ends next, on the monotonic clock; Infinity: none backs off. */
+  /** Monotonic time at which the next delayed task is due, or Infinity if there is none. */
   get nextMs(): number {
     return this.#delayed.nextMs;
   }
 
-  /** Takes up what the store holds. */
+  /** Adds a task that was loaded from the store. */
   restore(at: Moment, record: TaskRecord): ActiveTask {
     const task = this.#make({ ...record }, true);
     if (record.attempt > 0 && record.notBefore !== null) {
@@ -192,7 +212,7 @@ export class ActiveTasks {
     const tasks = records.map((record) => this.#make(record, false));
     for (const task of tasks) {
       const { record } = task;
-      // All are there now, in whatever order they came.
+      // The whole batch has been added by now, so names resolve regardless of submission order.
       if (record.spec.after) record.reason = this.#runsAfter(Object.keys(record.spec.after));
       this.#outbox.changed(task);
       this.#wait(at, task);
@@ -205,7 +225,7 @@ export class ActiveTasks {
     return `it runs after ${names.join(', ')}${others > 0 ? ` and ${others} more` : ''}`;
   }
 
-  /** For a node, for others, or for its time. */
+  /** Makes a task wait for a node, for its dependencies, or for its start time or backoff. */
   #wait(at: Moment, task: ActiveTask): void {
     const { attempt, spec } = task.record;
     if (task.isReady) this.#ready.push(task);
@@ -213,12 +233,15 @@ export class ActiveTasks {
     else this.#delay(at, task);
   }
 
-  /** What others may run after has ended. */
+  /** Records the end of a task or job array that other tasks may depend on. */
   ended(id: string, state: TaskState, name = id): void {
     this.#dependents.ended(id, state, name);
   }
 
-  /** Queues what waits for no other task any more. Was there anything? */
+  /**
+   * Queues the tasks whose dependencies are satisfied, and cancels those whose dependencies failed.
+   * Returns true if any task was queued.
+   */
   releaseDependents(at: Moment): boolean {
     let isAny = false;
     for (const [task, failure] of this.#dependents.released()) {
@@ -226,14 +249,14 @@ export class ActiveTasks {
         this.cancelled(at, task, failure);
         continue;
       }
-      // Its time may not have come yet.
+      // The task may still have to wait for its start time.
       this.#delay(at, task);
       isAny = true;
     }
     return isAny && this.queueDelayed(at);
   }
 
-  /** As if it had never been submitted. */
+  /** Removes a task as if it had never been submitted. */
   forget(task: ActiveTask): void {
     task.record.state = 'cancelled';
     this.#ready.left(task);
@@ -250,8 +273,8 @@ export class ActiveTasks {
   #add(task: ActiveTask): void {
     this.#tasks.set(task.id, task);
     const { group, owner } = task.record;
-    this.#places += task.places;
-    this.#placesByOwner.set(owner, this.placesTakenBy(owner) + task.places);
+    this.#slots += task.places;
+    this.#slotsByOwner.set(owner, this.placesTakenBy(owner) + task.places);
     if (group === null) return;
     const members = this.#groups.get(group.id) ?? new Set();
     this.#groups.set(group.id, members.add(task));
@@ -262,9 +285,9 @@ export class ActiveTasks {
     if (!this.#tasks.delete(task.id)) return;
     const { group, owner } = task.record;
     const left = this.placesTakenBy(owner) - task.places;
-    this.#places -= task.places;
-    if (left > 0) this.#placesByOwner.set(owner, left);
-    else this.#placesByOwner.delete(owner);
+    this.#slots -= task.places;
+    if (left > 0) this.#slotsByOwner.set(owner, left);
+    else this.#slotsByOwner.delete(owner);
     if (group === null) return;
     const members = this.#groups.get(group.id);
     members?.delete(task);
@@ -272,7 +295,9 @@ export class ActiveTasks {
     this.#changedGroups.add(group.id);
   }
 
-  /** The batch could not be stored: its changes go out again with the next. */
+  /**
+   * Takes back a batch that could not be stored, so that its changes are included in the next one.
+   */
   undrain(batch: Batch): void {
     this.#outbox.undrain(
       batch,
@@ -288,7 +313,7 @@ export class ActiveTasks {
   assigned(at: Moment, task: ActiveTask, nodeId: string): void {
     const { record } = task;
     task.endedBefore = record.reason ?? (record.outcome && lastWords(record.outcome));
-    this.#become(at.wallMs, task, 'assigned', null);
+    this.#transition(at.wallMs, task, 'assigned', null);
     record.attempt += 1;
     record.nodeId = nodeId;
     record.assignedAt = at.wallMs;
@@ -297,44 +322,45 @@ export class ActiveTasks {
     task.readiness = null;
   }
 
-  /** Its node says what its start is waiting for, or how far it is. */
+  /** Records a node's report of what the task's start is waiting for, or of its progress. */
   isAt({ nowMs }: Moment, task: ActiveTask, reason: string): void {
     const { state } = task.record;
-    // Each is stored: a node that says more than ours do is not heard.
+    // Every report causes a write, so drop reports that arrive faster than a normal node sends
+    // them.
     if (state === 'running' && nowMs - task.saidMs < progressMsMin) return;
     if (state === 'running') task.saidMs = nowMs;
-    if (state === 'assigned' || state === 'running') this.#explain(task, reason);
+    if (state === 'assigned' || state === 'running') this.#setReason(task, reason);
   }
 
-  /** @param reason why it stands still; null: it does not */
+  /** Marks a task as running. `reason` is why it is paused, or null if it is not. */
   started(at: Moment, task: ActiveTask, reason: string | null): void {
     if (task.record.state !== 'assigned') return;
-    this.#become(at.wallMs, task, 'running', reason);
+    this.#transition(at.wallMs, task, 'running', reason);
     task.record.startedAt = at.wallMs;
   }
 
-  /** Its node has asked it whether it can be used. */
+  /** Records the result of the node's health check. */
   observed(task: ActiveTask, readiness: Readiness): void {
     task.readiness = readiness;
     const reason = readiness.is_ready ? null : (readiness.reason ?? null);
-    if (task.record.state === 'running') this.#explain(task, reason);
+    if (task.record.state === 'running') this.#setReason(task, reason);
     const { group } = task.record;
     if (group !== null) this.#changedGroups.add(group.id);
   }
 
-  #explain(task: ActiveTask, reason: string | null): void {
+  #setReason(task: ActiveTask, reason: string | null): void {
     if (task.record.reason === reason) return;
     task.record.reason = reason;
     this.#outbox.changed(task);
   }
 
-  /** Ends one that no node holds. */
+  /** Cancels a task that is not assigned to a node. */
   cancelled(at: Moment, task: ActiveTask, reason: string): void {
-    this.#become(at.wallMs, task, 'cancelled', reason);
+    this.#transition(at.wallMs, task, 'cancelled', reason);
     this.#ready.left(task);
   }
 
-  /** The current attempt is over: into history with it, and the task to its next state. */
+  /** Ends the current attempt, records it in the history, and moves the task to its next state. */
   endAttempt(
     at: Moment,
     task: ActiveTask,
@@ -345,21 +371,27 @@ export class ActiveTasks {
     const { record } = task;
     const assignedAt = record.assignedAt ?? record.createdAt;
     if (outcome && record.startedAt === null) {
-      // By this controller's clock, and in whole ms whatever the node measures in.
+      // Use the controller's clock, and round because the node may report fractional milliseconds.
       const startedAt = Math.round(at.wallMs - outcome.execution_ms);
       record.startedAt = Math.max(assignedAt, startedAt);
     }
     const endedAt = outcome ? endOf(record, outcome, at) : at.wallMs;
     record.outcome = outcome;
-    // It went well for long: what was before says nothing about what comes.
+    // After a long stable run, earlier failures should not affect the backoff.
     if (endedAt - (record.startedAt ?? endedAt) >= settledMs) {
       record.losses = 0;
       if (record.spec.lifetime === 'service') record.retries = 0;
     }
-    const next = afterAttempt(record, state, reason, this.#timing, felledIn(task.falls, at));
+    const next = afterAttempt(
+      record,
+      state,
+      reason,
+      this.#timing,
+      crashedNodeNames(task.falls, at),
+    );
     record.retries = next.retries;
     record.losses = next.losses;
-    this.#become(endedAt, task, next.state, next.reason);
+    this.#transition(endedAt, task, next.state, next.reason);
     // See `completingAttempt`.
     if (next.state === 'completed') return;
     if (next.state === 'queued') this.#ready.push(task);
@@ -376,36 +408,37 @@ export class ActiveTasks {
       assignedAt,
       startedAt: record.startedAt,
       endedAt,
-      // The last attempt's output stands in the task.
+      // The task record holds the output of the final attempt.
       outcome: outcome && isTerminal(record.state) ? withoutTails(outcome) : outcome,
     });
-    // One that runs again is in memory until then, without what is in its history. Services show last words.
+    // A task that will be retried stays in memory, so drop the output that the history already
+    // holds. Services keep it, to show their last line of output.
     if (outcome && !isTerminal(record.state) && record.spec.lifetime !== 'service') {
-      const { outputs: _outputs, ...facts } = withoutTails(outcome);
-      record.outcome = facts;
+      const { outputs: _outputs, ...summary } = withoutTails(outcome);
+      record.outcome = summary;
     }
   }
 
-  /** Queues what has backed off long enough. Was there anything? */
+  /** Queues the delayed tasks that are due. Returns true if there were any. */
   queueDelayed(at: Moment): boolean {
     let isAny = false;
     for (const task of this.#delayed.due(at.nowMs)) {
       const { attempt, notBefore } = task.record;
-      // A back-off is over by the monotonic clock; a time that people name, when it is that time.
+      // A backoff ends by the monotonic clock, but `start_at` is a wall-clock time.
       if (attempt === 0 && (notBefore ?? 0) > at.wallMs) {
         this.#delay(at, task);
         continue;
       }
       task.record.notBefore = null;
-      this.#become(at.wallMs, task, 'queued', attempt === 0 ? null : task.record.reason);
+      this.#transition(at.wallMs, task, 'queued', attempt === 0 ? null : task.record.reason);
       this.#ready.push(task);
       isAny = true;
     }
     return isAny;
   }
 
-  /** @param sinceMs wall-clock ms: when it came to that */
-  #become(sinceMs: number, task: ActiveTask, state: TaskState, reason: string | null): void {
+  /** Performs a transition. `sinceMs` is its wall-clock time. */
+  #transition(sinceMs: number, task: ActiveTask, state: TaskState, reason: string | null): void {
     const { record } = task;
     if (!mayBecome(record.state, state)) {
       throw new Error(`task ${record.id} may not go from ${record.state} to ${state}`);
@@ -427,19 +460,22 @@ export class ActiveTasks {
   }
 }
 
-/** By this controller's clock; the news may have come much later, when link or daemon were away. */
+/**
+ * Returns an attempt's end time on the controller's clock. It is derived from the run time, because
+ * the result can arrive much later if the link or the daemon was down.
+ */
 function endOf({ startedAt }: TaskRecord, outcome: AttemptOutcome, { wallMs }: Moment): number {
   return Math.min(wallMs, Math.round((startedAt ?? wallMs) + outcome.execution_ms));
 }
 
-/** Tasks that back off, in the order in which they are due. Those that were cancelled drop out. */
+/** Delayed tasks, ordered by due time. Cancelled tasks are dropped lazily. */
 class DelayedTasks {
   readonly #entries = new Heap<{ readonly dueMs: number; readonly task: ActiveTask }>(
     (a, b) => a.dueMs < b.dueMs,
     ({ task }) => isDelayed(task),
   );
 
-  /** When the next one is due; Infinity: none waits. */
+  /** When the next task is due, or Infinity if there is none. */
   get nextMs(): number {
     return this.#entries.peek()?.dueMs ?? Number.POSITIVE_INFINITY;
   }
@@ -448,7 +484,7 @@ class DelayedTasks {
     this.#entries.push({ dueMs, task });
   }
 
-  /** Takes out what is due. */
+  /** Removes and yields the tasks that are due. */
   *due(nowMs: number): Generator<ActiveTask> {
     for (let head = this.#entries.peek(); head; head = this.#entries.peek()) {
       if (head.dueMs > nowMs) return;
@@ -459,10 +495,10 @@ class DelayedTasks {
 }
 
 /**
- * Names of nodes that died, or are given up: others have only lost their connection, and work that is soon
- * replaced is lost by that alone.
+ * Returns the names of the nodes that restarted or went offline. The others only lost their
+ * connection, which alone can lose an attempt that has a short replacement timeout.
  */
-function felledIn(falls: readonly Fall[], { nowMs }: Moment): readonly string[] {
+function crashedNodeNames(falls: readonly Fall[], { nowMs }: Moment): readonly string[] {
   if (falls.length === 0) return [];
   const died = falls.filter(({ node, boot }) => {
     return node.registration?.boot !== boot || node.liveness(nowMs).state === 'offline';
@@ -474,58 +510,59 @@ function isDelayed(task: ActiveTask): boolean {
   return task.record.state === 'pending';
 }
 
-interface Places {
+interface SlotUsage {
   readonly placesTaken: number;
   placesTakenBy(owner: string): number;
 }
 
 /**
- * Places of the queue for what services, groups and schedules start. Nobody is refused by that, so that it is
- * shared out here, among all that start something in one turn.
+ * Allocates queue slots among the services, job arrays and schedules that start tasks in one tick.
+ * Their tasks cannot be rejected like a submission, so the limits are enforced here.
  */
 export class PlacesLeft {
-  readonly #tasks: Places;
-  readonly #room: QueueRoom;
+  readonly #tasks: SlotUsage;
+  readonly #capacity: QueueRoom;
   #given = 0;
   readonly #givenTo = new Map<string, number>();
 
-  constructor(tasks: Places, room: QueueRoom) {
+  constructor(tasks: SlotUsage, room: QueueRoom) {
     this.#tasks = tasks;
-    this.#room = room;
+    this.#capacity = room;
   }
 
   /**
-   * How many of so many such tasks may start.
-   * @param share more than 1: there are some for it when submissions have taken all
+   * Returns how many of the requested tasks may start, and reserves their slots.
+   * @param share Multiplies the limits. Above 1, it leaves headroom when submissions have filled
+   *   the queue.
    */
-  take(owner: string, spec: TaskSpec, wanted: number, share = 1): number {
+  take(owner: string, spec: TaskSpec, requested: number, share = 1): number {
     const givenBefore = this.#givenTo.get(owner) ?? 0;
     const own = this.#tasks.placesTakenBy(owner) + givenBefore;
     const all = this.#tasks.placesTaken + this.#given;
-    const each = placesOf(spec);
-    const free = Math.min(share * this.#room.all - all, share * this.#room.own - own);
-    const count = Math.max(0, Math.min(wanted, Math.floor(free / each)));
+    const each = slotsOf(spec);
+    const free = Math.min(share * this.#capacity.all - all, share * this.#capacity.own - own);
+    const count = Math.max(0, Math.min(requested, Math.floor(free / each)));
     this.#given += count * each;
     this.#givenTo.set(owner, givenBefore + count * each);
     return count;
   }
 }
 
-/** Throws RESOURCE_EXHAUSTED when the queue has no places for so much more. */
+/** Throws RESOURCE_EXHAUSTED if the queue has too few free slots for these tasks. */
 export function refuseTooMany(
-  tasks: Places,
+  tasks: SlotUsage,
   { all: max, own: ownMax }: QueueRoom,
   owner: string,
   specs: readonly TaskSpec[],
 ): void {
   const { placesTaken: all } = tasks;
   const own = tasks.placesTakenBy(owner);
-  const count = specs.reduce((sum, spec) => sum + placesOf(spec), 0);
+  const count = specs.reduce((sum, spec) => sum + slotsOf(spec), 0);
   if (all + count <= max && own + count <= ownMax) return;
-  const details =
-    all + count > max ? `${all} of ${max} places` : `${own} of at most ${ownMax} places for you`;
+  const details = all + count > max ? `${all} of ${max} slots` : `${own} of your ${ownMax} slots`;
   throw new MusterError('RESOURCE_EXHAUSTED', 'the queue is full', {
-    details: `${details} are taken; each 4 KiB of what a task asks for take one`,
-    suggestion: 'wait until some are done, cancel what is not needed, or send long data as files',
+    details: `${details} are in use; a task takes one slot per 4 KiB of its spec`,
+    suggestion:
+      'wait for tasks to finish, cancel unneeded tasks, or pass large data as input files',
   });
 }

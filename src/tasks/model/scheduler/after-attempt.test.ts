@@ -1,3 +1,4 @@
+/** Tests of the retry policy. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
@@ -25,7 +26,7 @@ test('without retries, failed and timeout end the task', () => {
   assert.equal(after('timeout'), 'timeout');
 });
 
-test('a retry waits one second, or as long as the task says, and twice as long each time', () => {
+test('the retry backoff starts at one second or retry_delay_ms, and doubles', () => {
   assert.equal(after('failed', { max_retries: 9 }), 'pending 1000');
   assert.equal(after('failed', { max_retries: 9 }, { retries: 4 }), 'pending 16000');
   const spec = { max_retries: 9, retry_delay_ms: 10 };
@@ -33,27 +34,27 @@ test('a retry waits one second, or as long as the task says, and twice as long e
   assert.equal(after('failed', { max_retries: 1, retry_delay_ms: 0 }), 'pending 0');
 });
 
-test('work that is done is not repeated because its files are missing', () => {
+test('a successful command is not retried because its outputs are missing', () => {
   const outcome = { exit_code: 0, execution_ms: 1, lacks_outputs: true };
   assert.equal(after('failed', { max_retries: 9 }, { outcome }), 'failed');
 });
 
-test('no back-off is longer than the longest', () => {
+test('the backoff is capped', () => {
   assert.equal(after('failed', { max_retries: 100 }, { retries: 99 }), 'pending 3600000');
 });
 
-test('only the ends that retry_on names are retried', () => {
+test('only the outcomes in retry_on are retried', () => {
   assert.equal(after('timeout', { max_retries: 1, retry_on: ['failed'] }), 'timeout');
   assert.equal(after('failed', { max_retries: 1, retry_on: ['timeout'] }), 'failed');
   assert.equal(after('failed', { max_retries: 1, retry_on: [] }), 'failed');
 });
 
-test('the last retry is the last', () => {
+test('a task fails once max_retries is used up', () => {
   assert.equal(after('failed', { max_retries: 2 }, { retries: 1 }), 'pending 2000');
   assert.equal(after('failed', { max_retries: 2 }, { retries: 2 }), 'failed');
 });
 
-test('a first loss is replaced at once, further ones and rejections back off', () => {
+test('a first loss is requeued immediately, and further losses and rejections back off', () => {
   assert.equal(after('lost'), 'queued');
   assert.equal(after('lost', {}, { losses: 1 }), 'pending 1000');
   assert.equal(after('lost', {}, { losses: 4 }), 'pending 8000');
@@ -68,14 +69,14 @@ test('losses do not count as retries', () => {
   assert.deepEqual([failed.retries, failed.losses], [1, 0]);
 });
 
-test('too many losses fail the task and say why', () => {
+test('too many losses fail the task with a reason', () => {
   const record = { ...newRecord('t'), losses: limits.lostAttemptsMax };
   const next = afterAttempt(record, 'rejected', 'no driver', defaultTiming);
   assert.equal(next.state, 'failed');
   assert.equal(next.reason, 'given up after 21 lost or rejected attempts: no driver');
 });
 
-test('after a cancel nothing is tried again, and who cancelled is named', () => {
+test('a cancelled task is not retried and keeps the cancel reason', () => {
   const record = { ...newRecord('t', { max_retries: 9 }), cancelReason: 'by ann' };
   for (const end of ['failed', 'timeout', 'lost', 'rejected', 'cancelled'] as const) {
     const next = afterAttempt(record, end, 'why', defaultTiming);
@@ -84,7 +85,7 @@ test('after a cancel nothing is tried again, and who cancelled is named', () => 
   assert.equal(afterAttempt(record, 'completed', null, defaultTiming).state, 'completed');
 });
 
-test('every outcome is a legal step, bounded in retries, losses and time', () => {
+test('every outcome is a legal transition with bounded retries, losses and backoff', () => {
   const ends = fc.constantFrom<AttemptEnd>(
     'completed',
     'failed',
@@ -118,7 +119,7 @@ test('every outcome is a legal step, bounded in retries, losses and time', () =>
   );
 });
 
-test('a service begins again however it ended, ever slower, and is never given up', () => {
+test('a service always restarts, with increasing backoff', () => {
   const service = { lifetime: 'service' } as const;
   for (const end of ['completed', 'failed', 'timeout'] as const) {
     assert.equal(after(end, service), 'pending 1000');

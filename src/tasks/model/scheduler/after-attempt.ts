@@ -1,3 +1,7 @@
+/**
+ * The retry policy: what happens to a task after an attempt ends, and when an attempt counts as
+ * lost.
+ */
 import { gossipLossMs } from '../../../cluster/nodes/model/liveness.ts';
 import { limits } from '../../../lib/limits.ts';
 import type { TaskRecord } from '../records.ts';
@@ -8,57 +12,62 @@ import type { FleetNode } from './fleet-node.ts';
 /** States in which an attempt can end. */
 export type AttemptEnd = Exclude<AttemptState, 'assigned' | 'running'>;
 
-/** Where a task goes when its attempt has ended. */
+/** A task's next state after an attempt has ended. */
 interface AfterAttempt extends Pick<TaskRecord, 'state' | 'reason' | 'retries' | 'losses'> {
-  /** Only with state `pending`: how long it backs off. */
+  /** The backoff. Meaningful only with state `pending`. */
   readonly delayMs: number;
 }
 
 /**
- * The retry policy: pure, so that people can be told beforehand what will happen.
- *
- * @param felled names of nodes that died right after it began there, one for each time
+ * Applies the retry policy. It is pure, so it can also be used to predict what will happen.
+ * @param crashedNodes Names of the nodes that died right after the task started on them, one per
+ *   incident.
  */
 export function afterAttempt(
   record: TaskRecord,
   end: AttemptEnd,
   reason: string | null,
   timing: Timing,
-  felled: readonly string[] = [],
+  crashedNodes: readonly string[] = [],
 ): AfterAttempt {
   const { retries, losses, spec, cancelReason } = record;
-  const stay = { reason, retries, losses, delayMs: 0 };
-  if (end === 'completed' && spec.lifetime !== 'service') return { ...stay, state: end };
-  if (end === 'cancelled') return { ...stay, state: end, reason: cancelReason ?? reason };
-  if (cancelReason !== null) return { ...stay, state: 'cancelled', reason: cancelReason };
-  // Its owner wanted the machine back: nobody's fault, and the next node may have it at once.
-  if (end === 'returned') return { ...stay, state: 'queued' };
-  if (spec.lifetime === 'service' || end === 'completed') return beginAgain(record, end, reason);
+  const unchanged = { reason, retries, losses, delayMs: 0 };
+  if (end === 'completed' && spec.lifetime !== 'service') return { ...unchanged, state: end };
+  if (end === 'cancelled') return { ...unchanged, state: end, reason: cancelReason ?? reason };
+  if (cancelReason !== null) return { ...unchanged, state: 'cancelled', reason: cancelReason };
+  // The owner reclaimed the machine. That is not a failure, so requeue without backoff.
+  if (end === 'returned') return { ...unchanged, state: 'queued' };
+  if (spec.lifetime === 'service' || end === 'completed')
+    return restartService(record, end, reason);
   if (end === 'lost' || end === 'rejected') {
-    if (felled.length >= limits.felledNodesMax) {
-      const names = [...new Set(felled)].join(', ');
-      const givenUp = `given up: ${names} fell silent right after it began there`;
-      return { ...stay, state: 'failed', reason: givenUp };
+    if (crashedNodes.length >= limits.felledNodesMax) {
+      const names = [...new Set(crashedNodes)].join(', ');
+      const givenUp = `given up: ${names} stopped responding right after the task started there`;
+      return { ...unchanged, state: 'failed', reason: givenUp };
     }
     if (losses >= limits.lostAttemptsMax) {
       const givenUp = `given up after ${losses + 1} lost or rejected attempts: ${reason}`;
-      return { ...stay, state: 'failed', reason: givenUp };
+      return { ...unchanged, state: 'failed', reason: givenUp };
     }
-    const next = { ...stay, losses: losses + 1 };
-    // At once the first time; then ever slower, so that a lasting fault does not use up all tries.
+    const next = { ...unchanged, losses: losses + 1 };
+    // Requeue immediately after the first loss, then back off so a lasting fault does not use up
+    // all attempts.
     if (end === 'lost' && losses === 0) return { ...next, state: 'queued' };
     const delayMs = backOffMs(misplacedDelayMs, losses - (end === 'lost' ? 1 : 0), timing);
     return { ...next, state: 'pending', delayMs };
   }
   const { max_retries: maxRetries = 0, retry_on: retryOn = ['failed', 'timeout'] } = spec;
   const isDone = record.outcome?.lacks_outputs === true;
-  if (isDone || retries >= maxRetries || !retryOn.includes(end)) return { ...stay, state: end };
+  if (isDone || retries >= maxRetries || !retryOn.includes(end))
+    return { ...unchanged, state: end };
   const delayMs = backOffMs(spec.retry_delay_ms ?? retryDelayMs, retries, timing);
-  return { ...stay, state: 'pending', retries: retries + 1, delayMs };
+  return { ...unchanged, state: 'pending', retries: retries + 1, delayMs };
 }
 
-/** Kept running, however it ended: at once when its node was lost, else ever slower. */
-function beginAgain(
+/**
+ * Restarts a service however it ended: immediately after its first loss, otherwise with backoff.
+ */
+function restartService(
   { retries, losses }: TaskRecord,
   end: AttemptEnd,
   reason: string | null,
@@ -73,8 +82,8 @@ function beginAgain(
 }
 
 /**
- * The longest that a task with these counts was told to back off. Its end is stored as a time of day, which
- * says nothing where the clock was wrong then, or is now.
+ * Returns the longest backoff that a task with these counts can have been given. It caps the stored
+ * `notBefore`, a wall-clock time that is unreliable if the clock was or is wrong.
  */
 export function backOffMsMax({ retries, losses, spec }: TaskRecord, timing: Timing): number {
   if (spec.lifetime === 'service') return serviceBackOffMs(Math.max(retries, losses) - 1);
@@ -84,37 +93,38 @@ export function backOffMsMax({ retries, losses, spec }: TaskRecord, timing: Timi
   );
 }
 
-/** Longest back-off of a service. */
+/** Maximum backoff of a service. */
 const serviceDelayMsMax = 300_000;
 
-/** First back-off of a retry when the task names none. */
+/** Initial retry backoff if the spec sets none. */
 const retryDelayMs = 1000;
-/** First back-off after an attempt that was rejected, or lost once more. */
+/** Initial backoff after a rejected attempt or a repeated loss. */
 const misplacedDelayMs = 1000;
 
 function serviceBackOffMs(timesBefore: number): number {
   return Math.min(retryDelayMs * 2 ** timesBefore, serviceDelayMsMax);
 }
 
-/** Doubles with each time. */
+/** Exponential backoff, capped at `timing.retryDelayMaxMs`. */
 function backOffMs(firstMs: number, timesBefore: number, timing: Timing): number {
   return Math.min(firstMs * 2 ** timesBefore, timing.retryDelayMaxMs);
 }
 
 /**
- * When an attempt counts as lost if its node stays as silent as it is, on the monotonic clock;
- * Infinity: never, -Infinity: it is lost already. See `on_disconnect` in architecture §5.
+ * Returns the monotonic time at which an attempt counts as lost if its node stays silent. Infinity
+ * means never, and -Infinity means that it is already lost. The spec's `on_disconnect` selects the
+ * policy.
  */
 export function lossMs(node: Readonly<FleetNode>, record: TaskRecord, timing: Timing): number {
   const onDisconnect = record.spec.on_disconnect ?? 'reschedule';
   if (onDisconnect === 'exclusive') return node.leaseUntilMs + timing.exclusiveMarginMs;
   if (node.removed) return Number.NEGATIVE_INFINITY;
   if (onDisconnect === 'wait' && record.cancelReason === null) return Number.POSITIVE_INFINITY;
-  const unheardMs = Math.min(node.leaseUntilMs, gossipLossMs(node));
-  if (node.session !== null) return unheardMs;
+  const silenceDeadlineMs = Math.min(node.leaseUntilMs, gossipLossMs(node));
+  if (node.session !== null) return silenceDeadlineMs;
   if (node.stopping) {
     return Math.max(node.leaseUntilMs, node.disconnectedMs + timing.stoppingMs);
   }
   const replaceAfterMs = record.spec.replace_after_ms ?? Number.POSITIVE_INFINITY;
-  return Math.min(unheardMs, node.disconnectedMs + replaceAfterMs);
+  return Math.min(silenceDeadlineMs, node.disconnectedMs + replaceAfterMs);
 }

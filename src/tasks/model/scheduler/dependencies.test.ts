@@ -1,3 +1,4 @@
+/** Tests of task dependencies. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { newRecord, TestCluster } from '../../testing/cluster.ts';
@@ -10,7 +11,7 @@ const task = (name: string, after?: TaskSpec['after']): TaskSpec => ({
   ...(after && { after }),
 });
 
-test('tasks of one submission name each other by name, in any order', () => {
+test('dependency names within a submission resolve in any order', () => {
   const specs = [task('c', { a: 'ok', b: 'any', g7: 'ok' }), task('b', { a: 'failed' }), task('a')];
   assert.deepEqual(inOrder(specs), [2, 1, 0]);
   assert.deepEqual(
@@ -19,28 +20,23 @@ test('tasks of one submission name each other by name, in any order', () => {
   );
 });
 
-test('tasks that wait for each other, or for one of several, are refused by name', () => {
-  const circle = [
-    task('a', { b: 'ok' }),
-    task('b', { c: 'ok' }),
-    task('c', { b: 'ok' }),
-    task('d'),
-  ];
-  assert.throws(() => inOrder(circle), { details: 'b after c after b' });
+test('cycles and ambiguous names are rejected', () => {
+  const cycle = [task('a', { b: 'ok' }), task('b', { c: 'ok' }), task('c', { b: 'ok' }), task('d')];
+  assert.throws(() => inOrder(cycle), { details: 'b after c after b' });
   assert.throws(() => inOrder([task('a', { a: 'ok' })]), { details: 'a after a' });
   assert.throws(
     () => inOrder([task('a'), task('a'), task('b', { a: 'ok' })]),
-    /several with one name/,
+    /dependency name is ambiguous/,
   );
 });
 
-/** A task that runs after others, which are there already. */
+/** Submits a task that depends on existing tasks. */
 function submitAfter(cluster: TestCluster, id: string, after: TaskSpec['after'] = {}): void {
   cluster.handle({ type: 'submit', tasks: [newRecord(id, { after })] });
   cluster.commit();
 }
 
-test('a task begins when all before it have ended as it wants, also after a restart', () => {
+test('a task starts when all its dependencies are satisfied, also across a restart', () => {
   const cluster = new TestCluster();
   cluster.join('a');
   const first = cluster.add();
@@ -51,14 +47,14 @@ test('a task begins when all before it have ended as it wants, also after a rest
   cluster.end(first);
   cluster.restart();
   cluster.register('a');
-  // Who starts again is told what has ended.
+  // After a restart, the caller reports the dependencies that have already ended.
   cluster.handle({ type: 'ended', id: first, state: 'completed' });
   cluster.start(second);
   cluster.end(second, 'failed');
   assert.equal(cluster.state('x'), 'assigned');
 });
 
-test('what a task waits for is said by name, in whatever order tasks come', () => {
+test('the reason of a pending task names its dependencies, regardless of submission order', () => {
   const cluster = new TestCluster();
   const waits = newRecord('x', { after: { y: 'ok', z: 'ok', gone: 'ok' } });
   const others = [newRecord('y', { name: 'prepare' }), newRecord('z')];
@@ -67,11 +63,11 @@ test('what a task waits for is said by name, in whatever order tasks come', () =
   assert.equal(cluster.stored.get('x')?.reason, 'it runs after prepare, z, gone');
   cluster.handle({ type: 'cancel', taskId: 'y', reason: 'by me' });
   cluster.commit();
-  const why = 'prepare is cancelled, and it was to run after prepare:ok';
+  const why = 'dependency prepare:ok is not satisfied: prepare ended as cancelled';
   assert.equal(cluster.stored.get('x')?.reason, why);
 });
 
-test('what can never run is cancelled with all that waits for it, however long the line is', () => {
+test('a failed dependency cancels a chain of dependents of any length', () => {
   const cluster = new TestCluster();
   const first = cluster.add();
   let last = first;
@@ -86,7 +82,7 @@ test('what can never run is cancelled with all that waits for it, however long t
   assert.equal(cluster.stored.get(last)?.state, 'cancelled');
   assert.match(
     cluster.stored.get('t0')?.reason ?? '',
-    /is cancelled, and it was to run after .*:ok/,
+    /dependency .*:ok is not satisfied: .* ended as cancelled/,
   );
   assert.equal(cluster.state('rescue'), 'queued');
 });

@@ -1,17 +1,20 @@
+/**
+ * Task dependencies (`after`): resolves names to ids, rejects cycles and releases waiting tasks.
+ */
 import { MusterError } from '../../../lib/errors.ts';
 import type { AfterEnd, TaskSpec } from '../spec.ts';
 import { isTerminal, type TaskState } from '../states.ts';
 import type { ActiveTask } from './active-tasks.ts';
 
-/** Did it end as the one that runs after it wants it? */
-function isAsWanted(wanted: AfterEnd, state: TaskState): boolean {
-  if (wanted === 'any') return true;
-  return wanted === 'ok' ? state === 'completed' : state === 'failed' || state === 'timeout';
+/** Whether a dependency's final state is the outcome that the dependent task requires. */
+function isSatisfied(required: AfterEnd, state: TaskState): boolean {
+  if (required === 'any') return true;
+  return required === 'ok' ? state === 'completed' : state === 'failed' || state === 'timeout';
 }
 
-/** Which tasks run after which others. */
+/** Tracks which tasks are waiting for which dependencies. */
 export class Dependents {
-  /** By the id of a task or group. */
+  /** Waiting tasks, by the id of the task or job array that they depend on. */
   readonly #waiting = new Map<string, ActiveTask[]>();
   readonly #ended: { readonly id: string; readonly state: TaskState; readonly name: string }[] = [];
 
@@ -25,12 +28,15 @@ export class Dependents {
     }
   }
 
-  /** @param name what people call it */
+  /** Records that a task or job array has ended. `name` is its display name. */
   ended(id: string, state: TaskState, name: string): void {
     if (this.#waiting.has(id)) this.#ended.push({ id, state, name });
   }
 
-  /** Those that wait no more, and why they never run; null: they may now. What ends meanwhile counts, too. */
+  /**
+   * Yields each task that has finished waiting, with the reason why it can never run, or null if it
+   * may run. Dependencies that end during the iteration are processed too.
+   */
   *released(): Generator<readonly [task: ActiveTask, failure: string | null]> {
     for (let ended = this.#ended.pop(); ended !== undefined; ended = this.#ended.pop()) {
       const { id, state, name } = ended;
@@ -39,9 +45,12 @@ export class Dependents {
       for (const task of tasks) {
         const { waitsFor } = task;
         if (isTerminal(task.record.state) || !waitsFor?.delete(id)) continue;
-        const wanted = task.record.spec.after?.[id] ?? 'any';
-        if (!isAsWanted(wanted, state))
-          yield [task, `${name} is ${state}, and it was to run after ${name}:${wanted}`];
+        const required = task.record.spec.after?.[id] ?? 'any';
+        if (!isSatisfied(required, state))
+          yield [
+            task,
+            `dependency ${name}:${required} is not satisfied: ${name} ended as ${state}`,
+          ];
         else if (waitsFor.size === 0) yield [task, null];
       }
     }
@@ -49,33 +58,33 @@ export class Dependents {
 }
 
 /**
- * The same tasks, which name each other by their ids and no more by their names. Throws INVALID_ARGUMENT when
- * a name is not unique, or when tasks wait for each other.
- * @param ids of the tasks, in their order
+ * Returns the specs with the names in `after` replaced by ids. Throws INVALID_ARGUMENT if a name is
+ * ambiguous or the dependencies form a cycle.
+ * @param ids The ids of the tasks, in the order of `specs`.
  */
 export function linked(specs: readonly TaskSpec[], ids: readonly string[]): readonly TaskSpec[] {
   if (specs.every(({ after }) => after === undefined)) return specs;
   const order = inOrder(specs);
-  const places = new Map(order.flatMap((at) => (specs[at]?.name ? [[specs[at].name, at]] : [])));
+  const indexes = new Map(order.flatMap((at) => (specs[at]?.name ? [[specs[at].name, at]] : [])));
   return specs.map((spec) => {
     if (spec.after === undefined) return spec;
-    const after = Object.entries(spec.after).map(([name, wanted]) => {
-      const at = places.get(name);
-      return [at === undefined ? name : (ids[at] ?? name), wanted] as const;
+    const after = Object.entries(spec.after).map(([name, required]) => {
+      const at = indexes.get(name);
+      return [at === undefined ? name : (ids[at] ?? name), required] as const;
     });
     return { ...spec, after: Object.fromEntries(after) };
   });
 }
 
-/** Places of the tasks in an order in which each comes after those that it names. Throws as `linked` does. */
+/** Returns the indexes of the specs in topological order. Throws the same errors as `linked`. */
 export function inOrder(specs: readonly TaskSpec[]): readonly number[] {
-  const places = new Map<string, number[]>();
+  const indexes = new Map<string, number[]>();
   for (const [at, { name }] of specs.entries()) {
-    if (name !== undefined) places.set(name, [...(places.get(name) ?? []), at]);
+    if (name !== undefined) indexes.set(name, [...(indexes.get(name) ?? []), at]);
   }
   const waitsFor = specs.map(({ after = {} }, at) =>
     Object.keys(after).flatMap((name) => {
-      const named = places.get(name) ?? [];
+      const named = indexes.get(name) ?? [];
       if (named.length > 1) throw notUnique(name, specs[at]);
       return named;
     }),
@@ -91,23 +100,23 @@ export function inOrder(specs: readonly TaskSpec[]): readonly number[] {
       if (left[next] === 0) order.push(next);
     }
   }
-  if (order.length < specs.length) throw inCircles(specs, waitsFor, new Set(order));
+  if (order.length < specs.length) throw cycleError(specs, waitsFor, new Set(order));
   return order;
 }
 
 function notUnique(name: string, spec: TaskSpec | undefined): MusterError {
-  return new MusterError('INVALID_ARGUMENT', 'a task cannot run after several with one name', {
-    details: `${spec?.name ?? 'one'} is to run after ${JSON.stringify(name)}, and there is more than one`,
-    suggestion: 'give each a name of its own',
+  return new MusterError('INVALID_ARGUMENT', 'a dependency name is ambiguous', {
+    details: `${spec?.name ?? 'a task'} depends on ${JSON.stringify(name)}, but several tasks have that name`,
+    suggestion: 'give each task a unique name',
   });
 }
 
-function inCircles(
+function cycleError(
   specs: readonly TaskSpec[],
   waitsFor: readonly (readonly number[])[],
   free: ReadonlySet<number>,
 ): MusterError {
-  // Whoever is left waits for one that is left: going on like this leads into a circle.
+  // Every remaining task waits for another remaining task, so following the edges reaches a cycle.
   const path: number[] = [];
   let at = specs.findIndex((_, index) => !free.has(index));
   while (!path.includes(at)) {
@@ -115,8 +124,8 @@ function inCircles(
     at = waitsFor[at]?.find((other) => !free.has(other)) ?? at;
   }
   const names = [...path.slice(path.indexOf(at)), at].map((one) => specs[one]?.name ?? '');
-  return new MusterError('INVALID_ARGUMENT', 'tasks wait for each other', {
+  return new MusterError('INVALID_ARGUMENT', 'the task dependencies form a cycle', {
     details: names.length > 10 ? `${names.slice(0, 10).join(' after ')} …` : names.join(' after '),
-    suggestion: 'take one of these out of its after',
+    suggestion: 'remove one of these dependencies from after',
   });
 }

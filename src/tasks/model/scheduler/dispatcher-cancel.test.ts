@@ -1,3 +1,4 @@
+/** Tests of task cancellation in the dispatcher. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { failure, TestCluster } from '../../testing/cluster.ts';
@@ -19,7 +20,7 @@ test('a queued task is cancelled at once and never placed', () => {
   assert.deepEqual(cluster.sent(), []);
 });
 
-test('a task that backs off is cancelled at once and does not come back', () => {
+test('a task in backoff is cancelled immediately and not requeued', () => {
   const { cluster, id } = placed();
   cluster.end(id, 'failed');
   cluster.cancel(id);
@@ -29,7 +30,7 @@ test('a task that backs off is cancelled at once and does not come back', () => 
   assert.equal(cluster.state(id), 'cancelled');
 });
 
-test('an assigned or running attempt is told to end, and its result decides', () => {
+test('cancelling a placed task signals the attempt and waits for its result', () => {
   for (const isStarted of [false, true]) {
     const { cluster, id } = placed();
     if (isStarted) cluster.start(id);
@@ -42,7 +43,7 @@ test('an assigned or running attempt is told to end, and its result decides', ()
   }
 });
 
-test('that a running task is to be cancelled is stored, and told once it is', () => {
+test('a cancel request is stored without notifying watchers', () => {
   const { cluster, id } = placed();
   cluster.start(id);
   cluster.handle({ type: 'cancel', taskId: id, reason: 'by a test' });
@@ -50,14 +51,14 @@ test('that a running task is to be cancelled is stored, and told once it is', ()
   assert.deepEqual([updates.length, changed], [1, []]);
 });
 
-test('an attempt that succeeded before the cancel reached it has completed', () => {
+test('an attempt that succeeds before the cancel arrives completes the task', () => {
   const { cluster, id } = placed();
   cluster.cancel(id);
   cluster.end(id, 'completed');
   assert.equal(cluster.state(id), 'completed');
 });
 
-test('a cancelled attempt that fails, times out, is lost or rejected is not tried again', () => {
+test('a cancelled task is not retried after a failure, timeout, loss or rejection', () => {
   for (const status of ['failed', 'timeout', 'lost', 'rejected'] as const) {
     const { cluster, id } = placed();
     cluster.cancel(id);
@@ -68,7 +69,7 @@ test('a cancelled attempt that fails, times out, is lost or rejected is not trie
   }
 });
 
-test('the first who cancels is named, every cancel is sent', () => {
+test('every cancel is sent, and the first reason is kept', () => {
   const { cluster, id } = placed();
   cluster.cancel(id);
   cluster.handle({ type: 'cancel', taskId: id, reason: 'another', signal: 'SIGKILL' });
@@ -76,7 +77,7 @@ test('the first who cancels is named, every cancel is sent', () => {
   assert.equal(cluster.task(id).cancelReason, 'by a test');
 });
 
-test('a cancel that its node could not hear is sent when the node comes back', () => {
+test('a cancel for a disconnected node is sent when it reconnects', () => {
   const { cluster, id } = placed();
   cluster.disconnect('a');
   cluster.cancel(id);
@@ -85,7 +86,7 @@ test('a cancel that its node could not hear is sent when the node comes back', (
   assert.deepEqual(cluster.sent(), [`a: SIGTERM ${id}/1`]);
 });
 
-test('a cancel outlives a restart of the controller', () => {
+test('a cancel survives a controller restart', () => {
   const { cluster, id } = placed();
   cluster.disconnect('a');
   cluster.cancel(id);

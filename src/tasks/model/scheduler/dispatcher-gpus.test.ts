@@ -1,3 +1,4 @@
+/** Tests of GPU scheduling in the dispatcher and the executor. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Gpu } from '../../../cluster/inventory/model/schemas.ts';
@@ -15,22 +16,22 @@ function heartbeat(cluster: TestCluster, gpus: Gpu[]): void {
   cluster.say('a', { message_type: 'heartbeat', data: { ...data, status: 'online' } });
 }
 
-test('each task gets a GPU of its own, is told which, and leaves it to the next', () => {
+test('each task is assigned its own GPU, which is freed when the task ends', () => {
   const cluster = new TestCluster();
   cluster.join('a', { gpus: 2 });
   const [first, second, third] = [1, 2, 3].map(() => cluster.submit(oneGpu));
   const { sends } = cluster.commit();
-  const told = sends.map(({ draft }) =>
+  const assigned = sends.map(({ draft }) =>
     draft.message_type === 'task_assign' ? draft.data.task.gpus : undefined,
   );
-  assert.deepEqual(told, [['GPU-0'], ['GPU-1']]);
+  assert.deepEqual(assigned, [['GPU-0'], ['GPU-1']]);
   assert.equal(cluster.state(third ?? ''), 'queued');
   cluster.end(first ?? '');
   assert.deepEqual(heldBy(cluster, third ?? ''), ['GPU-0']);
   assert.deepEqual(heldBy(cluster, second ?? ''), ['GPU-1']);
 });
 
-test('a task that waits for GPU memory starts when another program has left', () => {
+test('a task that waits for GPU memory starts when another program frees it', () => {
   const cluster = new TestCluster();
   cluster.join('a', { gpus: 1 });
   heartbeat(cluster, [testGpu(0, { memory_free_bytes: gib })]);
@@ -47,7 +48,7 @@ test('a GPU that is lost gets no new work', () => {
   assert.equal(cluster.state(cluster.add(oneGpu)), 'queued');
 });
 
-test('after a restart of the controller a node’s attempts keep their GPUs', () => {
+test('attempts keep their GPUs across a controller restart', () => {
   const cluster = new TestCluster();
   cluster.join('a', { gpus: 2 });
   const running = cluster.add(oneGpu);
@@ -59,7 +60,7 @@ test('after a restart of the controller a node’s attempts keep their GPUs', ()
   assert.deepEqual([heldBy(cluster, running), heldBy(cluster, next)], [['GPU-0'], ['GPU-1']]);
 });
 
-test('what a task lacks in GPUs is said node by node', () => {
+test('the explanation reports unavailable GPUs per node', () => {
   const cluster = new TestCluster();
   cluster.join('a', { gpus: 1 });
   cluster.add(oneGpu);
@@ -72,15 +73,15 @@ test('what a task lacks in GPUs is said node by node', () => {
   assert.equal(rule?.detail, 'needs 1 GPU alone: GPU 0 is held by a task');
 });
 
-test('a worker takes no GPU from one of its attempts, and tells which are held', () => {
+test('a worker rejects conflicting GPU assignments and reports the GPUs in use', () => {
   const worker = new TestWorker();
   worker.assign('t', 1, oneGpu, ['GPU-0']);
   worker.assign('u', 1, oneGpu, ['GPU-0']);
   worker.assign('v', 1, oneGpu);
   assert.deepEqual(worker.done(), [
     'launch t/1',
-    'rejected u/1: its GPUs are in use',
-    'rejected v/1: it was given too few GPUs',
+    'rejected u/1: the assigned GPUs are in use',
+    'rejected v/1: too few GPUs were assigned',
   ]);
   assert.deepEqual(worker.executor.attempts()[0]?.gpus, ['GPU-0']);
   worker.start('t');

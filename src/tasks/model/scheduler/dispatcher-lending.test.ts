@@ -1,3 +1,4 @@
+/** Tests of how the dispatcher reacts to changes in lending. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { freelyLent, type LendingState } from '../../../cluster/lending/model/rules.ts';
@@ -19,7 +20,7 @@ function lend(cluster: TestCluster, nodeId: string, of: Partial<LendingState> = 
 
 const atNight = { reasons: ['its owner lends it 19:00-07:00, next at 19:00'] };
 
-test('a task that only closed machines could run waits, and starts when one opens', () => {
+test('a task waits while lending is closed and starts when it opens', () => {
   const cluster = new TestCluster();
   cluster.join('a');
   lend(cluster, 'a', atNight);
@@ -33,7 +34,7 @@ test('a task that only closed machines could run waits, and starts when one open
   assert.equal(cluster.state(id), 'assigned');
 });
 
-test('a task that is returned starts elsewhere at once, and it costs none of its retries', () => {
+test('a returned task is rescheduled immediately without using a retry', () => {
   const cluster = new TestCluster();
   cluster.join('a');
   const id = cluster.add();
@@ -50,7 +51,7 @@ test('a task that is returned starts elsewhere at once, and it costs none of its
   }
 });
 
-test('what is lent can grow and shrink, and what runs keeps what it has', () => {
+test('lent capacity can grow and shrink without affecting running tasks', () => {
   const cluster = new TestCluster();
   cluster.join('a', { cpus: 4 });
   const large = { resources: { cpus: 3 } };
@@ -62,7 +63,7 @@ test('what is lent can grow and shrink, and what runs keeps what it has', () => 
   assert.equal(cluster.state(waiting), 'assigned');
 });
 
-test('that a machine opens or closes is told once, with the cause', () => {
+test('one event with a cause is emitted when lending opens or closes', () => {
   const cluster = new TestCluster();
   cluster.join('a');
   cluster.dispatcher.takeNews();
@@ -79,7 +80,7 @@ test('that a machine opens or closes is told once, with the cause', () => {
   );
 });
 
-test('a task that stands still on a machine says so', () => {
+test('a paused task shows the pause in its reason', () => {
   const cluster = new TestCluster();
   cluster.join('a');
   const id = cluster.add();

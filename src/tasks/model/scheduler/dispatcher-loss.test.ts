@@ -1,3 +1,4 @@
+/** Tests of how the dispatcher handles disconnected, silent, removed and crashing nodes. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { registration, TestCluster } from '../../testing/cluster.ts';
@@ -14,7 +15,7 @@ function running(spec: Parameters<TestCluster['add']>[0] = {}) {
   return { cluster, id, where: () => [cluster.state(id), cluster.task(id).nodeId] };
 }
 
-test('reschedule: a cut-off node is replaced when its lease of 30 s is over', () => {
+test('reschedule: an attempt on a disconnected node is replaced after the 30 s lease', () => {
   const { cluster, id, where } = running();
   cluster.disconnect('a');
   cluster.advanceWith(['b'], 29_999);
@@ -22,18 +23,18 @@ test('reschedule: a cut-off node is replaced when its lease of 30 s is over', ()
   cluster.advance(1);
   assert.deepEqual(where(), ['assigned', 'b']);
   assert.equal(cluster.task(id).attempt, 2);
-  assert.match(cluster.attempts[0]?.reason ?? '', /name-a was not heard of in time/);
+  assert.match(cluster.attempts[0]?.reason ?? '', /name-a stopped responding/);
   assert.equal(cluster.reserved('a'), 0);
 });
 
-test('reschedule: a silent node with an open link is replaced when its lease is over', () => {
+test('reschedule: an attempt on a silent node with an open link is replaced after the lease', () => {
   const { cluster, id, where } = running();
   cluster.advanceWith(['b'], 30_000);
   assert.deepEqual(where(), ['assigned', 'b']);
   assert.ok(cluster.sent().includes(`a: stale SIGKILL ${id}/1`));
 });
 
-test('a node that was heard again in time keeps its attempts', () => {
+test('a node that sends a heartbeat in time keeps its attempts', () => {
   const { cluster, where } = running();
   cluster.advanceWith(['b'], 29_000);
   cluster.heartbeat('a');
@@ -41,7 +42,7 @@ test('a node that was heard again in time keeps its attempts', () => {
   assert.deepEqual(where(), ['running', 'a']);
 });
 
-test('replace_after counts from the cut, and never waits longer than the lease', () => {
+test('replace_after counts from the disconnect and is capped by the lease', () => {
   const quick = running({ replace_after_ms: 1000 });
   quick.cluster.disconnect('a');
   quick.cluster.advance(999);
@@ -55,7 +56,7 @@ test('replace_after counts from the cut, and never waits longer than the lease',
   assert.deepEqual(slow.where(), ['assigned', 'b']);
 });
 
-test('replace_after does not count while the link is open', () => {
+test('replace_after does not apply while the link is open', () => {
   const { cluster, where } = running({ replace_after_ms: 1000 });
   cluster.advanceWith(['b'], 29_000);
   assert.deepEqual(where(), ['running', 'a']);
@@ -70,7 +71,7 @@ test('exclusive: an attempt is replaced only after the lease and its margin', ()
   assert.deepEqual(where(), ['assigned', 'b']);
 });
 
-test('wait: an attempt is waited for without end, and goes on when its node comes back', () => {
+test('wait: an attempt is never replaced, and continues when its node reconnects', () => {
   const { cluster, id, where } = running({ on_disconnect: 'wait' });
   cluster.disconnect('a');
   cluster.advanceWith(['b'], 24 * 3_600_000);
@@ -80,7 +81,7 @@ test('wait: an attempt is waited for without end, and goes on when its node come
   assert.deepEqual(where(), ['completed', 'a']);
 });
 
-test('wait: a cancelled attempt is waited for until the lease is over', () => {
+test('wait: a cancelled attempt ends when the lease expires', () => {
   const { cluster, id, where } = running({ on_disconnect: 'wait' });
   cluster.disconnect('a');
   cluster.cancel(id);
@@ -96,7 +97,7 @@ test('wait: a cancelled attempt is waited for until the lease is over', () => {
   assert.deepEqual(late.where(), ['cancelled', 'a']);
 });
 
-test('a daemon that stops on purpose is waited for five minutes', () => {
+test('attempts are kept for five minutes after a clean daemon shutdown', () => {
   const { cluster, where } = running({ replace_after_ms: 1000 });
   cluster.heartbeat('a', 'stopping');
   cluster.disconnect('a');
@@ -134,7 +135,7 @@ test('a removed node loses its work at once, but exclusive work only after lease
   assert.notEqual(cluster.task(id).nodeId, 'a');
 });
 
-test('a removed node is not heard any more, and cannot register', () => {
+test('messages and registrations from a removed node are ignored', () => {
   const { cluster, id } = running({ on_disconnect: 'exclusive' });
   cluster.handle({ type: 'remove', nodeId: 'a' });
   cluster.sent();
@@ -145,7 +146,7 @@ test('a removed node is not heard any more, and cannot register', () => {
   assert.equal(cluster.state(id), 'running');
 });
 
-test('a removed node that is admitted again keeps what it holds until it says otherwise', () => {
+test('a removed node that is readmitted keeps its attempts', () => {
   const { cluster, id, where } = running({ on_disconnect: 'exclusive' });
   cluster.handle({ type: 'remove', nodeId: 'a' });
   cluster.handle({ type: 'member', member: { id: 'a', name: 'new-name', draining: false } });
@@ -180,7 +181,7 @@ test('a first loss is replaced at once, a second one backs off', () => {
   assert.deepEqual([cluster.state(id), cluster.task(id).attempt], ['assigned', 3]);
 });
 
-test('what a node itself gives up as lost goes to another, until that node has ended something well', () => {
+test('a node that reports a lost attempt is avoided until it reports another result', () => {
   const cluster = new TestCluster();
   cluster.join('a');
   cluster.join('b');
@@ -195,7 +196,7 @@ test('what a node itself gives up as lost goes to another, until that node has e
   assert.equal(cluster.task(cluster.add()).nodeId, 'a');
 });
 
-test('gossip has a node whose link closed replaced at once, under reschedule alone', () => {
+test('a gossip failure replaces an attempt on a disconnected node immediately, only with reschedule', () => {
   for (const [on_disconnect, isReplaced] of [
     ['reschedule', true],
     ['exclusive', false],
@@ -210,7 +211,7 @@ test('gossip has a node whose link closed replaced at once, under reschedule alo
   }
 });
 
-test('gossip has a node replaced once its open link is silent, unless the observer hears nobody', () => {
+test('a gossip failure replaces an attempt on a silent link early, unless gossip is unsure', () => {
   for (const [verdict, isReplaced] of [
     ['failed', true],
     ['unsure', false],
@@ -224,7 +225,7 @@ test('gossip has a node replaced once its open link is silent, unless the observ
   }
 });
 
-test('gossip does not hurry a daemon that stops on purpose', () => {
+test('gossip does not shorten the wait after a clean shutdown', () => {
   const { cluster, where } = running();
   cluster.heartbeat('a', 'stopping');
   cluster.disconnect('a');
@@ -233,7 +234,7 @@ test('gossip does not hurry a daemon that stops on purpose', () => {
   assert.deepEqual(where(), ['running', 'a']);
 });
 
-test('a controller that stood still loses nothing to its own silence', () => {
+test('a controller stall does not cause attempts to be lost', () => {
   const { cluster, where } = running();
   cluster.nowMs += 60_000;
   cluster.handle({ type: 'stalled', ms: 60_000 });
@@ -244,7 +245,7 @@ test('a controller that stood still loses nothing to its own silence', () => {
   assert.deepEqual(where(), ['assigned', 'b']);
 });
 
-test('a node that speaks seldom has a longer lease, and is told of it', () => {
+test('a node with a long heartbeat interval is assigned a longer lease', () => {
   const cluster = new TestCluster();
   cluster.members.set('a', { id: 'a', name: 'name-a', draining: false });
   cluster.handle({ type: 'member', member: { id: 'a', name: 'name-a', draining: false } });
@@ -258,23 +259,28 @@ test('a node that speaks seldom has a longer lease, and is told of it', () => {
   );
 });
 
-test('every change of a node is told once, with its cause', () => {
+test('each node state change emits one event with its cause', () => {
   const { cluster } = running();
   cluster.dispatcher.takeNews();
   cluster.disconnect('a');
   cluster.disconnect('a');
   cluster.advanceWith(['b'], 30_000);
-  const news = cluster.dispatcher.takeNews().map(({ name, from, to, cause }) => {
+  const events = cluster.dispatcher.takeNews().map(({ name, from, to, cause }) => {
     return `${name}: ${from} to ${to}: ${cause}`;
   });
-  assert.deepEqual(news, [
+  assert.deepEqual(events, [
     'name-a: online to suspect: its link closed',
     'name-a: suspect to offline: nothing was heard of it in time',
   ]);
 });
 
-/** Where the task begins next; then the node is silent until its work is lost. */
-function fell(cluster: TestCluster, id: string, others: readonly string[], lastsMs = 4000): string {
+/** Starts the task, then silences its node until the attempt is lost. Returns the node's id. */
+function crashNode(
+  cluster: TestCluster,
+  id: string,
+  others: readonly string[],
+  lastsMs = 4000,
+): string {
   const nodeId = cluster.task(id).nodeId ?? '';
   const alive = others.filter((other) => other !== nodeId);
   cluster.accept(id);
@@ -285,30 +291,30 @@ function fell(cluster: TestCluster, id: string, others: readonly string[], lasts
   return nodeId;
 }
 
-test('a task after whose begin two nodes fell silent gets no third', () => {
+test('a task fails after two nodes stop responding right after it starts', () => {
   const cluster = new TestCluster();
   const nodes = ['a', 'b', 'c', 'd'];
   for (const node of nodes) cluster.join(node);
   const id = cluster.add();
-  const felled: string[] = [];
-  while (felled.length < 2) {
-    felled.push(
-      fell(
+  const crashed: string[] = [];
+  while (crashed.length < 2) {
+    crashed.push(
+      crashNode(
         cluster,
         id,
-        nodes.filter((node) => !felled.includes(node)),
+        nodes.filter((node) => !crashed.includes(node)),
       ),
     );
   }
-  const names = felled.map((node) => `name-${node}`).join(', ');
+  const names = crashed.map((node) => `name-${node}`).join(', ');
   assert.equal(cluster.state(id), 'failed');
   assert.equal(
     cluster.task(id).reason,
-    `given up: ${names} fell silent right after it began there`,
+    `given up: ${names} stopped responding right after the task started there`,
   );
 });
 
-test('a task that ends its machine twice fails, though that comes back each time, soon or late', () => {
+test('a task that crashes its node twice fails, however quickly the node restarts', () => {
   for (const awayMs of [5000, 60_000]) {
     const cluster = new TestCluster();
     cluster.join('a', { boot: '0' });
@@ -321,12 +327,12 @@ test('a task that ends its machine twice fails, though that comes back each time
       cluster.register('a', { boot });
     }
     assert.equal(cluster.state(id), 'failed');
-    const reason = 'given up: name-a fell silent right after it began there';
+    const reason = 'given up: name-a stopped responding right after the task started there';
     assert.equal(cluster.task(id).reason, reason);
   }
 });
 
-test('a machine that loses power twice ends nothing that began there with others, or long before', () => {
+test('repeated node crashes do not fail tasks that started together or long before', () => {
   for (const why of ['others', 'lasted'] as const) {
     const cluster = new TestCluster();
     cluster.join('a', { boot: '0' });
@@ -342,7 +348,7 @@ test('a machine that loses power twice ends nothing that began there with others
   }
 });
 
-test('a task that asks to be replaced at once is handed on however often links are cut', () => {
+test('a task with a short replace_after is rescheduled after any number of disconnects', () => {
   const cluster = new TestCluster();
   for (const node of ['a', 'b', 'c', 'd']) cluster.join(node);
   const id = cluster.add({ replace_after_ms: 1000 });
@@ -354,21 +360,21 @@ test('a task that asks to be replaced at once is handed on however often links a
   }
 });
 
-test('a task is handed on while its nodes come back, lasted for a while, or had begun others, too', () => {
+test('a task is not blamed if its nodes reconnect, ran it for a while or also started other tasks', () => {
   for (const why of ['back', 'lasted', 'others'] as const) {
     const cluster = new TestCluster();
     const nodes = ['a', 'b', 'c', 'd'];
     for (const node of nodes) cluster.join(node);
     const id = cluster.add();
-    const felled: string[] = [];
-    while (felled.length < 3) {
+    const crashed: string[] = [];
+    while (crashed.length < 3) {
       if (why === 'others') {
         const node = cluster.task(id).nodeId ?? '';
         cluster.start(cluster.add({ requirements: { node } }));
       }
-      const alive = nodes.filter((node) => why === 'back' || !felled.includes(node));
-      const node = fell(cluster, id, alive, why === 'lasted' ? 20_000 : 4000);
-      felled.push(node);
+      const alive = nodes.filter((node) => why === 'back' || !crashed.includes(node));
+      const node = crashNode(cluster, id, alive, why === 'lasted' ? 20_000 : 4000);
+      crashed.push(node);
       if (why === 'back') cluster.register(node);
     }
     assert.notEqual(cluster.state(id), 'failed', why);

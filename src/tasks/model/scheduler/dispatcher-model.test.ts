@@ -1,3 +1,6 @@
+/**
+ * Property tests that run random event sequences against the dispatcher and check its invariants.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
@@ -8,7 +11,7 @@ import type { TaskRecord } from '../records.ts';
 import type { TaskSpec } from '../spec.ts';
 import { isTerminal, mayBecome, taskTransitions } from '../states.ts';
 
-/** One thing that happens. Which task or node is meant is a number, taken modulo how many there are. */
+/** One event. Tasks and nodes are selected by a number, modulo their count. */
 type Step =
   | { readonly kind: 'submit'; readonly spec: Partial<TaskSpec> }
   | { readonly kind: 'cancel' | 'accept' | 'start' | 'reject'; readonly task: number }
@@ -102,7 +105,7 @@ const anyStep: fc.Arbitrary<Step> = fc.oneof(
   { weight: 3, arbitrary: fc.record({ kind: fc.constantFrom('fail', 'restart') }) },
 );
 
-/** A cluster that is checked after everything that happens. */
+/** A cluster whose invariants are checked after every step. */
 class Walk {
   readonly cluster = new TestCluster();
   readonly #session = new Map<string, number>();
@@ -124,13 +127,13 @@ class Walk {
     this.#check();
   }
 
-  /** What was decided leaves nobody waiting for whom there is room. */
+  /** Commits, and checks that no queued task would fit on a node. */
   #commit(): void {
     const { cluster } = this;
     cluster.commit();
-    for (const { id, owner, state, spec: wanted } of cluster.dispatcher.activeTasks()) {
+    for (const { id, owner, state, spec: taskSpec } of cluster.dispatcher.activeTasks()) {
       if (state !== 'queued') continue;
-      const { summary, nodes } = cluster.dispatcher.explain(cluster.at.wallMs, wanted, {
+      const { summary, nodes } = cluster.dispatcher.explain(cluster.at.wallMs, taskSpec, {
         id,
         owner,
       });
@@ -196,7 +199,7 @@ class Walk {
     }
   }
 
-  /** It comes back with some of what it holds, and with something that it should not have. */
+  /** Registers a node with a subset of its attempts, plus one that the dispatcher does not know. */
   #register(nodeId: string, keeps: number, late: boolean): void {
     const session = (this.#session.get(nodeId) ?? 10) + (late ? -1 : 1);
     this.#session.set(nodeId, Math.max(session, this.#session.get(nodeId) ?? 10));
@@ -224,9 +227,10 @@ class Walk {
     for (const node of dispatcher.nodes()) {
       let sum = noResources;
       for (const taskId of node.tasks.keys()) {
-        assert.equal(placed.get(taskId), node.id, `${taskId} is held by its node alone`);
+        assert.equal(placed.get(taskId), node.id, `${taskId} is held only by its node`);
         placed.delete(taskId);
-        const { spec: whole } = dispatcher.task(taskId) ?? assert.fail('a node holds what is gone');
+        const { spec: whole } =
+          dispatcher.task(taskId) ?? assert.fail('a node holds an unknown task');
         sum = addResources(sum, demandOf(whole).resources);
       }
       assert.deepEqual(node.reserved, sum);
@@ -238,7 +242,9 @@ class Walk {
     assert.ok(wakeAt === null || Number.isFinite(wakeAt));
   }
 
-  /** What is stored went from state to state as the table allows, and its epochs only grew. */
+  /**
+   * Checks that stored tasks follow the transition table and that attempt numbers never decrease.
+   */
   #checkSteps(): void {
     for (const task of this.cluster.stored.values()) {
       const before = this.#before.get(task.id);
@@ -246,7 +252,7 @@ class Walk {
       this.#before.set(task.id, task);
       if (!before) continue;
       assert.ok(task.attempt >= before.attempt);
-      assert.equal(isTerminal(before.state), false, `${before.state} is the end`);
+      assert.equal(isTerminal(before.state), false, `${before.state} is terminal`);
       assert.ok(reachable(before.state).has(task.state), `${before.state} to ${task.state}`);
       if (before.cancelReason !== null) assert.equal(task.attempt, before.attempt);
     }
@@ -254,14 +260,14 @@ class Walk {
 }
 
 function reachable(from: TaskRecord['state']): ReadonlySet<string> {
-  // Keys of a closed record are its states.
+  // The cast is safe because the table's keys are exactly the task states.
   const states = Object.keys(taskTransitions) as TaskRecord['state'][];
   const seen = new Set([from]);
   for (const state of seen) for (const to of states) if (mayBecome(state, to)) seen.add(to);
   return seen;
 }
 
-test('whatever happens, every task is in one place, reservations add up and steps are legal', () => {
+test('each task is on at most one node, reservations add up and transitions are legal', () => {
   fc.assert(
     fc.property(fc.array(anyStep, { maxLength: 80, size: 'max' }), (steps) => {
       const walk = new Walk();
@@ -271,7 +277,7 @@ test('whatever happens, every task is in one place, reservations add up and step
   );
 });
 
-test('whatever happened, once all nodes work again every task comes to its end', () => {
+test('after any events, every task ends once all nodes are healthy again', () => {
   fc.assert(
     fc.property(fc.array(anyStep, { maxLength: 60, size: 'max' }), (steps) => {
       const walk = new Walk();

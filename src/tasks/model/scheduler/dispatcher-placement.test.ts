@@ -1,3 +1,7 @@
+/**
+ * Tests of queue order, resource accounting, node reservations and account limits in the
+ * dispatcher.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { freelyLent } from '../../../cluster/lending/model/rules.ts';
@@ -45,7 +49,7 @@ test('a full cluster queues, and the next task starts when one ends', () => {
   );
 });
 
-test('a drained node takes no new work, keeps what it runs, and can be used again', () => {
+test('a drained node keeps its tasks and gets no new ones until the drain is lifted', () => {
   const cluster = new TestCluster();
   cluster.join('a');
   const running = cluster.add();
@@ -59,7 +63,7 @@ test('a drained node takes no new work, keeps what it runs, and can be used agai
   assert.equal(cluster.state(waiting), 'assigned');
 });
 
-test('a node that was cut off gets no new work', () => {
+test('a disconnected node gets no new tasks', () => {
   const cluster = new TestCluster();
   cluster.join('a');
   cluster.disconnect('a');
@@ -76,7 +80,7 @@ test('a task that waits for disk space starts when its node has more', () => {
   assert.equal(cluster.state(id), 'assigned');
 });
 
-test('memory that other programs use is not given away, and a task starts once it is free', () => {
+test('a task waits while other programs use the memory that it needs', () => {
   const cluster = new TestCluster();
   cluster.join('a', { memoryBytes: 1000 * mib });
   const measured = (freeMib: number, used: Readonly<Record<string, number>> = {}) => {
@@ -92,14 +96,14 @@ test('memory that other programs use is not given away, and a task starts once i
   assert.equal(cluster.state(first), 'assigned');
   const second = add(300);
   assert.equal(cluster.state(second), 'queued', 'the first has not used its share yet');
-  // It has now, and a program of somebody else ended: 100 of its own are still to come.
+  // The first task now uses 200 of its 300 MiB, and another program has exited.
   measured(350, { [first]: 200 });
   assert.equal(cluster.state(second), 'queued');
   measured(400, { [first]: 200 });
   assert.equal(cluster.state(second), 'assigned');
 });
 
-test('what a task used is free when it ends, before anybody has measured it', () => {
+test('the memory of an ended task is free before the next measurement', () => {
   const cluster = new TestCluster();
   cluster.join('a', { memoryBytes: 1000 * mib });
   const id = cluster.add({ resources: { memory_bytes: 800 * mib } });
@@ -112,7 +116,7 @@ test('what a task used is free when it ends, before anybody has measured it', ()
   assert.equal(cluster.state(next), 'assigned');
 });
 
-test('a node with a full disk gets no task, and gets those that wait once there is space', () => {
+test('a node with a full disk gets no tasks until space is freed', () => {
   const cluster = new TestCluster();
   cluster.join('a', { diskBytes: 100 * mib });
   cluster.heartbeat('a', 'online', 0);
@@ -124,7 +128,7 @@ test('a node with a full disk gets no task, and gets those that wait once there 
   assert.equal(cluster.state(id), 'assigned');
 });
 
-test('a task that no node could ever run is refused with the reasons', () => {
+test('a task that no node could ever run is rejected with the reasons', () => {
   const cluster = new TestCluster();
   cluster.join('a');
   const refuse = (spec: object) => cluster.dispatcher.refusal({ command: ['x'], ...spec });
@@ -134,14 +138,14 @@ test('a task that no node could ever run is refused with the reasons', () => {
   assert.equal(refuse({ requirements: { tags: ['gpu'] } })?.nodes.length, 1);
 });
 
-test('nothing is refused while a member has not been seen: it might be the one', () => {
+test('no task is rejected while an unregistered node might fit it', () => {
   const cluster = new TestCluster();
   cluster.join('a');
   cluster.handle({ type: 'member', member: { id: 'b', name: 'b', draining: false } });
   assert.equal(cluster.dispatcher.refusal({ command: ['x'], resources: { cpus: 99 } }), null);
 });
 
-test('without any worker a task is refused and told so', () => {
+test('a task is rejected with a reason if the cluster has no worker', () => {
   const { dispatcher } = new TestCluster();
   assert.equal(dispatcher.refusal({ command: ['x'] })?.summary, 'the cluster has no worker yet');
 });
@@ -162,7 +166,7 @@ test('a waiting task is explained node by node', () => {
   );
 });
 
-test('why a task waits is said of the machines that could take it, not of all others', () => {
+test('the wait summary covers only the nodes that could run the task', () => {
   const cluster = new TestCluster();
   for (const node of ['a', 'b', 'c']) cluster.join(node, { diskBytes: 100 * mib });
   cluster.drain('b', true);
@@ -176,7 +180,7 @@ test('why a task waits is said of the machines that could take it, not of all ot
   assert.match(why({ requirements: { tags: ['x'] } }), /^name-a, name-b, name-c: has no tag x$/);
 });
 
-test('a node whose hardware shrank holds what it runs and gets no more', () => {
+test('a node whose hardware shrank keeps its tasks and gets no more until they fit', () => {
   const cluster = new TestCluster();
   cluster.join('a', { cpus: 4 });
   const ids = Array.from({ length: 4 }, () => cluster.add());
@@ -190,7 +194,7 @@ test('a node whose hardware shrank holds what it runs and gets no more', () => {
   assert.equal(cluster.state(next), 'assigned');
 });
 
-test('a task for a whole node has its turn, however many small ones come', () => {
+test('a task that needs a whole node is not starved by small tasks', () => {
   const cluster = new TestCluster();
   cluster.join('a', { cpus: 2 });
   cluster.join('b', { cpus: 2 });
@@ -207,10 +211,10 @@ test('a task for a whole node has its turn, however many small ones come', () =>
   assert.equal(cluster.state(large), 'assigned');
   assert.ok(ended < 10, `after ${ended} small ones`);
   const [running] = later.filter((id) => cluster.state(id) === 'assigned');
-  assert.ok(running, 'the other node goes on with small ones');
+  assert.ok(running, 'the other node continues to run small tasks');
 });
 
-test('where a place is kept, what ends in time may still go, and what never ends is not waited for', () => {
+test('short tasks backfill a reserved node, and no reservation waits for a service', () => {
   const cluster = new TestCluster();
   cluster.join('a', { cpus: 3 });
   const long = cluster.add({ timeout_ms: 60_000 });
@@ -229,10 +233,14 @@ test('where a place is kept, what ends in time may still go, and what never ends
   other.join('a', { cpus: 2 });
   other.add({ lifetime: 'service', resources: { cpus: 1 } });
   assert.equal(other.state(other.add({ resources: { cpus: 2 } })), 'queued');
-  assert.equal(other.state(other.add()), 'assigned', 'a service stays: nothing is kept beside it');
+  assert.equal(
+    other.state(other.add()),
+    'assigned',
+    'the service never ends, so the node is not reserved',
+  );
 });
 
-test('a place that was kept is there for others once its task has another, or is cancelled', () => {
+test('a reservation is released when its task is placed elsewhere or cancelled', () => {
   const cluster = new TestCluster();
   cluster.join('a', { cpus: 2 });
   cluster.add();
@@ -252,7 +260,7 @@ test('a place that was kept is there for others once its task has another, or is
   assert.equal(other.state(waiting), 'assigned');
 });
 
-test('a place is kept for a kind of task: one that comes back takes it before those behind it', () => {
+test('a retried task can use a reservation held by a later task with the same demand', () => {
   const cluster = new TestCluster();
   cluster.join('a', { cpus: 2 });
   const first = cluster.add({ resources: { cpus: 2 }, max_retries: 1, retry_delay_ms: 1000 });
@@ -266,7 +274,7 @@ test('a place is kept for a kind of task: one that comes back takes it before th
   assert.equal(cluster.state(third), 'assigned');
 });
 
-/** Submits a task of somebody, which is stored with the next commit. */
+/** Submits and commits a task for the given owner. */
 function submitOf(
   cluster: TestCluster,
   owner: string,
@@ -295,9 +303,9 @@ test('an account with twice the weight gets twice as much', () => {
   assert.deepEqual([placed(ofAnn), placed(ofBob)], [4, 2]);
 });
 
-test('who has least is a matter of what the machines lend and have now', () => {
+test('fair shares use the current lent capacity and GPU count', () => {
   const gib = 2 ** 30;
-  /** Both want the last place. */
+  /** Submits one task each for ann and bob, and returns the owners whose task was placed. */
   const firstOfTwo = (cluster: TestCluster) => {
     const tasks = ['ann', 'bob'].map((owner, at) => {
       return { ...newRecord(makeTaskId(cluster.at.wallMs, 100 + at, 1)), owner };
@@ -313,7 +321,7 @@ test('who has least is a matter of what the machines lend and have now', () => {
   const open = { is_open: true, reasons: [], next_change_at: null, rules: freelyLent };
   const data = { ...open, cpus: 4, memory_bytes: 4 * gib };
   lent.say('a', { message_type: 'lending', data });
-  assert.deepEqual(firstOfTwo(lent), ['bob'], 'ann has most of the memory that is lent');
+  assert.deepEqual(firstOfTwo(lent), ['bob'], 'ann holds most of the lent memory');
 
   const found = new TestCluster();
   found.join('a', { cpus: 4, gpus: 1 });
@@ -321,10 +329,10 @@ test('who has least is a matter of what the machines lend and have now', () => {
   submitOf(found, 'bob', { resources: { cpus: 1, gpus: 1 } });
   const gpus = [0, 1, 2, 3].map((id) => testGpu(id));
   found.say('a', { message_type: 'metrics', data: { system_metrics: {}, gpus } });
-  assert.deepEqual(firstOfTwo(found), ['bob'], 'he has one of four GPUs, and not all');
+  assert.deepEqual(firstOfTwo(found), ['bob'], 'bob holds only one of four GPUs');
 });
 
-test('an account runs as many tasks as it may, and what waits for that is in nobody’s way', () => {
+test('maxRunning limits an account, and its waiting tasks do not block others', () => {
   const cluster = new TestCluster();
   cluster.join('a', { cpus: 4 });
   cluster.handle(grant('ann', { maxRunning: 2 }));
@@ -339,7 +347,7 @@ test('an account runs as many tasks as it may, and what waits for that is in nob
   const why = cluster.dispatcher.explain(cluster.at.wallMs, { command: ['x'] }, { owner: 'ann' });
   assert.match(
     why.summary,
-    /^ann may run 2 at once, and does: it begins when one of them has ended/,
+    /^ann has reached the limit of 2 running tasks: this task starts when one of them ends/,
   );
   assert.equal(why.nodes[0]?.rules[0]?.rule, 'account');
   assert.equal(cluster.dispatcher.plan(cluster.at.wallMs, { command: ['x'] }, 'ann').node, null);
@@ -350,7 +358,7 @@ test('an account runs as many tasks as it may, and what waits for that is in nob
   assert.equal(cluster.state(third), 'assigned');
 });
 
-test('tasks of a group go to different machines where that is asked for, and replicas unless it is not', () => {
+test('replicas are spread across nodes by default, and array elements only on request', () => {
   const nodesOf = (placement: TaskSpec['placement'], isReplica = false) => {
     const cluster = new TestCluster();
     cluster.join('a', { cpus: 16 });
@@ -369,7 +377,7 @@ test('tasks of a group go to different machines where that is asked for, and rep
   assert.equal(nodesOf('pack', true), 'bbb');
 });
 
-test('a task that was young when it was asked last has a place kept once it has waited long', () => {
+test('a task that was too young for a reservation gets one after waiting', () => {
   const cluster = new TestCluster();
   cluster.join('a', { cpus: 2 });
   const first = cluster.add();
@@ -386,7 +394,7 @@ test('a task that was young when it was asked last has a place kept once it has 
   assert.equal(cluster.state(large), 'assigned');
 });
 
-test('what an account may not start yet begins when it may, also where nothing came free', () => {
+test('a task blocked by its account limit starts when the account drops below it, on any node', () => {
   const cluster = new TestCluster();
   for (const id of ['a', 'b']) cluster.join(id, { cpus: 1 });
   cluster.handle(grant('ann', { maxRunning: 1 }));
@@ -398,7 +406,7 @@ test('what an account may not start yet begins when it may, also where nothing c
   assert.equal(cluster.state(second), 'assigned');
 });
 
-test('a task whose volume is deleted goes elsewhere, though no node has changed', () => {
+test('a task is placed elsewhere when its volume is deleted, without any node changing', () => {
   const cluster = new TestCluster();
   const volumes = new VolumePlaces();
   cluster.dispatcher = new Dispatcher(defaultTiming, volumes);
@@ -417,25 +425,25 @@ test('a task whose volume is deleted goes elsewhere, though no node has changed'
   assert.equal(cluster.state(id), 'assigned');
 });
 
-test('who waits is told for how long others have the place, where that can be known', () => {
+test('the wait summary estimates how long the resources will be held, if possible', () => {
   const cluster = new TestCluster();
   cluster.join('a', { cpus: 2 });
   const why = () => cluster.dispatcher.explain(cluster.at.wallMs, { command: ['x'] }).summary;
-  const says = (id: string, words: string) => {
-    const data = { task_id: id, attempt: 1, message: words };
+  const reportProgress = (id: string, text: string) => {
+    const data = { task_id: id, attempt: 1, message: text };
     cluster.say('a', { message_type: 'task_progress', data });
   };
   const long = cluster.add({ timeout_ms: 3_600_000 });
   const other = cluster.add();
   for (const id of [long, other]) cluster.start(id);
-  assert.match(why(), /have them, for up to about 1h$/);
+  assert.match(why(), /held by .*, for up to about 1h$/);
   cluster.advanceWith(['a'], 60_000);
-  assert.match(why(), /have them, for up to about 59m$/);
-  says(other, '25% of the frames');
-  assert.match(why(), /have them, for up to about 3m$/);
+  assert.match(why(), /held by .*, for up to about 59m$/);
+  reportProgress(other, '25% of the frames');
+  assert.match(why(), /held by .*, for up to about 3m$/);
   cluster.end(long);
   cluster.start(cluster.add());
   cluster.advanceWith(['a'], 5000);
-  says(other, 'nearly there');
-  assert.match(why(), /have them$/);
+  reportProgress(other, 'nearly there');
+  assert.match(why(), /held by .*\)$/);
 });

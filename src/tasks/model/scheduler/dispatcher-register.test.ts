@@ -1,3 +1,4 @@
+/** Tests of how the dispatcher reconciles attempts when a node registers. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { success, TestCluster } from '../../testing/cluster.ts';
@@ -11,7 +12,7 @@ function running() {
   return { cluster, id };
 }
 
-test('a node that comes back with its attempt goes on with it', () => {
+test('an attempt continues when its node reconnects and reports it', () => {
   const { cluster, id } = running();
   cluster.disconnect('a');
   cluster.register('a', { attempts: [{ task_id: id, attempt: 1, state: 'running' }] });
@@ -19,15 +20,15 @@ test('a node that comes back with its attempt goes on with it', () => {
   assert.deepEqual(cluster.sent(), []);
 });
 
-test('a node that comes back without its attempt has lost it', () => {
+test('an attempt is lost when its node reconnects without it', () => {
   const { cluster, id } = running();
   cluster.register('a');
   assert.deepEqual([cluster.state(id), cluster.task(id).attempt], ['assigned', 2]);
-  assert.equal(cluster.attempts[0]?.reason, 'its node came back without it');
+  assert.equal(cluster.attempts[0]?.reason, 'its node reconnected without the attempt');
   assert.deepEqual(cluster.sent(), [`a: assign ${id}/2`]);
 });
 
-test('a node that changes its link is sent again what it has not heard of', () => {
+test('an unaccepted assignment is resent when the same daemon reconnects', () => {
   const cluster = new TestCluster();
   cluster.join('a', { boot: 'b1' });
   const id = cluster.add();
@@ -35,12 +36,12 @@ test('a node that changes its link is sent again what it has not heard of', () =
   cluster.register('a', { boot: 'b1' });
   assert.deepEqual(cluster.sent(), [`a: assign ${id}/1`]);
   assert.deepEqual(cluster.attempts, []);
-  // What has started anew may have run it.
+  // A restarted daemon may already have run the attempt, so it gets a new one.
   cluster.register('a', { boot: 'b2' });
   assert.deepEqual(cluster.sent(), [`a: assign ${id}/2`]);
 });
 
-test('a node that comes back with another attempt of the task has lost the current one', () => {
+test('the current attempt is lost when its node reports a different attempt of the task', () => {
   const { cluster, id } = running();
   cluster.register('a');
   cluster.sent();
@@ -49,7 +50,7 @@ test('a node that comes back with another attempt of the task has lost the curre
   assert.deepEqual([cluster.state(id), cluster.attempts.length], ['pending', 2]);
 });
 
-test('what a node reports and should not run is ended without a word', () => {
+test('unknown attempts in a registration are cancelled as stale', () => {
   const { cluster } = running();
   const attempts = [
     { task_id: 'unknown', attempt: 1, state: 'running' },
@@ -61,14 +62,14 @@ test('what a node reports and should not run is ended without a word', () => {
   assert.ok(sent.includes('a: stale SIGKILL finished/3'));
 });
 
-test('an attempt that another node holds is no business of this one', () => {
+test('an attempt reported by the wrong node is cancelled there and continues on its own node', () => {
   const { cluster, id } = running();
   cluster.join('b', { attempts: [{ task_id: id, attempt: 1, state: 'running' }] });
   assert.deepEqual(cluster.sent(), [`b: stale SIGKILL ${id}/1`]);
   assert.deepEqual([cluster.state(id), cluster.task(id).nodeId], ['running', 'a']);
 });
 
-test('a registration tells that an attempt runs when the news was lost', () => {
+test('a registration marks an attempt as running if its start report was lost', () => {
   const cluster = new TestCluster();
   cluster.join('a');
   const id = cluster.add();
@@ -88,7 +89,7 @@ test('a reported attempt needs no further assignment', () => {
   assert.ok(!cluster.sent().includes(`a: assign ${id}/1`));
 });
 
-test('what an older link says or does no longer counts', () => {
+test('messages and disconnects from an older session are ignored', () => {
   const { cluster, id } = running();
   cluster.register('a', { attempts: [{ task_id: id, attempt: 1, state: 'running' }] });
   const data = { task_id: id, attempt: 1, status: 'failed', execution_time: 1 } as const;
@@ -99,7 +100,7 @@ test('what an older link says or does no longer counts', () => {
   assert.deepEqual(cluster.sent(), []);
 });
 
-test('the registration of an older link that arrives late is not believed', () => {
+test('a late registration from an older session is ignored', () => {
   const { cluster, id } = running();
   cluster.register('a', { session: 3, attempts: [{ task_id: id, attempt: 1, state: 'running' }] });
   cluster.register('a', { session: 2 });
@@ -109,7 +110,7 @@ test('the registration of an older link that arrives late is not believed', () =
   assert.equal(cluster.dispatcher.node('a')?.session, null);
 });
 
-test('a message to a node is void when its link is gone', () => {
+test('a message is addressed to one session and is not resent on the next', () => {
   const cluster = new TestCluster();
   cluster.join('a');
   const id = cluster.submit();
@@ -122,7 +123,7 @@ test('a message to a node is void when its link is gone', () => {
   assert.deepEqual(cluster.sent(), [`a: assign ${id}/2`]);
 });
 
-test('strangers are not heard', () => {
+test('events from unknown nodes are ignored', () => {
   const cluster = new TestCluster();
   cluster.register('stranger');
   cluster.heartbeat('stranger');
@@ -132,7 +133,7 @@ test('strangers are not heard', () => {
   assert.equal(cluster.dispatcher.node('stranger'), undefined);
 });
 
-test('a stale progress report is answered with the end of its attempt', () => {
+test('a report about a stale attempt triggers a stale cancel', () => {
   const { cluster, id } = running();
   cluster.register('a');
   cluster.sent();

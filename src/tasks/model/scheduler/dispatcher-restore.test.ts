@@ -1,3 +1,4 @@
+/** Tests of the dispatcher after a controller restart or a failed commit. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { newRecord, TestCluster } from '../../testing/cluster.ts';
@@ -10,7 +11,7 @@ function runningOn(nodes: readonly string[], spec: Parameters<TestCluster['add']
   return { cluster, id, where: () => [cluster.state(id), cluster.task(id).attempt] };
 }
 
-test('a restarted controller waits 45 s for its workers before it calls anything lost', () => {
+test('a restarted controller waits 45 s for its workers before it marks attempts lost', () => {
   for (const spec of [{}, { replace_after_ms: 1000 }]) {
     const { cluster, where } = runningOn(['a'], spec);
     cluster.restart(3_600_000);
@@ -21,7 +22,7 @@ test('a restarted controller waits 45 s for its workers before it calls anything
   }
 });
 
-test('a restarted controller waits 55 s for exclusive work, and without end under wait', () => {
+test('a restarted controller waits 55 s for exclusive attempts, and indefinitely with wait', () => {
   const exclusive = runningOn(['a'], { on_disconnect: 'exclusive' });
   exclusive.cluster.restart();
   exclusive.cluster.advance(54_999);
@@ -34,7 +35,7 @@ test('a restarted controller waits 55 s for exclusive work, and without end unde
   assert.deepEqual(wait.where(), ['running', 1]);
 });
 
-test('after a restart, workers go on with what they run and the queue with what waits', () => {
+test('running and queued tasks continue after a restart', () => {
   const { cluster, id, where } = runningOn(['a']);
   const second = cluster.add({ resources: { cpus: 4 } });
   cluster.restart(10_000);
@@ -47,7 +48,7 @@ test('after a restart, workers go on with what they run and the queue with what 
   assert.equal(cluster.state(second), 'assigned');
 });
 
-test('history knows after a restart, too, when an attempt was given to its node', () => {
+test('the assignment time of an attempt survives a restart', () => {
   const cluster = new TestCluster();
   const id = cluster.add();
   cluster.advance(60_000);
@@ -60,7 +61,7 @@ test('history knows after a restart, too, when an attempt was given to its node'
   assert.equal(cluster.attempts.at(-1)?.assignedAt, assignedAt);
 });
 
-test('a back-off goes on after a restart', () => {
+test('a backoff continues after a restart', () => {
   const { cluster, id } = runningOn(['a'], { max_retries: 2, retry_delay_ms: 100_000 });
   cluster.end(id, 'failed');
   cluster.restart(30_000);
@@ -71,7 +72,7 @@ test('a back-off goes on after a restart', () => {
   assert.equal(cluster.state(id), 'assigned');
 });
 
-test('a back-off that began while the clock was ahead is no longer for that after a restart', () => {
+test('a backoff stored while the clock was ahead is capped after a restart', () => {
   const kinds = [
     [{ max_retries: 2, retry_delay_ms: 5000 }, ['failed'], 5000],
     [{}, ['lost', 'lost'], 2000],
@@ -90,7 +91,7 @@ test('a back-off that began while the clock was ahead is no longer for that afte
   }
 });
 
-test('work of a node that was removed is lost at the restart, exclusive work after 55 s', () => {
+test('attempts on a removed node are lost at the restart, and exclusive ones after 55 s', () => {
   for (const spec of [{}, { on_disconnect: 'exclusive' } as const]) {
     const { cluster, where } = runningOn(['a', 'b'], spec);
     cluster.members.delete('a');
@@ -103,7 +104,7 @@ test('work of a node that was removed is lost at the restart, exclusive work aft
   }
 });
 
-test('an attempt of an earlier controller has a whole time of assignment in history', () => {
+test('an attempt assigned before a restart has its assignment time in the history', () => {
   const { cluster, id } = runningOn(['a']);
   const startedAt = cluster.task(id).startedAt;
   cluster.restart(5000);
@@ -112,7 +113,7 @@ test('an attempt of an earlier controller has a whole time of assignment in hist
   assert.equal(cluster.attempts[0]?.assignedAt, startedAt);
 });
 
-test('submissions of a batch that was not stored never happened', () => {
+test('the submissions of a failed commit are discarded', () => {
   const cluster = new TestCluster();
   cluster.join('a');
   const id = cluster.submit();
@@ -126,7 +127,7 @@ test('submissions of a batch that was not stored never happened', () => {
   assert.equal(cluster.state(next), 'assigned');
 });
 
-test('everything else of a batch that was not stored comes again, once', () => {
+test('the other changes of a failed commit are included once in the next batch', () => {
   const cluster = new TestCluster();
   cluster.join('a');
   const done = cluster.add();
@@ -162,7 +163,7 @@ test('everything else of a batch that was not stored comes again, once', () => {
   assert.deepEqual(cluster.sent(), []);
 });
 
-test('what happened to a submission while it was being stored leaves no trace if that fails', () => {
+test('changes to a submission during a failed commit leave no trace', () => {
   const changes: readonly ((cluster: TestCluster, id: string) => void)[] = [
     (cluster, id) => cluster.handle({ type: 'cancel', taskId: id, reason: 'x' }),
     (cluster) => cluster.handle({ type: 'remove', nodeId: 'a' }),
@@ -187,7 +188,7 @@ test('what happened to a submission while it was being stored leaves no trace if
   }
 });
 
-test('an assignment that was given up while it was being stored is not sent', () => {
+test('an assignment that is abandoned during its commit is not sent', () => {
   const cluster = new TestCluster();
   cluster.join('a');
   cluster.submit();
@@ -203,7 +204,7 @@ test('an assignment that was given up while it was being stored is not sent', ()
   );
 });
 
-test('a record that was submitted is not changed by what comes after a failed commit', () => {
+test('a discarded record is not modified after a failed commit', () => {
   const cluster = new TestCluster();
   const record = newRecord('01aaaaaaaaaaaaaaaaaa');
   cluster.handle({ type: 'submit', tasks: [record] });
@@ -213,7 +214,7 @@ test('a record that was submitted is not changed by what comes after a failed co
   assert.equal(record.nodeId, null);
 });
 
-test('a node that has not come back yet is away, and nothing else is said against it', () => {
+test('a node that has not reconnected since a restart is explained only as offline', () => {
   const cluster = new TestCluster();
   for (const id of ['a', 'b']) cluster.join(id);
   cluster.restart();
@@ -221,9 +222,9 @@ test('a node that has not come back yet is away, and nothing else is said agains
     const spec = { command: ['x'], ...(node !== undefined && { requirements: { node } }) };
     return cluster.dispatcher.explain(cluster.at.wallMs, spec).summary;
   };
-  assert.equal(why(), 'name-a, name-b are away');
-  assert.equal(why('name-a'), 'name-a is away');
+  assert.equal(why(), 'name-a, name-b are offline');
+  assert.equal(why('name-a'), 'name-a is offline');
   cluster.register('b');
   cluster.add({ resources: { cpus: 4 } });
-  assert.match(why(), /^name-a is away; all 4 CPUs of name-b are reserved/);
+  assert.match(why(), /^name-a is offline; all 4 CPUs of name-b are reserved/);
 });

@@ -1,3 +1,4 @@
+/** Tests of the basic task life cycle in the dispatcher: assignment, results and retries. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { failure, newRecord, success, TestCluster } from '../../testing/cluster.ts';
@@ -26,14 +27,14 @@ test('a task is stored, assigned, runs and completes', () => {
   assert.equal(cluster.reserved('a'), 0);
 });
 
-test('history keeps the facts of the last attempt and leaves its output to the task', () => {
+test('the output of the final attempt is stored in the task, not in the attempt history', () => {
   const cluster = new TestCluster();
   cluster.join('a');
   const id = cluster.add({ max_retries: 1 });
   const outputs = [{ path: 'out', sha256: 'a'.repeat(64), size_bytes: 1 }];
   const outcome = { ...failure, stdout: { size_bytes: 2, tail_base64: 'aGk=' }, outputs };
   cluster.end(id, 'failed', outcome);
-  // Hundreds of thousands may wait to run again, and all of them are in memory.
+  // The output is dropped, because hundreds of thousands of tasks may wait in memory for a retry.
   assert.deepEqual([cluster.state(id), cluster.task(id).outcome], ['pending', failure]);
   cluster.advance(1000);
   cluster.end(id, 'failed', outcome);
@@ -44,7 +45,7 @@ test('history keeps the facts of the last attempt and leaves its output to the t
   assert.equal(cluster.task(id).outcome?.stdout?.tail_base64, 'aGk=');
 });
 
-test('the result may come before the news of the start', () => {
+test('a result may arrive before the start report', () => {
   const cluster = new TestCluster();
   cluster.join('a');
   const id = cluster.add();
@@ -54,7 +55,7 @@ test('the result may come before the news of the start', () => {
   assert.equal(cluster.task(id).startedAt, cluster.at.wallMs - 401);
 });
 
-test('a task ended when its attempt did, not when that was heard of', () => {
+test('the end time of a task is when its attempt ended, not when the result arrived', () => {
   const cluster = new TestCluster();
   cluster.join('a');
   const id = cluster.add();
@@ -68,7 +69,7 @@ test('a task ended when its attempt did, not when that was heard of', () => {
   assert.equal(cluster.attempts.at(-1)?.endedAt, startedAt + 3000);
 });
 
-test('an outcome stands in the task until its next attempt', () => {
+test('a task keeps its outcome until the next attempt', () => {
   const cluster = new TestCluster();
   cluster.join('a');
   const id = cluster.add({ max_retries: 1 });
@@ -78,7 +79,7 @@ test('an outcome stands in the task until its next attempt', () => {
   assert.deepEqual([cluster.state(id), cluster.task(id).outcome], ['assigned', null]);
 });
 
-test('while it is tried again, it is known how the attempt before ended', () => {
+test('endedBefore describes how the previous attempt ended', () => {
   const cluster = new TestCluster();
   cluster.join('a');
   const id = 'web-1';
@@ -91,13 +92,13 @@ test('while it is tried again, it is known how the attempt before ended', () => 
   cluster.end(id, 'failed', { ...failure, stderr });
   cluster.advance(1000);
   assert.deepEqual([cluster.state(id), cluster.task(id).reason], ['assigned', null]);
-  assert.equal(endedBefore(), 'it ended with status 1: no db');
+  assert.equal(endedBefore(), 'it exited with status 1: no db');
   cluster.reject(id, 'there is no such image');
   cluster.advance(10_000);
   assert.equal(endedBefore(), 'there is no such image');
 });
 
-test('a node that lies about its execution time cannot put the start before the assignment', () => {
+test('a false execution time cannot put the start before the assignment', () => {
   const cluster = new TestCluster();
   cluster.join('a');
   const id = cluster.add();
@@ -107,7 +108,7 @@ test('a node that lies about its execution time cannot put the start before the 
   assert.equal(cluster.task(id).startedAt, assignedAt);
 });
 
-test('a result that comes again is acknowledged and changes nothing', () => {
+test('a duplicate result is acknowledged and ignored', () => {
   const cluster = new TestCluster();
   cluster.join('a');
   const id = cluster.add();
@@ -119,7 +120,7 @@ test('a result that comes again is acknowledged and changes nothing', () => {
   assert.equal(cluster.attempts.length, 1);
 });
 
-test('a result of an older epoch, or from another node, is refused and acknowledged', () => {
+test('a result for an older attempt or from another node is ignored', () => {
   const cluster = new TestCluster();
   cluster.join('a');
   cluster.join('b');
@@ -140,7 +141,7 @@ test('a result of an older epoch, or from another node, is refused and acknowled
   assert.ok(cluster.sent().includes(`${other}: stale SIGKILL ${id}/2`));
 });
 
-test('a failed attempt is retried after a back-off that doubles, as often as allowed', () => {
+test('a failed attempt is retried with exponential backoff up to max_retries', () => {
   const cluster = new TestCluster();
   cluster.join('a');
   const id = cluster.add({ max_retries: 3, retry_delay_ms: 2000 });
@@ -174,15 +175,15 @@ test('a rejected attempt backs off, does not count as a retry, and is placed aga
   const cluster = new TestCluster();
   cluster.join('a');
   const id = cluster.add({ retry_delay_ms: 0 });
-  cluster.reject(id, 'its CPUs are in use');
+  cluster.reject(id, 'not enough free CPUs');
   const task = cluster.task(id);
   assert.deepEqual([task.state, task.retries, task.losses], ['pending', 0, 1]);
-  assert.equal(task.reason, 'its CPUs are in use');
+  assert.equal(task.reason, 'not enough free CPUs');
   cluster.advance(1000);
   assert.deepEqual([cluster.state(id), cluster.task(id).attempt], ['assigned', 2]);
 });
 
-test('an assignment that its node could not read counts as rejected', () => {
+test('an assignment that the node could not parse counts as rejected', () => {
   const cluster = new TestCluster();
   cluster.join('a');
   const id = cluster.add();
@@ -199,7 +200,7 @@ test('an assignment that its node could not read counts as rejected', () => {
   assert.equal(cluster.attempts[0]?.state, 'rejected');
 });
 
-test('after 20 lost or rejected attempts the next one fails the task and says so', () => {
+test('the 21st lost or rejected attempt fails the task with a reason', () => {
   const cluster = new TestCluster();
   cluster.join('a');
   const id = cluster.add();
@@ -228,7 +229,7 @@ test('an assignment that was not accepted is sent again every ten seconds', () =
   assert.ok(!cluster.sent().includes(`a: assign ${id}/1`));
 });
 
-test('heartbeats are answered at once, before anything is stored', () => {
+test('heartbeats are acknowledged without waiting for a commit', () => {
   const cluster = new TestCluster();
   cluster.join('a');
   cluster.handle({

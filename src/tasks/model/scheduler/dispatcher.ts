@@ -1,3 +1,13 @@
+/**
+ * The controller's scheduling state machine: it assigns tasks to nodes and processes their reports.
+ *
+ * A task is `pending`, `queued`, `assigned`, `running` or terminal (see ../states.ts).
+ *
+ * Invariants: a task has at most one current attempt, and reports about any other attempt do not
+ * change it. Only a node's newest link session is accepted. Resources are reserved from the
+ * assignment until the attempt ends. An `exclusive` attempt on a silent node is replaced only after
+ * its lease has expired.
+ */
 import type { GossipVerdict, NodeChange } from '../../../cluster/nodes/model/liveness.ts';
 import type {
   DataOf,
@@ -31,9 +41,9 @@ import {
 import { Reservation } from './reservation.ts';
 import { whyWaiting } from './wait-reason.ts';
 
-/** What may happen to a controller. */
+/** Events that the dispatcher handles. */
 export type DispatcherInput =
-  /** The tasks must be new, checked, and as `newTask` makes them. */
+  /** The tasks must be new, validated and created by `newTask`. */
   | { readonly type: 'submit'; readonly tasks: readonly TaskRecord[] }
   | {
       readonly type: 'cancel';
@@ -41,20 +51,23 @@ export type DispatcherInput =
       readonly reason: string;
       readonly signal?: DataOf<'task_cancel'>['signal'];
     }
-  /** What others run after had ended before they came: a task, or a group. */
+  /**
+   * Reports the end of a dependency: a job array, or a task that ended before its dependents
+   * arrived.
+   */
   | {
       readonly type: 'ended';
       readonly id: string;
       readonly state: TaskState;
-      /** What people call it; absent: its id. */
+      /** Display name. Defaults to the id. */
       readonly name?: string;
     }
-  /** It joined, or what is on record of it has changed. */
+  /** A node joined, or its membership record changed. */
   | { readonly type: 'member'; readonly member: Member }
   | { readonly type: 'remove'; readonly nodeId: string }
   /**
-   * A link said who it is. Sessions are numbered as links are accepted: an older link of the node is
-   * superseded, and what it says late, even its registration, does not count.
+   * A node registered on a link. Sessions are numbered in the order in which links are accepted. A
+   * newer session supersedes older ones, whose late messages and registrations are ignored.
    */
   | {
       readonly type: 'register';
@@ -69,33 +82,33 @@ export type DispatcherInput =
       readonly message: LinkMessage;
     }
   | { readonly type: 'disconnect'; readonly nodeId: string; readonly session: number }
-  /** What gossip says now, by node id; of the others it says nothing. */
+  /** The current gossip verdicts by node id. Nodes that are not listed are `unknown`. */
   | { readonly type: 'gossip'; readonly verdicts: ReadonlyMap<string, GossipVerdict> }
-  /** Nodes whose beacons arrive now. */
+  /** The nodes whose beacons are currently being received. */
   | { readonly type: 'beacons'; readonly nodeIds: ReadonlySet<string> }
-  /** What admins grant from now on, by account; all others are equal, and without bounds. */
+  /** Replaces the limits of all accounts. Unlisted accounts have weight 1 and no limit. */
   | { readonly type: 'limits'; readonly limits: ReadonlyMap<string, AccountLimits> }
-  /** The controller stood still for so long and heard nobody: call it before anything else. */
+  /** The controller stalled for `ms` and received nothing. Pass this before any other input. */
   | { readonly type: 'stalled'; readonly ms: number }
-  /** Time has passed: see `wakeAt`. */
+  /** A timer fired. See `wakeAt`. */
   | { readonly type: 'tick' };
 
 /**
- * The controller's machine: every unfinished task, every member, who runs what. It does no I/O: feed
- * it with `handle`, call it again at `wakeAt`, and carry out what `drain` gives, in order.
+ * Tracks every unfinished task, every node and their assignments, without I/O. Pass events to
+ * `handle`, send a `tick` at `wakeAt`, and apply the batches from `drain` in order.
  */
 export class Dispatcher {
   readonly #timing: Timing;
   readonly #outbox = new Outbox();
   readonly #tasks: ActiveTasks;
   readonly #fleet: Fleet;
-  /** Has something changed that may let a waiting task be placed? */
+  /** Whether something has changed that may allow a waiting task to be placed. */
   #isPlacementDue = false;
   readonly #shares = new Shares();
-  readonly #kept: Reservation;
+  readonly #reservation: Reservation;
   readonly #accountOf: AccountOf;
 
-  /** @param accountOf absent: every owner stands for themselves */
+  /** @param accountOf By default, each owner is its own account. */
   constructor(
     timing: Timing = defaultTiming,
     volumes = new VolumePlaces(),
@@ -104,15 +117,15 @@ export class Dispatcher {
     this.#timing = timing;
     this.#accountOf = accountOf;
     this.#tasks = new ActiveTasks(timing, this.#outbox, accountOf);
-    this.#kept = new Reservation((id) => this.#tasks.get(id), this.#shares);
+    this.#reservation = new Reservation((id) => this.#tasks.get(id), this.#shares);
     this.#fleet = new Fleet(timing, volumes, () => {
       this.#isPlacementDue = true;
     });
   }
 
   /**
-   * Takes up what the store holds, once, before any input. Nothing counts as lost until the nodes had
-   * time to return.
+   * Loads the stored state. Call it once, before any input. No attempt is marked lost until the
+   * nodes have had time to reconnect.
    */
   restore(at: Moment, members: readonly Member[], tasks: readonly TaskRecord[]): void {
     for (const member of members) this.#fleet.add(at, member, false);
@@ -127,7 +140,8 @@ export class Dispatcher {
     const id = task.record.nodeId ?? '';
     let node = this.#fleet.get(id);
     if (!node) {
-      // It was removed, but may still run this: `exclusive` work waits for its lease all the same.
+      // The node was removed but may still run the task, so `exclusive` work must wait out its
+      // lease.
       node = this.#fleet.add(at, { id, name: id, draining: true }, false);
       node.removed = true;
       this.#fleet.sweepBefore(at.nowMs);
@@ -139,7 +153,7 @@ export class Dispatcher {
     return this.#tasks.size;
   }
 
-  /** See `placesOf`. */
+  /** Number of queue slots in use. */
   get placesTaken(): number {
     return this.#tasks.places;
   }
@@ -157,12 +171,12 @@ export class Dispatcher {
     return this.#tasks.values().map((task) => task.record);
   }
 
-  /** Those of a group that have not ended. */
+  /** Returns the unfinished tasks of a group. */
   membersOf(groupId: string): readonly Readonly<ActiveTask>[] {
     return [...this.#tasks.membersOf(groupId)];
   }
 
-  /** Groups of which a member has changed since this was asked last. */
+  /** Returns the ids of the groups whose tasks have changed since the last call. */
   takeChangedGroups(): ReadonlySet<string> {
     return this.#tasks.takeChangedGroups();
   }
@@ -175,42 +189,48 @@ export class Dispatcher {
     return this.#fleet.get(nodeId);
   }
 
-  /** Why no member could ever run this; null when one could, or when a member was not seen yet. */
+  /**
+   * Explains why no node could ever run the spec. Returns null if one could, or if a node that has
+   * not registered yet might.
+   */
   refusal(spec: TaskSpec): Explanation | null {
     const demand = demandOf(spec);
     if (couldEverFit(this.#fleet.values(), demand)) return null;
     const nodes = [...this.#fleet.values()];
-    // Of a member that was not seen yet only the name is known.
+    // Only the names and labels of an unregistered node are known.
     const mayYetFit = nodes.some(
       (node) => !node.isSeen && demand.where?.missing(node, false) === undefined,
     );
     return mayYetFit ? null : explain(nodes, demand);
   }
 
-  /** The nodes that could run it now if they were empty. */
+  /** Returns the online nodes that could run the spec if they were empty. */
   nodesFor(spec: TaskSpec): readonly Readonly<FleetNode>[] {
     const online = [...this.#fleet.values()].filter((node) => node.online && !node.removed);
     return nodesFor(online, demandOf(spec));
   }
 
-  /** @param task whose it is; without an id it is not submitted yet */
+  /** Explains why a task waits or would wait. `task` has no id if it has not been submitted. */
   explain(
     wallMs: number,
     spec: TaskSpec,
     task: Partial<Pick<TaskRecord, 'id' | 'owner'>> = {},
   ): Explanation {
     const account = this.#accountOf(task.owner ?? '');
-    const known = {
+    const context = {
       nodes: [...this.#fleet.values()],
-      kept: this.#kept,
+      kept: this.#reservation,
       bound: this.#shares.boundOf(account),
       taskOf: (id: string) => this.#tasks.get(id),
       wallMs,
     };
-    return whyWaiting(known, demandOf(spec, null, account), task.id);
+    return whyWaiting(context, demandOf(spec, null, account), task.id);
   }
 
-  /** Where it would go if it were submitted now, and why not elsewhere; null: it would wait. */
+  /**
+   * Dry run: returns the node that the spec would get now (null if it would wait), with an
+   * explanation.
+   */
   plan(
     wallMs: number,
     spec: TaskSpec,
@@ -247,9 +267,11 @@ export class Dispatcher {
       case 'disconnect':
         return this.#disconnect(at, input.nodeId, input.session);
       case 'gossip':
-        return this.#weigh(at, (node) => node.gossipSays(input.verdicts.get(node.id) ?? 'unknown'));
+        return this.#applyEvidence(at, (node) =>
+          node.gossipSays(input.verdicts.get(node.id) ?? 'unknown'),
+        );
       case 'beacons':
-        return this.#weigh(at, (node) => {
+        return this.#applyEvidence(at, (node) => {
           node.beaconHeard = input.nodeIds.has(node.id);
         });
       case 'limits':
@@ -263,56 +285,58 @@ export class Dispatcher {
     }
   }
 
-  /** How nodes have changed since this was asked last. */
+  /** Returns the node state changes since the last call. */
   takeNews(): readonly NodeChange[] {
     return this.#fleet.takeNews();
   }
 
-  /** When `tick` is due, on the monotonic clock; null: nothing waits for time. */
+  /** Returns the monotonic time at which the next `tick` is due, or null if no timer is pending. */
   wakeAt(): number | null {
     const wake = Math.min(this.#fleet.nextSweepMs, this.#tasks.nextMs);
     return Number.isFinite(wake) ? wake : null;
   }
 
-  /** Places what can be placed, then gives out everything since the last drain. */
+  /** Places all tasks that fit, then returns everything that was decided since the last drain. */
   drain(at: Moment): Batch {
     if (this.#tasks.releaseDependents(at)) this.#isPlacementDue = true;
-    if (this.#isPlacementDue || this.#kept.isOver) {
+    if (this.#isPlacementDue || this.#reservation.isOver) {
       this.#isPlacementDue = false;
       if (this.#fleet.takeResized()) this.#shares.measure(this.#fleet.values());
       do this.#placeAll(at);
-      while (this.#kept.isOver);
+      while (this.#reservation.isOver);
     }
     return this.#outbox.drain();
   }
 
   #placeAll(at: Moment): void {
     const { openings } = this.#fleet;
-    const freed = this.#kept.review();
+    const freed = this.#reservation.review();
     if (freed) openings.add(freed);
     openings.measure();
     this.#tasks.assignAll({
       choose: (task, demand) => this.#place(at, task, demand),
       assign: (task, node) => {
         this.#assign(at, task, node);
-        openings.asked();
+        openings.recordAttempt();
       },
       shareOf: (account) => this.#shares.of(account),
       isWorthAsking: (waiting) =>
-        (this.#kept.isVacant && waiting.againMs <= at.nowMs) || openings.mayTake(waiting),
+        (this.#reservation.isVacant && waiting.againMs <= at.nowMs) || openings.mayTake(waiting),
     });
     openings.clear();
   }
 
-  /** @returns where it goes; or when to ask again, even if nothing comes free */
+  /**
+   * Returns the node for a task, or else the time at which to retry even if no resources are freed.
+   */
   #place(at: Moment, task: ActiveTask, demand: Demand): FleetNode | number {
     if (this.#shares.boundOf(task.account) !== null) return 0;
-    const mayUse = (node: FleetNode) => !this.#kept.isBarred(at, task, node);
+    const mayUse = (node: FleetNode) => !this.#reservation.isBarred(at, task, node);
     const node = this.#fleet.bestFor(task.demandKey, demand, mayUse);
     if (node !== null) return node;
-    this.#fleet.openings.asked();
-    const againMs = this.#kept.missed(at, task, this.#fleet.values());
-    // Where volumes are changes without any news of a node.
+    this.#fleet.openings.recordAttempt();
+    const againMs = this.#reservation.missed(at, task, this.#fleet.values());
+    // A volume can be released or moved without any node changing, so always retry.
     return demand.volumes.length > 0 ? 0 : againMs;
   }
 
@@ -326,8 +350,8 @@ export class Dispatcher {
   }
 
   /**
-   * May this still go out? While a batch was being stored its assignment may have been given up, and
-   * perhaps be replaced already.
+   * Whether a message should still be sent. While its batch was being stored, an assignment may
+   * have been abandoned or replaced.
    */
   isCurrent({ nodeId, draft }: Send): boolean {
     if (draft.message_type !== 'task_assign') return true;
@@ -335,8 +359,8 @@ export class Dispatcher {
   }
 
   /**
-   * The batch could not be stored. Its submissions never happened; everything else of it is given
-   * out again by the next drain.
+   * Takes back a batch that could not be stored. Its submissions are discarded, and the next drain
+   * returns the rest again.
    */
   undrain(batch: Batch): void {
     for (const { id } of batch.inserts) {
@@ -346,7 +370,7 @@ export class Dispatcher {
     this.#tasks.undrain(batch);
   }
 
-  /** As if it had never been submitted. */
+  /** Removes a task as if it had never been submitted. */
   #forget(task: ActiveTask): void {
     const node = task.record.nodeId === null ? undefined : this.#fleet.get(task.record.nodeId);
     if (node) this.#free(node, task);
@@ -378,11 +402,15 @@ export class Dispatcher {
     this.#outbox.noted(task);
     const node = record.nodeId === null ? undefined : this.#fleet.get(record.nodeId);
     if (node) this.#send(node, cancelDraft(task.ref, signal));
-    // It may have waited for its node without end; from now on it waits for the lease at most.
+    // With `on_disconnect: wait` the task had no deadline. Once cancelled, it waits only for the
+    // lease.
     this.#fleet.sweepBefore(at.nowMs);
   }
 
-  /** Its certificate is void. What it ran is lost at once, but `exclusive` work only after its lease. */
+  /**
+   * Removes a node. Its attempts are lost immediately, except `exclusive` ones, which wait out the
+   * lease.
+   */
   #remove(at: Moment, nodeId: string): void {
     const node = this.#fleet.get(nodeId);
     if (!node) return;
@@ -397,7 +425,7 @@ export class Dispatcher {
     if (!node || node.removed || session < node.lastSession) return;
     node.session = session;
     node.lastSession = session;
-    const wentOn = data.boot !== undefined && node.registration?.boot === data.boot;
+    const isSameBoot = data.boot !== undefined && node.registration?.boot === data.boot;
     node.register(data, this.#timing);
     if (data.lending) this.#fleet.lend(at, node, data.lending);
     this.#fleet.heard(at, node);
@@ -406,11 +434,12 @@ export class Dispatcher {
       const task = this.#tasks.get(taskId);
       if (!task) continue;
       if (reported.get(taskId)?.attempt !== task.record.attempt) {
-        // It never heard of it: the assignment came by the link of before, which it no longer reads.
-        if (wentOn && node.tasks.get(taskId) !== null && task.record.cancelReason === null) {
+        // The same daemon never received the assignment, which was sent on its previous link, so
+        // resend it.
+        if (isSameBoot && node.tasks.get(taskId) !== null && task.record.cancelReason === null) {
           node.tasks.set(taskId, at.nowMs);
           this.#send(node, this.#assignment(task, node));
-        } else this.#endAttempt(at, task, 'lost', 'its node came back without it', null);
+        } else this.#endAttempt(at, task, 'lost', 'its node reconnected without the attempt', null);
       } else if (task.record.cancelReason !== null) {
         this.#send(node, cancelDraft(task.ref, 'SIGTERM'));
       }
@@ -423,15 +452,15 @@ export class Dispatcher {
       }
       node.tasks.set(task.id, null);
       node.holdGpus(task.id, task.demand, attempt.gpus ?? []);
-      // The news of its start may have been lost with an earlier link.
+      // The report of the start may have been lost with a previous link.
       if (attempt.state === 'running') this.#started(at, task);
       if (attempt.readiness) this.#tasks.observed(task, attempt.readiness);
     }
-    this.#sayPaused(node);
+    this.#updatePauseReasons(node);
     this.#isPlacementDue = true;
   }
 
-  /** The task, when this is its current attempt and this node holds it. */
+  /** Returns the task if `ref` is its current attempt and this node holds it. */
   #current(nodeId: string, ref: AttemptRef): ActiveTask | undefined {
     const task = this.#tasks.get(ref.task_id);
     const isCurrent =
@@ -453,7 +482,7 @@ export class Dispatcher {
         return;
       case 'lending':
         this.#fleet.lend(at, node, message.data);
-        return this.#sayPaused(node);
+        return this.#updatePauseReasons(node);
       case 'task_accepted':
       case 'task_progress':
         return this.#progress(at, node, message);
@@ -465,14 +494,14 @@ export class Dispatcher {
       case 'task_result':
         return this.#result(at, node, message);
       case 'error':
-        return this.#refused(at, node, message.data);
+        return this.#onParseError(at, node, message.data);
       default:
         return;
     }
   }
 
-  /** A running task says whether it stands still, and why. */
-  #sayPaused(node: FleetNode): void {
+  /** Updates the reasons of a node's running tasks to show whether and why they are paused. */
+  #updatePauseReasons(node: FleetNode): void {
     for (const id of node.tasks.keys()) {
       const task = this.#tasks.get(id);
       if (task?.record.state !== 'running' || task.record.reason === node.pausedBecause) continue;
@@ -496,10 +525,10 @@ export class Dispatcher {
     if (!task) return this.#send(node, cancelDraft(message.data, 'SIGKILL', true));
     node.tasks.set(task.id, null);
     if (message.message_type !== 'task_progress') return;
-    const { started_at: startedAt, readiness, message: words } = message.data;
+    const { started_at: startedAt, readiness, message: progressText } = message.data;
     if (startedAt !== undefined) this.#started(at, task);
     if (readiness !== undefined) this.#tasks.observed(task, readiness);
-    if (words !== undefined) this.#tasks.isAt(at, task, words);
+    if (progressText !== undefined) this.#tasks.isAt(at, task, progressText);
   }
 
   #started(at: Moment, task: ActiveTask): void {
@@ -517,19 +546,19 @@ export class Dispatcher {
     node.isDoubtful = data.status === 'lost';
     const task = this.#current(node.id, data);
     if (task) this.#endAttempt(at, task, data.status, data.result.reason ?? null, data.result);
-    // Also when it is stale or a repetition: the node may forget it.
+    // Acknowledge stale and duplicate results too, so that the node can discard them.
     this.#send(node, ackDraft(message.message_id, { accepted: task !== undefined }));
   }
 
-  /** The node could not read an assignment: the same as a rejection. */
-  #refused(at: Moment, node: FleetNode, error: DataOf<'error'>): void {
+  /** Treats an assignment that the node could not parse as rejected. */
+  #onParseError(at: Moment, node: FleetNode, error: DataOf<'error'>): void {
     const [taskId, attempt, kind] = error.original_message_id?.split('/') ?? [];
     if (taskId === undefined || kind !== 'assign') return;
     const task = this.#current(node.id, { task_id: taskId, attempt: Number(attempt) });
     if (task) this.#endAttempt(at, task, 'rejected', error.message, null);
   }
 
-  /** The current attempt is over, and what it held is free. */
+  /** Ends the current attempt and frees its resources. */
   #endAttempt(
     at: Moment,
     task: ActiveTask,
@@ -554,9 +583,9 @@ export class Dispatcher {
     this.#sweep(at);
   }
 
-  /** Something about the nodes that their links do not tell. */
-  #weigh(at: Moment, take: (node: FleetNode) => void): void {
-    for (const node of this.#fleet.values()) take(node);
+  /** Applies gossip or beacon evidence to every node, then re-evaluates liveness. */
+  #applyEvidence(at: Moment, apply: (node: FleetNode) => void): void {
+    for (const node of this.#fleet.values()) apply(node);
     this.#sweep(at);
   }
 
@@ -565,7 +594,7 @@ export class Dispatcher {
     if (this.#fleet.nextSweepMs <= at.nowMs) this.#sweep(at);
   }
 
-  /** Looks at every node for what time has changed: liveness, losses, unanswered assignments. */
+  /** Checks every node's deadlines: liveness, lost attempts and unacknowledged assignments. */
   #sweep(at: Moment): void {
     this.#fleet.beginSweep();
     for (const node of this.#fleet.values()) {
@@ -583,7 +612,7 @@ export class Dispatcher {
       this.#send(node, cancelDraft(task.ref, 'SIGKILL', true));
       const reason = node.removed
         ? `node ${node.name} was removed from the cluster`
-        : `node ${node.name} was not heard of in time`;
+        : `node ${node.name} stopped responding`;
       return this.#endAttempt(at, task, 'lost', reason, null);
     }
     this.#fleet.sweepBefore(lostAtMs);

@@ -1,13 +1,16 @@
+/** Tracks each account's dominant resource share, for fair scheduling between accounts. */
 import type { Candidate } from '../placement/candidate.ts';
 import type { Demand } from '../placement/demand.ts';
 
-/** What an admin grants an account. */
+/** The limits that an admin sets for an account. */
 export interface AccountLimits {
-  /** For people. */
+  /** Display name. */
   readonly name: string;
-  /** One of 2 is due twice as much as one of 1. */
+  /**
+   * Fair-share weight. An account with weight 2 is entitled to twice as much as one with weight 1.
+   */
   readonly weight: number;
-  /** So many of its tasks run at once; null: as many as fit. */
+  /** Maximum number of concurrent tasks, or null for no limit. */
   readonly maxRunning: number | null;
 }
 
@@ -18,13 +21,13 @@ interface Amounts {
   gpus: number;
 }
 
-const nothing = (): Amounts => ({ tasks: 0, milliCpus: 0, memoryBytes: 0, gpus: 0 });
+const zero = (): Amounts => ({ tasks: 0, milliCpus: 0, memoryBytes: 0, gpus: 0 });
 
-/** How much of the cluster each account has: the part of the resource of which it has most. */
+/** Tracks each account's share of the cluster: its largest fraction of CPUs, memory or GPUs. */
 export class Shares {
   readonly #held = new Map<string, Amounts>();
-  #all = nothing();
-  /** By account; absent: a weight of 1, and no bound. */
+  #all = zero();
+  /** By account. An unlisted account has weight 1 and no limit. */
   limits: ReadonlyMap<string, AccountLimits> = new Map();
 
   hold(account: string, demand: Demand): void {
@@ -36,7 +39,7 @@ export class Shares {
   }
 
   #add(account: string, { resources, gpus }: Demand, sign: 1 | -1): void {
-    const held = this.#held.get(account) ?? nothing();
+    const held = this.#held.get(account) ?? zero();
     held.tasks += sign;
     held.milliCpus += sign * resources.milliCpus;
     held.memoryBytes += sign * resources.memoryBytes;
@@ -45,9 +48,9 @@ export class Shares {
     else this.#held.delete(account);
   }
 
-  /** Says what there is to share from now on. */
+  /** Recomputes the total capacity of the cluster. */
   measure(nodes: Iterable<Pick<Candidate, 'capacity' | 'gpus'>>): void {
-    const all = nothing();
+    const all = zero();
     for (const { capacity, gpus } of nodes) {
       all.milliCpus += capacity.milliCpus;
       all.memoryBytes += capacity.memoryBytes;
@@ -56,14 +59,16 @@ export class Shares {
     this.#all = all;
   }
 
-  /** The bound that keeps the account from starting more now; null: none does. */
+  /** Returns the account's limits if it has reached `maxRunning`, otherwise null. */
   boundOf(account: string): AccountLimits | null {
     const limits = this.limits.get(account);
     if (limits?.maxRunning == null) return null;
     return (this.#held.get(account)?.tasks ?? 0) >= limits.maxRunning ? limits : null;
   }
 
-  /** 0: nothing, 1: all there is of something, for a weight of 1. */
+  /**
+   * Returns the dominant share divided by the weight. At weight 1, 1 means all of some resource.
+   */
   of(account: string): number {
     const held = this.#held.get(account);
     if (held === undefined) return 0;

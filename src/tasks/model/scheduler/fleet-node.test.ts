@@ -1,3 +1,4 @@
+/** Tests of a node's liveness, reservations and loss deadlines. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { newRecord, registration } from '../../testing/cluster.ts';
@@ -19,7 +20,7 @@ function connected(): FleetNode {
   return fresh;
 }
 
-test('a member that was not seen yet is suspect, and offline after 45 s', () => {
+test('a node that has not connected is suspect, and offline after 45 s', () => {
   const fresh = node();
   assert.equal(fresh.liveness(1000).state, 'suspect');
   assert.equal(fresh.nextChangeMs(1000), 1000 + reconnectMs);
@@ -27,7 +28,7 @@ test('a member that was not seen yet is suspect, and offline after 45 s', () => 
   assert.equal(fresh.nextChangeMs(1000 + reconnectMs), Number.POSITIVE_INFINITY);
 });
 
-test('a connected node is online, suspect when silent or cut off, offline after its lease', () => {
+test('a connected node is online, suspect when silent or disconnected, and offline after its lease', () => {
   const fresh = connected();
   assert.equal(fresh.liveness(1000 + silentMs).state, 'online');
   assert.equal(fresh.liveness(1001 + silentMs).state, 'suspect');
@@ -37,7 +38,7 @@ test('a connected node is online, suspect when silent or cut off, offline after 
   assert.equal(fresh.lastHeardWallMs, 5000);
 });
 
-test('the next change is exactly when the liveness changes', () => {
+test('nextChangeMs is exactly when the liveness changes', () => {
   for (const fresh of [node(), connected()]) {
     let nowMs = 1000;
     for (let changes = 0; changes < 5; changes++) {
@@ -52,7 +53,7 @@ test('the next change is exactly when the liveness changes', () => {
   }
 });
 
-test('what it says of itself is what it lends', () => {
+test('the registration sets the capacity, GPUs, tags and disk space', () => {
   const fresh = node();
   fresh.register(
     registration({ cpus: 1.5, memoryBytes: 7, gpus: 2, tags: ['x'], diskBytes: 9 }),
@@ -64,7 +65,7 @@ test('what it says of itself is what it lends', () => {
   assert.equal(fresh.diskFreeBytes, 9);
 });
 
-test('what is held is reserved once, what is released is free once', () => {
+test('resources are reserved on hold, and a second release has no effect', () => {
   const fresh = node();
   fresh.register(registration({ gpus: 2 }), defaultTiming);
   const demand = demandOf({
@@ -103,7 +104,7 @@ test('an attempt on a removed node is lost already, an exclusive one after its l
   assert.equal(lossMs(fresh, exclusive, defaultTiming), 41_000);
 });
 
-test('a stopped daemon is waited for, even past its replace_after and its lease', () => {
+test('a clean shutdown extends the loss deadline past replace_after and the lease', () => {
   const fresh = connected();
   fresh.stopping = true;
   const record = newRecord('t', { replace_after_ms: 1000 });

@@ -1,3 +1,4 @@
+/** The dispatcher's state for one node: capacity, reservations, measurements and liveness. */
 import type {
   AttemptLoad,
   Gpu,
@@ -24,43 +25,43 @@ import { freeMemory } from '../placement/rules.ts';
 import { VolumePlaces } from '../placement/volume-locations.ts';
 import type { Timing } from '../timing.ts';
 
-/** A member as the controller sees it now: what is on record, what it said of itself, what it holds. */
+/** The controller's current view of a node: its record, what it has reported and what it runs. */
 export interface NodeStatus {
   readonly id: string;
   readonly name: string;
   readonly state: NodeState;
-  /** Why it is in this state, for people. */
+  /** Human-readable reason for the state. */
   readonly cause: string;
-  /** It takes no new work; what runs there goes on. */
+  /** Whether the node accepts no new tasks. Running tasks continue. */
   readonly draining: boolean;
-  /** When and how much of it its owner lends; null when it has not said. */
+  /** The node's lending state, or null if it has not reported one. */
   readonly lending: LendingState | null;
   /** `controller`, `worker`, `gateway`, `memory`. */
   readonly roles: readonly string[];
-  /** Address it was last seen from; null when it never connected. */
+  /** The node's last known address, or null if it has never connected. */
   readonly address: string | null;
-  /** Where it opens services; null: it does not. */
+  /** The port of the node's gateway, or null if it runs none. */
   readonly gatewayPort: number | null;
-  /** Muster version it runs; null when it never connected. */
+  /** The node's Muster version, or null if it has never connected. */
   readonly version: string | null;
-  /** What it said of itself at registration; null when it never connected. */
+  /** What the node reported at registration, or null if it has never connected. */
   readonly profile: NodeProfile | null;
-  /** What it lends. */
+  /** The resources that the node lends. */
   readonly capacity: Resources;
-  /** Sum of the demands of everything assigned to it; never above `capacity`. */
+  /** Sum of the requests of all attempts assigned to the node. Never above `capacity`. */
   readonly reserved: Resources;
-  /** What the machine is; null when it never connected, or says nothing. */
+  /** The machine's inventory, or null if the node has not reported it. */
   readonly machine: MachineProfile | null;
-  /** What it measured last. */
+  /** The latest measurements. */
   readonly metrics: SystemMetrics;
   readonly gpus: readonly Gpu[];
-  /** GPUs that it lends, and those of them that tasks hold. */
+  /** Number of GPUs that the node lends. `gpusHeld` of them are reserved. */
   readonly gpuCount: number;
   readonly gpusHeld: number;
   readonly loads: readonly AttemptLoad[];
-  /** Who holds the GPU with this UUID. */
+  /** Returns the tasks that hold the GPU with this UUID. */
   holdersOf(gpuUuid: string): readonly GpuHolder[];
-  /** Attempts it holds now. */
+  /** Number of attempts currently assigned to the node. */
   readonly attemptCount: number;
   /** Wall-clock ms; null when it never connected. */
   readonly lastSeenAt: number | null;
@@ -82,28 +83,31 @@ export interface NodeProfile {
   readonly isolationLevels: readonly number[];
 }
 
-/** Silent so soon after a task began: it may be the task that hangs the machine. */
-const fellMs = 10_000;
+/**
+ * If a node stops responding within this time after a task starts, the task may have hung the
+ * machine.
+ */
+const crashWindowMs = 10_000;
 
-/** A node fell silent right after a task began there. */
+/** Records that a node stopped responding right after a task started on it. */
 export interface Fall {
   readonly node: FleetNode;
-  /** Of its daemon, as it was then. */
+  /** The boot id of the node's daemon when the task started. */
   readonly boot: string | undefined;
 }
 
-/** What the dispatcher is told of a member when it starts, or when one joins. */
+/** The membership data that the dispatcher receives at startup, or when a node joins. */
 export interface Member {
   readonly id: string;
   readonly name: string;
   readonly draining: boolean;
-  /** Absent: a worker. */
+  /** If absent, the node is a worker. */
   readonly roles?: readonly string[];
   readonly labels?: Readonly<Record<string, string>>;
   readonly formerNames?: readonly string[];
 }
 
-/** The least that tasks asked for in vain of what is measured. */
+/** The smallest requests for measured resources that the node has failed to satisfy. */
 interface Missed {
   readonly memoryBytes: number;
   readonly diskBytes: number;
@@ -116,7 +120,9 @@ const nothingMissed: Missed = {
   isGpu: false,
 };
 
-/** One member as the dispatcher knows it: what it lends, what runs on it, when it was heard. */
+/**
+ * The dispatcher's state for one node: what it lends, what runs on it and when it was last seen.
+ */
 export class FleetNode implements RankedNode, LivenessFacts {
   readonly id: string;
   name: string;
@@ -125,7 +131,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
   draining: boolean;
   removed = false;
   #isDoubtful = false;
-  /** Null: it has not said when it is lent. */
+  /** Null if the node has not reported its lending state. */
   lending: LendingState | null = null;
   capacity: Resources = noResources;
   reserved: Resources = noResources;
@@ -137,60 +143,64 @@ export class FleetNode implements RankedNode, LivenessFacts {
   drivers: ReadonlySet<string> = new Set();
   features: ReadonlySet<string> = new Set();
   isolationLevels: ReadonlySet<number> = new Set();
-  /** What it said of itself when it registered last; null: not seen since this controller started. */
+  /**
+   * The node's latest registration, or null if it has not registered since this controller started.
+   */
   registration: DataOf<'register'> | null = null;
   metrics: DataOf<'heartbeat'>['system_metrics'] = {};
-  /** The open link; null: none. */
+  /** Session number of the open link, or null if there is none. */
   session: number | null = null;
-  /** The newest link that registered. */
+  /** The highest session number that has registered. */
   lastSession = 0;
   lastHeardMs: number;
   lastHeardWallMs: number | null = null;
   leaseUntilMs: number;
-  /** Both scale with its heartbeat: a phone speaks seldom. */
+  /** `leaseMs` and `silentMs` scale with the node's heartbeat interval, which is long on phones. */
   leaseMs: number;
   silentMs: number;
-  /** When its last link closed; Infinity: it had none since this controller started. */
+  /** When the last link closed, or Infinity if none has closed since this controller started. */
   disconnectedMs = Number.POSITIVE_INFINITY;
-  /** It said that it stops on purpose and will be back. */
+  /** Whether the node announced a clean shutdown and is expected to return. */
   stopping = false;
   expectsLink = true;
   isNew: boolean;
   gossip: GossipVerdict = 'unknown';
   beaconHeard = false;
-  /** The state that was told last. */
+  /** The last state that was published. */
   shown: NodeState;
   shownCause: string | null = null;
-  /** Tasks whose current attempt it holds, with when an assignment not yet accepted was sent. */
+  /**
+   * The tasks on this node, each with the send time of its assignment, or null once it is accepted.
+   */
   readonly tasks = new Map<string, number | null>();
   readonly groups = new Map<string, number>();
-  /** Since this controller started; those used last stand last. */
+  /** Caches used on this node since the controller started, least recently used first. */
   readonly caches = new Set<string>();
   readonly volumes: VolumePlaces;
-  /** What began here last, and when; and when the one before it did. */
-  #begun = { taskId: '', atMs: Number.NEGATIVE_INFINITY, beforeMs: Number.NEGATIVE_INFINITY };
-  /** The start of its daemon then. */
-  #begunIn: string | undefined;
-  /** When it was heard last before its daemon, which had not said that it stops, began anew. */
+  /** The task that started here last, its start time, and the start time of the task before it. */
+  #lastStart = { taskId: '', atMs: Number.NEGATIVE_INFINITY, beforeMs: Number.NEGATIVE_INFINITY };
+  /** The daemon's boot id at that start. */
+  #lastStartBoot: string | undefined;
+  /** When the node was last seen before its daemon restarted without announcing a shutdown. */
   #diedMs = Number.NEGATIVE_INFINITY;
   readonly gpus = new NodeGpus();
-  /** Its GPUs as it told of them last, lent or not. */
+  /** All GPUs in the node's latest report, whether they are lent or not. */
   shownGpus: readonly Gpu[] = [];
-  /** Memory that each of its tasks has reserved. */
+  /** Reserved memory by task id. */
   readonly #memoryBytes = new Map<string, number>();
-  /** What they used of that at the last measurement. */
+  /** The part of the reserved memory that was in use at the last measurement. */
   #memoryUsedBytes = 0;
-  /** What its attempts used at the last measurement. */
+  /** Resource usage of the node's attempts at the last measurement. */
   loads: readonly AttemptLoad[] = [];
   #missed = nothingMissed;
-  /** Called when it may suit tasks more or less than before. */
+  /** Called when the node may have become more or less suitable for tasks. */
   changed: () => void = () => {};
-  /** Called when it suits them no more than before, unless they prefer full machines. */
+  /** Called when the node has become less suitable for all tasks except packed ones. */
   worsened: () => void = () => {};
-  /** Called when it lends more or less than before. */
+  /** Called when the node's capacity changes. */
   resized: () => void = () => {};
 
-  /** @param isNew it joined now, and was not a member before this controller started */
+  /** @param isNew Whether the node has just joined, as opposed to being loaded from the store. */
   constructor(
     member: Member,
     nowMs: number,
@@ -240,7 +250,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
     return this.tasks.size;
   }
 
-  /** What its tasks use already is not counted twice, and comes back when they end. */
+  /** Measured free memory minus unused reservations, so that task memory is not counted twice. */
   get memoryFreeBytes(): number {
     const { memory_available_bytes: availableBytes } = this.metrics;
     if (availableBytes === undefined) return Number.POSITIVE_INFINITY;
@@ -253,7 +263,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
     this.draining = member.draining;
     if (this.removed) {
       this.shown = 'joining';
-      // What gossip said was of the member that was removed.
+      // The gossip verdict was about the previous membership.
       this.gossip = 'unknown';
     }
     this.removed = false;
@@ -302,7 +312,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
     return this.lending?.rules.directories ?? [];
   }
 
-  /** What it says of attempts that run there; null: they go on. */
+  /** The reason to show for the node's running attempts if they are paused, otherwise null. */
   get pausedBecause(): string | null {
     const because = this.lending?.rules.when_closed === 'pause' ? this.closedBecause : null;
     return because === null ? null : `paused: ${because}`;
@@ -324,7 +334,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
     }
   }
 
-  /** @returns whether a task that was refused might get in now */
+  /** Stores a measurement. Returns true if a task that did not fit before might fit now. */
   measured({ system_metrics: metrics, gpus = [], attempts = [] }: DataOf<'metrics'>): boolean {
     this.metrics = metrics;
     this.diskFreeBytes = metrics.disk_free_bytes ?? this.diskFreeBytes;
@@ -334,15 +344,17 @@ export class FleetNode implements RankedNode, LivenessFacts {
     }, 0);
     this.shownGpus = gpus;
     const { count } = this.gpus;
-    const isMoreOfGpus = this.gpus.measured(gpus);
+    const hasMoreGpuCapacity = this.gpus.measured(gpus);
     const { memoryBytes, diskBytes, isGpu } = this.#missed;
-    // It always trembles: only what may let a task in is worth a look.
-    const isRoom =
-      freeMemory(this) >= memoryBytes || this.diskFreeBytes >= diskBytes || (isGpu && isMoreOfGpus);
-    if (isRoom) this.#missed = nothingMissed;
+    // Measurements always fluctuate, so report a change only if it could admit a rejected task.
+    const mayFitNow =
+      freeMemory(this) >= memoryBytes ||
+      this.diskFreeBytes >= diskBytes ||
+      (isGpu && hasMoreGpuCapacity);
+    if (mayFitNow) this.#missed = nothingMissed;
     if (count !== this.gpus.count) this.resized();
-    if (isRoom || count !== this.gpus.count) this.changed();
-    return isRoom;
+    if (mayFitNow || count !== this.gpus.count) this.changed();
+    return mayFitNow;
   }
 
   heard(nowMs: number, wallMs: number): void {
@@ -351,21 +363,25 @@ export class FleetNode implements RankedNode, LivenessFacts {
     this.leaseUntilMs = nowMs + this.leaseMs;
   }
 
-  /** The observer stood still for so long, and heard nobody meanwhile: that is no silence of the node. */
+  /**
+   * Extends the deadlines after a controller stall, so that the stall does not count as silence.
+   */
   forgive(ms: number): void {
     this.lastHeardMs += ms;
     this.leaseUntilMs += ms;
     this.disconnectedMs += ms;
   }
 
-  /** This state is told from now on; only a node that was never anything else is joining. */
+  /** Records the published state. From now on the node no longer counts as joining. */
   show({ state, cause }: Liveness): void {
     this.shown = state;
     this.shownCause = cause;
     this.isNew = false;
   }
 
-  /** `left` stays until it is heard again: gossip forgets after a day, and that is no news. */
+  /**
+   * Sets the gossip verdict. `unknown` does not replace `left`, because gossip forgets after a day.
+   */
   gossipSays(verdict: GossipVerdict): void {
     if (this.gossip !== 'left' || verdict !== 'unknown') this.gossip = verdict;
   }
@@ -374,31 +390,39 @@ export class FleetNode implements RankedNode, LivenessFacts {
     this.tasks.set(taskId, sentMs);
     this.#memoryBytes.set(taskId, demand.resources.memoryBytes);
     this.#countGroup(demand, 1);
-    this.#keepCaches(demand);
+    this.#touchCaches(demand);
     this.volumes.hold(taskId, demand.volumes, this.id);
     this.reserved = addResources(this.reserved, demand.resources);
     if (demand.gpus) this.#reserveGpus(taskId, demand, this.gpus.pick(demand.gpus) ?? []);
-    // Who needs a cache that it has now suits it better.
+    // The node now has these caches, so it ranks higher for other tasks that use them.
     if (demand.caches.length > 0) this.changed();
     else this.worsened();
   }
 
   began(taskId: string, atMs: number): void {
-    this.#begun = { taskId, atMs, beforeMs: this.#begun.atMs };
-    this.#begunIn = this.registration?.boot;
+    this.#lastStart = { taskId, atMs, beforeMs: this.#lastStart.atMs };
+    this.#lastStartBoot = this.registration?.boot;
   }
 
-  /** It fell silent right after this task began, and no other that may be the cause; null: it did not. */
+  /**
+   * Returns the incident if the node stopped responding right after this task started, and no other
+   * task started recently enough to be the cause. Otherwise returns null.
+   */
   fallWith(taskId: string): Fall | null {
-    if (this.stopping || this.removed || this.#begun.taskId !== taskId) return null;
-    const { atMs, beforeMs } = this.#begun;
-    // It may be back already.
-    const heardMs = this.online ? this.#diedMs : this.lastHeardMs;
-    const isSoon = heardMs >= atMs && heardMs - atMs < fellMs;
-    return isSoon && heardMs - beforeMs >= fellMs ? { node: this, boot: this.#begunIn } : null;
+    if (this.stopping || this.removed || this.#lastStart.taskId !== taskId) return null;
+    const { atMs, beforeMs } = this.#lastStart;
+    // The node may already have restarted.
+    const lastSeenMs = this.online ? this.#diedMs : this.lastHeardMs;
+    const isSoon = lastSeenMs >= atMs && lastSeenMs - atMs < crashWindowMs;
+    return isSoon && lastSeenMs - beforeMs >= crashWindowMs
+      ? { node: this, boot: this.#lastStartBoot }
+      : null;
   }
 
-  /** After a restart of the controller only the node knows which GPUs its attempts have. */
+  /**
+   * Restores a GPU reservation from the node's report. The controller does not store GPU
+   * assignments.
+   */
   holdGpus(taskId: string, demand: Demand, uuids: readonly string[]): void {
     this.#reserveGpus(taskId, demand, uuids);
     this.changed();
@@ -409,7 +433,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
     this.gpus.reservations.reserve(taskId, { uuids, memoryBytes });
   }
 
-  /** @returns whether it held the task */
+  /** Frees a task's resources. Returns false if the node did not hold the task. */
   release(taskId: string, demand: Demand): boolean {
     if (!this.tasks.delete(taskId)) return false;
     this.#memoryBytes.delete(taskId);
@@ -421,7 +445,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
     return true;
   }
 
-  #keepCaches({ caches }: Demand): void {
+  #touchCaches({ caches }: Demand): void {
     if (caches.length === 0) return;
     for (const name of caches) {
       this.caches.delete(name);
@@ -444,7 +468,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
     return livenessOf(this, nowMs);
   }
 
-  /** When `liveness` changes next if nothing is heard; Infinity: never. */
+  /** Returns when `liveness` will next change if nothing is received, or Infinity if never. */
   nextChangeMs(nowMs: number): number {
     return nextChangeMs(this, nowMs);
   }

@@ -1,3 +1,4 @@
+/** The dispatcher's set of nodes, with their liveness, rankings and newly freed capacity. */
 import type { LendingState } from '../../../cluster/lending/model/rules.ts';
 import type { NodeChange } from '../../../cluster/nodes/model/liveness.ts';
 import type { Demand } from '../placement/demand.ts';
@@ -6,7 +7,7 @@ import type { VolumePlaces } from '../placement/volume-locations.ts';
 import type { Moment, Timing } from '../timing.ts';
 import { FleetNode, type Member } from './fleet-node.ts';
 
-/** The members as the dispatcher knows them, how it stands with each, and when to look again. */
+/** Holds all nodes, tracks their liveness and computes when the next sweep is due. */
 export class Fleet {
   readonly #timing: Timing;
   readonly #volumes: VolumePlaces;
@@ -14,12 +15,12 @@ export class Fleet {
   readonly #nodes = new Map<string, FleetNode>();
   readonly #rankings = new Rankings<FleetNode>();
   readonly openings = new Openings();
-  #news: NodeChange[] = [];
+  #events: NodeChange[] = [];
   #nextSweepMs = Number.POSITIVE_INFINITY;
-  /** Do all together lend more or less than when that was asked last? */
+  /** Whether the total capacity has changed since the last `takeResized`. */
   #isResized = false;
 
-  /** @param cameOnline called when a node may take work that it did not take before */
+  /** @param cameOnline Called when a node may accept work that it did not accept before. */
   constructor(timing: Timing, volumes: VolumePlaces, cameOnline: () => void) {
     this.#volumes = volumes;
     this.#timing = timing;
@@ -41,20 +42,21 @@ export class Fleet {
     this.openings.delete(node);
   }
 
-  /** Where a task goes that asks for this: see `Rankings.best`. */
+  /** Returns the best node for a demand. See `Rankings.best`. */
   bestFor(key: string, demand: Demand, mayUse: (node: FleetNode) => boolean): FleetNode | null {
     return this.#rankings.best(key, demand, mayUse);
   }
 
   /**
-   * A removed member may come back before its work was given up: then it goes on being waited for.
-   * @param isNew it was not a member before
+   * Adds or updates a node. A removed node that rejoins before its attempts are marked lost keeps
+   * them.
+   * @param isNew Whether the node was not a member before.
    */
   add(at: Moment, member: Member, isNew: boolean): FleetNode {
-    const known = this.#nodes.get(member.id);
-    if (known) {
-      known.admit(member);
-      return known;
+    const existing = this.#nodes.get(member.id);
+    if (existing) {
+      existing.admit(member);
+      return existing;
     }
     const node = new FleetNode(member, at.nowMs, this.#timing, isNew, this.#volumes);
     this.#nodes.set(member.id, node);
@@ -71,7 +73,7 @@ export class Fleet {
     return node;
   }
 
-  /** When the nodes should be looked at again; Infinity: no change is to come by itself. */
+  /** When the next sweep is due, or Infinity if no deadline is pending. */
   get nextSweepMs(): number {
     return this.#nextSweepMs;
   }
@@ -80,7 +82,7 @@ export class Fleet {
     this.#nextSweepMs = Math.min(this.#nextSweepMs, ms);
   }
 
-  /** A look at all of them begins: until now nothing is known of the next. */
+  /** Clears the sweep deadline. The sweep recomputes it through `sweepBefore`. */
   beginSweep(): void {
     this.#nextSweepMs = Number.POSITIVE_INFINITY;
   }
@@ -90,12 +92,12 @@ export class Fleet {
     this.observe(at, node);
   }
 
-  /** The observer stood still, and heard nobody meanwhile. */
+  /** Extends every node's deadlines after a controller stall. */
   forgive(ms: number): void {
     for (const node of this.#nodes.values()) node.forgive(ms);
   }
 
-  /** Looks how it stands with a node now, and tells when that is new. */
+  /** Re-evaluates a node's liveness, and records an event if its state has changed. */
   observe(at: Moment, node: FleetNode): void {
     const liveness = node.liveness(at.nowMs);
     const { state, cause } = liveness;
@@ -105,21 +107,21 @@ export class Fleet {
     this.sweepBefore(node.nextChangeMs(at.nowMs));
     if (state === node.shown) return;
     const { id: nodeId, name, shown: from } = node;
-    this.#news.push({ nodeId, name, from, to: state, cause, at: at.wallMs });
+    this.#events.push({ nodeId, name, from, to: state, cause, at: at.wallMs });
     node.show(liveness);
   }
 
-  /** A node says how it is lent from now on; tells when it opens or closes. */
+  /** Applies a node's new lending state, and records an event if lending opens or closes. */
   lend(at: Moment, node: FleetNode, state: LendingState): void {
     const wasClosed = node.closedBecause !== null;
     node.lend(state);
     const cause = node.closedBecause;
-    // More of it may be lent, too.
+    // Even if lending was already open, the capacity may have grown.
     if (cause === null) this.#cameOnline();
     if (wasClosed === (cause !== null)) return;
     const { id: nodeId, name, shown: from } = node;
     const to = cause === null ? 'lent' : 'withheld';
-    this.#news.push({
+    this.#events.push({
       nodeId,
       name,
       from,
@@ -129,25 +131,29 @@ export class Fleet {
     });
   }
 
-  /** Do all together lend more or less than when this was asked last? */
+  /** Returns whether the total capacity has changed since the last call. */
   takeResized(): boolean {
     const isResized = this.#isResized;
     this.#isResized = false;
     return isResized;
   }
 
-  /** How nodes have changed since this was asked last. */
+  /** Returns the node state changes since the last call. */
   takeNews(): readonly NodeChange[] {
-    const news = this.#news;
-    this.#news = [];
-    return news;
+    const events = this.#events;
+    this.#events = [];
+    return events;
   }
 }
 
-/** Up to so many nodes are asked one by one before anybody who waits is. */
-const askedMax = 8;
+/**
+ * With at most this many changed nodes, `mayTake` checks each of them against the placement rules.
+ */
+const exactCheckMax = 8;
 
-/** What somebody asks for who found no node: the amounts once more, since most are refused by them. */
+/**
+ * The demand of a task that found no node. CPUs and memory are copied out as a fast first check.
+ */
 export interface Wish {
   readonly milliCpus: number;
   readonly memoryBytes: number;
@@ -155,15 +161,16 @@ export interface Wish {
 }
 
 /**
- * The nodes that may take more than when all who wait were asked: who found none then finds one among
- * these or nowhere, so that most need not be asked again when a task ends.
+ * The nodes that may have gained capacity since the last placement pass. A task that found no node
+ * then can only fit on one of these, so most waiting tasks need no new placement attempt when a
+ * task ends.
  */
 class Openings {
   readonly #nodes = new Set<RankedNode>();
-  /** The most that one of them has left. It may be less by now. */
+  /** Upper bounds on the free CPUs and memory of any one of these nodes. */
   #milliCpus = -1;
   #memoryBytes = -1;
-  #questions = 0;
+  #placementCount = 0;
 
   add(node: RankedNode): void {
     this.#nodes.add(node);
@@ -173,13 +180,13 @@ class Openings {
     this.#nodes.delete(node);
   }
 
-  /** All who wait were asked. */
+  /** Resets the set after a placement pass. */
   clear(): void {
     this.#nodes.clear();
   }
 
   measure(): void {
-    this.#questions = 0;
+    this.#placementCount = 0;
     this.#milliCpus = -1;
     this.#memoryBytes = -1;
     for (const { online, capacity, reserved } of this.#nodes) {
@@ -189,17 +196,18 @@ class Openings {
     }
   }
 
-  /** Somebody was asked, and may have taken some of it. */
-  asked(): void {
-    this.#questions += 1;
-    // With many nodes not each time: a question in vain costs less than a look at all of them.
-    if (this.#questions * askedMax >= this.#nodes.size) this.measure();
+  /** Records a placement attempt, which may have used some of the capacity. */
+  recordAttempt(): void {
+    this.#placementCount += 1;
+    // With many nodes, re-measure only occasionally: a failed placement is cheaper than a full
+    // scan.
+    if (this.#placementCount * exactCheckMax >= this.#nodes.size) this.measure();
   }
 
-  /** False: none of them takes it. */
+  /** Returns false if none of the nodes can admit the demand. True means that one might. */
   mayTake({ milliCpus, memoryBytes, demand }: Wish): boolean {
     if (milliCpus > this.#milliCpus || memoryBytes > this.#memoryBytes) return false;
-    if (this.#nodes.size > askedMax) return true;
+    if (this.#nodes.size > exactCheckMax) return true;
     for (const node of this.#nodes) if (admits(node, demand)) return true;
     return false;
   }

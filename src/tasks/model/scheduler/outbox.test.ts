@@ -1,3 +1,4 @@
+/** Tests of how the outbox builds batches and takes back failed ones. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { newRecord } from '../../testing/cluster.ts';
@@ -26,7 +27,7 @@ test('a task is inserted the first time it is drained, and updated after that', 
   assert.deepEqual(ids(outbox.drain()), [[], []]);
 });
 
-test('a batch holds snapshots: later changes do not reach into it', () => {
+test('a batch holds snapshots that later changes do not affect', () => {
   const outbox = new Outbox();
   const task = new ActiveTask(newRecord('t'), false);
   outbox.changed(task);
@@ -35,7 +36,7 @@ test('a batch holds snapshots: later changes do not reach into it', () => {
   assert.deepEqual([inserts[0]?.state, changed[0]?.state], ['queued', 'queued']);
 });
 
-test('what only the store must know is no news, whatever comes of the batch', () => {
+test('a noted task is stored without notifying watchers, even after an undrain', () => {
   const outbox = new Outbox();
   const [task, other] = ['t', 'other'].map((id) => new ActiveTask(newRecord(id), true));
   assert.ok(task && other);
@@ -45,8 +46,8 @@ test('what only the store must know is no news, whatever comes of the batch', ()
   };
   outbox.changed(other);
   outbox.noted(task);
-  const { batch, told } = drained();
-  assert.deepEqual([ids(batch), told], [[[], ['other', 't']], ['other']]);
+  const { batch, told: notified } = drained();
+  assert.deepEqual([ids(batch), notified], [[[], ['other', 't']], ['other']]);
   outbox.undrain(batch, ({ id }) => (id === 't' ? task : other));
   assert.deepEqual(drained().told, ['other']);
   outbox.changed(task);
@@ -54,7 +55,7 @@ test('what only the store must know is no news, whatever comes of the batch', ()
   assert.deepEqual(drained().told, ['t']);
 });
 
-test('messages and history leave in order, once', () => {
+test('messages and attempts are drained once, in order', () => {
   const outbox = new Outbox();
   outbox.send(send('1'));
   outbox.send(send('2'));
@@ -68,7 +69,7 @@ test('messages and history leave in order, once', () => {
   assert.deepEqual([sends, promptSends, attempts], [[], [], []]);
 });
 
-test('what could not be stored comes again before what came after it, as it is by then', () => {
+test('a failed batch is drained again before later changes, with current task state', () => {
   const outbox = new Outbox();
   const old = new ActiveTask(newRecord('old'), true);
   const fresh = new ActiveTask(newRecord('new'), false);

@@ -1,8 +1,9 @@
+/** Collects the dispatcher's decisions into batches, and builds its messages to nodes. */
 import type { DataOf, OutgoingMessage } from '../../../platform/link/model/messages.ts';
 import type { AttemptRecord, TaskRecord } from '../records.ts';
 import type { ActiveTask } from './active-tasks.ts';
 
-/** A message to a node; void once that session is gone. */
+/** A message to a node. It is dropped if the session has closed. */
 export interface Send {
   readonly nodeId: string;
   readonly session: number;
@@ -10,9 +11,9 @@ export interface Send {
 }
 
 /**
- * What the dispatcher decided. `inserts`, `updates` and `attempts` must be durable before anything of
- * `sends` and `changed` is let out; `promptSends` promise nothing durable and go at once, so that
- * leases are renewed even while the disk is full.
+ * One batch of the dispatcher's decisions. `inserts`, `updates` and `attempts` must be durable
+ * before `sends` and `changed` are released. `promptSends` do not depend on stored state and are
+ * sent immediately, so that leases are renewed even while the disk is full.
  */
 export interface Batch {
   readonly inserts: readonly TaskRecord[];
@@ -20,14 +21,14 @@ export interface Batch {
   readonly attempts: readonly AttemptRecord[];
   readonly sends: readonly Send[];
   readonly promptSends: readonly Send[];
-  /** Snapshots of every task that changed as people see it, for those who watch. */
+  /** Snapshots of the tasks with user-visible changes, for watchers. */
   readonly changed: readonly TaskRecord[];
 }
 
-/** What the dispatcher has decided since it was drained last. */
+/** Accumulates the dispatcher's decisions until the next drain. */
 export class Outbox {
   readonly #dirty = new Map<string, ActiveTask>();
-  /** Those of them in which there is nothing new for people: very few. */
+  /** The few dirty tasks that have no user-visible change. */
   readonly #noted = new Set<string>();
   #attempts: AttemptRecord[] = [];
   #sends: Send[] = [];
@@ -38,7 +39,7 @@ export class Outbox {
     this.#noted.delete(task.id);
   }
 
-  /** Like `changed`, for what only the store must know. */
+  /** Like `changed`, but only stores the task and does not notify watchers. */
   noted(task: ActiveTask): void {
     if (!this.#dirty.has(task.id)) this.#noted.add(task.id);
     this.#dirty.set(task.id, task);
@@ -56,7 +57,9 @@ export class Outbox {
     this.#promptSends.push(send);
   }
 
-  /** Everything so far, as snapshots. A task counts as stored from here on. */
+  /**
+   * Returns everything accumulated, with tasks as snapshots. The tasks count as stored from now on.
+   */
   drain(): Batch {
     const inserts: TaskRecord[] = [];
     const updates: TaskRecord[] = [];
@@ -82,28 +85,28 @@ export class Outbox {
   }
 
   /**
-   * Takes back a batch that could not be stored, without the history of its submissions. Messages
-   * for them come again: see `Dispatcher.isCurrent`.
+   * Takes back a batch that could not be stored, except for its submissions and their attempts.
+   * Their messages are requeued too, and `Dispatcher.isCurrent` filters them out.
    */
   undrain(batch: Batch, taskOf: (record: TaskRecord) => ActiveTask): void {
-    const never = new Set(batch.inserts.map((record) => record.id));
-    const news = new Set(batch.changed.map((record) => record.id));
-    for (const id of never) {
+    const discarded = new Set(batch.inserts.map((record) => record.id));
+    const visible = new Set(batch.changed.map((record) => record.id));
+    for (const id of discarded) {
       this.#dirty.delete(id);
       this.#noted.delete(id);
     }
     for (const record of batch.updates) {
       const task = this.#dirty.get(record.id) ?? taskOf(record);
-      if (news.has(record.id)) this.changed(task);
+      if (visible.has(record.id)) this.changed(task);
       else this.noted(task);
     }
     const attempts = [...batch.attempts, ...this.#attempts];
-    this.#attempts = attempts.filter(({ taskId }) => !never.has(taskId));
+    this.#attempts = attempts.filter(({ taskId }) => !discarded.has(taskId));
     this.#sends = [...batch.sends, ...this.#sends];
   }
 }
 
-/** An attempt, as messages name it. */
+/** Identifies an attempt in link messages. */
 export interface AttemptRef {
   readonly task_id: string;
   readonly attempt: number;
@@ -111,9 +114,7 @@ export interface AttemptRef {
 
 export type Signal = DataOf<'task_cancel'>['signal'];
 
-/**
- * The current attempt of a task, for the node that is to run it.
- */
+/** Builds the `task_assign` message for a task's current attempt. */
 export function assignDraft(
   record: TaskRecord,
   {
@@ -123,16 +124,16 @@ export function assignDraft(
   }: {
     readonly leaseMs: number;
     readonly account: string;
-    /** UUIDs of those reserved for it. */
+    /** UUIDs of the GPUs reserved for the attempt. */
     readonly gpus?: readonly string[];
   },
 ): OutgoingMessage {
-  // These are over.
+  // `after` and `start_at` are already satisfied, so the node does not need them.
   const { env, after: _after, start_at: _startAt, ...payload } = record.spec;
   const { id, index } = record.group ?? {};
   return {
     message_type: 'task_assign',
-    // The node's refusal of an unreadable line names this id, and by it the attempt.
+    // If the node cannot parse the message, its error quotes this id, which identifies the attempt.
     message_id: `${record.id}/${record.attempt}/assign`,
     data: {
       task: {
@@ -155,7 +156,7 @@ export function assignDraft(
   };
 }
 
-/** @param stale the attempt is not current any more: it is to end at once and report nothing */
+/** Builds a `task_cancel` message. A `stale` attempt must end immediately and report no result. */
 export function cancelDraft(
   { task_id, attempt }: AttemptRef,
   signal: Signal,

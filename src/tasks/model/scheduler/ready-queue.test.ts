@@ -1,3 +1,4 @@
+/** Tests of the order and cost of passes over the ready queue. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
@@ -16,8 +17,8 @@ function waiting(id: string, cpus = 1, priority = 2, account = 'ann'): Waiting {
 }
 
 const node = {};
-/** Finds a node for everybody, and all have equal shares. */
-const willing: Decisions<Waiting, object> = {
+/** Finds a node for every task, and gives all accounts equal shares. */
+const acceptAll: Decisions<Waiting, object> = {
   choose: () => node,
   assign: (task) => {
     task.isReady = false;
@@ -26,12 +27,14 @@ const willing: Decisions<Waiting, object> = {
   isWorthAsking: () => true,
 };
 
-/** Takes what fits into this many thousandths of a CPU. */
+/**
+ * Runs one pass with this many thousandths of a CPU free. Returns the ids of the assigned tasks.
+ */
 function take(queue: ReadyQueue<Waiting>, milliCpus: number): string[] {
   let free = milliCpus;
   const taken: string[] = [];
   queue.assignAll({
-    ...willing,
+    ...acceptAll,
     choose: ({ demand }) => (demand.resources.milliCpus <= free ? node : 0),
     assign: (task) => {
       free -= task.demand.resources.milliCpus;
@@ -42,7 +45,7 @@ function take(queue: ReadyQueue<Waiting>, milliCpus: number): string[] {
   return taken;
 }
 
-test('tasks leave by priority, then by age', () => {
+test('tasks are assigned by priority, then by age', () => {
   const queue = new ReadyQueue<Waiting>();
   const tasks = [waiting('3'), waiting('1'), waiting('4', 1, 3), waiting('2', 2, 1), waiting('0')];
   for (const task of tasks) queue.push(task);
@@ -60,21 +63,21 @@ test('a task that does not fit never blocks those behind it', () => {
   assert.deepEqual(take(queue, 8000), ['3']);
 });
 
-test('a full cluster costs one look per kind of task, not one per task', () => {
+test('a full cluster costs one placement check per demand, not one per task', () => {
   const queue = new ReadyQueue<Waiting>();
   for (let i = 0; i < 10_000; i++) queue.push(waiting(String(i).padStart(5, '0'), 1 + (i % 3)));
-  let looks = 0;
+  let calls = 0;
   queue.assignAll({
-    ...willing,
+    ...acceptAll,
     choose: () => {
-      looks += 1;
+      calls += 1;
       return 0;
     },
   });
-  assert.equal(looks, 3);
+  assert.equal(calls, 3);
 });
 
-test('what is no longer ready is dropped, also from the middle of a line', () => {
+test('tasks that are no longer ready are dropped, even from the middle of a bucket', () => {
   const queue = new ReadyQueue<Waiting>();
   const tasks = ['1', '2', '3', '4'].map((id) => waiting(id));
   for (const task of tasks) queue.push(task);
@@ -96,13 +99,13 @@ test('every ready task that fits is taken exactly once, in the order of the mode
         isReady: shape.isReady,
       }));
       for (const each of tasks) queue.push(each);
-      const expected = leaving(tasks, cpus * 1000);
+      const expected = expectedAssignments(tasks, cpus * 1000);
       assert.deepEqual(take(queue, cpus * 1000), expected);
     }),
   );
 });
 
-test('from pass to pass the order stays that of the model, whoever comes, comes back or goes', () => {
+test('the order matches the model across passes with pushes, cancels and requeues', () => {
   const step = fc.record({
     what: fc.constantFrom('push', 'push', 'push', 'cancel', 'back', 'pass', 'pass'),
     which: fc.nat(1000),
@@ -112,7 +115,7 @@ test('from pass to pass the order stays that of the model, whoever comes, comes 
   const property = fc.property(fc.array(step, { maxLength: 80 }), (steps) => {
     const queue = new ReadyQueue<Waiting>();
     const all: Waiting[] = [];
-    const gone = new Set<Waiting>();
+    const assigned = new Set<Waiting>();
     for (const { what, which, cpus, priority } of steps) {
       const task = all[which % Math.max(1, all.length)];
       if (what === 'push') {
@@ -120,22 +123,22 @@ test('from pass to pass the order stays that of the model, whoever comes, comes 
         all.push(next);
         queue.push(next);
       } else if (what === 'cancel' && task) task.isReady = false;
-      else if (what === 'back' && task && gone.delete(task)) {
+      else if (what === 'back' && task && assigned.delete(task)) {
         task.isReady = true;
         queue.push(task);
       } else if (what === 'pass') {
         const free = 1000 * (which % 6);
-        const expected = leaving(all, free);
+        const expected = expectedAssignments(all, free);
         assert.deepEqual(take(queue, free), expected);
-        for (const each of all) if (expected.includes(each.id)) gone.add(each);
+        for (const each of all) if (expected.includes(each.id)) assigned.add(each);
       }
     }
   });
   fc.assert(property, { numRuns: 1000 });
 });
 
-/** Who leaves when so many thousandths of a CPU are free: a look at each of them. */
-function leaving(tasks: readonly Waiting[], milliCpus: number): string[] {
+/** Reference model: returns the tasks that get assigned, using a plain sort and scan. */
+function expectedAssignments(tasks: readonly Waiting[], milliCpus: number): string[] {
   let free = milliCpus;
   return tasks
     .filter(({ isReady }) => isReady)
@@ -148,7 +151,7 @@ function leaving(tasks: readonly Waiting[], milliCpus: number): string[] {
     .map(({ id }) => id);
 }
 
-test('whose account has least goes first, within a priority', () => {
+test('within a priority, the account with the lowest share goes first', () => {
   const queue = new ReadyQueue<Waiting>();
   const held: Record<string, number> = { ann: 2, bob: 0 };
   const tasks = [
@@ -159,7 +162,7 @@ test('whose account has least goes first, within a priority', () => {
   for (const task of tasks) queue.push(task);
   const taken: string[] = [];
   queue.assignAll({
-    ...willing,
+    ...acceptAll,
     assign: (task) => {
       task.isReady = false;
       held[task.account] = (held[task.account] ?? 0) + 1;
@@ -170,68 +173,68 @@ test('whose account has least goes first, within a priority', () => {
   assert.deepEqual(taken, ['8', '4', '5', '6', '0', '7', '1', '2', '3']);
 });
 
-test('a task that gets a node costs one look at the shares, however many kinds wait', () => {
+test('an assignment costs one share lookup, however many demands are waiting', () => {
   const queue = new ReadyQueue<Waiting>();
   const kinds = 300;
   for (let at = 0; at < kinds; at++) queue.push(waiting(String(at), 1 + at / 1000));
   let given = 0;
-  let looks = 0;
+  let calls = 0;
   queue.assignAll({
-    ...willing,
+    ...acceptAll,
     assign: (task) => {
       task.isReady = false;
       given += 1;
     },
     shareOf: () => {
-      looks += 1;
+      calls += 1;
       return given;
     },
   });
-  assert.deepEqual([given, looks <= kinds + 1], [kinds, true], `${looks} looks`);
+  assert.deepEqual([given, calls <= kinds + 1], [kinds, true], `${calls} lookups`);
 });
 
-test('who found no node is asked again when that is worth it, or it is time; who left is forgotten', () => {
+test('an unplaced task is retried only if it may fit or its retry time is 0', () => {
   const queue = new ReadyQueue<Waiting>();
   const tasks = [waiting('0', 1), waiting('1', 2), waiting('2', 3), waiting('3', 3)];
   for (const task of tasks) queue.push(task);
-  const ask = (isWorthAsking: Decisions<Waiting, object>['isWorthAsking'], againMs = 5) => {
-    const asked: string[] = [];
+  const runPass = (isWorthAsking: Decisions<Waiting, object>['isWorthAsking'], againMs = 5) => {
+    const tried: string[] = [];
     const choose = ({ id }: Waiting) => {
-      asked.push(id);
+      tried.push(id);
       return againMs;
     };
-    queue.assignAll({ ...willing, choose, isWorthAsking });
-    return asked.join('');
+    queue.assignAll({ ...acceptAll, choose, isWorthAsking });
+    return tried.join('');
   };
   assert.equal(
-    ask(() => false),
+    runPass(() => false),
     '012',
-    'all that are new',
+    'all new buckets are tried',
   );
   assert.equal(
-    ask(() => false),
+    runPass(() => false),
     '',
   );
   assert.equal(
-    ask(({ milliCpus }) => milliCpus === 2000),
+    runPass(({ milliCpus }) => milliCpus === 2000),
     '1',
   );
   assert.equal(
-    ask(({ againMs }) => againMs <= 5, 0),
+    runPass(({ againMs }) => againMs <= 5, 0),
     '012',
   );
   assert.equal(
-    ask(() => false),
+    runPass(() => false),
     '012',
-    'who said always',
+    'a retry time of 0 is always tried',
   );
   const [, , third] = tasks;
   assert.ok(third);
   third.isReady = false;
   queue.left(third);
   assert.equal(
-    ask(() => false),
+    runPass(() => false),
     '3',
-    'the next in the line of who left',
+    'the task behind a removed task is tried',
   );
 });

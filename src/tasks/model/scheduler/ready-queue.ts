@@ -1,223 +1,227 @@
+/** The queue of tasks that are waiting for a node, ordered by priority, fair share and age. */
 import { Heap } from '../../../lib/heap.ts';
 import type { Demand } from '../placement/demand.ts';
 import type { Wish } from './fleet.ts';
 
-/** What the queue needs to know of a task. */
+/** The properties of a task that the queue uses. */
 export interface ReadyTask {
-  /** Grows with each task that is submitted: the lower, the longer it has waited. */
+  /** Submission sequence number. A lower number means an older task. */
   readonly order: number;
   readonly priority: number;
-  /** Who stands behind it: accounts share what there is. */
+  /** The owner's account, which is the unit of fair sharing. */
   readonly account: string;
   demand: Demand;
-  /** Equal for tasks that ask for the same with the same priority; see `demandKey`. */
+  /** Equal for tasks with the same demand and priority. See `demandKey`. */
   demandKey: string;
-  /** False once it was cancelled or removed while waiting: it is then dropped, at its turn at the latest. */
+  /** False once the task is cancelled or removed. The queue then drops it lazily. */
   readonly isReady: boolean;
 }
 
-/** Tasks of an account that ask for the same. */
-interface Line<Task> {
-  /** One object for all of them. */
+/** The tasks of one account that have the same demand key, oldest first. */
+interface Bucket<Task> {
+  /** One object, shared by all tasks in the bucket. */
   readonly demand: Demand;
   readonly demandKey: string;
   readonly tasks: Heap<Task>;
-  /** Null: nobody waits in it. */
-  place: Place<Task> | null;
+  /** Null if the bucket is empty. */
+  entry: Entry<Task> | null;
 }
 
-/** Where a line stands among those of its account: where its first task does. */
-interface Place<Task> extends Waiting {
-  readonly line: Line<Task>;
+/** A bucket's position among its account's buckets, which is determined by its first task. */
+interface Entry<Task> extends Waiting {
+  readonly bucket: Bucket<Task>;
   readonly task: Task;
-  /** Has the line another place since? */
-  isLeft: boolean;
+  /** Whether a newer entry has replaced this one. */
+  isStale: boolean;
   againMs: number;
 }
 
-/** A task that found no node when it was asked last. */
+/** A task for which the last placement attempt found no node. */
 export interface Waiting extends Wish {
-  /** What `choose` said: 0, to ask always. */
+  /** The retry time that `choose` returned. 0 means retry in every pass. */
   readonly againMs: number;
 }
 
-/** Who decides about those that wait. */
+/** The callbacks that decide placement during a pass over the queue. */
 export interface Decisions<Task, Node extends object> {
   /**
-   * Finds a node for a task, or says until when it need not be asked unless `isWorthAsking` says so.
-   * @param demand what the task asks for, as one object for all that wait in its line
+   * Returns a node for the task, or else the time before which a retry is needed only if capacity
+   * is freed (see `isWorthAsking`).
+   * @param demand The task's demand. The same object is passed for all tasks in a bucket.
    */
   choose(task: Task, demand: Demand): Node | number;
   assign(task: Task, node: Node): void;
-  /** How much an account has now of what it is due; it only grows meanwhile. */
+  /** Returns an account's current weighted share. It must not decrease during a pass. */
   shareOf(account: string): number;
-  /** Must not touch much: it is called for all kinds of tasks that wait. */
+  /** Whether to retry placement. Must be cheap, because it is called for every waiting bucket. */
   isWorthAsking(waiting: Waiting): boolean;
 }
 
-/** An account, with the first task that it could start. */
-interface Turn<Task extends ReadyTask> {
-  readonly lines: Lines<Task>;
-  readonly place: Place<Task>;
+/** An account, with the next task to try for it. */
+interface AccountHead<Task extends ReadyTask> {
+  readonly buckets: AccountBuckets<Task>;
+  readonly entry: Entry<Task>;
   readonly task: Task;
-  /** What the account has now. */
+  /** The account's current share. */
   readonly share: number;
 }
 
 /**
- * Tasks that wait for a node: by priority, then whose account has least, then by age. Tasks of an account
- * that ask for the same wait in one line, so that a pass over a full cluster costs one look per kind of task,
- * not one per task, and a task that does not fit never blocks those behind it.
+ * Orders waiting tasks by priority, then by the lowest account share, then by age. Tasks of one
+ * account with the same demand share a bucket. A pass over a full cluster therefore costs one check
+ * per bucket instead of one per task, and a task that does not fit never blocks other buckets.
  */
 export class ReadyQueue<Task extends ReadyTask> {
-  readonly #accounts = new Map<string, Lines<Task>>();
+  readonly #accounts = new Map<string, AccountBuckets<Task>>();
 
   push(task: Task): void {
-    const lines = this.#accounts.get(task.account) ?? new Lines<Task>();
-    this.#accounts.set(task.account, lines);
-    lines.push(task);
+    const buckets = this.#accounts.get(task.account) ?? new AccountBuckets<Task>();
+    this.#accounts.set(task.account, buckets);
+    buckets.push(task);
   }
 
-  /** A task that waited does so no more, and was not assigned. */
+  /** Reports that a task has left the queue without being assigned. */
   left(task: Task): void {
     this.#accounts.get(task.account)?.left(task);
   }
 
-  /** Assigns every task for which there is a node, in order. */
+  /** Assigns, in order, every task for which there is a node. */
   assignAll<Node extends object>(by: Decisions<Task, Node>): void {
-    const turns = new Heap<Turn<Task>>(isBefore);
-    for (const [account, lines] of this.#accounts) {
-      const place = lines.first(by);
-      if (place) turns.push({ lines, place, task: place.task, share: by.shareOf(account) });
-      else if (lines.isEmpty) this.#accounts.delete(account);
+    const heads = new Heap<AccountHead<Task>>(isBefore);
+    for (const [account, buckets] of this.#accounts) {
+      const entry = buckets.first(by);
+      if (entry) heads.push({ buckets, entry, task: entry.task, share: by.shareOf(account) });
+      else if (buckets.isEmpty) this.#accounts.delete(account);
     }
-    for (let turn = turns.pop(); turn !== undefined; turn = turns.pop()) {
-      const { lines, place, task } = turn;
-      const found = by.choose(task, place.line.demand);
-      let { share } = turn;
-      if (typeof found === 'number') lines.passOver(place, found);
+    for (let current = heads.pop(); current !== undefined; current = heads.pop()) {
+      const { buckets, entry, task } = current;
+      const found = by.choose(task, entry.bucket.demand);
+      let { share } = current;
+      if (typeof found === 'number') buckets.passOver(entry, found);
       else {
-        lines.take(place);
+        buckets.take(entry);
         by.assign(task, found);
-        // What it was given counts at once: others may be before it now.
+        // The assignment raises the account's share, so another account may now come first.
         share = by.shareOf(task.account);
       }
-      const next = lines.next(by);
-      if (next) turns.push({ lines, place: next, task: next.task, share });
+      const next = buckets.next(by);
+      if (next) heads.push({ buckets, entry: next, task: next.task, share });
     }
   }
 }
 
-/** Those of one account. They stay in order from pass to pass: only what is new is put in its place. */
-class Lines<Task extends ReadyTask> {
-  readonly #lines = new Map<string, Line<Task>>();
-  /** In order. Some of them have another place since. */
-  #sorted: Place<Task>[] = [];
-  /** So many of them have had their turn in this pass. */
+/**
+ * One account's buckets. They stay sorted between passes, so only new entries need to be merged in.
+ */
+class AccountBuckets<Task extends ReadyTask> {
+  readonly #buckets = new Map<string, Bucket<Task>>();
+  /** Entries from the previous pass, in order. Some may be stale. */
+  #sorted: Entry<Task>[] = [];
+  /** Number of entries in `#sorted` that this pass has visited. */
   #passed = 0;
-  readonly #new = new Heap<Place<Task>>(
+  readonly #new = new Heap<Entry<Task>>(
     (a, b) => isOlder(a.task, b.task),
-    ({ isLeft }) => !isLeft,
+    ({ isStale }) => !isStale,
   );
-  /** Those that had their turn, and found no node. */
-  #staying: Place<Task>[] = [];
+  /** Entries that this pass has visited without finding a node. */
+  #skipped: Entry<Task>[] = [];
 
   push(task: Task): void {
-    let line = this.#lines.get(task.demandKey);
-    if (line) {
-      // Of the many that ask for the same, each would keep its own else.
-      task.demand = line.demand;
-      task.demandKey = line.demandKey;
+    let bucket = this.#buckets.get(task.demandKey);
+    if (bucket) {
+      // Share one demand object and key string per bucket, to save memory.
+      task.demand = bucket.demand;
+      task.demandKey = bucket.demandKey;
     } else {
       const tasks = new Heap<Task>(
         (a, b) => a.order < b.order,
         (waiting) => waiting.isReady,
       );
-      line = { demand: task.demand, demandKey: task.demandKey, tasks, place: null };
-      this.#lines.set(task.demandKey, line);
+      bucket = { demand: task.demand, demandKey: task.demandKey, tasks, entry: null };
+      this.#buckets.set(task.demandKey, bucket);
     }
-    line.tasks.push(task);
-    if (line.tasks.peek() === task) this.#put(line, task);
+    bucket.tasks.push(task);
+    if (bucket.tasks.peek() === task) this.#put(bucket, task);
   }
 
   get isEmpty(): boolean {
-    return this.#lines.size === 0;
+    return this.#buckets.size === 0;
   }
 
-  #put(line: Line<Task>, task: Task): void {
-    if (line.place) line.place.isLeft = true;
-    const { milliCpus, memoryBytes } = line.demand.resources;
-    const { demand } = line;
-    line.place = { line, task, isLeft: false, againMs: 0, milliCpus, memoryBytes, demand };
-    this.#new.push(line.place);
+  #put(bucket: Bucket<Task>, task: Task): void {
+    if (bucket.entry) bucket.entry.isStale = true;
+    const { milliCpus, memoryBytes } = bucket.demand.resources;
+    const { demand } = bucket;
+    bucket.entry = { bucket, task, isStale: false, againMs: 0, milliCpus, memoryBytes, demand };
+    this.#new.push(bucket.entry);
   }
 
   left(task: Task): void {
-    const place = this.#lines.get(task.demandKey)?.place;
-    // The next in its line has to be asked.
-    if (place?.task === task) place.againMs = 0;
+    const entry = this.#buckets.get(task.demandKey)?.entry;
+    // Force a retry, so that the next task in the bucket is tried.
+    if (entry?.task === task) entry.againMs = 0;
   }
 
-  /** Begins a pass. */
-  first(by: Pick<Decisions<Task, object>, 'isWorthAsking'>): Place<Task> | undefined {
-    // Those that had no turn: a defect ended the pass before.
+  /** Starts a pass and returns its first entry. */
+  first(by: Pick<Decisions<Task, object>, 'isWorthAsking'>): Entry<Task> | undefined {
+    // Entries remain unvisited only if an exception aborted the previous pass.
     const left = this.#sorted.slice(this.#passed);
-    this.#sorted = left.length === 0 ? this.#staying : [...this.#staying, ...left];
-    this.#staying = [];
+    this.#sorted = left.length === 0 ? this.#skipped : [...this.#skipped, ...left];
+    this.#skipped = [];
     this.#passed = 0;
     return this.next(by);
   }
 
-  /** Whose turn it is. */
-  next(by: Pick<Decisions<Task, object>, 'isWorthAsking'>): Place<Task> | undefined {
+  /** Returns the next entry to try in this pass. */
+  next(by: Pick<Decisions<Task, object>, 'isWorthAsking'>): Entry<Task> | undefined {
     for (;;) {
-      const known = this.#sorted[this.#passed];
+      const sorted = this.#sorted[this.#passed];
       const other = this.#new.peek();
-      if (known?.isLeft) this.#passed += 1;
-      else if (other?.isLeft) this.#new.pop();
+      if (sorted?.isStale) this.#passed += 1;
+      else if (other?.isStale) this.#new.pop();
       else {
-        const isKnownFirst =
-          other === undefined || (known !== undefined && isOlder(known.task, other.task));
-        const place = isKnownFirst ? known : other;
-        if (place === undefined) return undefined;
-        if (place.againMs > 0 && !by.isWorthAsking(place)) this.passOver(place, place.againMs);
-        else if (place.task.isReady) return place;
-        else this.#renew(place);
+        const isSortedFirst =
+          other === undefined || (sorted !== undefined && isOlder(sorted.task, other.task));
+        const entry = isSortedFirst ? sorted : other;
+        if (entry === undefined) return undefined;
+        if (entry.againMs > 0 && !by.isWorthAsking(entry)) this.passOver(entry, entry.againMs);
+        else if (entry.task.isReady) return entry;
+        else this.#renew(entry);
       }
     }
   }
 
-  /** It stays where it is until the next pass. */
-  passOver(place: Place<Task>, againMs: number): void {
-    place.againMs = againMs;
-    if (this.#sorted[this.#passed] === place) this.#passed += 1;
+  /** Skips an entry until the next pass, keeping its position. */
+  passOver(entry: Entry<Task>, againMs: number): void {
+    entry.againMs = againMs;
+    if (this.#sorted[this.#passed] === entry) this.#passed += 1;
     else this.#new.pop();
-    this.#staying.push(place);
+    this.#skipped.push(entry);
   }
 
-  take(place: Place<Task>): void {
-    place.line.tasks.pop();
-    this.#renew(place);
+  take(entry: Entry<Task>): void {
+    entry.bucket.tasks.pop();
+    this.#renew(entry);
   }
 
-  /** The first task of the line is another, or none: empty lines are forgotten. */
-  #renew({ line, task }: Place<Task>): void {
-    if (line.place) line.place.isLeft = true;
-    line.place = null;
-    for (let head = line.tasks.peek(); head !== undefined; head = line.tasks.peek()) {
-      if (head.isReady) return this.#put(line, head);
-      line.tasks.pop();
+  /** Replaces a bucket's entry after its first task has left. Deletes the bucket if it is empty. */
+  #renew({ bucket, task }: Entry<Task>): void {
+    if (bucket.entry) bucket.entry.isStale = true;
+    bucket.entry = null;
+    for (let head = bucket.tasks.peek(); head !== undefined; head = bucket.tasks.peek()) {
+      if (head.isReady) return this.#put(bucket, head);
+      bucket.tasks.pop();
     }
-    this.#lines.delete(task.demandKey);
+    this.#buckets.delete(task.demandKey);
   }
 }
 
-function isBefore<Task extends ReadyTask>(a: Turn<Task>, b: Turn<Task>): boolean {
+function isBefore<Task extends ReadyTask>(a: AccountHead<Task>, b: AccountHead<Task>): boolean {
   const isEqual = a.task.priority === b.task.priority && a.share !== b.share;
   return isEqual ? a.share < b.share : isOlder(a.task, b.task);
 }
 
-/** Of one account. */
+/** Orders the tasks of one account by priority, then by age. */
 function isOlder(a: ReadyTask, b: ReadyTask): boolean {
   return a.priority === b.priority ? a.order < b.order : a.priority > b.priority;
 }

@@ -1,3 +1,7 @@
+/**
+ * Reserves a node for a starving task, with backfill, so that small tasks cannot delay a large one
+ * forever.
+ */
 import { addResources, noResources } from '../placement/candidate.ts';
 import { rules } from '../placement/rules.ts';
 import type { Moment } from '../timing.ts';
@@ -5,77 +9,86 @@ import type { ActiveTask } from './active-tasks.ts';
 import type { Shares } from './fair-share.ts';
 import type { FleetNode } from './fleet-node.ts';
 
-/** So long a task waits before a place is kept for it. */
+/** Age at which a task that fits nowhere may get a reservation. */
 const reserveAfterMs = 30_000;
-/** Kinds of tasks for which every node is looked at in one pass through the queue. */
-const looksMax = 4;
-/** Kinds of tasks that no node could take. */
-const hopelessMax = 10_000;
-/** What is in the way by these goes away when other tasks end. */
-const passing = new Set(['cpus', 'memory', 'gpus', 'attempts']);
+/** Maximum number of full node scans per pass over the queue. */
+const scansMax = 4;
+/** Maximum number of entries in the cache of demands that no node can host. */
+const unhostableMax = 10_000;
+/** The rules whose failure clears when other tasks end. */
+const transientRules = new Set(['cpus', 'memory', 'gpus', 'attempts']);
 
 /**
- * The node that is kept for the task that has waited longest and fits nowhere, because smaller ones always
- * take what gets free. Others may go there only if they end before it can begin.
+ * Reserves one node for the longest-waiting task that fits nowhere because smaller tasks take every
+ * freed resource. Other tasks may use the node (backfill) only if they will end before that task
+ * can start.
  */
 export class Reservation {
-  #kept: { readonly task: ActiveTask; readonly node: FleetNode } | null = null;
-  /** Was anybody kept from a node? Else nobody has to be asked again when it is free for all. */
+  #reserved: { readonly task: ActiveTask; readonly node: FleetNode } | null = null;
+  /**
+   * Whether the reservation has blocked any task. If not, releasing it needs no extra placement
+   * pass.
+   */
   #hasBarred = false;
   readonly #taskOf: (id: string) => ActiveTask | undefined;
 
   readonly #shares: Shares;
-  #looks = 0;
-  /** Tasks that no node could take, however long it was kept, and when to look again: monotonic ms. */
-  readonly #hopeless = new Map<string, number>();
+  #scans = 0;
+  /**
+   * Demand keys that no node could host even with a reservation, with the monotonic time to
+   * recheck.
+   */
+  readonly #unhostable = new Map<string, number>();
 
   constructor(taskOf: (id: string) => ActiveTask | undefined, shares: Shares) {
     this.#taskOf = taskOf;
     this.#shares = shares;
   }
 
-  /** May others have the node now, who were kept from it? */
+  /** Whether the reservation has blocked tasks and is no longer needed. */
   get isOver(): boolean {
-    return this.#hasBarred && this.#isNeedless;
-  }
-
-  /** Has its task got a place, or ended, or may its account start no more? */
-  get #isNeedless(): boolean {
-    if (this.#kept === null) return false;
-    const { isReady, account } = this.#kept.task;
-    return !isReady || this.#shares.boundOf(account) !== null;
-  }
-
-  /** Is no place kept, so that whoever has waited long enough may have one? */
-  get isVacant(): boolean {
-    return this.#kept === null;
+    return this.#hasBarred && this.#isObsolete;
   }
 
   /**
-   * To be called before the queue is gone through: what nobody needs any more is given up.
-   * @returns the node that others may have again; null: none
+   * Whether the reserving task has been placed or has ended, or its account has reached its limit.
+   */
+  get #isObsolete(): boolean {
+    if (this.#reserved === null) return false;
+    const { isReady, account } = this.#reserved.task;
+    return !isReady || this.#shares.boundOf(account) !== null;
+  }
+
+  /** Whether no node is reserved, so that a task that has waited long enough may reserve one. */
+  get isVacant(): boolean {
+    return this.#reserved === null;
+  }
+
+  /**
+   * Releases the reservation if it is no longer useful. Call it before each pass over the queue.
+   * @returns The released node, or null.
    */
   review(): FleetNode | null {
-    this.#looks = 0;
-    if (this.#kept === null) return null;
-    const { task, node } = this.#kept;
-    if (!this.#isNeedless && this.#couldHost(node, task)) return null;
-    this.#kept = null;
+    this.#scans = 0;
+    if (this.#reserved === null) return null;
+    const { task, node } = this.#reserved;
+    if (!this.#isObsolete && this.#couldHost(node, task)) return null;
+    this.#reserved = null;
     this.#hasBarred = false;
     return node;
   }
 
   /**
-   * The task found no node: it may be its turn to have one kept.
-   * @returns when it may be its turn, if it is not yet: monotonic ms
+   * Records that a task found no node, and reserves one for it if it is eligible.
+   * @returns The monotonic time at which the task may next be eligible.
    */
   missed({ nowMs, wallMs }: Moment, task: ActiveTask, nodes: Iterable<FleetNode>): number {
     const leftMs = reserveAfterMs - (wallMs - task.record.createdAt);
     if (leftMs > 0) return nowMs + leftMs;
-    if (this.#kept !== null || this.#looks === looksMax) return nowMs;
-    const hopelessMs = this.#hopeless.get(task.demandKey) ?? nowMs;
-    if (hopelessMs > nowMs) return hopelessMs;
-    this.#looks += 1;
+    if (this.#reserved !== null || this.#scans === scansMax) return nowMs;
+    const recheckMs = this.#unhostable.get(task.demandKey) ?? nowMs;
+    if (recheckMs > nowMs) return recheckMs;
+    this.#scans += 1;
     let best: { readonly node: FleetNode; readonly freeAt: number } | null = null;
     for (const node of nodes) {
       if (!this.#couldHost(node, task)) continue;
@@ -87,19 +100,20 @@ export class Reservation {
       if (isSooner) best = { node, freeAt };
     }
     if (best !== null) {
-      this.#kept = { task, node: best.node };
+      this.#reserved = { task, node: best.node };
       return nowMs;
     }
-    if (this.#hopeless.size === hopelessMax) this.#hopeless.clear();
-    this.#hopeless.set(task.demandKey, nowMs + reserveAfterMs);
+    if (this.#unhostable.size === unhostableMax) this.#unhostable.clear();
+    this.#unhostable.set(task.demandKey, nowMs + reserveAfterMs);
     return nowMs + reserveAfterMs;
   }
 
-  /** Must this task leave the node to the one that it is kept for? */
+  /** Whether the reservation blocks this task from the node. */
   isBarred({ wallMs }: Moment, task: ActiveTask, node: FleetNode): boolean {
     const other = this.taskFor(node);
     if (other === null || other === task || task.priority > other.priority) return false;
-    // They wait in one line: of those only the first is asked, and this one is before it.
+    // Both are in one bucket, of which only the first task is tried, so this task is ahead of the
+    // other.
     if (task.demandKey === other.demandKey && task.account === other.account) return false;
     const { timeout_ms: timeoutMs = Number.POSITIVE_INFINITY } = task.record.spec;
     const freeAt = this.#freeAt(node, wallMs);
@@ -108,14 +122,15 @@ export class Reservation {
     return isBarred;
   }
 
-  /** For whom the node is kept; null: for nobody. */
+  /** Returns the task for which the node is reserved, or null. */
   taskFor(node: FleetNode): ActiveTask | null {
-    return this.#kept?.node === node ? this.#kept.task : null;
+    return this.#reserved?.node === node ? this.#reserved.task : null;
   }
 
-  /** Would it fit, were everything gone that ends by itself? */
+  /** Whether the task would fit once everything on the node except services has ended. */
   #couldHost(node: FleetNode, { demand }: ActiveTask): boolean {
-    if (!rules.every((rule) => passing.has(rule.name) || rule.passes(node, demand))) return false;
+    if (!rules.every((rule) => transientRules.has(rule.name) || rule.passes(node, demand)))
+      return false;
     let held = noResources;
     let gpusHeld = 0;
     for (const id of node.tasks.keys()) {
@@ -134,7 +149,10 @@ export class Reservation {
     );
   }
 
-  /** When all has ended there that ends by itself, wall-clock ms; Infinity: nobody knows. */
+  /**
+   * Returns the wall-clock time by which all non-service tasks on the node end, or Infinity if
+   * unknown.
+   */
   #freeAt(node: FleetNode, wallMs: number): number {
     let last = wallMs;
     for (const id of node.tasks.keys()) {

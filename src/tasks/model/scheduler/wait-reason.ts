@@ -1,3 +1,4 @@
+/** Explains why a task is waiting, including which tasks hold the resources that it needs. */
 import { formatDuration } from '../../../lib/duration.ts';
 import { formatSize } from '../../../lib/size.ts';
 import type { Demand } from '../placement/demand.ts';
@@ -9,60 +10,63 @@ import type { AccountLimits } from './fair-share.ts';
 import type { FleetNode } from './fleet-node.ts';
 import type { Reservation } from './reservation.ts';
 
-interface Known {
+interface WaitContext {
   readonly nodes: readonly FleetNode[];
   readonly kept: Reservation;
-  /** What keeps its account from starting more; null: nothing. */
+  /** The account's limits if it has reached its maximum of running tasks, otherwise null. */
   readonly bound: AccountLimits | null;
   taskOf(id: string): ActiveTask | undefined;
   readonly wallMs: number;
 }
 
 /**
- * Why a task waits: every rule on every node, and a sentence that says who has what it needs.
- * @param taskId absent: it is not submitted yet
+ * Returns the result of every rule on every node, and a summary that names the tasks in the way.
+ * @param taskId Absent if the task has not been submitted.
  */
-export function whyWaiting(known: Known, demand: Demand, taskId?: string): Explanation {
-  const { nodes, kept, bound } = known;
+export function whyWaiting(context: WaitContext, demand: Demand, taskId?: string): Explanation {
+  const { nodes, kept, bound } = context;
   const found = explain(nodes, demand);
-  if (bound !== null && nodes.length > 0) return whyBound(found, bound);
+  if (bound !== null && nodes.length > 0) return explainAccountLimit(found, bound);
   const verdicts = found.nodes.map((verdict, index) => {
     const node = nodes[index];
     const other = node && kept.taskFor(node);
     if (!other || other.id === taskId) return verdict;
-    const detail = `it is kept for ${nameOf(other)}, which has waited longest`;
+    const detail = `it is reserved for ${nameOf(other)}, which has waited longest`;
     const rule: RuleVerdict = { rule: 'kept', pass: false, detail };
     return { ...verdict, fits: false, rules: [...verdict.rules, rule] };
   });
   if (verdicts.length === 0 || verdicts.some(({ fits }) => fits)) {
     return { summary: found.summary, nodes: verdicts };
   }
-  // Where its volumes are is said there.
+  // The summary from `explain` already names the node that has the volumes.
   if (demand.volumes.length > 0) return { summary: found.summary, nodes: verdicts };
   const able = ableVerdicts(verdicts);
   const blocked = Map.groupBy(able, (verdict) => blockerOf(verdict)?.rule ?? '');
   const nodeOf = new Map(verdicts.map((verdict, index) => [verdict, nodes[index]]));
-  const parts = [...blocked].map(([rule, those]) => {
-    const at = those.flatMap((verdict) => nodeOf.get(verdict) ?? []);
-    return partOf(rule, at, known, demand) ?? blockersText(those);
+  const clauses = [...blocked].map(([rule, group]) => {
+    const at = group.flatMap((verdict) => nodeOf.get(verdict) ?? []);
+    return describeBlocker(rule, at, context, demand) ?? blockersText(group);
   });
-  return { summary: parts.join('; '), nodes: verdicts };
+  return { summary: clauses.join('; '), nodes: verdicts };
 }
 
-/** It waits for tasks of its own account, wherever there is room. */
-function whyBound({ nodes }: Explanation, { name, maxRunning }: AccountLimits): Explanation {
-  const detail = `${name} may run ${maxRunning} at once, and does`;
+/** Explains a wait that is caused by the account's limit, regardless of free capacity. */
+function explainAccountLimit(
+  { nodes }: Explanation,
+  { name, maxRunning }: AccountLimits,
+): Explanation {
+  const detail = `${name} has reached the limit of ${maxRunning} running tasks`;
   const rule: RuleVerdict = { rule: 'account', pass: false, detail };
   return {
-    summary: `${detail}: it begins when one of them has ended (muster users limit)`,
+    summary: `${detail}: this task starts when one of them ends (muster users limit)`,
     nodes: nodes.map(({ node, rules }) => ({ node, fits: false, rules: [rule, ...rules] })),
   };
 }
 
-function partOf(
+function describeBlocker(
   rule: string,
   nodes: readonly FleetNode[],
-  known: Known,
+  context: WaitContext,
   demand: Demand,
 ): string | undefined {
   const { resources } = demand;
@@ -76,54 +80,65 @@ function partOf(
         free === 0
           ? `all ${all} CPUs of ${names} are reserved`
           : `it needs ${resources.milliCpus / 1000} CPUs, and ${names} ${have(nodes)} at most ${free} free`;
-      return `${what}: ${holders(nodes, known, demand)}`;
+      return `${what}: ${holders(nodes, context, demand)}`;
     }
     case 'memory': {
       const free = most((node) =>
         Math.min(node.capacity.memoryBytes - node.reserved.memoryBytes, node.memoryFreeBytes),
       );
-      const wanted = formatSize(resources.memoryBytes);
-      return `it needs ${wanted} of memory, and ${names} ${have(nodes)} at most ${formatSize(free)} free: ${holders(nodes, known, demand)}`;
+      const needed = formatSize(resources.memoryBytes);
+      return `it needs ${needed} of memory, and ${names} ${have(nodes)} at most ${formatSize(free)} free: ${holders(nodes, context, demand)}`;
     }
     case 'gpus':
-      return `no GPU of ${names} is free for it: ${holders(nodes, known, demand, true)}`;
+      return `no GPU of ${names} is available: ${holders(nodes, context, demand, true)}`;
     case 'online':
-      return `${names} ${nodes.length === 1 ? 'is' : 'are'} away`;
+      return `${names} ${nodes.length === 1 ? 'is' : 'are'} offline`;
     case 'drain':
       return `${names} ${nodes.length === 1 ? 'is' : 'are'} being drained`;
     case 'lending':
       return nodes.length === 1 ? `${names} is not lent: ${nodes[0]?.closedBecause}` : undefined;
     case 'kept': {
-      const task = nodes[0] && known.kept.taskFor(nodes[0]);
-      return task ? `${names} is kept for ${nameOf(task)}, which has waited longest` : undefined;
+      const task = nodes[0] && context.kept.taskFor(nodes[0]);
+      return task
+        ? `${names} is reserved for ${nameOf(task)}, which has waited longest`
+        : undefined;
     }
     default:
       return undefined;
   }
 }
 
-/** The tasks that have most of it, and for how long about, where that can be known. */
+/**
+ * Names the tasks that hold the resources, largest first, with an estimate of the wait if possible.
+ */
 function holders(
   nodes: readonly FleetNode[],
-  known: Known,
-  wanted: Demand,
+  context: WaitContext,
+  needed: Demand,
   ofGpus = false,
 ): string {
-  const { taskOf, wallMs } = known;
+  const { taskOf, wallMs } = context;
   const tasks = nodes
     .flatMap((node) => [...node.tasks.keys()])
     .flatMap((id) => taskOf(id) ?? [])
     .filter(({ demand }) => !ofGpus || demand.gpus !== null)
     .toSorted((a, b) => b.demand.resources.milliCpus - a.demand.resources.milliCpus);
-  if (tasks.length === 0) return 'programs that are no tasks have it';
-  const text = `${listed(tasks.map(nameOf))} ${tasks.length === 1 ? 'has' : 'have'} them`;
-  const leftMs = Math.min(...nodes.map((node) => roomAt(node, wanted, known))) - wallMs;
+  if (tasks.length === 0) return 'used by processes outside Muster';
+  const text = `held by ${listed(tasks.map(nameOf))}`;
+  const leftMs = Math.min(...nodes.map((node) => capacityAt(node, needed, context))) - wallMs;
   if (leftMs === Number.POSITIVE_INFINITY) return text;
   return `${text}, for up to about ${formatDuration(Math.ceil(leftMs / 1000) * 1000)}`;
 }
 
-/** When enough of the node's tasks have ended: wall-clock ms; Infinity: nobody knows. */
-function roomAt(node: FleetNode, { resources, gpus }: Demand, { taskOf, wallMs }: Known): number {
+/**
+ * Estimates the wall-clock time at which the node will have enough capacity, or Infinity if
+ * unknown.
+ */
+function capacityAt(
+  node: FleetNode,
+  { resources, gpus }: Demand,
+  { taskOf, wallMs }: WaitContext,
+): number {
   let milliCpus = node.capacity.milliCpus - node.reserved.milliCpus;
   let memoryBytes = Math.min(
     node.capacity.memoryBytes - node.reserved.memoryBytes,
@@ -146,7 +161,7 @@ function roomAt(node: FleetNode, { resources, gpus }: Demand, { taskOf, wallMs }
   return Number.POSITIVE_INFINITY;
 }
 
-/** By its timeout, or by how far it says it is: wall-clock ms; Infinity: nobody knows. */
+/** Estimates a task's wall-clock end time from its timeout and progress, or Infinity if unknown. */
 function endOf({ record }: ActiveTask, wallMs: number): number {
   const { spec, startedAt, reason } = record;
   if (spec.lifetime === 'service') return Number.POSITIVE_INFINITY;

@@ -1,3 +1,4 @@
+/** Tests of schedule due times, missed runs and overlap policies. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { dueRun, neverRun, nextRun, type ScheduleRecord } from './schedule.ts';
@@ -18,7 +19,7 @@ function daily(changes: Partial<ScheduleRecord> = {}): ScheduleRecord {
   };
 }
 
-/** The next runs from a moment on. */
+/** Returns the next `count` run times after `from`, in UTC. */
 function runsFrom(schedule: Pick<ScheduleRecord, 'cron' | 'zone'>, from: string, count: number) {
   let at = Date.parse(from);
   return Array.from({ length: count }, () => {
@@ -27,7 +28,7 @@ function runsFrom(schedule: Pick<ScheduleRecord, 'cron' | 'zone'>, from: string,
   });
 }
 
-test('a day whose clock is changed has one run, and its hours have one each', () => {
+test('a daylight saving change neither skips nor repeats daily and hourly runs', () => {
   const spring = ['03-28T01:30', '03-29T01:00', '03-30T00:30'];
   assert.deepEqual(runsFrom(berlin, '2026-03-27T12:00Z', 3), spring);
   const autumn = ['10-24T00:30', '10-25T00:30', '10-26T01:30'];
@@ -37,19 +38,19 @@ test('a day whose clock is changed has one run, and its hours have one each', ()
   assert.deepEqual(runsFrom(hourly, '2026-10-24T23:30Z', 3), hours);
 });
 
-test('what is no schedule or no zone is refused, and what never comes is known', () => {
+test('invalid expressions and time zones are rejected, and an impossible date returns null', () => {
   const details =
     (cron: string, zone = 'UTC') =>
     () =>
       nextRun({ cron, zone }, 0);
   for (const wrong of ['', 'x', '* * * *', '* * * * * *', '61 * * * *', '1h']) {
-    assert.throws(details(wrong), { message: 'the schedule cannot be read' }, wrong);
+    assert.throws(details(wrong), { message: 'invalid cron expression' }, wrong);
   }
-  assert.throws(details('@daily', 'Mars/Base'), { message: 'there is no such time zone' });
+  assert.throws(details('@daily', 'Mars/Base'), { message: 'unknown time zone' });
   assert.equal(nextRun({ cron: '0 0 31 2 *', zone: 'UTC' }, 0), null);
 });
 
-test('of runs that were missed one is made up for, or none', () => {
+test('missed runs cause one catch-up run or none, depending on the policy', () => {
   const now = Date.parse('2026-06-10T12:00Z');
   const progress = { ...neverRun, nextAt: Date.parse('2026-06-01T00:30Z') };
   const late = dueRun(daily(), progress, now, false);
@@ -63,7 +64,7 @@ test('of runs that were missed one is made up for, or none', () => {
   );
 });
 
-test('after the clock was ahead, it runs again as soon as it should', () => {
+test('the due time is corrected after the clock was ahead', () => {
   const now = Date.parse('2026-06-10T12:00Z');
   const ahead = dueRun(daily(), { ...neverRun, nextAt: now }, now + 100 * 24 * 3_600_000, false);
   assert.equal(ahead.isStarted, true);
@@ -72,12 +73,12 @@ test('after the clock was ahead, it runs again as soon as it should', () => {
     [right.isStarted, right.progress.nextAt],
     [false, Date.parse('2026-06-11T00:30Z')],
   );
-  // The hour from 2 to 3 comes twice: what ran at half past two has run.
+  // The hour from 02:00 to 03:00 repeats, but the 02:30 run must not.
   const ran = { ...neverRun, nextAt: Date.parse('2026-10-26T01:30Z') };
   assert.equal(dueRun(daily(), ran, Date.parse('2026-10-25T01:10Z'), false).progress, ran);
 });
 
-test('while a run goes on, the next is left out, runs beside it, or takes its place', () => {
+test('an overlapping run is skipped, allowed or replaces the active one', () => {
   const progress = { ...neverRun, nextAt: 1000 };
   const due = (overlap: ScheduleRecord['overlap']) => {
     const { isStarted, isReplacing } = dueRun(daily({ overlap }), progress, 1000, true);
@@ -93,7 +94,7 @@ test('while a run goes on, the next is left out, runs beside it, or takes its pl
   );
 });
 
-test('a paused schedule forgets when it was due', () => {
+test('pausing a schedule clears its due time', () => {
   const paused = dueRun(daily({ isPaused: true }), { ...neverRun, nextAt: 1000 }, 2000, false);
   assert.equal(paused.progress.nextAt, null);
   const again = dueRun(daily(), paused.progress, 2000, false);

@@ -1,48 +1,61 @@
+/**
+ * The state of a schedule, and the rules that decide when a run starts, is skipped or replaces
+ * another.
+ */
 import { Cron } from 'croner';
 import { MusterError } from '../../../lib/errors.ts';
 import type { TaskSpec } from '../../model/spec.ts';
 import type { TaskState } from '../../model/states.ts';
 
-/** What becomes of a run while the one before goes on: it is left out, or runs too, or takes its place. */
+/**
+ * What to do if a run is due while the previous one is active: skip it, run both, or cancel the old
+ * one.
+ */
 export const overlaps = ['skip', 'allow', 'replace'] as const;
-/** What becomes of runs that were due while no controller ran: one for all of them, or none. */
+/**
+ * What to do about runs that were due while the controller was down: run once for all of them, or
+ * skip.
+ */
 export const missedRuns = ['run', 'skip'] as const;
 
-/** A task that is started again and again, as people want it. Times are wall-clock ms since 1970. */
+/** The stored definition of a recurring task. Times are wall-clock ms since 1970. */
 export interface ScheduleRecord {
   readonly id: string;
   readonly owner: string;
   readonly createdAt: number;
   readonly spec: TaskSpec;
-  /** Minute, hour, day, month, weekday; or `@daily` and the like. */
+  /**
+   * A five-field cron expression (minute, hour, day, month, weekday), or a macro such as `@daily`.
+   */
   readonly cron: string;
-  /** In which it is what these say, e.g. `Europe/Berlin`. */
+  /** The time zone of the cron expression, such as `Europe/Berlin`. */
   readonly zone: string;
   readonly overlap: (typeof overlaps)[number];
   readonly missed: (typeof missedRuns)[number];
   readonly isPaused: boolean;
 }
 
-/** How far it is: changes in the same commit as its tasks. */
+/** The progress of a schedule. It is updated in the same commit as the schedule's tasks. */
 export interface ScheduleProgress {
-  /** Null: it is to be found out. */
+  /** When the next run is due, or null if that has yet to be computed. */
   readonly nextAt: number | null;
   readonly runs: number;
   readonly skipped: number;
   readonly last: { readonly taskId: string; readonly state: TaskState } | null;
 }
 
-/** Within a repeated hour a run that was there seems due again. */
+/** Tolerance for daylight saving time: in a repeated hour, a past run appears to be due again. */
 const summerTimeMsMax = 2 * 3_600_000;
 
 export const neverRun: ScheduleProgress = { nextAt: null, runs: 0, skipped: 0, last: null };
 
-/** So late a run still counts as in time. */
+/** A run that is at most this late does not count as missed. */
 const inTimeMs = 60_000;
 
 /**
- * When a schedule is due next after this moment, wall-clock ms; null: never. An hour that a change of the
- * clock leaves out or repeats costs no run that is due once a day, and adds none. Throws INVALID_ARGUMENT.
+ * Returns the first due time after `afterMs` in wall-clock ms, or null if there is none. A daily
+ * run happens exactly once on a day with a daylight saving change.
+ * @throws INVALID_ARGUMENT if the cron expression or the time zone is invalid.
  */
 export function nextRun({ cron, zone }: Pick<ScheduleRecord, 'cron' | 'zone'>, afterMs: number) {
   try {
@@ -52,26 +65,27 @@ export function nextRun({ cron, zone }: Pick<ScheduleRecord, 'cron' | 'zone'>, a
     const isZone = error instanceof Error && error.message.includes('timezone');
     throw new MusterError(
       'INVALID_ARGUMENT',
-      isZone ? 'there is no such time zone' : 'the schedule cannot be read',
+      isZone ? 'unknown time zone' : 'invalid cron expression',
       isZone
-        ? { details: zone, suggestion: 'write it like Europe/Berlin, or UTC' }
+        ? { details: zone, suggestion: 'use a name such as Europe/Berlin or UTC' }
         : {
             details: cron,
-            suggestion: "write minute, hour, day, month, weekday: '0 3 * * *' is at 3 every day",
+            suggestion:
+              "use the fields minute, hour, day, month and weekday: '0 3 * * *' runs daily at 03:00",
           },
     );
   }
 }
 
-/** What is due now. */
+/** The decision for one schedule at the current time. */
 export interface DueRun {
   readonly isStarted: boolean;
-  /** The runs before it are to end. */
+  /** Whether the active runs must be cancelled. */
   readonly isReplacing: boolean;
   readonly progress: ScheduleProgress;
 }
 
-/** @param isRunning a run before has not ended */
+/** Decides whether a run starts now. `isRunning` means that an earlier run has not ended. */
 export function dueRun(
   schedule: ScheduleRecord,
   progress: ScheduleProgress,
@@ -82,7 +96,8 @@ export function dueRun(
   const idle = { isStarted: false, isReplacing: false };
   if (schedule.isPaused) return { ...idle, progress: { ...progress, nextAt: null } };
   if (nextAt !== null && nextAt > wallMs) {
-    // It was found out while the clock was ahead: else nothing would run until the clock is there again.
+    // Correct a due time that was computed while the clock was ahead, or nothing would run until
+    // then.
     const due = nextRun(schedule, wallMs);
     const isWrong = due !== null && nextAt - due > summerTimeMsMax;
     return { ...idle, progress: isWrong ? { ...progress, nextAt: due } : progress };
