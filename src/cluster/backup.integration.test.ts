@@ -1,3 +1,4 @@
+/** Tests backup and restore against a real file system and SQLite store. */
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import { mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises';
@@ -12,7 +13,7 @@ import { createBackup, refuseHalfRestored } from './backup.ts';
 import { openIdentity } from './identity/identity-directory.ts';
 import { readMachineMarks } from './identity/local-identity.ts';
 
-/** A backup of a controller with one task, and a home that is not there yet. */
+/** Backs up a controller that has one task. The returned `home` does not exist yet. */
 async function setUp(context: TestContext, { settings = '', isFromHere = true } = {}) {
   const directory = temporaryDirectory(context);
   const [old, backup, home] = ['old', 'backup', 'new'].map((name) => join(directory, name));
@@ -20,7 +21,7 @@ async function setUp(context: TestContext, { settings = '', isFromHere = true } 
   const here = await readMachineMarks(process.env);
   const elsewhere = Object.fromEntries(Object.keys(here).map((mark) => [mark, ['another']]));
   await openIdentity(old, isFromHere ? here : elsewhere);
-  await writeFile(join(old, 'muster.toml'), settings.replace('FOLDER', directory));
+  await writeFile(join(old, 'muster.toml'), settings.replace('DIRECTORY', directory));
   await writeFile(join(old, 'lending.json'), '{"is_on":false}');
   const store = storeAt(context, join(old, 'store.sqlite'));
   await store.open();
@@ -29,7 +30,7 @@ async function setUp(context: TestContext, { settings = '', isFromHere = true } 
   return { directory, backup, home };
 }
 
-test('all that a controller needs comes back, with the rules for lending its machine', async (context) => {
+test('restore recovers all controller state, including the lending rules', async (context) => {
   const startedAt = Date.now();
   const { backup, home } = await setUp(context);
   const { createdAt, isMoved } = await restoreBackup(backup, home);
@@ -41,39 +42,39 @@ test('all that a controller needs comes back, with the rules for lending its mac
   await assert.rejects(restoreBackup(backup, home), { code: 'CONFLICT' });
 });
 
-test('that a backup is of another machine is told', async (context) => {
+test('restore reports that the backup is from another machine', async (context) => {
   if (Object.keys(await readMachineMarks(process.env)).length === 0) {
-    return context.skip('this machine cannot be told from another');
+    return context.skip('this machine has no machine identifiers');
   }
   const { backup, home } = await setUp(context, { isFromHere: false });
   assert.equal((await restoreBackup(backup, home)).isMoved, true);
 });
 
-test('the store goes where the settings say, and never over another one', async (context) => {
-  const settings = 'store = "sqlite:FOLDER/elsewhere/x.db"';
+test('the store is restored to the configured path and never overwrites another store', async (context) => {
+  const settings = 'store = "sqlite:DIRECTORY/elsewhere/x.db"';
   const { directory, backup, home } = await setUp(context, { settings });
   const path = join(directory, 'elsewhere', 'x.db');
   await mkdir(join(directory, 'elsewhere'));
-  await writeFile(path, 'of somebody else');
+  await writeFile(path, 'unrelated store');
   await assert.rejects(restoreBackup(backup, home), { code: 'CONFLICT', details: /x\.db/ });
-  assert.equal(await readFile(path, 'utf8'), 'of somebody else');
+  assert.equal(await readFile(path, 'utf8'), 'unrelated store');
   await rm(path);
   await restoreBackup(backup, home);
   assert.equal(verifyBackup(path).tasks, 1);
   assert.equal(existsSync(join(home, 'store.sqlite')), false);
 });
 
-test('a restore that fails halfway leaves nothing behind, and can be done again', async (context) => {
-  const settings = 'store = "sqlite:FOLDER/file/below/x.db"';
+test('a failed restore leaves no files and can be retried', async (context) => {
+  const settings = 'store = "sqlite:DIRECTORY/file/below/x.db"';
   const { directory, backup, home } = await setUp(context, { settings });
-  await writeFile(join(directory, 'file'), 'where a folder is needed');
+  await writeFile(join(directory, 'file'), 'blocks the store directory');
   await assert.rejects(restoreBackup(backup, home), { code: 'INVALID_CONFIG' });
   assert.deepEqual(await readdir(home), []);
   await rm(join(directory, 'file'));
   await restoreBackup(backup, home);
 });
 
-test('no node starts where a restore was cut short, until it is done again', async (context) => {
+test('an interrupted restore prevents startup until it is repeated', async (context) => {
   const { backup, home } = await setUp(context);
   await mkdir(join(home, 'restore.partial'), { recursive: true });
   await mkdir(join(home, 'identity'));

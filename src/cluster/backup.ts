@@ -1,3 +1,4 @@
+/** Backup and restore of a controller's data directory, and a check for lost controller state. */
 import { createHash } from 'node:crypto';
 import { createReadStream, existsSync } from 'node:fs';
 import {
@@ -28,9 +29,9 @@ import type { MachineMarks } from './identity/model/machine-ids.ts';
 
 const manifestName = 'manifest.json';
 const authorityDirectory = 'ca';
-/** What the secrets in the store are encrypted with. */
+/** Holds the key that encrypts the secrets in the store. */
 export const secretsDirectory = 'secrets';
-/** What a controller needs beside its store: keys, inputs and standard input of waiting tasks. */
+/** Controller state outside the store: keys, and the input files and stdin of queued tasks. */
 const copiedDirectories = ['identity', authorityDirectory, secretsDirectory, 'blobs', 'stdin'];
 const copiedFiles = ['muster.toml', 'lending.json'];
 
@@ -44,8 +45,8 @@ const Manifest = Type.Object({
 type Manifest = Static<typeof Manifest>;
 
 /**
- * Writes a backup of this controller into a new folder (0700: it holds the CA's key) while it runs.
- * Rejects with CONFLICT when the folder has anything in it, STORAGE_FULL.
+ * Writes a backup of a running controller to a new directory, with mode 0700 because it holds the
+ * CA key. Rejects with CONFLICT if the directory is not empty, or with STORAGE_FULL.
  */
 export async function createBackup(
   home: string,
@@ -53,20 +54,22 @@ export async function createBackup(
   directory: string,
   clock: Clock,
 ): Promise<readonly string[]> {
-  refuseNames(directory, await readdir(directory).catch(() => []));
+  assertEmpty(directory, await readdir(directory).catch(() => []));
   const partial = `${directory}.partial`;
   await rm(partial, { recursive: true, force: true });
   try {
     await mkdir(dirname(partial), { recursive: true });
-    // Must be new: in a folder that others may write to, one of theirs would get the keys.
+    // Fail if it exists: under a shared parent, another user could create it first and read the
+    // keys.
     await mkdir(partial, { mode: 0o700 });
-    // The CA may be replaced meanwhile: of the keys before and after, the store says which one counts.
-    await copyIfThere(join(home, authorityDirectory), join(partial, authorityDirectory));
+    // The CA may be rotated during the backup, so copy its keys both before and after the store.
+    // The store records which one is current.
+    await copyIfExists(join(home, authorityDirectory), join(partial, authorityDirectory));
     await store.backup(join(partial, storeFileName));
     verifyBackup(join(partial, storeFileName));
     for (const name of [...copiedDirectories, ...copiedFiles])
-      await copyIfThere(join(home, name), join(partial, name));
-    const manifest = await describe(partial, clock.wallNow());
+      await copyIfExists(join(home, name), join(partial, name));
+    const manifest = await buildManifest(partial, clock.wallNow());
     await writeFile(join(partial, manifestName), JSON.stringify(manifest, null, 1), {
       mode: 0o600,
     });
@@ -79,23 +82,23 @@ export async function createBackup(
   }
 }
 
-/** Throws CONFLICT when there are any: nothing that is in a folder is written over. */
-function refuseNames(directory: string, names: readonly string[]): void {
+/** Throws CONFLICT unless `names` is empty, so that existing files are never overwritten. */
+function assertEmpty(directory: string, names: readonly string[]): void {
   if (names.length === 0) return;
-  throw new MusterError('CONFLICT', 'the folder is not empty', {
-    details: `${directory} holds ${names.slice(0, 5).join(', ')}`,
-    suggestion: 'name a new folder, or move what is there away first',
+  throw new MusterError('CONFLICT', 'the directory is not empty', {
+    details: `${directory} contains ${names.slice(0, 5).join(', ')}`,
+    suggestion: 'use a new directory, or move the existing files first',
   });
 }
 
-async function copyIfThere(from: string, to: string): Promise<void> {
+async function copyIfExists(from: string, to: string): Promise<void> {
   const found = await stat(from).catch(() => undefined);
   if (!found) return;
   await mkdir(dirname(to), { recursive: true, mode: 0o700 });
   await cp(from, to, { recursive: true, preserveTimestamps: true });
 }
 
-async function describe(directory: string, wallNow: number): Promise<Manifest> {
+async function buildManifest(directory: string, wallNow: number): Promise<Manifest> {
   const found = await readdir(directory, { recursive: true, withFileTypes: true });
   const described = [];
   for (const entry of found) {
@@ -108,31 +111,34 @@ async function describe(directory: string, wallNow: number): Promise<Manifest> {
   return { format: 1, created_at: new Date(wallNow).toISOString(), files: described };
 }
 
-/** SHA-256 of a file, in hexadecimal. */
+/** Returns the SHA-256 digest of a file as hexadecimal. */
 async function hashOf(path: string): Promise<string> {
   const hash = createHash('sha256');
   await pipeline(createReadStream(path), hash);
   return hash.digest('hex');
 }
 
-/** In MUSTER_HOME, which may be a mount of its own. While it is there, what is beside it is not whole. */
+/**
+ * Staging directory for a restore. It is inside MUSTER_HOME, which may be a separate mount. While
+ * it exists, the rest of the data directory is incomplete.
+ */
 const partialName = 'restore.partial';
 
 export interface RestoredBackup {
-  /** Their paths in the backup. */
+  /** Paths of the restored files, relative to the backup directory. */
   readonly files: readonly string[];
-  /** When the backup was made, ISO 8601. */
+  /** Creation time of the backup, in ISO 8601 format. */
   readonly createdAt: string;
-  /** It is of another machine than this one. */
+  /** True if the backup was taken on a different machine. */
   readonly isMoved: boolean;
 }
 
 /**
- * Brings a backup back into an empty data folder, after every file was found to be what was written: all of
- * it or nothing. Rejects with CONFLICT when something is there, INVALID_ARGUMENT when the backup is damaged,
- * STORAGE_FULL.
- * @param marks of this machine
- * @param findStore where the settings of the backup want the store to be
+ * Verifies every checksum, then restores a backup into an empty data directory, either completely
+ * or not at all. Rejects with CONFLICT if the directory is not empty, INVALID_ARGUMENT if the
+ * backup is corrupt, or STORAGE_FULL.
+ * @param marks Identifiers of this machine.
+ * @param findStore Returns the store path according to the configuration in the backup.
  */
 export async function restoreBackup(
   { directory, home, marks }: { directory: string; home: string; marks: MachineMarks },
@@ -144,11 +150,11 @@ export async function restoreBackup(
   await mkdir(home, { recursive: true, mode: 0o700 });
   const unlock = await lockHome(home);
   try {
-    await emptyHalfRestored(home);
-    refuseNames(home, await namesIn(home));
-    if (await succeeds(access(store))) refuseNames(dirname(store), [basename(store)]);
+    await cleanInterruptedRestore(home);
+    assertEmpty(home, await namesIn(home));
+    if (await succeeds(access(store))) assertEmpty(dirname(store), [basename(store)]);
     await chmod(home, 0o700);
-    await bringBack({ directory, files, home, store });
+    await restoreFiles({ directory, files, home, store });
     const { kind } = await openIdentity(home, marks);
     return { files, createdAt: manifest.created_at, isMoved: kind === 'moved' };
   } catch (error) {
@@ -158,12 +164,12 @@ export async function restoreBackup(
   }
 }
 
-/** Rejects with INVALID_CONFIG when a restore into this data folder was cut short. */
+/** Rejects with INVALID_CONFIG if a restore into this data directory was interrupted. */
 export async function refuseHalfRestored(home: string): Promise<void> {
   if (!(await succeeds(access(join(home, partialName))))) return;
-  throw new MusterError('INVALID_CONFIG', 'a restore into this data folder was cut short', {
-    details: `${home} holds only a part of the backup`,
-    suggestion: 'do it again: muster restore FOLDER',
+  throw new MusterError('INVALID_CONFIG', 'a restore into this data directory was interrupted', {
+    details: `${home} contains only part of the backup`,
+    suggestion: 'run the restore again: muster restore BACKUP',
   });
 }
 
@@ -174,7 +180,7 @@ interface Restore {
   readonly store: string;
 }
 
-async function bringBack({ directory, files, home, store }: Restore): Promise<void> {
+async function restoreFiles({ directory, files, home, store }: Restore): Promise<void> {
   const partial = join(home, partialName);
   const inHome = relative(home, store);
   const isInHome = !inHome.startsWith('..');
@@ -182,7 +188,7 @@ async function bringBack({ directory, files, home, store }: Restore): Promise<vo
   try {
     await mkdir(partial, { mode: 0o700 });
     for (const path of files) {
-      await copyIfThere(
+      await copyIfExists(
         join(directory, path),
         path === storeFileName ? newStore : join(partial, path),
       );
@@ -198,15 +204,18 @@ async function bringBack({ directory, files, home, store }: Restore): Promise<vo
     await rm(partial, { recursive: true });
     await syncPath(home);
   } catch (error) {
-    await emptyHalfRestored(home);
-    // Where its folder is missing there is nothing to delete: what counts is the first error.
+    await cleanInterruptedRestore(home);
+    // This fails if the parent directory is missing. Report the original error instead.
     if (!isInHome) await rm(newStore, { force: true }).catch(() => {});
     throw error;
   }
 }
 
-/** No node starts in such a folder, so that all in it is of the restore that was cut short. */
-async function emptyHalfRestored(home: string): Promise<void> {
+/**
+ * Cleans up after an interrupted restore. A node refuses to start in such a directory, so all of
+ * its contents came from that restore.
+ */
+async function cleanInterruptedRestore(home: string): Promise<void> {
   if (!(await succeeds(access(join(home, partialName))))) return;
   const others = (await namesIn(home)).filter((name) => name !== partialName);
   for (const name of [...others, partialName]) await rm(join(home, name), { recursive: true });
@@ -228,11 +237,11 @@ async function checkedManifest(directory: string): Promise<Manifest> {
   for (const file of manifest.files) {
     const path = join(directory, file.path);
     if (relative(directory, path).startsWith('..'))
-      throw damaged(file.path, 'leads out of the backup');
+      throw corruptBackupError(file.path, 'is outside the backup directory');
     const hash = await hashOf(path).catch((error: unknown) => {
-      throw damaged(file.path, error instanceof Error ? error.message : String(error));
+      throw corruptBackupError(file.path, error instanceof Error ? error.message : String(error));
     });
-    if (hash !== file.sha256) throw damaged(file.path, 'was changed since');
+    if (hash !== file.sha256) throw corruptBackupError(file.path, 'does not match its checksum');
   }
   verifyBackup(join(directory, storeFileName));
   return manifest;
@@ -243,22 +252,22 @@ async function readManifest(directory: string): Promise<Manifest> {
     const manifest: unknown = JSON.parse(await readFile(join(directory, manifestName), 'utf8'));
     if (matches(Manifest, manifest)) return manifest;
   } catch (error) {
-    throw damaged(manifestName, error instanceof Error ? error.message : String(error));
+    throw corruptBackupError(manifestName, error instanceof Error ? error.message : String(error));
   }
-  throw damaged(manifestName, 'is of an unknown form');
+  throw corruptBackupError(manifestName, 'has an unknown format');
 }
 
-function damaged(path: string, what: string): MusterError {
-  return new MusterError('INVALID_ARGUMENT', 'this is no complete backup', {
+function corruptBackupError(path: string, what: string): MusterError {
+  return new MusterError('INVALID_ARGUMENT', 'the backup is incomplete or corrupt', {
     details: `${path} ${what}`,
     suggestion: 'use another backup',
   });
 }
 
 /**
- * Why a node that does not run could not start with what is in its data folder; null: it could. Changes
- * nothing, and reads the whole store of a controller, during which nothing else is done.
- * @param roles of the node; null: it is in no cluster, or we may not read it
+ * Checks whether a stopped node could start from its data directory, and returns the error or null.
+ * Changes nothing, but blocks the event loop while it reads a controller's entire store.
+ * @param roles The node's roles; null if it is not in a cluster or its membership is unreadable.
  */
 export async function stateProblem(
   home: string,
@@ -269,28 +278,31 @@ export async function stateProblem(
     await refuseHalfRestored(home);
     const hasAuthority = (await readAuthorityFiles(home)).length > 0;
     if (roles === null) {
-      // A first start that was cut short has an identity, and goes on with the next.
+      // An interrupted first start leaves an identity behind, and the next start resumes from it.
       const isLost = hasAuthority && !existsSync(identityDirectory(home));
-      return isLost ? lost('its identity', `${identityDirectory(home)} is missing`) : null;
+      return isLost
+        ? lostStateError('its identity', `${identityDirectory(home)} is missing`)
+        : null;
     }
     if (!roles.includes('controller')) return null;
-    if (!hasAuthority) return lost('the key of its cluster', `${home}/ca is incomplete`);
+    if (!hasAuthority) return lostStateError('its CA key', `${home}/ca is incomplete`);
     const store = findStore();
     const { hasCluster } = verifyBackup(store);
-    return hasCluster ? null : lost('its cluster', `${store} knows none`);
+    return hasCluster ? null : lostStateError('its cluster record', `${store} contains no cluster`);
   } catch (error) {
     const problem = toMusterError(error);
-    // Of a newer Muster, or half restored: that says what to do itself.
+    // A store from a newer version or an interrupted restore: the error has its own suggestion.
     if (problem.code === 'INVALID_CONFIG') return problem;
-    // Anything else is no fault of the store: a daemon that does not answer may have it, for example.
+    // Other errors do not indicate damage. For example, an unresponsive daemon may hold the store's
+    // lock.
     const isLost = problem.code === 'NOT_FOUND' || problem.code === 'INVALID_ARGUMENT';
-    return isLost ? lost('its store', problem.details ?? problem.message) : null;
+    return isLost ? lostStateError('its store', problem.details ?? problem.message) : null;
   }
 }
 
-function lost(what: string, details: string): MusterError {
+function lostStateError(what: string, details: string): MusterError {
   return new MusterError('INVALID_CONFIG', `this controller has lost ${what}`, {
     details,
-    suggestion: 'bring it back from a backup, into an empty MUSTER_HOME: muster restore FOLDER',
+    suggestion: 'restore a backup into an empty MUSTER_HOME: muster restore BACKUP',
   });
 }

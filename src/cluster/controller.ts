@@ -1,3 +1,6 @@
+/**
+ * Controller handlers for the cluster-wide endpoints: the status summary and the cluster details.
+ */
 import type { Clock } from '../lib/ports/clock.ts';
 import { isoTime } from '../lib/wall-time.ts';
 import type { Alerts } from '../observability/alerts/controller/alerts.ts';
@@ -12,10 +15,10 @@ import type { ClusterView, ControllerView, cluster as endpoints, StatusView } fr
 import type { ClusterRecord } from './identity/model/node-record.ts';
 import type { Authority } from './identity/ports.ts';
 
-/** The node that answers, for people. */
+/** Display information about the node that serves the request. */
 export type ThisNode = StatusView['node'];
 
-/** What the operations on the cluster are made of. */
+/** Dependencies of `clusterOperations`. */
 export interface ClusterOperationsDeps {
   readonly queue: Queue;
   readonly clock: Clock;
@@ -29,7 +32,7 @@ export interface ClusterOperationsDeps {
   controllers(): readonly ControllerView[];
 }
 
-/** The cluster as a whole. */
+/** Creates the handlers for cluster status and cluster details. */
 export function clusterOperations(
   deps: ClusterOperationsDeps,
 ): Operations<typeof endpoints, unknown> {
@@ -72,7 +75,7 @@ function nodeCounts(nodes: readonly NodeStatus[]): StatusView['nodes'] {
   return counts;
 }
 
-/** Of the nodes that are there. */
+/** Sums the capacity and the reservations of the online nodes. */
 function resourceSums(online: readonly NodeStatus[]): StatusView['resources'] {
   const sum = (of: (node: NodeStatus) => number) => sumOf(online.map(of));
   return {
@@ -86,11 +89,11 @@ function resourceSums(online: readonly NodeStatus[]): StatusView['resources'] {
 }
 
 function footprintOf(online: readonly NodeStatus[]): StatusView['footprint'] {
-  const own = online.map(({ metrics }) => metrics.muster);
+  const footprints = online.map(({ metrics }) => metrics.muster);
   return {
-    cpu_percent: Math.round(10 * sumOf(own.map((it) => it?.cpu_percent ?? 0))) / 10,
-    memory_bytes: sumOf(own.map((it) => it?.memory_bytes ?? 0)),
-    network_bytes_per_s: Math.round(sumOf(own.map((it) => it?.network_bytes_per_s ?? 0))),
+    cpu_percent: Math.round(10 * sumOf(footprints.map((it) => it?.cpu_percent ?? 0))) / 10,
+    memory_bytes: sumOf(footprints.map((it) => it?.memory_bytes ?? 0)),
+    network_bytes_per_s: Math.round(sumOf(footprints.map((it) => it?.network_bytes_per_s ?? 0))),
   };
 }
 
@@ -98,7 +101,7 @@ export function sumOf(values: readonly number[]): number {
   return values.reduce((sum, value) => sum + value, 0);
 }
 
-/** The cluster, and where its controllers are now. */
+/** Builds the API view of the cluster, with the current controller addresses. */
 export function clusterView(
   cluster: ClusterRecord,
   controllers: readonly ControllerView[],
@@ -113,7 +116,7 @@ export function clusterView(
   };
 }
 
-/** Every state with its count. */
+/** Returns a count for every task state, with 0 for missing states. */
 export function allCounts(
   counts: Readonly<Partial<Record<TaskState, number>>>,
 ): Record<TaskState, number> {

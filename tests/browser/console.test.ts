@@ -123,7 +123,7 @@ test('how a machine is lent is shown and changed, and what makes no sense is ref
   const form = page.getByRole('dialog');
   await form.getByLabel('Hours').fill('montag');
   await form.getByRole('button', { name: 'Save' }).click();
-  await form.getByText("'montag' is no day").waitFor();
+  await form.getByText("'montag' is not one of").waitFor();
   await form.getByLabel('Hours').fill('');
   await form.getByLabel('CPUs').fill('0.5');
   await form.getByRole('button', { name: 'Save' }).click();

@@ -60,7 +60,7 @@ describe('replacing the CA of a running cluster', () => {
       return behind.map(({ name }) => name).join() === away.name;
     });
     const again = await controller.muster(['ca', 'regen', '--yes']);
-    assert.match(again.stderr, /being replaced already/);
+    assert.match(again.stderr, /rotation is already in progress/);
     for (const node of [controller, worker]) assert.equal((await withKey(key, node)).exitCode, 0);
 
     await away.up();

@@ -66,7 +66,7 @@ describe('muster doctor names what stands in the way', () => {
   test('multicast that is filtered', async () => {
     const report = finding(await examine(pi), 'multicast');
     assert.equal(report.level, 'blocker');
-    assert.match(report.summary, /filtered: 0 of 2 others are heard by multicast, 0 of 2 hear/);
+    assert.match(report.summary, /filtered: receiving multicast from 0 of 2 peers; 0 of 2 receive/);
     await bed.lan.passMulticast();
   });
 
@@ -76,24 +76,31 @@ describe('muster doctor names what stands in the way', () => {
       const found = await examine(pi);
       return found.healthy && found;
     });
-    assert.match(finding(report, 'multicast').summary, /^2 of 2 .* 2 of 2 hear this node$/);
-    assert.match(finding(report, 'peer:nas').summary, /both ways, gossip, https, link$/);
-    assert.match(finding(report, 'peer:box').summary, /both ways, gossip, https$/);
+    assert.match(
+      finding(report, 'multicast').summary,
+      /from 2 of 2 peers; 2 of 2 receive it from this node$/,
+    );
+    assert.match(finding(report, 'peer:nas').summary, /both directions, gossip, https, link$/);
+    assert.match(finding(report, 'peer:box').summary, /both directions, gossip, https$/);
     const { stdout } = await pi.muster(['doctor'], { env: noTimeServers });
     assert.match(stdout, /Nothing stands in the way/);
   });
 
   test('what gets through in one direction only, seen from both ends', async () => {
     await bed.lan.dropOneWay(box.machine, pi.machine);
-    await blocker(pi, 'peer:box', /hears this node, but what it sends here gets lost \(one way\)/);
-    await blocker(box, 'peer:pi', /is heard here, but what this node sends to it gets lost/);
+    await blocker(
+      pi,
+      'peer:box',
+      /receives packets from this node, but its replies are lost \(one way\)/,
+    );
+    await blocker(box, 'peer:pi', /reaches this node, but packets sent to it are lost/);
     assert.equal(finding(await examine(pi), 'peer:nas').level, 'ok');
     await bed.lan.healOneWay(box.machine, pi.machine);
   });
 
   test('an MTU that is too small on the way', async () => {
     await bed.lan.limitFrames(box.machine, 1000);
-    await blocker(pi, 'peer:box', /large ones get lost: the MTU/);
+    await blocker(pi, 'peer:box', /large ones are lost: the path MTU/);
     await bed.lan.limitFrames(box.machine, 1500);
   });
 
@@ -102,7 +109,7 @@ describe('muster doctor names what stands in the way', () => {
       iif lo accept; udp dport 7946 drop; ct state established,related accept; }; }`;
     const set = await pi.machine.execute('nft', ['-f', '-'], { stdin: rules });
     assert.equal(set.exitCode, 0, set.stderr);
-    await blocker(pi, 'peer:nas', /does not reach the gossip port here/);
+    await blocker(pi, 'peer:nas', /do not reach the local gossip port/);
     assert.match(finding(await examine(pi), 'firewall').summary, /inet wall in/);
     await pi.machine.expect('nft', 'delete', 'table', 'inet', 'wall');
   });
@@ -112,7 +119,7 @@ describe('muster doctor names what stands in the way', () => {
       udp dport 7946 drop; }; }`;
     const set = await box.machine.execute('nft', ['-f', '-'], { stdin: rules });
     assert.equal(set.exitCode, 0, set.stderr);
-    await blocker(pi, 'peer:box', /is reached by TCP, but answers no datagram/);
+    await blocker(pi, 'peer:box', /is reachable over TCP, but does not respond over UDP/);
     await box.machine.expect('nft', 'delete', 'table', 'inet', 'wall');
   });
 
@@ -126,7 +133,7 @@ describe('muster doctor names what stands in the way', () => {
     const report = reportOf(await pi.machine.execute('faketime', wrong, { env }));
     const { level, summary, suggestion } = finding(report, 'certificate');
     assert.equal(level, 'blocker');
-    assert.match(summary, /not valid yet: the clock of this machine is behind/);
+    assert.match(summary, /not valid yet: the local clock is behind/);
     assert.match(suggestion ?? '', /set the clock/);
   });
 
@@ -143,12 +150,15 @@ describe('muster doctor names what stands in the way', () => {
   test('a newcomer hears the cluster; then one on an interface that nobody reaches, with flags', async () => {
     const lone = await bed.node('lone');
     const found = finding(await examine(lone), 'clusters');
-    assert.match(found.summary, /^clusters heard here: home at 10\.77\.0\.\d:7443$/);
+    assert.match(found.summary, /^clusters discovered: home at 10\.77\.0\.\d:7443$/);
     await lone.machine.expect('ip', 'link', 'add', 'docker0', 'type', 'bridge');
     await lone.machine.expect('ip', 'address', 'add', '172.17.0.1/16', 'dev', 'docker0');
     await lone.machine.expect('ip', 'link', 'set', 'docker0', 'up');
     await lone.up({ args: ['--bind', '172.17.0.1', '--gossip-encryption', 'off'] });
-    assert.match(finding(await examine(lone), 'gossip').summary, /runs with other settings/);
+    assert.match(
+      finding(await examine(lone), 'gossip').summary,
+      /runs with different gossip settings/,
+    );
     await blocker(lone, 'interfaces', /known? .*172\.17\.0\.1.* cannot reach: it is on docker0/);
     await lone.stop();
   });

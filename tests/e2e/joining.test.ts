@@ -149,7 +149,7 @@ describe('joining a cluster', () => {
     const isRefused = async () => {
       const { exitCode, stderr } = await node.muster(['nodes', 'list']);
       assert.equal(exitCode, 5);
-      assert.match(stderr, /no member of the cluster.*muster join --new-identity/s);
+      assert.match(stderr, /not a member of the cluster.*muster join --new-identity/s);
     };
     await isRefused();
     await node.kill();
@@ -159,7 +159,7 @@ describe('joining a cluster', () => {
     await isRefused();
     const { exitCode, stdout } = await node.muster(['doctor']);
     assert.equal(exitCode, 1);
-    assert.match(stdout, /no member of the cluster.*muster join --new-identity/s);
+    assert.match(stdout, /not a member of the cluster.*muster join --new-identity/s);
     await node.powerOff();
     await first.expect('tasks', 'cancel', id);
   });

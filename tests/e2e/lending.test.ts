@@ -27,11 +27,14 @@ describe('machines that are lent', () => {
     await laptop.expect('lend', 'set', '--hours', otherHours());
     const id = await controller.submit(['--node', 'laptop'], 'true');
     const why = await controller.expect('why', id);
-    assert.match(why, /laptop +no +lending: its owner lends it \w+ 03:00-03:02, next at/);
+    assert.match(why, /laptop +no +lending: outside lending hours \(\w+ 03:00-03:02\), next at/);
     const { lending } = await controller.json<NodeDetailView>('nodes', 'show', 'laptop');
     assert.equal(lending?.is_open, false);
     assert.match(await controller.expect('nodes', 'list'), /laptop +online, not lent/);
-    assert.match(await controller.expect('events'), /node\.withheld +laptop +its owner lends it/);
+    assert.match(
+      await controller.expect('events'),
+      /node\.withheld +laptop +outside lending hours/,
+    );
     await laptop.expect('lend', 'set', '--hours', 'always');
     await controller.untilTask(id, 'has run', ({ state }) => state === 'completed');
   });

@@ -83,9 +83,9 @@ describe('membership in the daemon', () => {
     const killedAt = Date.now();
     await third.kill();
     const suspect = await untilState(third, 'suspect');
-    assert.equal(suspect.cause, 'its link closed');
+    assert.equal(suspect.cause, 'control link closed');
     const offline = await untilState(third, 'offline');
-    assert.match(offline.cause, /^gossip calls it failed \d+\.\d s after its link closed$/);
+    assert.match(offline.cause, /^gossip reports failure \d+\.\d s after the control link closed$/);
     await untilMembers([first, second], 'first alive, second alive, third failed');
     await following;
     const afterMs = (type: string) => (seen.get(type) ?? Number.NaN) - killedAt;
@@ -127,7 +127,7 @@ describe('membership in the daemon', () => {
 
   test('a node that goes on purpose has left, and no controller is needed to see who is there', async () => {
     await third.down();
-    assert.equal((await untilState(third, 'left')).cause, 'it left on purpose');
+    assert.equal((await untilState(third, 'left')).cause, 'shut down gracefully');
     await untilMembers([first, second], 'first alive, second alive, third left');
     await first.kill();
     await untilMembers([second], 'first failed, second alive, third left');

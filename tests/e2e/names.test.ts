@@ -126,7 +126,7 @@ describe('a machine of people who trust the cluster', () => {
     await nas.up({ env: { MUSTER_NAME: 'gpu-box' } });
     await until('all call it gpu-box', () => isCalled('gpu-box'));
     const { stderr } = await first.muster(['nodes', 'rename', 'gpu-box', 'rig']);
-    assert.match(stderr, /from its own settings/);
+    assert.match(stderr, /set in its configuration file/);
     const events = await (await first.client()).request('GET /events', { kind: 'node' });
     const renamed = events.filter(({ type }) => type === 'node.renamed');
     assert.deepEqual(

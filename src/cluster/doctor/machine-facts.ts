@@ -1,3 +1,4 @@
+/** Collects host information for `muster doctor`, and probes the TCP ports of other nodes. */
 import { execFile } from 'node:child_process';
 import { constants } from 'node:fs';
 import { access, mkdtemp, readFile, rm, statfs } from 'node:fs/promises';
@@ -21,7 +22,7 @@ import { PciGpus } from '../inventory/probes/pci-gpus.ts';
 import { type MachineFacts, programNames, type ServerFacts } from './model/facts.ts';
 
 const run = promisify(execFile);
-/** What installs packages, by the program that does it. */
+/** Install commands, keyed by package manager. */
 const installers = {
   'apt-get': 'apt-get install',
   dnf: 'dnf install',
@@ -29,7 +30,9 @@ const installers = {
   pacman: 'pacman -S',
   zypper: 'zypper install',
 };
-/** Settings that forbid unprivileged user namespaces: the value that does, and one that does not. */
+/**
+ * Sysctls that can disable unprivileged user namespaces, as [name, blocking value, allowing value].
+ */
 const namespaceSettings = [
   ['kernel.apparmor_restrict_unprivileged_userns', '1', '0'],
   ['kernel.unprivileged_userns_clone', '0', '1'],
@@ -37,7 +40,7 @@ const namespaceSettings = [
 ] as const;
 const commandTimeoutMs = 2000;
 
-/** What this machine is, as far as its user may see. Never rejects. */
+/** Collects the host information that the current user can read. Never rejects. */
 export async function readMachineFacts(
   home: string,
   env: NodeJS.ProcessEnv,
@@ -58,7 +61,7 @@ export async function readMachineFacts(
   const sudo = process.getuid?.() === 0 ? '' : 'sudo ';
   const pci = await new PciGpus(new KernelFiles()).find().catch(() => []);
   return {
-    sandboxSettings: await forbiddingSettings(),
+    sandboxSettings: await blockingSysctls(),
     hasNvidiaCard: pci.some(({ vendor }) => vendor === 'nvidia'),
     installCommand: `${sudo}${found?.[1] ?? installers['apt-get']}`,
     system: `${platform()} ${release()} ${arch()}`,
@@ -76,7 +79,7 @@ export async function readMachineFacts(
   };
 }
 
-/** As a node does it that runs as root: others have no containers. */
+/** Looks for a container engine as the daemon does. Only nodes that run as root use containers. */
 async function tryEngine(
   env: NodeJS.ProcessEnv,
 ): Promise<Pick<MachineFacts, 'engine' | 'engineProblem'>> {
@@ -92,7 +95,7 @@ async function tryEngine(
   }
 }
 
-async function forbiddingSettings(): Promise<readonly string[]> {
+async function blockingSysctls(): Promise<readonly string[]> {
   const found = await Promise.all(
     namespaceSettings.map(async ([name, forbids, allows]) => {
       const value = await readText(`/proc/sys/${name.replaceAll('.', '/')}`);
@@ -105,8 +108,8 @@ async function forbiddingSettings(): Promise<readonly string[]> {
 async function findPrograms(names: readonly string[]): Promise<Readonly<Record<string, boolean>>> {
   const found = await Promise.all(
     names.map(async (name): Promise<[string, boolean]> => {
-      const here = usualDirectories.map((directory) => isExecutable(join(directory, name)));
-      return [name, (await Promise.all(here)).includes(true)];
+      const checks = usualDirectories.map((directory) => isExecutable(join(directory, name)));
+      return [name, (await Promise.all(checks)).includes(true)];
     }),
   );
   return Object.fromEntries(found);
@@ -117,15 +120,15 @@ async function readDisk(
 ): Promise<Pick<MachineFacts, 'homeProblem' | 'diskFreeBytes'>> {
   try {
     const { bavail, frsize } = await statfs(home);
-    const homeProblem = (await isWritable(home)) ? null : 'it cannot be written by this user';
+    const homeProblem = (await isWritable(home)) ? null : 'not writable by this user';
     return { homeProblem, diskFreeBytes: bavail * frsize };
   } catch {
-    // The first start makes it.
+    // The directory is created on the first start.
     return { homeProblem: null, diskFreeBytes: null };
   }
 }
 
-/** Makes a sandbox as the driver does, around a program that does nothing; null: it works. */
+/** Runs `true` in a sandbox, as the driver would. Returns the error message, or null on success. */
 async function trySandbox(): Promise<string | null> {
   const unprivileged = ['--reuid=65534', '--regid=65534', '--clear-groups'];
   const sandbox = ['bwrap', '--ro-bind', '/', '/', '--unshare-all', '--die-with-parent', 'true'];
@@ -139,7 +142,7 @@ async function trySandbox(): Promise<string | null> {
   }
 }
 
-/** What `muster gpus` says of those that cannot be used, also when no node runs here. */
+/** Describes the unusable GPUs as `muster gpus` does, without needing a running daemon. */
 async function findGpuProblems(): Promise<readonly string[]> {
   const files = new KernelFiles();
   const gpus = new MachineGpus({ files, clock: createSystemClock(), intervalMs: 1000 });
@@ -147,7 +150,7 @@ async function findGpuProblems(): Promise<readonly string[]> {
     await gpus.start();
     return (await gpus.gpus())
       .filter(({ state = 'ok' }) => state !== 'ok')
-      .map(({ id, model, problem }) => `GPU ${id} (${model}): ${problem ?? 'it does not answer'}`);
+      .map(({ id, model, problem }) => `GPU ${id} (${model}): ${problem ?? 'not responding'}`);
   } finally {
     await gpus.stop();
     files.close();
@@ -162,12 +165,12 @@ interface Chain {
   readonly policy?: string;
 }
 
-/** Chains for incoming packets that drop what no rule accepts; null when they cannot be read. */
+/** Lists the nftables input chains whose policy is `drop`. Returns null if they cannot be read. */
 async function refusingChains(): Promise<readonly string[] | null> {
   if (process.getuid?.() !== 0) return null;
   try {
     const { stdout } = await run('nft', ['-j', 'list', 'chains'], { timeout: commandTimeoutMs });
-    // The form of nft's own JSON; what is missing reads as undefined.
+    // This is nft's JSON output format. Missing fields are read as undefined.
     const { nftables = [] } = JSON.parse(stdout) as { nftables?: { chain?: Chain }[] };
     return nftables.flatMap(({ chain }) =>
       chain?.hook === 'input' && chain.policy === 'drop'
@@ -195,13 +198,16 @@ async function readText(path: string): Promise<string | undefined> {
   return readFile(path, 'utf8').catch(() => undefined);
 }
 
-const serverMs = 2000;
-/** `Date` has whole seconds: on average this much has passed since. */
+const probeTimeoutMs = 2000;
+/** The `Date` header is truncated to whole seconds, so on average it is this much behind. */
 const halfSecondMs = 500;
-/** Until a controller that does not want us has closed the connection. */
-const refusalMs = 250;
+/** Time to wait for a controller to close the connection if it rejects this node. */
+const rejectionWaitMs = 250;
 
-/** What came of trying the doors of a member, by name; without credentials that of gossip alone. */
+/**
+ * Probes a member's TCP ports and returns the results by port name. Without credentials, only the
+ * gossip port is probed.
+ */
 export async function openPorts(
   peer: {
     readonly host: string;
@@ -221,12 +227,12 @@ export async function openPorts(
   return { gossip, ...(https && { https }), ...(link && { link }) };
 }
 
-/** Can a TCP connection be opened there? Never rejects. */
+/** Tests whether a TCP connection can be opened. Never rejects. */
 async function probeTcp(to: Endpoint): Promise<ServerFacts> {
   const { promise, resolve } = Promise.withResolvers<string | null>();
-  const socket = connect({ host: to.host, port: to.port, timeout: serverMs });
+  const socket = connect({ host: to.host, port: to.port, timeout: probeTimeoutMs });
   socket.once('connect', () => resolve(null));
-  socket.once('timeout', () => resolve('no answer'));
+  socket.once('timeout', () => resolve('no response'));
   socket.once('error', (error) => resolve(toMusterError(error).message));
   const problem = await promise;
   socket.destroy();
@@ -234,7 +240,7 @@ async function probeTcp(to: Endpoint): Promise<ServerFacts> {
 }
 
 /**
- * Does a controller let us open a link there? It is closed again before it is one: nothing was registered.
+ * Tests whether a controller accepts a control link connection, and closes it without registering.
  * Never rejects.
  */
 async function probeLink(
@@ -243,20 +249,21 @@ async function probeLink(
   clock: Clock,
 ): Promise<ServerFacts> {
   const { promise, resolve } = Promise.withResolvers<string | null>();
-  const cancelDeadline = clock.after(serverMs, () => resolve('no answer'));
+  const cancelDeadline = clock.after(probeTimeoutMs, () => resolve('no response'));
   let cancelWait = () => {};
   const dialled = createTlsDialer(() => credentials)(
     { nodeId: null, ...to },
     {
       lines() {},
       overflow() {},
-      closed: () => resolve('it closes the connection at once: is this node still a member?'),
+      closed: () =>
+        resolve('connection closed immediately; check that this node is still a member'),
     },
   );
   dialled
     .then(() => {
-      // A certificate is refused only after the connection is open.
-      cancelWait = clock.after(refusalMs, () => resolve(null));
+      // A client certificate is rejected only after the connection has opened.
+      cancelWait = clock.after(rejectionWaitMs, () => resolve(null));
     })
     .catch((error: unknown) => resolve(toMusterError(error).message));
   const problem = await promise;
@@ -266,39 +273,43 @@ async function probeLink(
   return { port: to.port, problem, clockAheadMs: null };
 }
 
-/** Does a node of our cluster answer by HTTPS there, and what time is it there? Never rejects. */
+/**
+ * Tests whether a node of this cluster responds over HTTPS, and measures its clock offset. Never
+ * rejects.
+ */
 async function probeHttps(
   to: Endpoint,
   { caPem }: TlsCredentials,
   clock: Clock,
 ): Promise<ServerFacts> {
   const { promise, resolve } = Promise.withResolvers<Omit<ServerFacts, 'port'>>();
-  const asked = request({
+  const healthRequest = request({
     host: to.host,
     port: to.port,
     path: '/health',
     ca: caPem,
-    // What is wrong with its certificate is one of the questions; its address is not in all of them.
+    // Certificate errors are reported as a result. The host name is not checked, because not every
+    // node certificate lists the node's address.
     rejectUnauthorized: false,
     checkServerIdentity: () => undefined,
     agent: false,
-    timeout: serverMs,
+    timeout: probeTimeoutMs,
   });
-  asked.once('response', (response) => {
+  healthRequest.once('response', (response) => {
     const { socket, headers } = response;
     const date = Date.parse(headers.date ?? '');
     const clockAheadMs = Number.isNaN(date) ? null : date + halfSecondMs - clock.wallNow();
     const error = socket instanceof TLSSocket ? socket.authorizationError : null;
-    const problem = error ? `its certificate is not accepted (${String(error)})` : null;
+    const problem = error ? `certificate verification failed (${String(error)})` : null;
     resolve({ problem, clockAheadMs });
     response.destroy();
   });
-  asked.once('timeout', () => resolve({ problem: 'no answer', clockAheadMs: null }));
-  asked.once('error', (error) =>
+  healthRequest.once('timeout', () => resolve({ problem: 'no response', clockAheadMs: null }));
+  healthRequest.once('error', (error) =>
     resolve({ problem: toMusterError(error).message, clockAheadMs: null }),
   );
-  asked.end();
+  healthRequest.end();
   const facts = await promise;
-  asked.destroy();
+  healthRequest.destroy();
   return { port: to.port, ...facts };
 }

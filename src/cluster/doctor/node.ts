@@ -1,3 +1,7 @@
+/**
+ * Runs `muster doctor`: collects facts about the host, clock and network, and passes them to
+ * `diagnose`.
+ */
 import type { NodeDeps } from '../../daemon/node/context.ts';
 import { type MusterError, toMusterError } from '../../lib/errors.ts';
 import { gossipKeys, listOf, textOf } from '../../platform/config/model/config.ts';
@@ -23,7 +27,7 @@ import type {
   ServerFacts,
 } from './model/facts.ts';
 
-/** Members that are asked; more would tell nothing new. */
+/** Maximum number of members to probe. Probing more would add little information. */
 const peersMax = 64;
 
 const unknown: ProbeResult = {
@@ -33,38 +37,45 @@ const unknown: ProbeResult = {
   hearsUs: null,
 };
 
-/** Who this machine is in its cluster; null when it is in none, or we may not read it. */
-interface Standing {
+/**
+ * This node's identity and cluster membership. Null if it is not in a cluster or they are
+ * unreadable.
+ */
+interface LocalMember {
   readonly identity: NodeIdentity;
   readonly membership: JoinAnswer;
 }
 
-/** Another member, and where it should be. Ports are null where nothing is known to listen. */
+/** Another member and its expected address. A port is null if no listener is known. */
 interface KnownPeer {
   readonly name: string;
   readonly host: string;
   readonly gossipPort: number;
   readonly httpsPort: number | null;
   readonly linkPort: number | null;
-  /** As gossip says; null: not known. */
+  /** Gossip status, or null if unknown. */
   readonly status: string | null;
 }
 
-/** How the doctor looks at this machine, whether or not its node runs. Everything has a deadline. */
+/**
+ * System access for the doctor. Works with or without a running daemon. Every call has a timeout.
+ */
 export interface DoctorTools {
-  /** With the problem, when it cannot be known. */
-  readStanding(): Promise<{ readonly standing: Standing | null; readonly problem: unknown }>;
-  /** Why a node could not start with what is in its data folder; null: it could. */
-  stateProblem(standing: Standing | null): Promise<MusterError | null>;
+  /** Reads the identity and membership. `problem` holds the error if they cannot be read. */
+  readStanding(): Promise<{ readonly standing: LocalMember | null; readonly problem: unknown }>;
+  /** Returns the error that would prevent a start from this data directory, or null. */
+  stateProblem(localMember: LocalMember | null): Promise<MusterError | null>;
   readMachine(
     isController: boolean,
   ): Promise<Omit<MachineFacts, 'daemonRuns' | 'identityProblem' | 'takenPorts'>>;
   isPortTaken(port: number): Promise<boolean>;
   askTimeServer(host: string): Promise<{ readonly offsetMs: number; readonly roundTripMs: number }>;
   isContainerNetwork(): Promise<boolean>;
-  /** Why other machines do not reach this address of ours; null when they should. */
+  /**
+   * Returns the reason why other machines cannot reach this local address, or null if they should.
+   */
   whyUnreachable(address: string): Promise<string | null>;
-  /** Tries the doors of a member; without credentials that of gossip alone. */
+  /** Probes a member's TCP ports. Without credentials, only the gossip port is probed. */
   openPorts(
     peer: KnownPeer,
     credentials: TlsCredentials | null,
@@ -72,31 +83,31 @@ export interface DoctorTools {
 }
 
 /**
- * Examines this machine and its network, whether or not the node runs. Takes some seconds, and never
- * hangs: everything it waits for has a deadline.
+ * Checks this machine and its network, with or without a running daemon. Takes a few seconds, and
+ * cannot hang because every step has a timeout.
  */
 export async function examine(
   machine: NodeDeps,
   tools: DoctorTools,
   live: RunningNodeView | null,
 ): Promise<DoctorReport> {
-  const { standing, problem: unread } = await tools.readStanding();
-  const found = unread ?? (live ? live.refusal : await tools.stateProblem(standing));
+  const { standing: localMember, problem: readError } = await tools.readStanding();
+  const found = readError ?? (live ? live.refusal : await tools.stateProblem(localMember));
   const problem = found && identityProblem(found);
   const [machineFacts, clock, network] = await Promise.all([
-    gatherMachine(machine, tools, standing, {
+    gatherMachine(machine, tools, localMember, {
       daemonRuns: live !== null,
       identityProblem: problem,
     }),
-    gatherClock(machine, tools, standing),
-    gatherNetwork(machine, tools, live, standing),
+    gatherClock(machine, tools, localMember),
+    gatherNetwork(machine, tools, live, localMember),
   ]);
   return diagnose({ machine: machineFacts, clock, network });
 }
 
 function identityProblem(error: unknown): IdentityProblem {
   const { message, details = '', suggestion = '', cause } = toMusterError(error);
-  // What a damaged identity hides may be that its files are not ours to read.
+  // A "damaged identity" error may be caused by missing read permission on the files.
   const isForbidden = [error, cause].some(
     (reason) => reason instanceof Error && toMusterError(reason).code === 'PERMISSION_DENIED',
   );
@@ -106,17 +117,17 @@ function identityProblem(error: unknown): IdentityProblem {
 async function gatherMachine(
   { config }: NodeDeps,
   tools: DoctorTools,
-  standing: Standing | null,
+  localMember: LocalMember | null,
   known: Pick<MachineFacts, 'daemonRuns' | 'identityProblem'>,
 ): Promise<MachineFacts> {
-  const isController = standing?.membership.node.roles.includes('controller') ?? true;
+  const isController = localMember?.membership.node.roles.includes('controller') ?? true;
   const servers = ['https', 'gossip', ...(isController ? (['link'] as const) : [])] as const;
   const takenPorts: string[] = [];
-  // Where the daemon cannot be seen, the ports may be its own.
+  // If the daemon is running, or may be running as another user, it may hold the ports itself.
   const isHidden = known.daemonRuns || known.identityProblem?.isForbidden === true;
-  for (const door of isHidden ? [] : servers) {
-    const port = Number(textOf(config, `ports.${door}`));
-    if (await tools.isPortTaken(port)) takenPorts.push(`${door} ${port}`);
+  for (const portName of isHidden ? [] : servers) {
+    const port = Number(textOf(config, `ports.${portName}`));
+    if (await tools.isPortTaken(port)) takenPorts.push(`${portName} ${port}`);
   }
   return { ...(await tools.readMachine(isController)), ...known, takenPorts };
 }
@@ -124,7 +135,7 @@ async function gatherMachine(
 async function gatherClock(
   { config, clock, place }: NodeDeps,
   tools: DoctorTools,
-  standing: Standing | null,
+  localMember: LocalMember | null,
 ): Promise<ClockFacts> {
   const silent: string[] = [];
   const answers: ClockFacts['answers'][number][] = [];
@@ -137,7 +148,7 @@ async function gatherClock(
       }
     }),
   );
-  const { node, certificate_pem: pem, ca_pem: ca } = standing?.membership ?? {};
+  const { node, certificate_pem: pem, ca_pem: ca } = localMember?.membership ?? {};
   const names = node && ca ? lanNames(node.name, place.domain()) : [];
   return {
     now: clock.wallNow(),
@@ -148,67 +159,69 @@ async function gatherClock(
   };
 }
 
-/** What this machine hears of the network, and the network of it. */
+/** Tests network connectivity in both directions. */
 async function gatherNetwork(
   machine: NodeDeps,
   tools: DoctorTools,
   live: RunningNodeView | null,
-  standing: Standing | null,
+  localMember: LocalMember | null,
 ): Promise<NetworkFacts> {
-  // Another user than that of the daemon may not read it.
-  const remembered = await machine.snapshot.read().catch(() => '');
-  const snapshot = new Snapshot(remembered, true);
-  const own = live?.members.find(({ node_id: id }) => id === standing?.identity.nodeId);
-  const ownAt = splitHostPort(own?.address ?? '') ?? null;
-  const advertised = ownAt?.host ?? machine.place.reachable()[0] ?? null;
-  const known = live === null ? peersFromFiles(snapshot, standing) : peersFromMembers(live, own);
-  // Who may not know what makes the node a member cannot speak with others as it does.
-  const isOutsider = live !== null && standing === null;
+  // The snapshot may be readable only by the daemon's user.
+  const snapshotText = await machine.snapshot.read().catch(() => '');
+  const snapshot = new Snapshot(snapshotText, true);
+  const localNode = live?.members.find(({ node_id: id }) => id === localMember?.identity.nodeId);
+  const localAddress = splitHostPort(localNode?.address ?? '') ?? null;
+  const advertised = localAddress?.host ?? machine.place.reachable()[0] ?? null;
+  const known =
+    live === null ? peersFromFiles(snapshot, localMember) : peersFromMembers(live, localNode);
+  // Without access to the node's credentials, the doctor cannot probe peers on its behalf.
+  const isOutsider = live !== null && localMember === null;
   const peers = isOutsider ? [] : known.slice(0, peersMax);
-  const credentials = standing && credentialsOf(standing.identity, standing.membership);
+  const credentials = localMember && credentialsOf(localMember.identity, localMember.membership);
   const [{ network, clusters }, answers, servers] = await Promise.all([
     live === null
-      ? overhear(machine, standing, peers.length)
+      ? overhear(machine, localMember, peers.length)
       : { network: live.network, clusters: [] },
-    standing === null || advertised === null
+    localMember === null || advertised === null
       ? new Map<string, ProbeResult>()
       : probe(machine, {
-          standing,
+          standing: localMember,
           peers,
           host: advertised,
-          gossipPort: ownAt?.port ?? null,
+          gossipPort: localAddress?.port ?? null,
           queryTime: snapshot.clocks.queryClock + 1,
         }),
     Promise.all(peers.map((peer) => tools.openPorts(peer, credentials))),
   ]);
   return {
     interfaces: network.interfaces,
-    advertised: standing === null ? null : advertised,
+    advertised: localMember === null ? null : advertised,
     advertisedProblem: advertised === null ? null : await tools.whyUnreachable(advertised),
     isContainerNetwork: await tools.isContainerNetwork(),
     beaconsOn: network.enabled,
     clusters:
-      live === null && standing === null
+      live === null && localMember === null
         ? clusters.map(({ name, address }) => `${name} at ${address}`)
         : null,
     duplicateAt: network.duplicate_address,
-    ownAnswers: ownAt === null ? null : answers.get(own?.name ?? '')?.answers === 'directly',
+    ownAnswers:
+      localAddress === null ? null : answers.get(localNode?.name ?? '')?.answers === 'directly',
     peers: peers.map((peer, i) => ({
       ...peerFacts(peer, network, answers.get(peer.name), servers[i]),
-      // While our node is down it says nothing that could be heard.
+      // A stopped node sends no beacons, so peers cannot have received any.
       ...(live === null ? { hearsUs: null } : {}),
     })),
   };
 }
 
-/** The other members, as the running node knows them. */
+/** Lists the other members according to the running daemon. */
 function peersFromMembers(
   { members }: RunningNodeView,
-  own: MemberView | undefined,
+  localNode: MemberView | undefined,
 ): readonly KnownPeer[] {
   return members.flatMap((member): KnownPeer[] => {
     const at = splitHostPort(member.address);
-    if (member === own || member.status === 'left' || at === undefined) return [];
+    if (member === localNode || member.status === 'left' || at === undefined) return [];
     const tags = decodeNodeTags(new Map(Object.entries(member.tags)));
     return [
       {
@@ -223,10 +236,13 @@ function peersFromMembers(
   });
 }
 
-/** The members that this node remembers, and the controllers that it joined. */
-function peersFromFiles({ alive }: Snapshot, standing: Standing | null): readonly KnownPeer[] {
-  if (standing === null) return [];
-  const { membership, identity } = standing;
+/** Lists the members in the gossip snapshot and the controllers in the stored membership. */
+function peersFromFiles(
+  { alive }: Snapshot,
+  localMember: LocalMember | null,
+): readonly KnownPeer[] {
+  if (localMember === null) return [];
+  const { membership, identity } = localMember;
   const peers = new Map<string, KnownPeer>();
   for (const controller of membership.controllers) {
     const https = splitHostPort(controller.https);
@@ -254,32 +270,32 @@ function peersFromFiles({ alive }: Snapshot, standing: Standing | null): readonl
 function peerFacts(
   { name, host, status }: KnownPeer,
   { nodes }: NetworkView,
-  answered: ProbeResult = unknown,
+  probeResult: ProbeResult = unknown,
   servers: PeerFacts['servers'] = {},
 ): PeerFacts {
   const heard = nodes.find((node) => node.name === name);
-  const hearing = heard?.state === 'online' ? heard.channel : 'none';
-  return { name, host, status, heard: hearing, ...answered, servers };
+  const reception = heard?.state === 'online' ? heard.channel : 'none';
+  return { name, host, status, heard: reception, ...probeResult, servers };
 }
 
 async function probe(
   { config, clock, random, freePort, datagrams, keyRing, nonces }: NodeDeps,
-  asked: {
-    readonly standing: Standing;
+  options: {
+    readonly standing: LocalMember;
     readonly peers: readonly KnownPeer[];
     readonly host: string;
     readonly gossipPort: number | null;
     readonly queryTime: number;
   },
 ): Promise<ReadonlyMap<string, ProbeResult>> {
-  const { standing, peers, host, gossipPort, queryTime } = asked;
+  const { standing: localMember, peers, host, gossipPort, queryTime } = options;
   try {
     const port = await freePort(host);
     const gossip = new GossipProbe({
       datagrams: datagrams({ host, port }),
       wire: {
         label: new Uint8Array(0),
-        keyRing: keyRing(gossipKeys(config, standing.membership)),
+        keyRing: keyRing(gossipKeys(config, localMember.membership)),
         sealVersion: 1,
         compress: false,
         makeNonce: nonces(),
@@ -287,8 +303,8 @@ async function probe(
       clock,
       random,
       self: {
-        name: standing.membership.node.name,
-        nodeId: standing.identity.nodeId,
+        name: localMember.membership.node.name,
+        nodeId: localMember.identity.nodeId,
         address: { host, port },
         gossipPort,
       },
@@ -298,12 +314,12 @@ async function probe(
       name,
       address: { host: at, port: to },
     }));
-    const { name } = standing.membership.node;
-    const own =
+    const { name } = localMember.membership.node;
+    const localNode =
       gossipPort === null ? [] : [{ name, address: { host, port: gossipPort }, isOwn: true }];
-    return await gossip.probe([...own, ...targets]);
+    return await gossip.probe([...localNode, ...targets]);
   } catch {
-    // Our address is not one of this machine, which is a finding of its own.
+    // The advertised address is not local to this machine, which is reported as a separate finding.
     return new Map();
   }
 }

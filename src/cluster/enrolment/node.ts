@@ -1,3 +1,6 @@
+/**
+ * The joining node's side of enrolment: joins a cluster with a join code or by operator approval.
+ */
 import { createHash, X509Certificate } from 'node:crypto';
 import type { NodeDeps } from '../../daemon/node/context.ts';
 import { equalBytes, toHex } from '../../lib/bytes.ts';
@@ -28,15 +31,15 @@ import {
 export interface Applicant {
   readonly identity: NodeIdentity;
   readonly makeRequest: MakeCertificateRequest;
-  /** What this machine calls itself. */
+  /** The requested node name. */
   readonly name: string;
   /** IP addresses of this machine. */
   readonly addresses: readonly string[];
 }
 
 /**
- * Joins a cluster by a pasted code, or by the address of a controller and approval there.
- * @param onDigits called when somebody has to compare six digits
+ * Joins a cluster with a join code, or with a controller address followed by approval.
+ * @param onDigits Called with the six verification digits that the operator must compare.
  */
 export async function joinCluster(
   machine: NodeDeps,
@@ -51,10 +54,10 @@ export async function joinCluster(
     const code = decodeJoinCode(codeOrAddress);
     if (!code.ok) {
       throw new MusterError('INVALID_ARGUMENT', code.problem, {
-        suggestion: 'copy the whole code again; make a new one with: muster nodes invite',
+        suggestion: 'copy the complete code, or create a new one: muster nodes invite',
       });
     }
-    return firstThatAnswers(code.value.addresses, (address) =>
+    return tryAddresses(code.value.addresses, (address) =>
       joinByCode(applicant, code.value, joinClient(address)),
     );
   }
@@ -65,7 +68,7 @@ export async function joinCluster(
   });
 }
 
-/** `host`, `host:port` or an IPv6 address, with the default port filled in. */
+/** Normalises `host`, `host:port` or an IPv6 address to `host:port`, adding the default port. */
 function serverAddress(text: string): string {
   const trimmed = text
     .trim()
@@ -77,88 +80,94 @@ function serverAddress(text: string): string {
     port: defaultHttpsPort,
   });
   if (trimmed !== '' && splitHostPort(withPort) && !/[\s/]/.test(trimmed)) return withPort;
-  throw new MusterError('INVALID_ARGUMENT', 'this is neither a join code nor an address', {
+  throw new MusterError('INVALID_ARGUMENT', 'the argument is neither a join code nor an address', {
     details: JSON.stringify(text.slice(0, 80)),
-    suggestion: 'give a code that begins with muster1-, or host:port of a node of the cluster',
+    suggestion: 'use a join code that starts with muster1-, or the host:port of a cluster node',
   });
 }
 
-const passing: readonly ErrorCode[] = ['UNAVAILABLE', 'TIMEOUT', 'UNAUTHENTICATED'];
+const tryNextCodes: readonly ErrorCode[] = ['UNAVAILABLE', 'TIMEOUT', 'UNAUTHENTICATED'];
 
-/** A machine has several addresses, and not all of them can be reached from everywhere. */
-async function firstThatAnswers<Answer>(
+/**
+ * Tries each address in order, because a controller's addresses may not all be reachable from here.
+ */
+async function tryAddresses<Result>(
   addresses: readonly string[],
-  ask: (address: string) => Promise<Answer>,
-): Promise<Answer> {
+  attempt: (address: string) => Promise<Result>,
+): Promise<Result> {
   let last: MusterError | undefined;
   for (const address of addresses) {
     try {
-      return await ask(address);
+      return await attempt(address);
     } catch (error) {
       const problem = toMusterError(error);
-      // Another machine may have the address in this network; the next may be the right one.
-      if (!passing.includes(problem.code)) throw problem;
+      // On this network the address may belong to an unrelated machine, so try the next one.
+      if (!tryNextCodes.includes(problem.code)) throw problem;
       if (last?.code !== 'UNAUTHENTICATED') last = problem;
     }
   }
   if (last?.code === 'UNAUTHENTICATED') throw last;
-  throw new MusterError('UNAVAILABLE', 'no address of the join code answers', {
+  throw new MusterError('UNAVAILABLE', 'none of the addresses in the join code is reachable', {
     details: `${addresses.join(', ')}: ${last?.message ?? 'none given'}`,
-    suggestion: 'are both machines on the same network, and is a firewall in between?',
+    suggestion:
+      'check that both machines are on the same network and that no firewall blocks the connection',
   });
 }
 
-/** Each long poll is answered after this at last. */
+/** Maximum duration of one long poll. */
 const pollMs = 25_000;
-/** Pause after a poll that did not get through: the request is still open, the network may come back. */
+/** Delay before retrying a poll after a network error. The join request stays open meanwhile. */
 const retryMs = 1000;
 
 /**
- * Joins with a pasted code at one of its addresses. The secret is shown only to the holder of the CA
- * that the code names. Rejects with UNAUTHENTICATED (another cluster answers; the code is not good),
- * and as the door does.
+ * Joins with a join code through one of its addresses. The secret is sent only to a server that is
+ * certified by the CA pinned in the code. Rejects with UNAUTHENTICATED (wrong cluster or invalid
+ * code), or with the join client's error.
  */
 export async function joinByCode(
   applicant: Applicant,
   code: JoinCode,
-  door: JoinClient,
+  client: JoinClient,
 ): Promise<JoinAnswer> {
-  const caPem = await door.fetchCa();
+  const caPem = await client.fetchCa();
   if (!equalBytes(fingerprintOf(caPem).subarray(0, caFingerprintBytes), code.caFingerprint)) {
-    throw new MusterError('UNAUTHENTICATED', 'another cluster answers than the code is for', {
-      details: `at ${door.address}`,
-      suggestion: 'check the address; is something between the machines?',
+    throw new MusterError('UNAUTHENTICATED', 'the join code is for a different cluster', {
+      details: `at ${client.address}`,
+      suggestion: 'check the address, and that no proxy intercepts the connection',
     });
   }
-  const { application } = await apply(applicant);
+  const { application } = await buildApplication(applicant);
   const body = { ...application, code_id: toHex(code.codeId), secret: toHex(code.secret) };
-  return checked(JoinAnswer, await door.send('code', body, caPem));
+  return parseResponse(JoinAnswer, await client.send('code', body, caPem));
 }
 
 interface ApprovalOptions {
   readonly clock: Clock;
   readonly random: RandomSource;
-  /** Called once, when the digits are known: a person compares them with those at the controller. */
+  /**
+   * Called once with the verification digits, which the operator compares with the controller's.
+   */
   onDigits(digits: string, clusterName: string, clockAheadMs: number): void;
 }
 
 /**
- * Joins by approval. Resolves when a person has approved; rejects with PERMISSION_DENIED (denied),
- * TIMEOUT (nobody decided), and as the door does.
+ * Joins by approval, and resolves when an operator has approved the request. Rejects with
+ * PERMISSION_DENIED (denied), TIMEOUT (no decision in time), or the join client's error.
  */
 export async function joinByApproval(
   applicant: Applicant,
-  door: JoinClient,
+  client: JoinClient,
   options: ApprovalOptions,
 ): Promise<JoinAnswer> {
-  const { application, requestDigest } = await apply(applicant);
+  const { application, requestDigest } = await buildApplication(applicant);
   const nonce = options.random.bytes(nonceBytes);
   const commitment = toHex(commitmentTo(sha256, nonce));
-  const opened = await door.send('open', { ...application, commitment }, null);
-  const offer = checked(JoinOffer, opened);
-  const own = { request_id: offer.request_id, nonce: toHex(nonce) };
-  // From here on only the CA of the offer counts, and the digits tell whether it is the right one.
-  await door.send('reveal', own, offer.ca_pem);
+  const opened = await client.send('open', { ...application, commitment }, null);
+  const offer = parseResponse(JoinOffer, opened);
+  const reveal = { request_id: offer.request_id, nonce: toHex(nonce) };
+  // From here on, trust only the offered CA. Matching digits prove that it is the cluster's real
+  // CA.
+  await client.send('reveal', reveal, offer.ca_pem);
   const digits = approvalDigits(sha256, {
     caFingerprint: fingerprintOf(offer.ca_pem),
     identityPublicKey: applicant.identity.publicKey,
@@ -167,12 +176,12 @@ export async function joinByApproval(
     controllerNonce: Buffer.from(offer.nonce, 'hex'),
   });
   options.onDigits(digits, offer.cluster.name, options.clock.wallNow() - offer.time_ms);
-  return decision(door, offer, own.nonce, options.clock);
+  return awaitDecision(client, offer, reveal.nonce, options.clock);
 }
 
-/** Asks until a person has decided. */
-async function decision(
-  door: JoinClient,
+/** Polls until an operator approves or denies the request, or it expires. */
+async function awaitDecision(
+  client: JoinClient,
   offer: JoinOffer,
   nonce: string,
   clock: Clock,
@@ -180,22 +189,22 @@ async function decision(
   const body = { request_id: offer.request_id, nonce, wait_ms: pollMs };
   const deadlineMs = clock.now() + offer.expires_in_ms;
   while (clock.now() < deadlineMs) {
-    const answer = await door.send('poll', body, offer.ca_pem).catch(async (error: unknown) => {
+    const response = await client.send('poll', body, offer.ca_pem).catch(async (error: unknown) => {
       if (!(error instanceof MusterError && error.code === 'UNAVAILABLE')) throw error;
       await new Promise<void>((resolve) => clock.after(retryMs, resolve));
       return { state: 'waiting' };
     });
-    const progress = checked(JoinProgress, answer);
+    const progress = parseResponse(JoinProgress, response);
     if (progress.state === 'approved') return sameAuthority(progress.answer, offer.ca_pem);
     if (progress.state === 'denied') throw denied(offer.cluster.name);
     if (progress.state === 'expired') break;
   }
-  throw new MusterError('TIMEOUT', 'nobody approved this machine in time', {
-    suggestion: 'start again, and approve it in the console or with: muster nodes approve',
+  throw new MusterError('TIMEOUT', 'the join request was not approved in time', {
+    suggestion: 'join again, and approve the request in the console or with: muster nodes approve',
   });
 }
 
-async function apply(
+async function buildApplication(
   applicant: Applicant,
 ): Promise<{ application: JoinApplication; requestDigest: Uint8Array }> {
   const { identity, name, addresses } = applicant;
@@ -215,23 +224,25 @@ function fingerprintOf(caPem: string): Uint8Array {
   try {
     return sha256(new X509Certificate(caPem).raw);
   } catch (cause) {
-    throw notOurs('it sent no certificate of a cluster CA', cause);
+    throw notAControllerError('it did not send a valid CA certificate', cause);
   }
 }
 
-/** The answer of a machine that is not trusted yet, or may be of another version. */
-function checked<Schema extends TSchema>(schema: Schema, answer: unknown): Static<Schema> {
-  if (matches(schema, answer)) return answer;
-  throw notOurs('its answer has an unknown form');
+/** Validates a response from a server that is not trusted yet and may run a different version. */
+function parseResponse<Schema extends TSchema>(schema: Schema, response: unknown): Static<Schema> {
+  if (matches(schema, response)) return response;
+  throw notAControllerError('its response has an unknown format');
 }
 
-function sameAuthority(answer: JoinAnswer, caPem: string): JoinAnswer {
-  if (answer.ca_pem === caPem) return answer;
-  throw notOurs('it answered with another CA than the digits were for');
+function sameAuthority(response: JoinAnswer, caPem: string): JoinAnswer {
+  if (response.ca_pem === caPem) return response;
+  throw notAControllerError(
+    'its response contains a different CA from the one that the digits verified',
+  );
 }
 
-function notOurs(details: string, cause?: unknown): MusterError {
-  return new MusterError('UNAVAILABLE', 'the machine that answers is no controller of Muster', {
+function notAControllerError(details: string, cause?: unknown): MusterError {
+  return new MusterError('UNAVAILABLE', 'the server is not a Muster controller', {
     details,
     suggestion: 'check the address, and that both machines run the same version',
     cause,
@@ -239,8 +250,8 @@ function notOurs(details: string, cause?: unknown): MusterError {
 }
 
 function denied(clusterName: string): MusterError {
-  return new MusterError('PERMISSION_DENIED', `cluster ${clusterName} denied this machine`, {
-    suggestion: 'ask the person who runs it',
+  return new MusterError('PERMISSION_DENIED', `cluster ${clusterName} denied the join request`, {
+    suggestion: 'contact the cluster administrator',
   });
 }
 
@@ -249,8 +260,9 @@ function sha256(data: Uint8Array): Uint8Array {
 }
 
 /**
- * A member has no need to join: rejects with CONFLICT. It may come again when its certificate does not hold,
- * since only a link renews that, and when its membership is damaged: the cluster knows it by its identity.
+ * Rejects with CONFLICT if this node is already a member. Rejoining is allowed if its certificate
+ * is not currently valid (renewal needs a control link) or its membership file is corrupt. The
+ * cluster recognises the node by its identity key.
  */
 export async function refuseMember(
   membership: Promise<JoinAnswer | undefined>,
@@ -263,12 +275,8 @@ export async function refuseMember(
   if (!known) return;
   const { cluster, node, certificate_pem: pem } = known;
   if (!node.roles.includes('controller') && !isValidAt(validityOf(pem), wallNow)) return;
-  throw new MusterError(
-    'CONFLICT',
-    `this node is a member of the cluster ${cluster.name} already`,
-    {
-      details: `as ${node.name}`,
-      suggestion: 'start it with `muster up`, or give the new node another MUSTER_HOME',
-    },
-  );
+  throw new MusterError('CONFLICT', `this node is already a member of cluster ${cluster.name}`, {
+    details: `as ${node.name}`,
+    suggestion: 'start it with `muster up`, or use a different MUSTER_HOME for the new node',
+  });
 }

@@ -135,7 +135,7 @@ test('nonsense from strangers is refused', async () => {
 test('a code for more than a day is refused', async () => {
   const answer = await admin.call('POST', '/api/v1/join/codes', { json: { ttl_ms: 2 ** 40 } });
   assert.equal(answer.status, 400);
-  assert.match(answer.text, /a day/);
+  assert.match(answer.text, /at most one day/);
 });
 
 test('a machine that leaves, as nodes say it, is no member any more', async () => {

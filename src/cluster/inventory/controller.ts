@@ -1,3 +1,4 @@
+/** Controller handlers that list nodes with their GPUs and stream live changes to that list. */
 import { compareNames } from '../../lib/compare-names.ts';
 import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -25,26 +26,26 @@ export interface DeviceOperationsDeps {
   readonly queue: Queue;
   readonly metrics: NodeMetrics;
   readonly clock: Clock;
-  /** Tells this start of the controller from others. */
+  /** Identifies this run of the controller. */
   readonly boot: string;
 }
 
-/** A list that is good until something happens; what time alone changes it shows so much later. */
-interface Listed {
+/** Cached device list. It is valid until the fleet version changes or `untilMs` passes. */
+interface CachedDevices {
   readonly devices: readonly DeviceView[];
   readonly version: number;
   readonly untilMs: number;
 }
-const listedMs = 250;
+const cacheTtlMs = 250;
 
-/** The machines and their GPUs as one list, for those who watch the fleet. */
+/** Serves the nodes and their GPUs as a single list and as a live feed. */
 export class DeviceOperations {
   readonly #deps: DeviceOperationsDeps;
   readonly #feed: LiveFeed;
-  readonly #places = new CallerQuota(limits.liveFollowersMax);
+  readonly #subscriberQuota = new CallerQuota(limits.liveFollowersMax);
   readonly counts: LiveCounts = { readers: 0, gaps: 0 };
-  #listed: Listed = { devices: [], version: -1, untilMs: 0 };
-  /** As of the last reading for the feed. */
+  #cache: CachedDevices = { devices: [], version: -1, untilMs: 0 };
+  /** The devices as of the feed's last read. */
   #live: readonly DeviceView[] = [];
 
   constructor(deps: DeviceOperationsDeps) {
@@ -62,7 +63,7 @@ export class DeviceOperations {
     });
   }
 
-  /** By name. */
+  /** Lists the matching devices, sorted by name. */
   list({ state, role }: NodeFilter): readonly DeviceView[] {
     if (state === undefined && role === undefined) return this.#all();
     return this.#all()
@@ -71,8 +72,8 @@ export class DeviceOperations {
   }
 
   /**
-   * Emits the fleet, then what changes in it: see `LiveFeed.follow`. While somebody follows, the nodes
-   * measure themselves more often.
+   * Streams a snapshot of the fleet, followed by changes (see `LiveFeed.follow`). Nodes report
+   * metrics more often while any client is subscribed.
    */
   async follow(
     caller: KnownCaller,
@@ -80,25 +81,25 @@ export class DeviceOperations {
     follower: FrameFollower,
     signal: AbortSignal,
   ): Promise<void> {
-    await this.#places.during(caller, () => this.#feed.follow(lastId, follower, signal));
+    await this.#subscriberQuota.during(caller, () => this.#feed.follow(lastId, follower, signal));
   }
 
-  /** The same objects as long as nothing has happened. */
+  /** Returns all devices. The same objects are returned while the cache is valid. */
   #all(): readonly DeviceView[] {
     const { queue, clock } = this.#deps;
     const { fleetVersion: version } = queue;
     const nowMs = clock.now();
-    if (version !== this.#listed.version || nowMs >= this.#listed.untilMs) {
+    if (version !== this.#cache.version || nowMs >= this.#cache.untilMs) {
       const devices = queue
         .nodes()
         .map((node) => deviceView(node, this.#userOf))
         .toSorted((a, b) => compareNames(a.name, b.name));
-      this.#listed = { devices, version, untilMs: nowMs + listedMs };
+      this.#cache = { devices, version, untilMs: nowMs + cacheTtlMs };
     }
-    return this.#listed.devices;
+    return this.#cache.devices;
   }
 
-  /** Who is behind a task that holds a GPU. */
+  /** Returns the name and owner of a task that holds a GPU. */
   readonly #userOf = (taskId: string): GpuUserView => {
     const task = this.#deps.queue.dispatcher.task(taskId);
     const known = task && { name: taskTitle(task.spec), owner: task.owner };
@@ -112,10 +113,10 @@ export class DeviceOperations {
   }
 }
 
-/** Steps in which the fleet is shown: what moves less is not sent. */
+/** Granularity of `last_seen_at` in the feed. Smaller changes are not sent. */
 const lastSeenStepMs = 5000;
 
-/** A member with its GPUs, rounded. */
+/** Builds the view of a node and its GPUs, with rounded metrics. */
 export function deviceView(node: NodeStatus, userOf: (taskId: string) => GpuUserView): DeviceView {
   const view = nodeView(node);
   return {
@@ -138,7 +139,7 @@ export function deviceView(node: NodeStatus, userOf: (taskId: string) => GpuUser
   };
 }
 
-/** 12345 becomes 12000. */
+/** Rounds to two significant digits, so 12345 becomes 12000. */
 function twoDigits(value: number | null): number | null {
   return value === null ? null : Number(value.toPrecision(2));
 }

@@ -1,3 +1,7 @@
+/**
+ * Tests that a node serves the device stream from its local view while the controller is
+ * unreachable.
+ */
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import {
@@ -32,20 +36,20 @@ after(async () => {
 
 const stream = '/stream/devices?limit=1';
 
-test('who was let in lately sees what the node knows itself while no controller answers', async () => {
+test('a recently authenticated client gets the local view while no controller is reachable', async () => {
   isReachable = true;
   assert.equal((await client.call('GET', stream, { key })).status, 200);
   isReachable = false;
   const { status, text } = await client.call('GET', stream, { key });
   assert.equal(status, 200);
-  // Without an id, a browser would go on from where it was with the controller.
+  // The empty id stops a browser from resuming at its last event id from the controller.
   assert.match(text, /^retry: \d+\nevent: snapshot\nid\ndata: /);
   const data: LiveListEvent<TableSnapshot> = JSON.parse(text.slice(text.indexOf('{')));
   assert.equal(data.known_by, 'self');
   assert.deepEqual(Object.keys(data.tables), ['nodes', 'gpus']);
 });
 
-test('nobody else does: the node cannot judge who calls', async () => {
+test('other clients get 503 because the node cannot authenticate them', async () => {
   isReachable = false;
   const unknown = await cluster.key('admin');
   for (const headers of [{}, { authorization: `Bearer ${unknown}` }, { cookie: 'x=y' }]) {
@@ -53,19 +57,19 @@ test('nobody else does: the node cannot judge who calls', async () => {
   }
 });
 
-test('a key that a controller has refused since is forgotten', async () => {
+test('a cached key is dropped once a controller rejects it', async () => {
   isReachable = true;
-  const doomed = await cluster.key('viewer');
-  assert.equal((await client.call('GET', stream, { key: doomed })).status, 200);
+  const revokedKey = await cluster.key('viewer');
+  assert.equal((await client.call('GET', stream, { key: revokedKey })).status, 200);
   const admin = await cluster.key('admin');
-  const id = doomed.split('_')[2];
+  const id = revokedKey.split('_')[2];
   assert.equal((await client.call('DELETE', `/api/v1/keys/${id}`, { key: admin })).status, 200);
-  assert.equal((await client.call('GET', stream, { key: doomed })).status, 401);
+  assert.equal((await client.call('GET', stream, { key: revokedKey })).status, 401);
   isReachable = false;
-  assert.equal((await client.call('GET', stream, { key: doomed })).status, 503);
+  assert.equal((await client.call('GET', stream, { key: revokedKey })).status, 503);
 });
 
-test('the person at the machine sees it always', async () => {
+test('a local user always gets the local view', async () => {
   isReachable = false;
   const local = new TestClient(forwarding.socketPath);
   assert.match((await local.call('GET', stream)).text, /"known_by":"self"/);

@@ -1,3 +1,4 @@
+/** Tests metrics sampling and clock drift measurement on a node. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { DriverLoad } from '../../drivers/ports.ts';
@@ -7,7 +8,7 @@ import { ClockDrift, Measuring } from './node.ts';
 
 const silent = { debug() {}, info() {}, warn() {}, error() {} };
 
-/** A node with one attempt and one GPU, and a clock that is moved by hand. */
+/** A node with one attempt, one GPU and a manual clock. */
 class TestNode {
   nowMs = 0;
   load: DriverLoad = {};
@@ -27,7 +28,7 @@ class TestNode {
         stop() {},
         diskFreeBytes: async () => 0,
         deviceInfo: () => ({ hostname: '', platform: '', architecture: '' }),
-        machine: () => assert.fail('not asked'),
+        machine: () => assert.fail('unexpected call'),
         metrics: async () => ({ cpu_usage: (this.looks += 1) }),
       },
       gpus: {
@@ -57,14 +58,14 @@ class TestNode {
         load: async () => this.load,
         ownerOf: async (pid) => (pid === 7 ? { taskId: 't', attempt: 2 } : undefined),
       },
-      send: (draft: OutgoingMessage) => {
-        if (draft.message_type === 'metrics') this.sent.push(draft.data);
+      send: (message: OutgoingMessage) => {
+        if (message.message_type === 'metrics') this.sent.push(message.data);
         return true;
       },
     });
   }
 
-  /** Lets time pass, second by second, with everything that is due. */
+  /** Advances the clock in one-second steps and runs the due timers. */
   async advance(seconds: number): Promise<void> {
     for (let second = 0; second < seconds; second++) {
       this.nowMs += 1000;
@@ -76,7 +77,7 @@ class TestNode {
   }
 }
 
-test('a node measures itself when it is asked to, for as long, and then rests', async () => {
+test('a node reports metrics at the requested interval until the request expires', async () => {
   const node = new TestNode();
   node.measuring.requested({ interval_ms: 1000, for_ms: 3000 });
   await node.advance(10);
@@ -84,20 +85,20 @@ test('a node measures itself when it is asked to, for as long, and then rests', 
   assert.deepEqual(node.paces, [1000, 5000]);
 });
 
-test('what cannot wait for a heartbeat is told at once, and once however often it is met', async () => {
+test('concurrent immediate reports share one sample and one message', async () => {
   const node = new TestNode();
   await Promise.all([node.measuring.tell(), node.measuring.tell()]);
   assert.deepEqual([node.sent.length, node.looks], [1, 1]);
 });
 
-test('a node that can make no folders has no disk for tasks, however much of it is free', async () => {
+test('a node that cannot create directories reports no free disk space', async () => {
   const node = new TestNode();
   node.canWrite = false;
   await node.measuring.measure();
   assert.equal(node.measuring.latest.system_metrics.disk_free_bytes, 0);
 });
 
-test('asking again goes on without a second timer', async () => {
+test('a repeated request extends the period without starting a second timer', async () => {
   const node = new TestNode();
   node.measuring.requested({ interval_ms: 1000, for_ms: 3000 });
   await node.advance(2);
@@ -109,7 +110,7 @@ test('asking again goes on without a second timer', async () => {
   assert.equal(node.sent.length, 5);
 });
 
-test('the CPU of an attempt is what it used since the look before', async () => {
+test('the CPU usage of an attempt covers the time since the previous sample', async () => {
   const node = new TestNode();
   node.load = { cpuMs: 1000, memoryBytes: 5.5 };
   await node.measuring.measure();
@@ -121,7 +122,7 @@ test('the CPU of an attempt is what it used since the look before', async () => 
   assert.equal(node.measuring.latest.attempts?.[0]?.cpu_percent, 150);
 });
 
-test('the drift of the clock is told with the rest, once it is known', async () => {
+test('metrics include the clock drift once it is known', async () => {
   const node = new TestNode();
   await node.measuring.measure();
   assert.equal('clock_drift_s' in node.measuring.latest.system_metrics, false);
@@ -130,7 +131,7 @@ test('the drift of the clock is told with the rest, once it is known', async () 
   assert.equal(node.measuring.latest.system_metrics.clock_drift_s, -0.25);
 });
 
-test('a GPU’s processes are known as those of an attempt, or as nobody’s', async () => {
+test('GPU processes are attributed to the attempt that owns them', async () => {
   const node = new TestNode();
   const processes = [7, 8].map((pid) => ({ pid, name: 'x' }));
   node.gpus = [{ id: 0, model: 'm', processes }];
@@ -141,8 +142,8 @@ test('a GPU’s processes are known as those of an attempt, or as nobody’s', a
   ]);
 });
 
-/** A clock whose next timer is run by hand. */
-class HandClock {
+/** A clock whose single timer is fired manually. */
+class SteppedClock {
   readonly delays: number[] = [];
   #callback: (() => void) | null = null;
 
@@ -162,7 +163,7 @@ class HandClock {
     };
   }
 
-  /** Runs what is due; false when nothing is. */
+  /** Fires the pending timer. Returns false if there is none. */
   async run(): Promise<boolean> {
     const callback = this.#callback;
     this.#callback = null;
@@ -172,11 +173,11 @@ class HandClock {
   }
 }
 
-test('the first server that answers counts, and a clock ahead of it has a positive drift', async () => {
-  const clock = new HandClock();
-  const asked: string[] = [];
+test('the first responding server is used, and a fast local clock has a positive drift', async () => {
+  const clock = new SteppedClock();
+  const queried: string[] = [];
   const ask = async (server: string) => {
-    asked.push(server);
+    queried.push(server);
     if (server === 'silent') throw new Error('no answer');
     return { offsetMs: -1234.6 };
   };
@@ -185,12 +186,12 @@ test('the first server that answers counts, and a clock ahead of it has a positi
   assert.equal(drift.seconds, undefined);
   await clock.run();
   assert.equal(drift.seconds, 1.235);
-  assert.deepEqual(asked, ['silent', 'good']);
+  assert.deepEqual(queried, ['silent', 'good']);
   assert.deepEqual(clock.delays, [5000, 900_000]);
 });
 
-test('what nobody confirms any more is not known', async () => {
-  const clock = new HandClock();
+test('the drift becomes unknown when no server responds', async () => {
+  const clock = new SteppedClock();
   let isReachable = true;
   const ask = async () => {
     if (!isReachable) throw new Error('no answer');
@@ -207,9 +208,9 @@ test('what nobody confirms any more is not known', async () => {
   assert.equal(await clock.run(), false);
 });
 
-test('without servers nobody is asked', async () => {
-  const clock = new HandClock();
-  const drift = new ClockDrift({ clock, servers: [], ask: () => assert.fail('nobody is asked') });
+test('no query is sent when no servers are configured', async () => {
+  const clock = new SteppedClock();
+  const drift = new ClockDrift({ clock, servers: [], ask: () => assert.fail('queried') });
   drift.start();
   assert.equal(await clock.run(), false);
   drift.stop();

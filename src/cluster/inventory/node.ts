@@ -1,3 +1,4 @@
+/** Collects a node's system, GPU and attempt metrics, and measures its clock drift with NTP. */
 import type { AttemptKey, Driver, DriverLoad } from '../../drivers/ports.ts';
 import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -12,29 +13,29 @@ interface MeasuringDeps {
   readonly clock: Clock;
   readonly log: Log;
   readonly heartbeatMs: number;
-  /** How far the clock is off, seconds; undefined: not known. */
+  /** Returns the clock drift in seconds, or undefined if unknown. */
   clockDrift(): number | undefined;
-  /** Can attempts have folders here? */
+  /** Whether attempt directories can be created. */
   canWrite(): boolean;
-  /** What runs now. */
+  /** Returns the running attempts. */
   running(): readonly AttemptKey[];
   readonly driver: Pick<Driver, 'load' | 'ownerOf'>;
-  /** False when there is no link. */
-  send(draft: OutgoingMessage): boolean;
+  /** Returns false if the control link is down. */
+  send(message: OutgoingMessage): boolean;
 }
 
 type Measurement = DataOf<'metrics'>;
 
 /**
- * Measures this node: once for every heartbeat, and in between while a controller says that somebody
- * looks. Nothing is written anywhere.
+ * Samples this node's metrics once per heartbeat, and more often while a controller requests live
+ * updates. Nothing is persisted.
  */
 export class Measuring {
   readonly #deps: MeasuringDeps;
   #latest: Measurement = { system_metrics: {} };
-  #underWay: Promise<void> | null = null;
-  #telling: Promise<void> | null = null;
-  /** CPU time of each attempt at the look before. */
+  #sampling: Promise<void> | null = null;
+  #reporting: Promise<void> | null = null;
+  /** CPU time of each attempt at the previous sample. */
   #cpuMs = new Map<string, { readonly cpuMs: number; readonly atMs: number }>();
   #watchedUntilMs = Number.NEGATIVE_INFINITY;
   #intervalMs = 0;
@@ -49,28 +50,28 @@ export class Measuring {
     return this.#latest;
   }
 
-  /** Measures now; one look at a time. Never rejects. */
+  /** Takes a sample, or joins the one in progress. Never rejects. */
   measure(): Promise<void> {
-    this.#underWay ??= this.#look()
+    this.#sampling ??= this.#sample()
       .catch((error: unknown) => {
-        this.#deps.log.warn('the node could not be measured', { problem: String(error) });
+        this.#deps.log.warn('metrics collection failed', { problem: String(error) });
       })
       .finally(() => {
-        this.#underWay = null;
+        this.#sampling = null;
       });
-    return this.#underWay;
+    return this.#sampling;
   }
 
-  /** For what decides about the next tasks, and cannot wait for the next heartbeat. Never rejects. */
+  /** Samples and sends metrics now, for changes that affect scheduling. Never rejects. */
   tell(): Promise<void> {
-    this.#telling ??= this.measure().then(() => {
-      this.#telling = null;
+    this.#reporting ??= this.measure().then(() => {
+      this.#reporting = null;
       if (!this.#isStopped) this.#deps.send({ message_type: 'metrics', data: this.#latest });
     });
-    return this.#telling;
+    return this.#reporting;
   }
 
-  /** A controller asks to be told more often for a while. */
+  /** Handles a controller's request for more frequent metrics for a limited time. */
   requested({ interval_ms: intervalMs, for_ms: forMs }: DataOf<'metrics_request'>): void {
     if (this.#isStopped) return;
     this.#watchedUntilMs = this.#deps.clock.now() + forMs;
@@ -101,7 +102,7 @@ export class Measuring {
     await this.tell();
   }
 
-  async #look(): Promise<void> {
+  async #sample(): Promise<void> {
     const { probe, gpus, running } = this.#deps;
     const [metrics, measuredGpus, attempts] = await Promise.all([
       probe.metrics(),
@@ -110,7 +111,7 @@ export class Measuring {
     ]);
     const owned = await Promise.all(measuredGpus.map((gpu) => this.#withOwners(gpu)));
     const drift = this.#deps.clockDrift();
-    // So it is given no tasks.
+    // Report a full disk so that the scheduler places no tasks here.
     const disk = this.#deps.canWrite() ? {} : { disk_free_bytes: 0 };
     this.#latest = {
       system_metrics: {
@@ -125,11 +126,11 @@ export class Measuring {
 
   async #loads(keys: readonly AttemptKey[]): Promise<AttemptLoad[]> {
     const nowMs = this.#deps.clock.now();
-    const looked = keys.slice(0, limits.attemptsPerNodeMax);
-    const loads = await Promise.all(looked.map((key) => this.#deps.driver.load(key)));
+    const sampled = keys.slice(0, limits.attemptsPerNodeMax);
+    const loads = await Promise.all(sampled.map((key) => this.#deps.driver.load(key)));
     const before = this.#cpuMs;
     this.#cpuMs = new Map();
-    return looked.map(({ taskId, attempt }, index) => {
+    return sampled.map(({ taskId, attempt }, index) => {
       const { cpuMs, memoryBytes }: DriverLoad = loads[index] ?? {};
       const name = `${taskId}.${attempt}`;
       const last = before.get(name);
@@ -157,7 +158,10 @@ export class Measuring {
   }
 }
 
-/** Of one core, since the look before; undefined when no time has passed. */
+/**
+ * Returns CPU usage since the previous sample, in percent of one core. Undefined if no time has
+ * passed.
+ */
 function cpuPercent(
   last: { readonly cpuMs: number; readonly atMs: number },
   cpuMs: number,
@@ -168,19 +172,21 @@ function cpuPercent(
   return Math.round((1000 * (cpuMs - last.cpuMs)) / elapsedMs) / 10;
 }
 
-/** Soon, but not while the node starts; and then seldom, as those who run public servers ask for. */
-const firstMs = 5000;
-const againMs = 15 * 60_000;
+/**
+ * The first NTP query waits for startup to finish. Later ones are rare, as public servers require.
+ */
+const firstQueryDelayMs = 5000;
+const queryIntervalMs = 15 * 60_000;
 
 interface ClockDriftDeps {
   readonly clock: Clock;
-  /** Asked in this order until one answers; none: nobody is asked. */
+  /** NTP servers, tried in order until one responds. If empty, no queries are sent. */
   readonly servers: readonly string[];
-  /** How far the server's clock is ahead of ours, ms. */
+  /** Returns how far the server's clock is ahead of the local clock, in ms. */
   ask(server: string, signal: AbortSignal): Promise<{ readonly offsetMs: number }>;
 }
 
-/** How far the clock of this machine is off, by time servers. */
+/** Periodically measures the offset of the local clock from NTP servers. */
 export class ClockDrift {
   readonly #deps: ClockDriftDeps;
   #seconds: number | undefined;
@@ -194,7 +200,7 @@ export class ClockDrift {
 
   start(): void {
     this.#stopping = new AbortController();
-    if (this.#deps.servers.length > 0) this.#askLater(firstMs);
+    if (this.#deps.servers.length > 0) this.#scheduleQuery(firstQueryDelayMs);
   }
 
   /** Idempotent. */
@@ -204,30 +210,31 @@ export class ClockDrift {
     this.#cancel = null;
   }
 
-  /** Local clock less the servers'; undefined while none has answered. */
+  /** Local time minus server time, or undefined if no server responded. */
   get seconds(): number | undefined {
     return this.#seconds;
   }
 
-  #askLater(delayMs: number): void {
-    this.#cancel = this.#deps.clock.after(delayMs, () => void this.#ask());
+  #scheduleQuery(delayMs: number): void {
+    this.#cancel = this.#deps.clock.after(delayMs, () => void this.#refresh());
   }
 
   /** Never rejects. */
-  async #ask(): Promise<void> {
+  async #refresh(): Promise<void> {
     const { signal } = this.#stopping;
-    this.#seconds = await this.#firstAnswer(signal);
-    if (!signal.aborted) this.#askLater(againMs);
+    this.#seconds = await this.#queryServers(signal);
+    if (!signal.aborted) this.#scheduleQuery(queryIntervalMs);
   }
 
-  async #firstAnswer(signal: AbortSignal): Promise<number | undefined> {
+  async #queryServers(signal: AbortSignal): Promise<number | undefined> {
     for (const server of this.#deps.servers) {
       if (signal.aborted) break;
       try {
         const { offsetMs } = await this.#deps.ask(server, signal);
         return -Math.round(offsetMs) / 1000;
       } catch {
-        // Machines without a way out are common: the doctor says so, and the next server may answer.
+        // Try the next server. Machines without internet access are common, and `muster doctor`
+        // reports it.
       }
     }
     return undefined;

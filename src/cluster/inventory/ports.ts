@@ -1,78 +1,89 @@
+/**
+ * Ports through which a node inspects its host: metrics, GPUs, user activity and lending settings.
+ */
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { LendingRules } from '../lending/model/rules.ts';
 import type { Gpu, MachineProfile, SystemMetrics } from './model/schemas.ts';
 
-/** What this machine is, and how it is doing. One life cycle: start → … → stop. */
+/** Reads the host's hardware profile and metrics. Started and stopped once. */
 export interface Probe {
-  /** Reads what the machine is. */
+  /** Reads the hardware profile. */
   start(): Promise<void>;
   /** Idempotent. */
   stop(): void;
   deviceInfo(): Omit<DataOf<'register'>['device_info'], 'role' | 'version'>;
-  /** As it was at the start. */
+  /** Returns the profile that `start` read. */
   machine(): MachineProfile;
-  /** Free bytes of the disk that tasks use. */
+  /** Returns the free space on the disk that tasks use. */
   diskFreeBytes(): Promise<number>;
-  /** A look at everything that changes. Rates are since the look before. */
+  /** Samples the current metrics. Rates cover the time since the previous sample. */
   metrics(): Promise<SystemMetrics>;
 }
 
-/** Does somebody use this machine? */
+/** Detects whether a person is using this machine. */
 export interface Presence {
-  /** For how long nobody has, as far as can be seen; undefined: this machine cannot tell. */
+  /**
+   * Returns the time since the last detected user activity, or undefined if it cannot be detected.
+   */
   idleMs(): Promise<number | undefined>;
 }
 
-/** Keeps what the owner of this machine has said about lending it. */
+/** Stores the lending rules that the machine's owner has set. */
 export interface LendingFile {
-  /** What differs from the defaults. Rejects with INVALID_CONFIG when it cannot be understood. */
+  /**
+   * Returns the rules that override the defaults. Rejects with INVALID_CONFIG if the file is
+   * invalid.
+   */
   read(): Promise<Partial<LendingRules>>;
-  /** Resolves once it is on the disk. */
+  /** Resolves once the rules are on disk. */
   write(rules: Partial<LendingRules>): Promise<void>;
 }
 
-/** Folders of this machine that its owner lets tasks read. */
+/** Validates the host directories that the machine's owner shares with tasks for reading. */
 export interface SharedDirectories {
-  /** Its true path. Rejects with INVALID_ARGUMENT when no task may see it. */
+  /**
+   * Returns the real path of a directory. Rejects with INVALID_ARGUMENT if it must not be shared.
+   */
   shareable(path: string): Promise<string>;
   /**
-   * The true path of a folder that is one of those shared, or in one. Rejects with INVALID_ARGUMENT.
-   * @param isWhole it must be one file system: see `Driver`
+   * Returns the real path of a directory that is shared or inside a shared one. Otherwise rejects
+   * with INVALID_ARGUMENT.
+   * @param isWhole Requires the directory to be a single file system (see `Driver`).
    */
   find(path: string, shared: readonly string[], isWhole: boolean): Promise<string>;
 }
 
-/** How a process gets at the GPUs that are reserved for it, and at no others. */
+/** Gives a process access to its reserved GPUs and no others. */
 export interface GpuAccess {
-  /** Device files that a sandbox must show it. */
+  /** Device files that the sandbox must expose. */
   readonly devices: readonly string[];
-  /** What tells the vendors' libraries which GPUs to use. */
+  /** Environment variables that select the GPUs for the vendor libraries. */
   readonly env: Readonly<Record<string, string>>;
 }
 
-/** The GPUs of this machine. One life cycle: start → … → stop. */
+/** Discovers and monitors the host's GPUs. Started and stopped once. */
 export interface GpuProbe {
-  /** Resolves when the GPUs that are there have been seen, or after a few seconds. */
+  /** Resolves when the GPUs have been discovered, or after a timeout of a few seconds. */
   start(): Promise<void>;
-  /** Ends what it started. Idempotent. */
+  /** Stops monitoring. Idempotent. */
   stop(): Promise<void>;
-  /** Every GPU as measured last, by number; also those that were there and are lost. */
+  /** Returns the latest sample of every GPU, including lost ones, sorted by index. */
   gpus(): Promise<readonly Gpu[]>;
-  /** How often to measure from now on. */
+  /** Sets the sampling interval. */
   setPace(intervalMs: number): void;
   /**
-   * For a process that may use the GPUs with these UUIDs; for none of them, it keeps all hidden.
-   * @param isSandboxed does it see only the device files that it is given?
-   * @throws UNAVAILABLE when one of them is not there any more.
+   * Returns the access settings for the GPUs with these UUIDs. An empty list hides all GPUs.
+   * @param isSandboxed Whether the process can see only the device files that it is given.
+   * @throws UNAVAILABLE if one of the GPUs is no longer present.
    */
   access(uuids: readonly string[], isSandboxed: boolean): GpuAccess;
 }
 
-/** One small text file that grows by lines and is replaced now and then. */
+/** A small text file that is appended to and occasionally rewritten. */
 export interface SnapshotFile {
-  /** Empty when there is none. */
+  /** Returns an empty string if the file does not exist. */
   read(): Promise<string>;
   append(text: string): Promise<void>;
-  /** All or nothing. */
+  /** Replaces the contents atomically. */
   replace(text: string): Promise<void>;
 }

@@ -1,3 +1,4 @@
+/** Tests how a node stores, evaluates and authorises changes to its lending rules. */
 import assert from 'node:assert/strict';
 import { afterEach, test } from 'node:test';
 import { MusterError } from '../../lib/errors.ts';
@@ -14,56 +15,56 @@ afterEach(() => {
   for (const lending of stopping.splice(0)) lending.stop();
 });
 
-/** Rules on a machine whose measurements and clock a test sets. */
+/** Creates a `Lending` whose metrics and clock the test controls. */
 function setUp(deps: Partial<LendingDeps> = {}) {
   const clock = new ManualClock();
-  const kept: Partial<LendingRules>[] = [];
-  const told: LendingState[] = [];
-  const around: { metrics: SystemMetrics; idleMs?: number } = { metrics: {} };
+  const written: Partial<LendingRules>[] = [];
+  const reported: LendingState[] = [];
+  const conditions: { metrics: SystemMetrics; idleMs?: number } = { metrics: {} };
   const lending = new Lending({
     clock,
     log,
     zone: () => 0,
     file: {
-      read: async () => kept.at(-1) ?? {},
-      write: async (rules) => void kept.push(rules),
+      read: async () => written.at(-1) ?? {},
+      write: async (rules) => void written.push(rules),
     },
     folders: { shareable: async (path) => path },
-    presence: { idleMs: async () => around.idleMs },
+    presence: { idleMs: async () => conditions.idleMs },
     machine: { milliCpus: 4000, memoryBytes: 2 ** 33 },
     defaults: freelyLent,
     isPhone: false,
-    measure: async () => around.metrics,
-    changed: (state) => void told.push(state),
+    measure: async () => conditions.metrics,
+    changed: (state) => void reported.push(state),
     ...deps,
   });
   stopping.push(lending);
-  return { lending, clock, kept, told, around };
+  return { lending, clock, kept: written, told: reported, around: conditions };
 }
 
-test('only what the owner has said is kept, so that the rest follows the settings', async () => {
-  const { lending, kept } = setUp({ defaults: { ...freelyLent, cpus: 2 } });
+test('only overrides are stored, so that other rules follow the defaults', async () => {
+  const { lending, kept: written } = setUp({ defaults: { ...freelyLent, cpus: 2 } });
   await lending.start();
   assert.equal(lending.state.cpus, 2);
   await lending.change({ hours: '19:00-07:00' }, owner);
   await lending.change({ cpus: null }, owner);
-  assert.deepEqual(kept, [{ hours: '19:00-07:00' }, { hours: '19:00-07:00', cpus: null }]);
+  assert.deepEqual(written, [{ hours: '19:00-07:00' }, { hours: '19:00-07:00', cpus: null }]);
   assert.equal(lending.state.cpus, 4);
 });
 
-test('what cannot be written does not hold', async () => {
+test('a change that cannot be written is not applied', async () => {
   const file = {
     read: async () => ({}),
     write: () => Promise.reject(new MusterError('STORAGE_FULL', 'the disk is full')),
   };
-  const { lending, told } = setUp({ file });
+  const { lending, told: reported } = setUp({ file });
   await lending.start();
   await assert.rejects(lending.change({ is_on: false }, owner), { code: 'STORAGE_FULL' });
   assert.equal(lending.state.is_open, true);
-  assert.equal(told.length, 1);
+  assert.equal(reported.length, 1);
 });
 
-test('a machine whose rules cannot be read is not lent until its owner says anew how', async () => {
+test('a machine with unreadable rules is not lent until the owner sets them again', async () => {
   const write = async () => undefined;
   const read = () => Promise.reject(new MusterError('INVALID_CONFIG', 'damaged'));
   for (const change of [{ is_on: true }, { cpus: 2 }]) {
@@ -75,21 +76,21 @@ test('a machine whose rules cannot be read is not lent until its owner says anew
   }
 });
 
-test('while there are rules they are looked at every few seconds, and told when something changes', async () => {
+test('rules are re-evaluated periodically, and state changes are reported', async () => {
   const closed = Promise.withResolvers<void>();
   const changed = ({ is_open: isOpen }: LendingState) => isOpen || closed.resolve();
-  const { lending, clock, around } = setUp({ changed });
+  const { lending, clock, around: conditions } = setUp({ changed });
   await lending.start();
-  around.metrics = { mains: true, battery: 90 };
+  conditions.metrics = { mains: true, battery: 90 };
   await lending.change({ mains_only: true }, owner);
   assert.equal(lending.state.is_open, true);
-  around.metrics = { mains: false, battery: 90 };
+  conditions.metrics = { mains: false, battery: 90 };
   clock.advance(lookMs);
   await closed.promise;
-  assert.match(lending.state.reasons.join(), /runs on its battery/);
+  assert.match(lending.state.reasons.join(), /on battery/);
 });
 
-test('admins of the cluster change what the owner allows, and never that', async () => {
+test('cluster admins can change rules only if the owner allows it, and never the admins rule', async () => {
   const { lending } = setUp();
   await lending.start();
   await assert.rejects(lending.change({ is_on: false }, admin), { code: 'PERMISSION_DENIED' });

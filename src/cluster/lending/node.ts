@@ -1,3 +1,7 @@
+/**
+ * Applies the owner's lending rules on a node, and reports when the resulting lending state
+ * changes.
+ */
 import { isDeepStrictEqual } from 'node:util';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -10,7 +14,7 @@ import { LendingGate } from './model/lending-gate.ts';
 import type { LendingChange, LendingRules, LendingState } from './model/rules.ts';
 import { changedRules } from './model/rules.ts';
 
-/** How often the rules are looked at while there are any. */
+/** Interval at which the rules are re-evaluated while any of them depends on time or sensors. */
 export const lookMs = 5000;
 
 export interface LendingDeps {
@@ -20,37 +24,37 @@ export interface LendingDeps {
   readonly file: LendingFile;
   readonly presence: Presence;
   readonly folders: Pick<SharedDirectories, 'shareable'>;
-  /** What there is to lend. */
+  /** The machine's total resources. */
   readonly machine: Resources;
-  /** What holds where the owner has said nothing. */
+  /** Values for the rules that the owner has not set. */
   readonly defaults: LendingRules;
   readonly isPhone: boolean;
-  /** A fresh look at this machine. */
+  /** Takes a new metrics sample. */
   measure(): Promise<SystemMetrics>;
-  /** It is lent in another way from now on. */
+  /** Called when the lending state changes. */
   changed(state: LendingState): void;
 }
 
-/** Who wants another rule: the owner, at the machine, or an admin of the cluster. */
-interface Asker {
+/** The caller that requests a rule change: the local owner or a cluster admin. */
+interface Requester {
   readonly isOwner: boolean;
-  /** For the log. */
+  /** Name to record in the log. */
   readonly actor: string;
 }
 
-/** Keeps the rules of this machine's owner, and says at any time what follows from them. */
+/** Stores the owner's lending rules and maintains the resulting state. */
 export class Lending {
   readonly #deps: LendingDeps;
   readonly #gate: LendingGate;
   #rules: LendingRules;
-  /** What the owner has said cannot be read, and nothing was said since. */
+  /** True if the rules file is unreadable and no rules have been set since. */
   #isUnreadable = false;
   #state: LendingState | null = null;
   #heldBytes = 0;
   #cancelTimer: () => void = () => {};
   #isStopped = false;
-  /** One change or look after the other. */
-  #turn: Promise<unknown> = Promise.resolve();
+  /** Serialises changes and evaluations. */
+  #queue: Promise<unknown> = Promise.resolve();
 
   constructor(deps: LendingDeps) {
     this.#deps = deps;
@@ -58,7 +62,10 @@ export class Lending {
     this.#rules = deps.defaults;
   }
 
-  /** Reads the rules. What cannot be read may have forbidden everything, so nothing is lent then. */
+  /**
+   * Loads the rules. If they are unreadable, nothing is lent, because they may have forbidden
+   * lending.
+   */
   async start(): Promise<void> {
     const { file, log, defaults } = this.#deps;
     try {
@@ -68,7 +75,7 @@ export class Lending {
       log.error(message, { details, suggestion });
       this.#isUnreadable = true;
     }
-    await this.#inTurn(() => this.#look());
+    await this.#serialise(() => this.#evaluate());
   }
 
   /** Idempotent. */
@@ -78,66 +85,69 @@ export class Lending {
   }
 
   get state(): LendingState {
-    if (this.#state === null) throw new Error('lending is started before it is asked');
+    if (this.#state === null) throw new Error('lending must be started before its state is read');
     return this.#state;
   }
 
-  /** Resolves with how it is lent then. Rejects with INVALID_ARGUMENT, PERMISSION_DENIED, STORAGE_FULL. */
-  change(change: LendingChange, { isOwner, actor }: Asker): Promise<LendingState> {
-    return this.#inTurn(async () => {
+  /** Returns the new state. Rejects with INVALID_ARGUMENT, PERMISSION_DENIED or STORAGE_FULL. */
+  change(change: LendingChange, { isOwner, actor }: Requester): Promise<LendingState> {
+    return this.#serialise(async () => {
       const { clock, machine, defaults, file, log } = this.#deps;
-      if (!isOwner) refuseAdmin(this.#rules, change);
+      if (!isOwner) checkAdminMayChange(this.#rules, change);
       const changed = changedRules(this.#rules, change, clock.wallNow(), machine);
       const rules = change.directories
         ? { ...changed, directories: await this.#shareable(change.directories) }
         : changed;
       await file.write(differences(rules, defaults));
-      log.info('this machine is lent in another way', { actor, ...change });
+      log.info('lending rules changed', { actor, ...change });
       this.#rules = rules;
       this.#isUnreadable = false;
       this.#gate.forget();
-      return await this.#look();
+      return await this.#evaluate();
     });
   }
 
-  /** Those that are new are looked at; what is shared already may be away now. */
-  async #shareable(wanted: readonly string[]): Promise<string[]> {
+  /**
+   * Validates only newly added directories, because an already shared one may be unavailable right
+   * now.
+   */
+  async #shareable(paths: readonly string[]): Promise<string[]> {
     const { directories = [] } = this.#rules;
-    const found = wanted.map(async (path) =>
+    const found = paths.map(async (path) =>
       directories.includes(path) ? path : await this.#deps.folders.shareable(path),
     );
     return [...new Set(await Promise.all(found))].toSorted();
   }
 
-  /** So much memory is not there for tasks now. Never rejects. */
+  /** Withholds this much memory from tasks. Never rejects. */
   async hold(bytes: number): Promise<void> {
     if (bytes === this.#heldBytes) return;
     this.#heldBytes = bytes;
-    // What cannot be measured now is looked at again later.
-    await this.#inTurn(() => this.#look()).catch(() => {});
+    // If sampling fails now, a later evaluation applies the change.
+    await this.#serialise(() => this.#evaluate()).catch(() => {});
   }
 
-  #inTurn<Result>(work: () => Promise<Result>): Promise<Result> {
-    const done = this.#turn.then(work);
-    this.#turn = done.catch(() => undefined);
+  #serialise<Result>(work: () => Promise<Result>): Promise<Result> {
+    const done = this.#queue.then(work);
+    this.#queue = done.catch(() => undefined);
     return done;
   }
 
-  async #look(): Promise<LendingState> {
+  async #evaluate(): Promise<LendingState> {
     const { clock, zone, changed } = this.#deps;
-    const surroundings = await this.#surroundings();
+    const conditions = await this.#readConditions();
     const at = { nowMs: clock.now(), wallMs: clock.wallNow(), zone };
-    const looked = this.#gate.look(at, this.#rules, surroundings, this.#heldBytes);
-    const state = this.#isUnreadable ? { ...looked, ...withheld } : looked;
+    const evaluated = this.#gate.look(at, this.#rules, conditions, this.#heldBytes);
+    const state = this.#isUnreadable ? { ...evaluated, ...withheld } : evaluated;
     this.#rules = state.rules;
     const isNew = !isDeepStrictEqual(state, this.#state);
     this.#state = state;
     if (isNew) changed(state);
-    this.#lookLater(state);
+    this.#scheduleEvaluation(state);
     return state;
   }
 
-  async #surroundings() {
+  async #readConditions() {
     const { presence, measure, isPhone } = this.#deps;
     const [idleMs, metrics] = await Promise.all([
       this.#rules.idle_ms === null ? undefined : presence.idleMs(),
@@ -146,13 +156,13 @@ export class Lending {
     return { ...metrics, idleMs, isPhone };
   }
 
-  #lookLater({ next_change_at: next, rules }: LendingState): void {
+  #scheduleEvaluation({ next_change_at: next, rules }: LendingState): void {
     this.#cancelTimer();
     const mayChange = next !== null || rules.idle_ms !== null || isMeasured(rules);
     if (this.#isStopped || !mayChange) return;
     this.#cancelTimer = this.#deps.clock.after(lookMs, () => {
-      // What cannot be measured now may be later.
-      this.#inTurn(() => this.#look()).catch(() => this.#lookLater(this.state));
+      // If sampling fails, retry after the next interval.
+      this.#serialise(() => this.#evaluate()).catch(() => this.#scheduleEvaluation(this.state));
     });
   }
 }
@@ -160,7 +170,7 @@ export class Lending {
 const withheld = {
   is_open: false,
   reasons: [
-    'what its owner has said cannot be read: say it anew there (muster lend on, muster lend set)',
+    'its lending rules cannot be read: set them again on that machine (muster lend on, muster lend set)',
   ],
   next_change_at: null,
 };
@@ -169,18 +179,22 @@ function isMeasured({ mains_only, battery_min, temperature_max }: LendingRules):
   return mains_only || battery_min !== null || temperature_max !== null;
 }
 
-function refuseAdmin({ admins }: LendingRules, change: LendingChange): void {
+function checkAdminMayChange({ admins }: LendingRules, change: LendingChange): void {
   if (admins && change.admins === undefined && change.directories === undefined) return;
   throw new MusterError('PERMISSION_DENIED', 'only the owner of that machine may change this', {
     details: admins
-      ? 'what admins of the cluster may do, and what tasks may read, is for its owner to say'
-      : 'its owner has not allowed admins of the cluster to say how it is lent',
-    suggestion: 'on that machine: muster lend set --admins on, or muster shares create FOLDER',
+      ? 'only the owner can change admin access and shared directories'
+      : 'the owner has not allowed cluster admins to change the lending rules',
+    suggestion: 'on that machine: muster lend set --admins on, or muster shares create DIR',
   });
 }
 
-/** What the owner has said: the rest follows the defaults, also when those change. */
+/**
+ * Returns the rules that differ from the defaults, so that the others follow later default changes.
+ */
 function differences(rules: LendingRules, defaults: LendingRules): Partial<LendingRules> {
-  const usual = new Map<string, unknown>(Object.entries(defaults));
-  return Object.fromEntries(Object.entries(rules).filter(([name, it]) => usual.get(name) !== it));
+  const defaultValues = new Map<string, unknown>(Object.entries(defaults));
+  return Object.fromEntries(
+    Object.entries(rules).filter(([name, it]) => defaultValues.get(name) !== it),
+  );
 }

@@ -1,3 +1,4 @@
+/** Stores the owner's lending rules in a JSON file. */
 import { join } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
 import { readPrivateFile, writePrivateFile } from '../../lib/system/private-files.ts';
@@ -7,10 +8,10 @@ import type { LendingFile } from '../inventory/ports.ts';
 import { Hours } from './model/hours.ts';
 import { LendingRules } from './model/rules.ts';
 
-/** Some of the rules: what a file says need not be complete. */
-const SomeRules = { ...LendingRules, required: [] };
+/** Schema of the file, in which every rule is optional. */
+const PartialRules = { ...LendingRules, required: [] };
 
-/** `lending.json` in MUSTER_HOME. */
+/** Reads and writes `lending.json` in the data directory. */
 export class JsonLendingFile implements LendingFile {
   readonly #path: string;
 
@@ -23,16 +24,17 @@ export class JsonLendingFile implements LendingFile {
     if (text === undefined) return {};
     try {
       const rules = migrate(JSON.parse(text));
-      const fault = findViolation(SomeRules, rules);
-      if (fault) throw new Error(`${fault.path.slice(1)} ${describeViolation(fault)}`.trimStart());
-      // The schema has just accepted it.
+      const violation = findViolation(PartialRules, rules);
+      if (violation)
+        throw new Error(`${violation.path.slice(1)} ${describeViolation(violation)}`.trimStart());
+      // Validated against the schema above.
       const found = rules as Partial<LendingRules>;
       if (typeof found.hours === 'string') Hours.parse(found.hours);
       return found;
     } catch (error) {
-      throw new MusterError('INVALID_CONFIG', 'the rules for lending this machine cannot be read', {
+      throw new MusterError('INVALID_CONFIG', 'the lending rules cannot be read', {
         details: `${this.#path}: ${error instanceof Error ? error.message : String(error)}`,
-        suggestion: 'say anew how it is lent: muster lend set',
+        suggestion: 'set the rules again: muster lend set',
         cause: error,
       });
     }

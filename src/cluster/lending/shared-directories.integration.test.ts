@@ -1,3 +1,4 @@
+/** Tests the validation of shared host directories on a real file system. */
 import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -25,7 +26,7 @@ before(async () => {
 });
 after(async () => await rm(root, { recursive: true, force: true }));
 
-test('a folder is shared under its true path, and only where nothing secret is', async () => {
+test('a directory is shared by its real path, and secret or system directories are rejected', async () => {
   assert.equal(await directories.shareable(at('link')), at('models'));
   const secret = [at('home'), at('home/keys'), root, '/', '/proc/self', '/run', '/dev/..'];
   for (const path of [...secret, at('models/file'), at('nothing'), 'models']) {
@@ -33,7 +34,7 @@ test('a folder is shared under its true path, and only where nothing secret is',
   }
 });
 
-test('no path leads out of what is shared', async () => {
+test('paths cannot escape the shared directories', async () => {
   const shared = [at('models')];
   assert.equal(await directories.find(at('models/current'), shared, true), at('models/llama'));
   const others = ['models/out', 'models/../private', 'private', 'models2', 'link', 'models/file'];
@@ -45,26 +46,26 @@ test('no path leads out of what is shared', async () => {
     );
   }
   await assert.rejects(directories.find(at('models'), [], false), {
-    details: 'its owner does not share it with tasks',
+    details: 'the machine owner has not shared it with tasks',
   });
-  // Muster has moved there since.
+  // The data directory has since moved into the shared directory.
   for (const path of [at('home/keys'), root]) {
     await assert.rejects(directories.find(path, [root], false), { details: /secret/ }, path);
   }
 });
 
-test('an engine is shown no folder that a task could move away meanwhile', async () => {
+test('a container does not get a directory whose path any user could replace', async () => {
   const scratch = at('scratch');
   const inner = at('scratch/ours/data');
   await mkdir(inner, { recursive: true });
   await chmod(scratch, 0o777);
   await assert.rejects(directories.find(inner, [scratch], true), {
-    details: `anybody on this machine could put something else at ${at('scratch/ours')}`,
+    details: `any user on this machine could replace ${at('scratch/ours')}`,
   });
-  // Who runs without rights of its own is shown what it could read anyway.
+  // An unprivileged task gets only what it could read anyway.
   assert.equal(await directories.find(inner, [scratch], false), inner);
   assert.equal(await directories.find(scratch, [scratch], true), scratch);
-  // As in /tmp: only who has made something may move it.
+  // With the sticky bit, as in /tmp, only an entry's owner can rename it.
   await chmod(scratch, 0o1777);
   assert.equal(await directories.find(inner, [scratch], true), inner);
   if (process.getuid?.() !== 0) return;
@@ -72,40 +73,40 @@ test('an engine is shown no folder that a task could move away meanwhile', async
   await assert.rejects(directories.find(inner, [scratch], true), { code: 'INVALID_ARGUMENT' });
 });
 
-test('what tasks could not enter is not shared in vain', async (context) => {
-  if (process.getuid?.() !== 0) return context.skip('only root gives tasks accounts of their own');
+test('a directory that tasks cannot enter is rejected', async (context) => {
+  if (process.getuid?.() !== 0) return context.skip('tasks run as separate users only under root');
   await chmod(at('private'), 0o700);
   await assert.rejects(directories.shareable(at('private')), {
-    suggestion: `share a folder elsewhere, or let everybody in: chmod o+rx ${at('private')}`,
+    suggestion: `share another directory, or run: chmod o+rx ${at('private')}`,
   });
 });
 
-/** Mounts a file system that never says anything, and says when that is done. */
-const silentDisk = `import ctypes, os, sys, time
+/** Mounts a FUSE file system that never responds, and prints a line once it is mounted. */
+const hangingMountScript = `import ctypes, os, sys, time
 device = os.open("/dev/fuse", os.O_RDWR)
 options = b"fd=%d,rootmode=40000,user_id=0,group_id=0" % device
 if ctypes.CDLL(None).mount(b"silent", sys.argv[1].encode(), b"fuse", 0, options) == 0:
-    print("it is there", flush=True)
+    print("mounted", flush=True)
     time.sleep(600)`;
 
-test('a disk that has fallen silent keeps nobody waiting, nor the files of others', async (context) => {
+test('an unresponsive file system times out without blocking other file I/O', async (context) => {
   await mkdir(at('models/nas'));
-  const disk = spawn('python3', ['-c', silentDisk, at('models/nas')]);
+  const disk = spawn('python3', ['-c', hangingMountScript, at('models/nas')]);
   const ended = once(disk, 'exit');
-  const [said] = await Promise.race([once(disk.stdout, 'data'), ended.then(() => [null])]);
-  if (said === null) return context.skip('no file system can be mounted here');
+  const [output] = await Promise.race([once(disk.stdout, 'data'), ended.then(() => [null])]);
+  if (output === null) return context.skip('FUSE cannot be mounted here');
   try {
-    const impatient = new HostDirectories([], 100);
-    const asked = Array.from({ length: 20 }, () => {
-      const found = impatient.find(at('models/nas'), [at('models')], false);
-      return assert.rejects(found, { code: 'UNAVAILABLE', message: /does not answer/ });
+    const withShortTimeout = new HostDirectories([], 100);
+    const lookups = Array.from({ length: 20 }, () => {
+      const found = withShortTimeout.find(at('models/nas'), [at('models')], false);
+      return assert.rejects(found, { code: 'UNAVAILABLE', message: /is not responding/ });
     });
-    await Promise.all(asked);
-    await writeFile(at('file'), 'of somebody else');
+    await Promise.all(lookups);
+    await writeFile(at('file'), 'unrelated data');
   } finally {
     disk.kill();
     await ended;
-    // Those who have asked it may not have heard of its end yet.
+    // Unmount lazily, because blocked processes may still be using it.
     spawnSync('umount', ['--lazy', at('models/nas')]);
   }
 });

@@ -1,3 +1,7 @@
+/**
+ * Decides which host directories may be shared with tasks, and resolves task paths within them
+ * safely.
+ */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { lstat, readFile, realpath, stat } from 'node:fs/promises';
@@ -6,61 +10,64 @@ import { text } from 'node:stream/consumers';
 import { MusterError } from '../../lib/errors.ts';
 import type { SharedDirectories } from '../inventory/ports.ts';
 
-/** What lies there is the system's, or a way to talk to its services. */
+/** Directories that hold kernel interfaces or the sockets of system services. */
 const systemDirectories = ['/proc', '/sys', '/dev', '/run', '/var/run'];
 
-/** Folders of this machine that its owner lets tasks read. No task ever sees one that was not named. */
+/**
+ * Host directories that the owner lets tasks read. Tasks never get a directory that was not shared.
+ */
 export class HostDirectories implements SharedDirectories {
   readonly #hidden: readonly string[];
-  readonly #answerMs: number;
+  readonly #timeoutMs: number;
 
   /**
-   * @param hidden what no task may see, whatever anybody says: the keys of the cluster, and other tasks
-   * @param answerMs how long a disk may take to say what is there
+   * @param hidden Directories that can never be shared, such as those with cluster keys or other
+   *   tasks.
+   * @param timeoutMs Timeout for resolving a path.
    */
-  constructor(hidden: readonly string[], answerMs = 10_000) {
+  constructor(hidden: readonly string[], timeoutMs = 10_000) {
     this.#hidden = hidden;
-    this.#answerMs = answerMs;
+    this.#timeoutMs = timeoutMs;
   }
 
   async shareable(path: string): Promise<string> {
-    if (!isAbsolute(path)) throw notShared(path, 'it takes a path from the root: /mnt/models');
-    const real = await realDirectory(path, this.#answerMs);
+    if (!isAbsolute(path)) throw notShared(path, 'the path must be absolute, such as /mnt/models');
+    const real = await realDirectory(path, this.#timeoutMs);
     if (
       real === '/' ||
       systemDirectories.some((directory) => isIn(real, directory) || isIn(directory, real))
     ) {
-      throw notShared(real, 'the system keeps its own things there');
+      throw notShared(real, 'it is a system directory');
     }
-    await this.#refuseHidden(real);
-    // As root, the daemon gives each task an account of its own.
-    if (process.getuid?.() === 0) await refuseClosed(real);
+    await this.#assertNotHidden(real);
+    // When the daemon runs as root, each task runs as a separate user.
+    if (process.getuid?.() === 0) await assertWorldReadable(real);
     return real;
   }
 
   async find(path: string, shared: readonly string[], isWhole: boolean): Promise<string> {
-    const real = await realDirectory(path, this.#answerMs);
-    // Muster may have moved into a folder that was shared before.
-    await this.#refuseHidden(real);
-    // A link in a shared folder leads only to what is shared, too.
+    const real = await realDirectory(path, this.#timeoutMs);
+    // The data directory may have moved into a directory that was shared earlier.
+    await this.#assertNotHidden(real);
+    // A symlink in a shared directory must also point into a shared directory.
     if (
       !shared.some((directory) => isIn(path, directory)) ||
       !shared.some((directory) => isIn(real, directory))
     ) {
-      throw notShared(path, 'its owner does not share it with tasks');
+      throw notShared(path, 'the machine owner has not shared it with tasks');
     }
     if (isWhole && (await hasMountsBelow(real))) {
-      throw notShared(path, 'a container could write to the file systems that are mounted in it');
+      throw notShared(path, 'a container could write to the file systems mounted below it');
     }
-    if (isWhole) await refuseMovable(real);
+    if (isWhole) await assertNotReplaceable(real);
     return real;
   }
 
-  async #refuseHidden(real: string): Promise<void> {
+  async #assertNotHidden(real: string): Promise<void> {
     for (const directory of this.#hidden) {
       const hidden = await realpath(directory).catch(() => directory);
       if (isIn(real, hidden) || isIn(hidden, real)) {
-        throw notShared(real, `Muster keeps what is secret in ${hidden}`);
+        throw notShared(real, `Muster stores secrets in ${hidden}`);
       }
     }
   }
@@ -71,43 +78,47 @@ function isIn(path: string, directory: string): boolean {
 }
 
 /**
- * Looked for by a process of its own: a network disk that has fallen silent lets whoever looks wait without
- * end, and all files of the daemon go through a few threads.
+ * Resolves a directory's real path in a subprocess. An unresponsive network file system blocks
+ * callers indefinitely, which would exhaust the small thread pool that handles all of the daemon's
+ * file I/O.
  */
-async function realDirectory(path: string, answerMs: number): Promise<string> {
+async function realDirectory(path: string, timeoutMs: number): Promise<string> {
   const child = spawn('sh', ['-c', 'cd -P "$0" && pwd -P', path], {
     cwd: '/',
     stdio: ['ignore', 'pipe', 'ignore'],
   });
-  const signal = AbortSignal.timeout(answerMs);
-  const said = text(child.stdout);
-  said.catch(() => {});
+  const signal = AbortSignal.timeout(timeoutMs);
+  const output = text(child.stdout);
+  output.catch(() => {});
   try {
     await once(child, 'close', { signal });
-    if (child.exitCode === 0) return (await said).replace(/\n$/, '');
+    if (child.exitCode === 0) return (await output).replace(/\n$/, '');
   } catch {
-    // Nobody waits for its end: it may not even hear that it is to end.
+    // Do not wait for the exit: a process in uninterruptible I/O may not react to SIGKILL.
     child.kill('SIGKILL');
     child.stdout.destroy();
     child.unref();
   }
   if (signal.aborted) {
-    throw new MusterError('UNAVAILABLE', `the folder ${path} does not answer`, {
-      details: 'is it on a disk of the network, and that away?',
-      suggestion: 'have its owner look, or stop sharing it: muster shares remove',
+    throw new MusterError('UNAVAILABLE', `directory ${path} is not responding`, {
+      details: 'it may be on an unreachable network file system',
+      suggestion: 'contact the machine owner, or stop sharing it: muster shares remove',
     });
   }
-  throw notShared(path, 'there is no such folder on this machine');
+  throw notShared(path, 'no such directory on this machine');
 }
 
-/** Tasks are nobody's friends: they get in where everybody may. */
-async function refuseClosed(directory: string): Promise<void> {
+/**
+ * Rejects a directory that is not world-readable, because tasks belong to none of the host's
+ * groups.
+ */
+async function assertWorldReadable(directory: string): Promise<void> {
   const isOpen = ((await stat(directory)).mode & 0o005) === 0o005;
   const closed = isOpen ? await closedAbove(dirname(directory)) : directory;
   if (closed === undefined) return;
   throw new MusterError('INVALID_ARGUMENT', `tasks could not read ${directory}`, {
-    details: `only its owner may enter ${closed}, and each task has an account of its own`,
-    suggestion: `share a folder elsewhere, or let everybody in: chmod o+${closed === directory ? 'rx' : 'x'} ${closed}`,
+    details: `${closed} is not accessible to other users, and each task runs as a separate user`,
+    suggestion: `share another directory, or run: chmod o+${closed === directory ? 'rx' : 'x'} ${closed}`,
   });
 }
 
@@ -117,41 +128,45 @@ async function closedAbove(directory: string): Promise<string | undefined> {
 }
 
 /**
- * An engine looks for the folder once more, by its path and with the rights of root: whoever could put
- * another one, or a link, in the place of one on the way would be shown what lies behind closed folders.
+ * Rejects a path in which any user could replace a component. The container engine resolves the
+ * path again as root, so a swapped directory or symlink could expose protected directories (a
+ * TOCTOU race).
  */
-async function refuseMovable(directory: string): Promise<void> {
+async function assertNotReplaceable(directory: string): Promise<void> {
   let above = await lstat('/');
   let path = '';
   for (const name of directory.split('/').slice(1)) {
     path = `${path}/${name}`;
     const found = await lstat(path);
-    const isKept = (above.mode & 0o1000) !== 0 && [0, process.getuid?.()].includes(found.uid);
-    const isAnybodys = (above.mode & 0o002) !== 0 && !isKept;
-    if (isAnybodys || !found.isDirectory()) {
-      throw notShared(directory, `anybody on this machine could put something else at ${path}`, {
-        suggestion: `take ${dirname(path)} as a whole, or run it with --isolation sandbox`,
+    const isStickyProtected =
+      (above.mode & 0o1000) !== 0 && [0, process.getuid?.()].includes(found.uid);
+    const isReplaceable = (above.mode & 0o002) !== 0 && !isStickyProtected;
+    if (isReplaceable || !found.isDirectory()) {
+      throw notShared(directory, `any user on this machine could replace ${path}`, {
+        suggestion: `mount ${dirname(path)} instead, or use --isolation sandbox`,
       });
     }
     above = found;
   }
 }
 
-/** Engines make only the file system itself read-only, not what is mounted in it. */
+/** A container engine's read-only flag applies only to the top mount, not to mounts below it. */
 async function hasMountsBelow(directory: string): Promise<boolean> {
   const lines = (await readFile('/proc/self/mountinfo', 'utf8')).split('\n');
-  const places = lines.map((line) => line.split(' ')[4] ?? '');
-  const plain = (place: string) =>
-    place.replace(/\\([0-7]{3})/g, (_, code: string) => String.fromCharCode(parseInt(code, 8)));
-  return places.some((place) => plain(place).startsWith(`${directory}/`));
+  const mountPoints = lines.map((line) => line.split(' ')[4] ?? '');
+  const plain = (mountPoint: string) =>
+    mountPoint.replace(/\\([0-7]{3})/g, (_, code: string) =>
+      String.fromCharCode(parseInt(code, 8)),
+    );
+  return mountPoints.some((mountPoint) => plain(mountPoint).startsWith(`${directory}/`));
 }
 
 function notShared(
   path: string,
   details: string,
-  { suggestion = 'see what is shared: muster shares' } = {},
+  { suggestion = 'list the shared directories: muster shares' } = {},
 ): MusterError {
-  return new MusterError('INVALID_ARGUMENT', `tasks cannot have the folder ${path}`, {
+  return new MusterError('INVALID_ARGUMENT', `directory ${path} is not available to tasks`, {
     details,
     suggestion,
   });

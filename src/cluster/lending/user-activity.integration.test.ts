@@ -1,3 +1,4 @@
+/** Tests user activity detection against fake procfs, sysfs and terminal files. */
 import assert from 'node:assert/strict';
 import { rm, utimes, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -9,9 +10,11 @@ import { InputPresence } from './user-activity.ts';
 
 const minuteMs = 60_000;
 const wallMs = Date.parse('2026-01-05T12:00Z');
-const own = new Set(['pts/7']);
+const musterTerminals = new Set(['pts/7']);
 
-/** A machine with these files, used last at these times (minutes ago), and a clock that a test turns. */
+/**
+ * Creates a detector on these files, with terminal access times in minutes ago and a manual clock.
+ */
 async function machine(
   t: TestContext,
   files: Readonly<Record<string, string>>,
@@ -30,7 +33,11 @@ async function machine(
     after: () => () => undefined,
   };
   const kernelFiles = new KernelFiles(root);
-  const presence = new InputPresence({ files: kernelFiles, clock, ownTerminals: () => own });
+  const presence = new InputPresence({
+    files: kernelFiles,
+    clock,
+    ownTerminals: () => musterTerminals,
+  });
   return {
     idleMinutes: async () => ((await presence.idleMs()) ?? Number.NaN) / minuteMs,
     write: (path: string, text: string) => writeFile(join(root, path), text),
@@ -41,13 +48,13 @@ async function machine(
   };
 }
 
-test('who typed at any terminal last is who counts, but not who looks into a task', async (t) => {
+test('the most recently used terminal counts, except those opened by Muster', async (t) => {
   const used = { 'dev/tty1': 90, 'dev/pts/0': 30, 'dev/pts/7': 1 };
   const { idleMinutes } = await machine(t, {}, used);
   assert.equal(await idleMinutes(), 30);
 });
 
-test('who closes a terminal has used it until then', async (t) => {
+test('the activity of a terminal is remembered after it closes', async (t) => {
   const { idleMinutes, remove, pass } = await machine(t, {}, { 'dev/tty1': 90, 'dev/pts/0': 2 });
   assert.equal(await idleMinutes(), 2);
   await remove('dev/pts/0');
@@ -55,7 +62,7 @@ test('who closes a terminal has used it until then', async (t) => {
   assert.equal(await idleMinutes(), 3);
 });
 
-test('a key, a mouse or a touchpad that sends something is use, without reading what', async (t) => {
+test('keyboard, mouse and touchpad counters indicate activity', async (t) => {
   const interrupts = (keys: number, touches: number) => `           CPU0       CPU1
   1:          0       ${keys}   IO-APIC    1-edge      i8042
  24:     ${touches}          0   IO-APIC   14-fasteoi   ELAN1300:00
@@ -80,7 +87,7 @@ test('a key, a mouse or a touchpad that sends something is use, without reading 
   pass(1);
   await write(`${usb}/1-3/urbnum`, '999\n');
   await write('proc/interrupts', interrupts(5, 7).replace('500000', '600000'));
-  assert.equal(await idleMinutes(), 601, 'a power supply and a disk are nobody');
+  assert.equal(await idleMinutes(), 601, 'a UPS and a disk are not user activity');
   for (const touch of [
     () => write('proc/interrupts', interrupts(6, 7)),
     () => write('proc/interrupts', interrupts(6, 8)),
@@ -93,7 +100,7 @@ test('a key, a mouse or a touchpad that sends something is use, without reading 
   }
 });
 
-/** A device as the kernel lists it. */
+/** Formats an entry of `/proc/bus/input/devices`. */
 const input = (bus: string, name: string, path: string, handlers: string) =>
   `I: Bus=${bus} Vendor=046d Product=b023 Version=0015\nN: Name="${name}"\nP: Phys=\n` +
   `S: Sysfs=${path}\nU: Uniq=\nH: Handlers=${handlers} \nB: PROP=0\n\n`;
@@ -101,7 +108,7 @@ const port = '/devices/pci0000:00/0000:00:14.0/usb1';
 const adapter = `${port}/1-10/1-10:1.0/bluetooth/hci0`;
 const urbs = (device: string) => `sys/bus/usb/devices/${device}/urbnum`;
 
-test('a game controller, a tablet and what is connected by Bluetooth are in somebody’s hands', async (t) => {
+test('game controllers, tablets and Bluetooth devices indicate activity', async (t) => {
   const devices = {
     '1-2': input('0003', 'X-Box pad', `${port}/1-2/1-2:1.0/input/input20`, 'event7 js0'),
     '1-3.1': input(
@@ -127,7 +134,7 @@ test('a game controller, a tablet and what is connected by Bluetooth are in some
   }
 });
 
-test('a Bluetooth mouse is seen by the adapter; where that cannot be, nobody can tell', async (t) => {
+test('a Bluetooth mouse is observed through a USB adapter; otherwise the idle time is unknown', async (t) => {
   const mouse = input(
     '0005',
     'MX Anywhere',
@@ -152,10 +159,10 @@ test('a Bluetooth mouse is seen by the adapter; where that cannot be, nobody can
   assert.equal(await board.idleMinutes(), Number.NaN);
   await board.write('proc/bus/input/devices', '');
   board.pass(2);
-  assert.equal(await board.idleMinutes(), 2, 'it was in use until it went');
+  assert.equal(await board.idleMinutes(), 2, 'it counts as in use until it disconnects');
 });
 
-test('buttons of the case and devices of programs are nobody', async (t) => {
+test('power buttons and virtual devices are ignored', async (t) => {
   const text =
     input('0019', 'Power Button', '/devices/LNXSYSTM:00/LNXPWRBN:00/input/input0', 'kbd event0') +
     input('0006', 'keyd virtual', '/devices/virtual/input/input9', 'sysrq kbd mouse3 event9');
@@ -163,7 +170,7 @@ test('buttons of the case and devices of programs are nobody', async (t) => {
   assert.equal(await idleMinutes(), 600);
 });
 
-test('who is connected to a remote desktop is there', async (t) => {
+test('a remote desktop connection counts as activity', async (t) => {
   const line = (local: string, state: string) =>
     `  sl  local_address rem_address   st\n   0: ${local} 0100A8C0:C350 ${state} 00000000:00000000\n`;
   const rdp = `0000000000000000FFFF00000200A8C0:0D3D`;
@@ -175,10 +182,10 @@ test('who is connected to a remote desktop is there', async (t) => {
   assert.equal(await idleMinutes(), 0);
   await write('proc/net/tcp6', '');
   pass(3);
-  assert.equal(await idleMinutes(), 3, 'one that only listens has nobody');
+  assert.equal(await idleMinutes(), 3, 'a listening socket is not activity');
 });
 
-test('a container sees nobody, and says that it cannot tell', async (t) => {
+test('the idle time is unknown in a container', async (t) => {
   const { idleMinutes } = await machine(t, {}, { 'dev/pts/0': 30 });
   assert.equal(await idleMinutes(), Number.NaN);
 });

@@ -1,23 +1,30 @@
+/**
+ * Detects whether a person is using the machine, from input device counters, terminals and remote
+ * desktops.
+ */
 import type { KernelFiles } from '../../lib/linux/kernel-files.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Presence } from '../inventory/ports.ts';
 
-/** The consoles at which people sit; a machine of its own has them even when it has no screen. */
+/** Virtual consoles. A real machine has them even without a screen, unlike a container. */
 const consoles = Array.from({ length: 12 }, (_, index) => `tty${index + 1}`);
-/** Drivers of keyboards and touchpads that laptops have on an I2C bus. */
+/** Drivers of laptop keyboards and touchpads on an I2C bus. */
 const i2cDrivers = ['i2c_hid', 'i2c_hid_acpi', 'i2c_hid_of'];
 
 export interface InputPresenceDeps {
   readonly files: KernelFiles;
   readonly clock: Clock;
-  /** Terminals that Muster itself has opened here, as `pts/5`: who looks into a task does not count. */
+  /**
+   * Returns the terminals that Muster opened, such as `pts/5`. Attaching to a task is not user
+   * activity.
+   */
   ownTerminals(): ReadonlySet<string>;
 }
 
 /**
- * Sees that somebody types or moves a mouse, without a desktop, without rights, and without ever reading
- * what: the kernel counts what input devices send, and notes when a terminal was read last. (The times of
- * `/dev/input/event*` do not change by use.)
+ * Detects keyboard and mouse activity without a desktop session or privileges, and without reading
+ * the input itself. It uses the kernel's interrupt and USB request counters, and the access times
+ * of terminals. (The timestamps of `/dev/input/event*` do not change with use.)
  */
 export class InputPresence implements Presence {
   readonly #deps: InputPresenceDeps;
@@ -40,13 +47,14 @@ export class InputPresence implements Presence {
     this.#counts = counts;
     const isNew = ([name, count]: [string, number]) => before?.get(name) !== count;
     const isUsed = before !== null && [...counts].some(isNew);
-    // Who may be there now was there until now, should the device that hides it go.
+    // Assume that an unobservable device is in use, so that the idle time starts when it
+    // disconnects.
     if (isUsed || isRemote || hasUnseen) this.#usedAtMs = clock.now();
     if (hasUnseen) return undefined;
-    // A container sees pseudo terminals of its own, and nothing of who sits at the machine.
+    // A container sees only its own pseudo-terminals, so it cannot detect users of the host.
     if (counts.size === 0 && !isRemote && !terminals.some(({ name }) => name.startsWith('tty')))
       return undefined;
-    // Remembered, because a terminal goes with whoever closes it.
+    // Store the time, because a terminal disappears when it is closed.
     const ages = terminals.map(({ usedAtMs }) => Math.max(0, clock.wallNow() - usedAtMs));
     this.#usedAtMs = Math.max(this.#usedAtMs, clock.now() - Math.min(...ages));
     return clock.now() - this.#usedAtMs;
@@ -69,8 +77,8 @@ export class InputPresence implements Presence {
   }
 
   /**
-   * USB devices that send something when people use what hangs on them. What is connected by Bluetooth is
-   * seen by its adapter, unless that is part of the board.
+   * Returns the USB devices whose traffic indicates user input. Bluetooth devices are observed
+   * through their adapter, unless the adapter is not on USB.
    */
   async #usbDevices(): Promise<{ names: ReadonlySet<string>; hasUnseen: boolean }> {
     const { files } = this.#deps;
@@ -93,7 +101,10 @@ export class InputPresence implements Presence {
     return connections.some((text) => hasRemoteDesktop(text ?? ''));
   }
 
-  /** By what they say of themselves, also where the kernel's list of inputs is closed to us. */
+  /**
+   * Finds USB keyboards and mice by their descriptors, even if the kernel's input list is
+   * unreadable.
+   */
   async #keyboardsAndMice(): Promise<readonly string[]> {
     const { files } = this.#deps;
     const directory = 'sys/bus/usb/devices';
@@ -101,7 +112,8 @@ export class InputPresence implements Presence {
     const found = await Promise.all(
       interfaces.map(async (name) => {
         const read = async (file: string) => (await files.read(`${directory}/${file}`))?.trim();
-        // Class 3 is for human interfaces; 1 is a keyboard and 2 a mouse, the rest may be a power supply.
+        // Class 3 is HID. Protocol 1 is a keyboard and 2 is a mouse; other HID devices may be a
+        // UPS.
         if ((await read(`${name}/bInterfaceClass`)) !== '03') return [];
         const protocol = await read(`${name}/bInterfaceProtocol`);
         if (protocol !== '01' && protocol !== '02') return [];
@@ -111,15 +123,15 @@ export class InputPresence implements Presence {
     return found.flat();
   }
 
-  /** When each terminal was read last, ms since 1970. */
+  /** Returns the time at which each terminal was last read, in Unix ms. */
   async #terminals(): Promise<readonly { readonly name: string; readonly usedAtMs: number }[]> {
     const { files, ownTerminals } = this.#deps;
-    const own = ownTerminals();
+    const excluded = ownTerminals();
     const others = (await files.list('dev/pts')).filter((name) => /^\d+$/.test(name));
     const names = [...consoles, ...others.map((name) => `pts/${name}`)];
     const found = await Promise.all(
       names
-        .filter((name) => !own.has(name))
+        .filter((name) => !excluded.has(name))
         .map(async (name) => ({ name, usedAtMs: await files.readAtMs(`dev/${name}`) })),
     );
     return found.flatMap(({ name, usedAtMs }) =>
@@ -128,26 +140,26 @@ export class InputPresence implements Presence {
   }
 }
 
-/** Pointing devices and tablets, game controllers, and keyboards that have more than a few keys. */
-const usedByPeople = /\b(mouse\d+|js\d+|sysrq)\b/;
-/** The USB device nearest to an input: `1-2.4` of `…/usb1/1-2/1-2.4/1-2.4:1.0/…`. */
+/** Handlers of pointing devices, tablets, game controllers and full keyboards. */
+const humanInputHandler = /\b(mouse\d+|js\d+|sysrq)\b/;
+/** Matches the USB device closest to an input: `1-2.4` in `…/usb1/1-2/1-2.4/1-2.4:1.0/…`. */
 const usbDevice = /.*\/(\d+-[\d.]+):\d+\.\d+(?:\/|$)/;
 const bluetoothBus = '0005';
 
-/** Where what people have in their hands can be seen at work. */
+/** Where the activity of input devices can be observed. */
 interface InputDevices {
-  /** USB devices that they hang on; with Bluetooth, the adapter. */
+  /** The USB devices that they are attached to. For Bluetooth, this is the adapter. */
   readonly usb: ReadonlySet<string>;
-  /** One hangs on a Bluetooth adapter that is not told, or nobody knows where. */
+  /** True if a device uses an unidentified Bluetooth adapter or has no sysfs path. */
   readonly hasUnplaced: boolean;
 }
 
-/** `/proc/bus/input/devices`. */
+/** Parses `/proc/bus/input/devices`. */
 function parseInputDevices(text: string): InputDevices {
   const usb = new Set<string>();
   let hasUnplaced = false;
   for (const block of text.split(/\n\s*\n/)) {
-    if (!usedByPeople.test(/^H: Handlers=(.*)$/m.exec(block)?.[1] ?? '')) continue;
+    if (!humanInputHandler.test(/^H: Handlers=(.*)$/m.exec(block)?.[1] ?? '')) continue;
     const path = /^S: Sysfs=(.*)$/m.exec(block)?.[1];
     const device = usbDeviceOf(path ?? '');
     if (device !== undefined) usb.add(device);
@@ -156,17 +168,17 @@ function parseInputDevices(text: string): InputDevices {
   return { usb, hasUnplaced };
 }
 
-/** The USB device that something in sysfs belongs to. */
+/** Returns the USB device that a sysfs path belongs to. */
 function usbDeviceOf(path: string): string | undefined {
   return usbDevice.exec(path)?.[1];
 }
 
-/** RDP, VNC, and what streams games. */
+/** Ports of RDP, VNC and game streaming. */
 const isRemoteDesktop = (port: number) =>
   port === 3389 || (port >= 5900 && port < 6000) || [47_984, 47_989, 48_010].includes(port);
 const established = '01';
 
-/** Does somebody look at this machine's screen from elsewhere? By `/proc/net/tcp` or `tcp6`. */
+/** Returns true if `/proc/net/tcp` or `tcp6` shows an established remote desktop connection. */
 function hasRemoteDesktop(connections: string): boolean {
   return connections.split('\n').some((line) => {
     const [, port, state] = /^\s*\d+: [\dA-F]+:([\dA-F]{4}) \S+ ([\dA-F]{2}) /.exec(line) ?? [];
@@ -175,16 +187,15 @@ function hasRemoteDesktop(connections: string): boolean {
 }
 
 /**
- * How often each input device has interrupted the processor: `/proc/interrupts`, of which only the lines
- * of keyboards, mice and touchpads count.
- * @param names of devices beside those at the PS/2 controller
+ * Returns the interrupt counts of keyboards, mice and touchpads from `/proc/interrupts`.
+ * @param names Device names to include in addition to the PS/2 controller.
  */
 function inputInterrupts(text: string, names: readonly string[]): ReadonlyMap<string, number> {
-  const wanted = ['i8042', ...names];
+  const deviceNames = ['i8042', ...names];
   const counts = new Map<string, number>();
   for (const line of text.split('\n')) {
     const [, number, columns = ''] = /^\s*(\d+):((?:\s+\d+)+)\s/.exec(line) ?? [];
-    if (number === undefined || !wanted.some((name) => line.includes(name))) continue;
+    if (number === undefined || !deviceNames.some((name) => line.includes(name))) continue;
     const counted = columns.trim().split(/\s+/).map(Number);
     counts.set(
       `interrupt ${number}`,

@@ -1,3 +1,7 @@
+/**
+ * Controller handlers for the node endpoints, the API views of nodes, and their in-memory metrics
+ * history.
+ */
 import type { Audit, Call } from '../../accounts/controller/audit.ts';
 import type { Identities } from '../../accounts/controller/identities.ts';
 import { compareNames } from '../../lib/compare-names.ts';
@@ -34,12 +38,12 @@ import {
 } from './api.ts';
 import type { Liveness } from './model/liveness.ts';
 
-/** Points of a trend: one for each 30 seconds. */
+/** Number of points in a trend, one per 30 seconds. */
 const trendPoints = 30;
-/** Trends that are no older than this are given to everybody who asks. */
-const trendsKeptMs = 5000;
+/** How long computed trends are cached. */
+const trendsCacheMs = 5000;
 
-/** What the operations on nodes are made of. */
+/** Dependencies of `nodeOperations`. */
 export interface NodeOperationsDeps {
   readonly queue: Queue;
   readonly clock: Clock;
@@ -49,18 +53,20 @@ export interface NodeOperationsDeps {
   readonly identities: Identities;
 }
 
-/** Which nodes are listed. */
+/** Filter for node lists. */
 export interface NodeFilter {
   readonly state?: string | undefined;
   readonly role?: string | undefined;
 }
 
-/** Nodes on which a task with this `--on` may run. Throws INVALID_ARGUMENT. */
-function whereTest(queue: Queue, text: string | undefined): (node: NodeStatus) => boolean {
+/** Returns a predicate for the nodes that match an `--on` selector. Throws INVALID_ARGUMENT. */
+function selectorPredicate(queue: Queue, text: string | undefined): (node: NodeStatus) => boolean {
   if (text === undefined) return () => true;
   const { problem, missing } = whereOf(text);
   if (problem !== null) {
-    throw new MusterError('INVALID_ARGUMENT', 'the field where is not valid', { details: problem });
+    throw new MusterError('INVALID_ARGUMENT', 'invalid node selector in where', {
+      details: problem,
+    });
   }
   return ({ id }) => {
     const node = queue.dispatcher.node(id);
@@ -68,20 +74,20 @@ function whereTest(queue: Queue, text: string | undefined): (node: NodeStatus) =
   };
 }
 
-/** What people do with the machines of the cluster. */
+/** Creates the handlers that list, inspect and manage nodes. */
 export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endpoints, Call> {
   const { queue, clock, metrics, enrolment, links, identities } = deps;
   const find = (nameOrId: string) => findNode(queue, nameOrId);
   const trends = new Trends(deps);
   return {
-    /** By name. */
+    /** Sorted by name. */
     list: ({ state, role, where, ...page }) =>
       pageOf(
         queue
           .nodes()
           .filter((node) => state === undefined || node.state === state)
           .filter((node) => role === undefined || node.roles.includes(role))
-          .filter(whereTest(queue, where))
+          .filter(selectorPredicate(queue, where))
           .toSorted((a, b) => compareNames(a.name, b.name))
           .map(nodeView),
         page,
@@ -91,14 +97,16 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
       const { machine, loads } = node;
       return { ...nodeView(node), machine, metrics: node.metrics, gpus: gpuViews(node), loads };
     },
-    /** Who asks is looking: for the next seconds, the node measures itself every second. */
+    /**
+     * Also makes the node report metrics every second for a short time, as the client is watching.
+     */
     metrics({ id }) {
       const node = find(id);
       metrics.watch(node.id);
       return metricsView(node, metrics.history(node.id), clock.wallNow());
     },
     trends: () => trends.now(),
-    /** By node, then by number. */
+    /** Sorted by node name, then by GPU index. */
     gpus({ node, ...page }) {
       const nodes = node === undefined ? queue.nodes() : [find(node)];
       const sorted = nodes.toSorted((a, b) => compareNames(a.name, b.name));
@@ -117,8 +125,9 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
     },
     async rename({ id: nameOrId, name }, { commit }) {
       const { id } = find(nameOrId);
-      const own = queue.dispatcher.node(id)?.registration?.name;
-      if (own !== undefined && cleanNodeName(own) !== name) throw namedThere(own);
+      const configuredName = queue.dispatcher.node(id)?.registration?.name;
+      if (configuredName !== undefined && cleanNodeName(configuredName) !== name)
+        throw configuredNameError(configuredName);
       await enrolment.renameNode(id, name, commit);
       return nodeView(find(id));
     },
@@ -126,21 +135,21 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
       const node = await enrolment.updateNode(find(id).id, () => ({ localRole }), commit);
       return { node: node.name, local_role: node.localRole };
     },
-    /** Asks the node to be lent in another way: whether it is, its owner has said there. */
+    /** Forwards a lending change to the node, which accepts it only if its owner allows admins. */
     async lend({ id, ...change }, { caller }) {
       const { actor } = caller.principal;
-      const asked = { change, actor, source: caller.source };
-      return lendingView(await links.request(find(id).id, 'lending_request', asked));
+      const requested = { change, actor, source: caller.source };
+      return lendingView(await links.request(find(id).id, 'lending_request', requested));
     },
     async remove({ id: nameOrId }, { commit }) {
       const node = find(nameOrId);
-      await enrolment.removeNode(node.id, withItsOwn(identities, node.id, commit));
-      return nodeView({ ...node, state: 'removed', cause: 'it is no member any more' });
+      await enrolment.removeNode(node.id, withCredentialRevocation(identities, node.id, commit));
+      return nodeView({ ...node, state: 'removed', cause: 'removed from the cluster' });
     },
   };
 }
 
-/** Throws CONFLICT when there would be too many. */
+/** Applies `KEY=VALUE` changes to the labels. Throws CONFLICT above the limit. */
 function labelled(labels: NodeRecord['labels'], changes: readonly string[]) {
   const all = new Map(Object.entries(labels ?? {}));
   for (const change of changes) {
@@ -151,18 +160,22 @@ function labelled(labels: NodeRecord['labels'], changes: readonly string[]) {
   if (all.size <= limits.nodeLabelsMax) return Object.fromEntries(all);
   throw new MusterError('CONFLICT', 'the node has too many labels', {
     details: `at most ${limits.nodeLabelsMax}`,
-    suggestion: 'take one off: muster nodes label NODE KEY=',
+    suggestion: 'remove one: muster nodes label NODE KEY=',
   });
 }
 
-function namedThere(name: string): MusterError {
-  return new MusterError('CONFLICT', 'this machine has its name from its own settings', {
+function configuredNameError(name: string): MusterError {
+  return new MusterError('CONFLICT', 'the node name is set in its configuration file', {
     details: `name = ${JSON.stringify(name)}`,
-    suggestion: 'change `name` in muster.toml there, and start Muster anew: muster down, muster up',
+    suggestion:
+      'change `name` in muster.toml on that node, then restart it: muster down, muster up',
   });
 }
 
-/** A node leaves by itself. What it ran starts elsewhere, `exclusive` work after its lease. */
+/**
+ * Removes the calling node. Its tasks are rescheduled; `exclusive` tasks only after its lease
+ * expires.
+ */
 export async function leaveCluster(
   caller: Caller,
   {
@@ -177,15 +190,19 @@ export async function leaveCluster(
 ): Promise<void> {
   const nodeId = requireNode(caller);
   const commit = audit.commitOf(caller, { action: 'node.leave', subject: nodeId });
-  await enrolment.removeNode(nodeId, withItsOwn(identities, nodeId, commit));
+  await enrolment.removeNode(nodeId, withCredentialRevocation(identities, nodeId, commit));
 }
 
-/** Ends what people at the node have made, too. */
-function withItsOwn(identities: Identities, id: string, commit: AuditedCommit): AuditedCommit {
+/** Extends a commit to also revoke the credentials that the node's local users created. */
+function withCredentialRevocation(
+  identities: Identities,
+  id: string,
+  commit: AuditedCommit,
+): AuditedCommit {
   return commit.with(() => identities.endAllOf({ kind: 'node', id }));
 }
 
-/** The last 15 minutes of every node, in one answer that is small enough to be read again and again. */
+/** The last 15 minutes of every node, in one response that is small enough to poll. */
 class Trends {
   readonly #deps: NodeOperationsDeps;
   #trends: readonly TrendView[] = [];
@@ -197,7 +214,7 @@ class Trends {
 
   now(): readonly TrendView[] {
     const { clock, queue } = this.#deps;
-    if (clock.now() - this.#atMs >= trendsKeptMs) {
+    if (clock.now() - this.#atMs >= trendsCacheMs) {
       const wallMs = clock.wallNow();
       this.#trends = queue.nodes().map((node) => this.#trendOf(node.id, wallMs));
       this.#atMs = clock.now();
@@ -259,7 +276,7 @@ function gpuViews(node: NodeStatus): GpuView[] {
   }));
 }
 
-/** The member with this name or id. Throws NOT_FOUND. */
+/** Returns the node with this name or id. Throws NOT_FOUND. */
 export function findNode(queue: Pick<Queue, 'nodes'>, nameOrId: string): NodeStatus {
   const nodes = queue.nodes();
   const node = nodes.find(({ id, name }) => id === nameOrId || name === nameOrId);
@@ -268,7 +285,7 @@ export function findNode(queue: Pick<Queue, 'nodes'>, nameOrId: string): NodeSta
   throw noSuch('node', nameOrId, names);
 }
 
-/** What is on record of a member and what is known of it just now, as one view. */
+/** Combines a node's stored record with its live state. */
 export function nodeStatus(
   record: NodeRecord,
   live: Readonly<FleetNode> | undefined,
@@ -318,14 +335,14 @@ function stateOf(
   live: Readonly<FleetNode> | undefined,
   nowMs: number,
 ): Liveness {
-  if (record.state === 'removed') return { state: 'removed', cause: 'it is no member any more' };
-  if (live === undefined) return { state: 'offline', cause: 'it is not known yet' };
+  if (record.state === 'removed') return { state: 'removed', cause: 'removed from the cluster' };
+  if (live === undefined) return { state: 'offline', cause: 'state not known yet' };
   const { state, cause } = live.liveness(nowMs);
-  // The cause is that of the change: what has passed since does not belong to it.
+  // Keep the cause from the time of the transition, so that its elapsed times do not keep changing.
   return { state, cause: (state === live.shown && live.shownCause) || cause };
 }
 
-/** A member as it is now. */
+/** Builds the API view of a node. */
 export function nodeView(node: NodeStatus): NodeView {
   const nic = node.machine?.interfaces.find((each) => each.is_default);
   return {
@@ -367,65 +384,66 @@ export function nodeView(node: NodeStatus): NodeView {
   };
 }
 
-/** How often a node that somebody looks at is asked to measure itself, and for how long it then does. */
+/** Reporting interval of a watched node. It applies for `watchedForMs` after each request. */
 export const watchedIntervalMs = 1000;
-/** The whole fleet is watched at most at this many measurements per second … */
+/** Maximum total sample rate when the whole fleet is watched. */
 const fleetMeasurementsPerSecond = 100;
-/** … down to what heartbeats bring anyway. */
+/** At this interval or above, heartbeats already provide the samples, so no request is sent. */
 const fleetIntervalMsMax = 5000;
 const watchedForMs = 15_000;
-/** It is asked again when so much of that time is over. */
-const askAgainMs = 5000;
+/** A watch request is renewed after this long. */
+const renewWatchMs = 5000;
 
-/** What the nodes of the cluster measured, in this controller's memory: soft state, gone with it. */
+/** Metrics history of all nodes. It is held in the controller's memory and is lost on restart. */
 export class NodeMetrics {
   readonly #clock: Clock;
-  readonly #ask: (nodeId: string, request: DataOf<'metrics_request'>) => void;
+  readonly #send: (nodeId: string, request: DataOf<'metrics_request'>) => void;
   readonly #histories = new Map<string, NodeHistory>();
-  readonly #asked = new Map<string, { readonly atMs: number; readonly intervalMs: number }>();
+  readonly #watches = new Map<string, { readonly atMs: number; readonly intervalMs: number }>();
 
-  /** @param ask sends it to the node, if its link is open */
+  /** `deps.ask` sends a request to a node if its control link is open. */
   constructor(deps: {
     clock: Clock;
     ask: (nodeId: string, request: DataOf<'metrics_request'>) => void;
   }) {
     this.#clock = deps.clock;
-    this.#ask = deps.ask;
+    this.#send = deps.ask;
   }
 
-  /** A node that is a member has measured itself. */
-  record(nodeId: string, look: DataOf<'metrics'>): void {
+  /** Records a sample from a member. */
+  record(nodeId: string, sample: DataOf<'metrics'>): void {
     let history = this.#histories.get(nodeId);
     if (!history) {
       history = new NodeHistory();
       this.#histories.set(nodeId, history);
     }
-    history.record(this.#clock.wallNow(), look);
+    history.record(this.#clock.wallNow(), sample);
   }
 
   history(nodeId: string): NodeHistory | undefined {
     return this.#histories.get(nodeId);
   }
 
-  /** Somebody looks at this node: for the next seconds it tells every second, or as often as is said. */
+  /** Makes a node report metrics at the given interval for a short time. */
   watch(nodeId: string, intervalMs: number = watchedIntervalMs): void {
     const nowMs = this.#clock.now();
-    const asked = this.#asked.get(nodeId);
-    if (asked && nowMs - asked.atMs < askAgainMs && asked.intervalMs <= intervalMs) return;
-    this.#asked.set(nodeId, { atMs: nowMs, intervalMs });
-    this.#ask(nodeId, { interval_ms: intervalMs, for_ms: watchedForMs });
+    const requested = this.#watches.get(nodeId);
+    if (requested && nowMs - requested.atMs < renewWatchMs && requested.intervalMs <= intervalMs)
+      return;
+    this.#watches.set(nodeId, { atMs: nowMs, intervalMs });
+    this.#send(nodeId, { interval_ms: intervalMs, for_ms: watchedForMs });
   }
 
-  /** Somebody looks at all of them: every second, or less often where they are many. */
+  /** Watches all of these nodes, every second or less often for a large fleet. */
   watchAll(nodeIds: readonly string[]): void {
     const intervalMs = (1000 * nodeIds.length) / fleetMeasurementsPerSecond;
     if (intervalMs >= fleetIntervalMsMax) return;
     for (const id of nodeIds) this.watch(id, Math.max(watchedIntervalMs, Math.ceil(intervalMs)));
   }
 
-  /** The node is no member any more. */
+  /** Drops the history of a removed node. */
   forget(nodeId: string): void {
     this.#histories.delete(nodeId);
-    this.#asked.delete(nodeId);
+    this.#watches.delete(nodeId);
   }
 }

@@ -1,3 +1,4 @@
+/** Tests node labels and node lookup through the API. */
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { startCluster } from '../../daemon/testing/setup.ts';
@@ -17,7 +18,7 @@ const submit = () =>
     json: { command: ['x'], requirements: { node: 'rack=2' } },
   });
 
-test('a task finds a node by its label, until that is taken off', async () => {
+test('a task can select a node by label until the label is removed', async () => {
   assert.equal((await submit()).status, 422);
   const labelled = await label('rack=2', 'ssd=yes');
   assert.deepEqual((labelled.json.data as NodeView).labels, { rack: '2', ssd: 'yes' });
@@ -26,7 +27,7 @@ test('a task finds a node by its label, until that is taken off', async () => {
   assert.equal((await submit()).status, 422);
 });
 
-test('what is no label is refused, and so are too many', async () => {
+test('invalid labels and too many labels are rejected', async () => {
   for (const text of ['rack', '=2', 'a b=2', 'rack=a,b', `${'x'.repeat(64)}=1`]) {
     assert.equal((await label(text)).status, 400, text);
   }
@@ -36,7 +37,7 @@ test('what is no label is refused, and so are too many', async () => {
   assert.equal((await label(...many(32))).status, 409);
 });
 
-test('a node name with a slip finds the one that was meant', async () => {
+test('a mistyped node name suggests the closest match', async () => {
   const { status, json } = await client.call('GET', '/api/v1/nodes/nsa', { key });
   assert.equal(status, 404);
   assert.equal(json.suggestion, 'did you mean nas?');

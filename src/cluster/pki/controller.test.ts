@@ -1,3 +1,4 @@
+/** Tests CA rotation on the controller, including crashes between its steps. */
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import { test } from 'node:test';
@@ -22,16 +23,16 @@ const planned = { isCompromised: false, overlapMs: dayMs };
 const stolen = { isCompromised: true };
 const addresses = ['10.0.0.1:7443'];
 
-/** A controller that is killed after so many of the steps around a change of the CA. */
-class Machine {
+/** A controller that can be killed after a given number of CA rotation steps. */
+class CrashingController {
   readonly made: TestController;
   readonly keys: MemoryAuthorityKeys;
   readonly events: ClusterEvent[] = [];
-  /** How often nodes were told. */
-  told = 0;
+  /** Number of times that nodes were notified. */
+  notified = 0;
   gossipKeyChanges = 0;
   isAnyoneBehind = false;
-  /** Steps until it is killed. */
+  /** Number of steps until the simulated crash. */
   stepsLeft = Number.POSITIVE_INFINITY;
 
   constructor(made: TestController) {
@@ -44,12 +45,12 @@ class Machine {
     if (this.stepsLeft < 0) throw new Error('killed');
   }
 
-  /** Nodes were told once more than `told` times. */
-  async untilTold(told: number): Promise<void> {
-    while (this.told === told) await new Promise((resolve) => setImmediate(resolve));
+  /** Waits until the notification count differs from the given one. */
+  async untilNotified(notified: number): Promise<void> {
+    while (this.notified === notified) await new Promise((resolve) => setImmediate(resolve));
   }
 
-  /** Starts with what the store and the keys are now. */
+  /** Starts a controller from the current store and keys. */
   async start() {
     const { store, clock, membership } = this.made;
     const cluster = (await readCluster(store)) ?? assert.fail();
@@ -77,7 +78,7 @@ class Machine {
       isAnyoneBehind: () => this.isAnyoneBehind,
       follow: async () => this.#step(),
       tell: () => {
-        this.told += 1;
+        this.notified += 1;
       },
       changeGossipKey: () => {
         this.gossipKeyChanges += 1;
@@ -92,11 +93,11 @@ class Machine {
   }
 }
 
-async function machine(): Promise<Machine> {
-  return new Machine(await testController());
+async function machine(): Promise<CrashingController> {
+  return new CrashingController(await testController());
 }
 
-type Running = Awaited<ReturnType<Machine['start']>>;
+type Running = Awaited<ReturnType<CrashingController['start']>>;
 
 async function join(controller: Running, name: string) {
   const { code } = await controller.enrolment.createJoinCode({ addresses }, audit);
@@ -105,40 +106,40 @@ async function join(controller: Running, name: string) {
   return await joinByCode(testApplicant(name), decoded.value, testServer(controller));
 }
 
-/** The certificates in a PEM text, as far as they lead from the first to this CA. */
+/** Returns true if the certificates in `pem` form a chain to this CA. */
 function leadsTo(pem: string, caPem: string): boolean {
   const blocks = pem.match(/-----BEGIN[^-]+-----[^-]+-----END[^-]+-----/g) ?? [];
   const chain = [...blocks, caPem].map((block) => new X509Certificate(block));
   return chain.every((one, at) => one.verify((chain[at + 1] ?? one).publicKey));
 }
 
-test('after a planned change the new CA signs, and its certificates lead to the old one, too', async () => {
+test('after a planned rotation the new CA signs, and its certificates also chain to the old CA', async () => {
   const { ca, enrolment } = await (await machine()).start();
   const oldPem = ca.certificatePem;
   await ca.replace(planned, audit);
   assert.notEqual(ca.certificatePem, oldPem);
-  const answer = await join({ ca, enrolment, authority: ca }, 'nas');
-  assert.equal(answer.ca_pem, ca.certificatePem);
+  const joined = await join({ ca, enrolment, authority: ca }, 'nas');
+  assert.equal(joined.ca_pem, ca.certificatePem);
   assert.ok(
-    new X509Certificate(answer.certificate_pem).verify(
-      new X509Certificate(answer.ca_pem).publicKey,
+    new X509Certificate(joined.certificate_pem).verify(
+      new X509Certificate(joined.ca_pem).publicKey,
     ),
   );
-  assert.ok(leadsTo(answer.certificate_pem, oldPem));
+  assert.ok(leadsTo(joined.certificate_pem, oldPem));
   assert.deepEqual(
-    answer.former_cas?.map(({ ca_pem, is_trusted }) => [ca_pem, is_trusted]),
+    joined.former_cas?.map(({ ca_pem, is_trusted }) => [ca_pem, is_trusted]),
     [[oldPem, true]],
   );
 });
 
-test('join codes and requests that were made for the old CA end with it', async () => {
+test('a rotation revokes the join codes of the old CA', async () => {
   const { ca, enrolment } = await (await machine()).start();
   await enrolment.createJoinCode({ addresses }, audit);
   await ca.replace(planned, audit);
   assert.deepEqual(await enrolment.openJoinCodes(), []);
 });
 
-test('a second change is refused while one is under way, unless the key was stolen', async () => {
+test('a second rotation is rejected while one is in progress, unless the key is compromised', async () => {
   const { ca } = await (await machine()).start();
   const both = await Promise.allSettled([ca.replace(planned, audit), ca.replace(planned, audit)]);
   assert.deepEqual(
@@ -150,18 +151,18 @@ test('a second change is refused while one is under way, unless the key was stol
   assert.equal(ca.state.caPhase, 'handover');
   await assert.rejects(ca.replace(stolen, audit), { code: 'CONFLICT' });
   for (const overlapMs of [91 * dayMs, dayMs / 25]) {
-    const wish = { ...planned, overlapMs };
-    await assert.rejects(ca.replace(wish, audit), { code: 'INVALID_ARGUMENT' });
+    const options = { ...planned, overlapMs };
+    await assert.rejects(ca.replace(options, audit), { code: 'INVALID_ARGUMENT' });
   }
 });
 
-test('the overlap ends by itself, and everybody is told', async () => {
+test('the overlap ends automatically and nodes are notified', async () => {
   const home = await machine();
   const { ca } = await home.start();
   await ca.replace(planned, audit);
-  const told = home.told;
+  const notified = home.notified;
   home.made.clock.advance(dayMs);
-  await home.untilTold(told);
+  await home.untilNotified(notified);
   assert.deepEqual(
     home.events.map(({ what }) => what),
     ['ca_replaced', 'ca_settled'],
@@ -170,38 +171,38 @@ test('the overlap ends by itself, and everybody is told', async () => {
   assert.ok(ca.facts.former_cas.every(({ is_trusted, link_pem }) => !is_trusted && link_pem));
 });
 
-test('a clock that is wrong for a while ends no overlap, and makes none longer for who has stolen the key', async () => {
+test('a temporarily wrong clock neither ends an overlap early nor extends a handover', async () => {
   const home = await machine();
   const { clock } = home.made;
   const { ca } = await home.start();
   await ca.replace(planned, audit);
-  const look = async (ms: number) => {
+  const phaseAfter = async (ms: number) => {
     clock.advance(ms);
     await new Promise((resolve) => setImmediate(resolve));
     return ca.state.caPhase;
   };
   clock.offMs = 365 * dayMs;
-  for (let minute = 0; minute < 50; minute++) assert.equal(await look(60_000), 'overlap');
+  for (let minute = 0; minute < 50; minute++) assert.equal(await phaseAfter(60_000), 'overlap');
   clock.offMs = 0;
-  for (let hour = 0; hour < 22; hour++) assert.equal(await look(dayMs / 24), 'overlap');
-  // This time it was wrong before.
+  for (let hour = 0; hour < 22; hour++) assert.equal(await phaseAfter(dayMs / 24), 'overlap');
+  // This time the jump is a real correction, and the clock stays there.
   clock.offMs = 365 * dayMs;
-  assert.equal(await look(60_000), 'overlap');
-  const told = home.told;
+  assert.equal(await phaseAfter(60_000), 'overlap');
+  const notified = home.notified;
   clock.advance(2 * (dayMs / 24));
-  await home.untilTold(told);
+  await home.untilNotified(notified);
   assert.equal(ca.state.caPhase, 'settled');
 
   home.isAnyoneBehind = true;
   await ca.replace(stolen, audit);
   clock.offMs = 0;
-  const toldOfTheft = home.told;
+  const countAtCompromise = home.notified;
   clock.advance(caHandoverMs);
-  await home.untilTold(toldOfTheft);
+  await home.untilNotified(countAtCompromise);
   assert.equal(ca.state.caPhase, 'settled');
 });
 
-test('a stolen CA is trusted until those that are there have moved on, and then forgotten', async () => {
+test('a compromised CA is trusted until the connected nodes have migrated, and then dropped', async () => {
   const home = await machine();
   const { ca } = await home.start();
   home.isAnyoneBehind = true;
@@ -212,29 +213,29 @@ test('a stolen CA is trusted until those that are there have moved on, and then 
     ca.facts.former_cas.map(({ link_pem }) => link_pem),
     [null],
   );
-  const told = home.told;
+  const notified = home.notified;
   home.isAnyoneBehind = false;
   home.made.clock.advance(1000);
-  await home.untilTold(told);
+  await home.untilNotified(notified);
   assert.deepEqual([ca.state.caPhase, ca.facts.former_cas], ['settled', []]);
   while (home.gossipKeyChanges === 0) await new Promise((resolve) => setImmediate(resolve));
 });
 
-for (const wish of [planned, stolen]) {
-  const kind = wish.isCompromised ? 'stolen' : 'planned';
-  test(`killed after any step of a change (${kind}), the controller goes on where it was`, async () => {
+for (const options of [planned, stolen]) {
+  const kind = options.isCompromised ? 'stolen' : 'planned';
+  test(`the controller resumes a rotation (${kind}) after a crash at any step`, async () => {
     for (let steps = 0; steps < 5; steps++) {
       const home = await machine();
       const before = await home.start();
       const oldFingerprint = before.ca.fingerprint;
       home.stepsLeft = steps;
-      const isDone = await before.ca.replace(wish, audit).then(
+      const isDone = await before.ca.replace(options, audit).then(
         () => true,
         () => false,
       );
       before.ca.stop();
       home.stepsLeft = Number.POSITIVE_INFINITY;
-      // It was off for longer than the change was to last.
+      // The controller was down for longer than the rotation should have lasted.
       home.made.clock.advance(40 * dayMs + caHandoverMs);
       home.isAnyoneBehind = true;
       const { ca, enrolment } = await home.start();

@@ -1,3 +1,7 @@
+/**
+ * The controller's cluster CA: issues node certificates, drives CA rotation, and serves the CA
+ * endpoints. The rotation state machine is in `model/ca-rotation.ts`.
+ */
 import type { Call } from '../../accounts/controller/audit.ts';
 import type { Keys } from '../../accounts/controller/keys.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
@@ -41,9 +45,9 @@ import {
 } from './model/ca-rotation.ts';
 import { mayVouchFor } from './model/certificates.ts';
 
-/** How often it is looked whether all have moved on, while that is awaited. */
+/** Interval for checking whether all nodes have migrated during a handover. */
 const handoverCheckMs = 500;
-/** How often the end of an overlap is looked for, and what failed is tried again. */
+/** Interval for checking whether an overlap has ended. */
 const overlapCheckMs = 60_000;
 const retryMs = 5000;
 
@@ -51,37 +55,37 @@ export interface ClusterCaDeps {
   readonly store: Store;
   readonly clock: Clock;
   readonly log: Log;
-  /** As the store has it. */
+  /** The stored cluster record. */
   readonly cluster: ClusterRecord;
-  /** The CA that `cluster` names. */
+  /** The CA whose fingerprint is in `cluster`. */
   readonly signing: SigningAuthority;
   readonly keys: AuthorityKeys;
-  /** As `Enrolment.replaceAuthority`. */
+  /** See `Enrolment.replaceAuthority`. */
   replaceAuthority(replace: (alongside: readonly Write[]) => Promise<void>): Promise<void>;
-  /** Is a node there, or expected back any moment, that still shows a certificate of an earlier CA? */
+  /** Whether any connected or reconnecting node still uses a certificate from a previous CA. */
   isAnyoneBehind(): boolean;
-  /** Takes a certificate for this node and trusts whom the cluster trusts now. */
+  /** Updates the local node's certificate and trusted CAs. */
   follow(): Promise<void>;
-  /** Tells all nodes that are connected. */
+  /** Sends the current CA state to all connected nodes. */
   tell(): void;
-  /** Whoever had the stolen key could have the key of gossip, too: it is changed. */
+  /** Rotates the gossip key, which an attacker with the CA key could also have obtained. */
   changeGossipKey(): void;
   happened(events: readonly ClusterEvent[]): void;
 }
 
 export interface CaWish {
-  /** The key was stolen. */
+  /** True if the CA key is compromised. */
   readonly isCompromised: boolean;
-  /** Default `caOverlapMsDefault`; means nothing for a stolen key. */
+  /** Defaults to `caOverlapMsDefault`. Ignored if the key is compromised. */
   readonly overlapMs?: number;
 }
 
 /**
- * The CA of the cluster, whichever it is now. What counts is what the store says of it: every step is one
- * commit, and what follows from it is done again after a crash.
+ * The cluster's current CA. The store is the source of truth: each rotation step is one commit, and
+ * its side effects are repeated after a crash.
  */
 export class ClusterCa implements Authority {
-  readonly #parts: ClusterCaDeps;
+  readonly #deps: ClusterCaDeps;
   #cluster: ClusterRecord;
   #signing: SigningAuthority;
   #cancelTimer: () => void = () => {};
@@ -90,10 +94,10 @@ export class ClusterCa implements Authority {
   readonly #steps = new Mutex(limits.enrolmentQueueMax);
   #isStopped = false;
 
-  constructor(parts: ClusterCaDeps) {
-    this.#parts = parts;
-    this.#cluster = parts.cluster;
-    this.#signing = parts.signing;
+  constructor(deps: ClusterCaDeps) {
+    this.#deps = deps;
+    this.#cluster = deps.cluster;
+    this.#signing = deps.signing;
   }
 
   get certificatePem(): string {
@@ -112,7 +116,7 @@ export class ClusterCa implements Authority {
     return { ...firstCa(this.#cluster.caFingerprint), ...this.#cluster };
   }
 
-  /** What every member is told. */
+  /** The CA information that is sent to every member. */
   get facts(): Required<Pick<ClusterFacts, 'ca_pem' | 'former_cas'>> {
     return caFacts(this.state, this.certificatePem);
   }
@@ -122,33 +126,34 @@ export class ClusterCa implements Authority {
   }
 
   /**
-   * With what leads those to it who know only an earlier CA, while that is trusted. They would refuse a
-   * certificate with names that the earlier CA may not vouch for: such names are in a second one, the last.
+   * Issues a certificate, followed by cross-certificates for peers that know only a previous, still
+   * trusted CA. Those peers would reject names outside the previous CA's constraints, so such names
+   * go into a second certificate at the end of the PEM.
    */
   async issue(requestPem: string, subject: CertificateSubject): Promise<IssuedCertificate> {
-    const former = this.state.formerCas.filter((ca) => ca.isTrusted && ca.linkPem !== null);
+    const previous = this.state.formerCas.filter((ca) => ca.isTrusted && ca.linkPem !== null);
     const names = (subject.names ?? []).filter((name) => mayVouchFor(this.certificatePem, name));
     const known = names.filter((name) =>
-      former.every(({ certificatePem }) => mayVouchFor(certificatePem, name)),
+      previous.every(({ certificatePem }) => mayVouchFor(certificatePem, name)),
     );
     const issued = await this.#signing.issue(requestPem, { ...subject, names: known });
     const second =
       known.length < names.length ? [await this.#signing.issue(requestPem, subject)] : [];
-    const parts = [
+    const chain = [
       issued.pem,
-      ...former.map(({ linkPem }) => linkPem),
+      ...previous.map(({ linkPem }) => linkPem),
       ...second.map(({ pem }) => pem),
     ];
-    return { ...issued, pem: parts.map((pem) => `${pem?.trimEnd()}\n`).join('') };
+    return { ...issued, pem: chain.map((pem) => `${pem?.trimEnd()}\n`).join('') };
   }
 
-  /** Takes up what an earlier start left. */
+  /** Resumes any rotation that was in progress before a restart. */
   async start(): Promise<void> {
-    const { keys, clock, follow } = this.#parts;
+    const { keys, clock, follow } = this.#deps;
     this.#cluster = { ...this.#cluster, ...resumeCa(this.state, clock.wallNow()) };
     await keys.keepOnly(this.fingerprint);
     await follow();
-    this.#look();
+    this.#scheduleCheck();
   }
 
   /** Idempotent. */
@@ -158,16 +163,16 @@ export class ClusterCa implements Authority {
   }
 
   /**
-   * A new CA signs from now on. Resolves when that is durable and the key of the old one is destroyed.
-   * Rejects with CONFLICT while another replacement is under way, INVALID_ARGUMENT.
+   * Rotates to a new CA. Resolves when the change is durable and the old key is destroyed. Rejects
+   * with CONFLICT if a rotation is in progress, or with INVALID_ARGUMENT.
    */
   async replace({ isCompromised, overlapMs = caOverlapMsDefault }: CaWish, audit: AuditedCommit) {
-    const { keys, store, clock, replaceAuthority, log } = this.#parts;
+    const { keys, store, clock, replaceAuthority, log } = this.#deps;
     if (!(overlapMs >= caOverlapMsMin && overlapMs <= caOverlapMsMax)) {
       throw badOverlap(overlapMs);
     }
     const change = async (alongside: readonly Write[]) => {
-      if (!mayReplaceCa(this.state, isCompromised)) throw underWay(this.state);
+      if (!mayReplaceCa(this.state, isCompromised)) throw rotationInProgressError(this.state);
       const next = await keys.create();
       const linkPem = isCompromised ? null : await this.#signing.vouchFor(next.certificatePem);
       const { certificatePem } = this;
@@ -180,15 +185,15 @@ export class ClusterCa implements Authority {
       this.#signing = next;
     };
     await this.#steps.run(() => replaceAuthority(change));
-    log.warn('the CA of the cluster was replaced', { fingerprint: this.fingerprint });
-    this.#tellPeople('ca_replaced', isCompromised ? 'the key of the old one was stolen' : null);
+    log.warn('cluster CA rotated', { fingerprint: this.fingerprint });
+    this.#emitEvent('ca_replaced', isCompromised ? 'the previous CA key was compromised' : null);
     await keys.keepOnly(this.fingerprint);
-    await this.#spread();
+    await this.#propagate();
   }
 
-  /** The earlier CAs are no longer trusted, from now on. Rejects with CONFLICT when none is. */
+  /** Stops trusting the previous CAs. Rejects with CONFLICT if none is trusted. */
   async settle(audit: AuditedCommit): Promise<void> {
-    const { store, log, changeGossipKey } = this.#parts;
+    const { store, log, changeGossipKey } = this.#deps;
     const wasStolen = await this.#steps.run(async () => {
       if (this.state.caPhase === 'settled') throw nothingToSettle();
       const isStolen = this.state.caPhase === 'handover';
@@ -197,50 +202,54 @@ export class ClusterCa implements Authority {
       this.#cluster = cluster;
       return isStolen;
     });
-    log.info('the CAs before the one of now are no longer trusted', {});
-    this.#tellPeople('ca_settled', null);
-    await this.#spread();
+    log.info('previous CAs are no longer trusted', {});
+    this.#emitEvent('ca_settled', null);
+    await this.#propagate();
     if (wasStolen) changeGossipKey();
   }
 
-  /** Others first: they must trust what this node is about to show. */
-  async #spread(): Promise<void> {
-    this.#parts.tell();
-    await this.#parts.follow();
-    this.#look();
+  /**
+   * Updates the other nodes first, because they must trust the certificate that this node will
+   * present.
+   */
+  async #propagate(): Promise<void> {
+    this.#deps.tell();
+    await this.#deps.follow();
+    this.#scheduleCheck();
   }
 
-  /** Looks whether it is over, now or later. */
-  #look(): void {
+  /** Schedules the next check for the end of the rotation. */
+  #scheduleCheck(): void {
     this.#cancelTimer();
     const { caPhase } = this.state;
     if (this.#isStopped || caPhase === 'settled') return;
     const delayMs = caPhase === 'handover' ? handoverCheckMs : overlapCheckMs;
-    const leftMs = Math.max(0, this.#readEnd() - this.#parts.clock.now());
-    this.#lookAfter(Math.min(delayMs, leftMs));
+    const leftMs = Math.max(0, this.#readEnd() - this.#deps.clock.now());
+    this.#checkAfter(Math.min(delayMs, leftMs));
   }
 
   #readEnd(): number {
-    const { clock } = this.#parts;
+    const { clock } = this.#deps;
     const moment = { nowMs: clock.now(), wallMs: clock.wallNow() };
     this.#endMs = caEndMs(this.state, moment, this.#endMs);
     return this.#endMs;
   }
 
-  #lookAfter(delayMs: number): void {
-    this.#cancelTimer = this.#parts.clock.after(delayMs, () => {
+  #checkAfter(delayMs: number): void {
+    this.#cancelTimer = this.#deps.clock.after(delayMs, () => {
       void this.#settleIfOver().catch((error: unknown) => {
         const problem = toMusterError(error).message;
-        this.#parts.log.warn('the replacement of the CA could not go on', { problem });
-        if (!this.#isStopped) this.#lookAfter(retryMs);
+        this.#deps.log.warn('CA rotation step failed', { problem });
+        if (!this.#isStopped) this.#checkAfter(retryMs);
       });
     });
   }
 
   async #settleIfOver(): Promise<void> {
-    const { clock, isAnyoneBehind } = this.#parts;
+    const { clock, isAnyoneBehind } = this.#deps;
     const endMs = this.#readEnd();
-    if (!isCaChangeOver(this.state, !isAnyoneBehind(), clock.now(), endMs)) return this.#look();
+    if (!isCaChangeOver(this.state, !isAnyoneBehind(), clock.now(), endMs))
+      return this.#scheduleCheck();
     const audit: AuditRecord = {
       at: clock.wallNow(),
       actor: 'system',
@@ -253,10 +262,10 @@ export class ClusterCa implements Authority {
     await this.settle(commitWith({ kind: 'audit.append', audit }));
   }
 
-  #tellPeople(what: 'ca_replaced' | 'ca_settled', cause: string | null): void {
-    const at = this.#parts.clock.wallNow();
+  #emitEvent(what: 'ca_replaced' | 'ca_settled', cause: string | null): void {
+    const at = this.#deps.clock.wallNow();
     const nothing = { node: null, nodeId: null, taskId: null };
-    this.#parts.happened([{ kind: 'cluster', what, ...nothing, cause, at }]);
+    this.#deps.happened([{ kind: 'cluster', what, ...nothing, cause, at }]);
   }
 }
 
@@ -265,19 +274,19 @@ function put(cluster: ClusterRecord): Write {
 }
 
 function badOverlap(overlapMs: number): MusterError {
-  return new MusterError('INVALID_ARGUMENT', 'the overlap is not possible', {
-    details: `${overlapMs} ms; it lasts an hour at least, and 90 days at most`,
+  return new MusterError('INVALID_ARGUMENT', 'invalid overlap duration', {
+    details: `${overlapMs} ms; it must be between one hour and 90 days`,
   });
 }
 
-function underWay({ caPhase, caUntil }: CaState): MusterError {
+function rotationInProgressError({ caPhase, caUntil }: CaState): MusterError {
   const end = isoTime(caUntil ?? 0);
-  return new MusterError('CONFLICT', 'the CA is being replaced already', {
-    details: `its ${caPhase} ends ${end} at the latest`,
+  return new MusterError('CONFLICT', 'a CA rotation is already in progress', {
+    details: `the ${caPhase} ends by ${end}`,
     suggestion:
       caPhase === 'overlap'
-        ? 'see who has not moved on: muster ca show; end it now with: muster ca retire'
-        : 'wait for it: muster ca show',
+        ? 'list the nodes that have not migrated: muster ca show; or end it now: muster ca retire'
+        : 'wait for it to finish: muster ca show',
   });
 }
 
@@ -294,21 +303,21 @@ interface CaOperationsDeps {
   readonly queue: Queue;
 }
 
-/** What people do with the certificate authority of the cluster. */
-export function caOperations(parts: CaOperationsDeps): Operations<typeof endpoints, Call> {
-  const { ca } = parts;
+/** Creates the handlers that show, rotate and retire the cluster CA. */
+export function caOperations(deps: CaOperationsDeps): Operations<typeof endpoints, Call> {
+  const { ca } = deps;
   return {
-    show: () => caView(parts),
-    /** Another CA signs from now on. Rejects with CONFLICT while it is being replaced already. */
+    show: () => caView(deps),
+    /** Rotates the CA. Rejects with CONFLICT if a rotation is in progress. */
     async replace({ compromised: isCompromised = false, overlap_ms: overlapMs }, { commit }) {
-      const told = commit.saying({ subject: ca.fingerprint });
-      await ca.replace({ isCompromised, ...(overlapMs !== undefined && { overlapMs }) }, told);
-      return caView(parts);
+      const audited = commit.saying({ subject: ca.fingerprint });
+      await ca.replace({ isCompromised, ...(overlapMs !== undefined && { overlapMs }) }, audited);
+      return caView(deps);
     },
-    /** The CAs before are no longer trusted. Rejects with CONFLICT when none is. */
+    /** Stops trusting the previous CAs. Rejects with CONFLICT if none is trusted. */
     async settle(_input, { commit }) {
       await ca.settle(commit.saying({ subject: ca.fingerprint }));
-      return caView(parts);
+      return caView(deps);
     },
   };
 }

@@ -1,3 +1,4 @@
+/** Tests certificate renewal on a node. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { NodeContext } from '../../daemon/node/context.ts';
@@ -10,7 +11,7 @@ const raise = (problem: string): never => {
   throw new Error(problem);
 };
 
-test('what the certificate under way will name is not asked for once more', async () => {
+test('no second renewal is requested for names that a pending renewal covers', async () => {
   const { files, authority } = await testAuthority();
   const identity = testIdentity();
   const { nodeId } = identity;
@@ -35,13 +36,13 @@ test('what the certificate under way will name is not asked for once more', asyn
       membership = change(membership);
     },
   };
-  let asked = 0;
+  let renewals = 0;
   const changed = Promise.withResolvers<void>();
-  // All of a node that this looks at.
-  const own = new OwnCertificate(context as unknown as NodeContext, {
+  // The fake has only the parts of the context that `OwnCertificate` uses.
+  const certificate = new OwnCertificate(context as unknown as NodeContext, {
     controller: () => ({
       async certify({ csr_pem: request }, addresses, names) {
-        asked += 1;
+        renewals += 1;
         const subject = { nodeId, name: 'nas', addresses: [...addresses], names: [...names] };
         return (await authority.issue(request, subject)).pem;
       },
@@ -50,10 +51,10 @@ test('what the certificate under way will name is not asked for once more', asyn
     controllers: () => [],
     changed: () => changed.resolve(),
   });
-  const renewed = own.renamed();
-  own.start();
+  const renewed = certificate.renamed();
+  certificate.start();
   await renewed;
-  await own.renamed();
-  own.stop();
-  assert.equal(asked, 1);
+  await certificate.renamed();
+  certificate.stop();
+  assert.equal(renewals, 1);
 });

@@ -1,3 +1,4 @@
+/** Keeps a node's certificate and trusted CAs up to date. */
 import { X509Certificate } from 'node:crypto';
 import type { NodeContext } from '../../daemon/node/context.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
@@ -16,16 +17,19 @@ import { certificatesOf, isSignedBy, validityOf } from '../identity/node/members
 import { trustedCas } from './model/ca-rotation.ts';
 import { isValidAt, lanNames, mayVouchFor, renewalDue } from './model/certificates.ts';
 
-/** How often the certificate is looked at: a clock that was ahead when it was made may be set at any time. */
+/**
+ * Interval for checking validity. The clock may be corrected at any time after a certificate is
+ * issued.
+ */
 const checkMs = 10 * 60_000;
-/** How soon it is tried again while the certificate does not hold, or is not of the CA that signs now. */
+/** Retry interval while the certificate is invalid or not from the current CA. */
 const retryMs = 10_000;
-/** How often addresses and names are compared with those in the certificate. */
-const lookMs = 10_000;
+/** Interval for comparing the local addresses and names with those in the certificate. */
+const addressCheckMs = 10_000;
 
 type CaFacts = Pick<ClusterFacts, 'ca_pem' | 'former_cas'>;
 
-/** The controller on this machine certifies it like any other. */
+/** Issues certificates in process, when the controller runs on this machine. */
 export interface Certifier {
   certify(
     request: DataOf<'renew'>,
@@ -34,83 +38,91 @@ export interface Certifier {
   ): Promise<string>;
 }
 
-interface Surroundings {
-  /** Null: the controller is on another machine. */
+interface CertificateCallbacks {
+  /** Returns the local controller, or null if it runs on another machine. */
   controller(): Certifier | null;
-  /** The link to a controller; null: this node has none. */
+  /** Returns the control link, or null if this node has none. */
   link(): {
     readonly isConnected: boolean;
     renew(request: DataOf<'renew'>): Promise<string>;
   } | null;
-  /** Where controllers may be now. */
+  /** Returns the candidate controller addresses. */
   controllers(): readonly ControllerAddress[];
-  /** What this node shows or whom it trusts is different: its doors act on it. */
+  /** Called when the certificate or the trusted CAs change, so that the servers can reload them. */
   changed(isNewCertificate: boolean): void;
 }
 
-/** The certificate of this node: renewed before it ends, and whenever another CA signs. */
+/**
+ * This node's certificate. It is renewed before it expires, and when the CA, name or addresses
+ * change.
+ */
 export class OwnCertificate {
   readonly #context: NodeContext;
-  readonly #around: Surroundings;
-  /** What the cluster said last; null: nothing since the start. */
-  #told: CaFacts | null = null;
+  readonly #callbacks: CertificateCallbacks;
+  /** The latest CA information from the controller, or null if none has arrived since startup. */
+  #clusterCas: CaFacts | null = null;
   #isHeld = false;
   #cancelCheck: () => void = () => {};
-  #cancelLook: () => void = () => {};
-  /** Where this machine is, and since how many looks. */
-  #place = '';
-  #looks = 0;
+  #cancelAddressCheck: () => void = () => {};
+  /** The current addresses and names, and the number of consecutive checks that have seen them. */
+  #addressKey = '';
+  #checkCount = 0;
   #isStopped = false;
   #work: Promise<void> = Promise.resolve();
 
-  constructor(context: NodeContext, around: Surroundings) {
+  constructor(context: NodeContext, callbacks: CertificateCallbacks) {
     this.#context = context;
-    this.#around = around;
+    this.#callbacks = callbacks;
   }
 
   start(): void {
     this.#checkAfter(0);
-    this.#look();
+    this.#checkAddresses();
   }
 
   stop(): void {
     this.#isStopped = true;
     this.#cancelCheck();
-    this.#cancelLook();
+    this.#cancelAddressCheck();
   }
 
   /**
-   * Has the certificate name what this machine has now. What others do not grant is asked for ever more
-   * rarely, until the machine is somewhere else.
+   * Renews the certificate if it does not list the current addresses and names. If the controller
+   * does not grant them, retries with exponential backoff until they change again.
    */
-  #look(): void {
+  #checkAddresses(): void {
     if (this.#isStopped) return;
-    this.#cancelLook = this.#context.clock.after(lookMs, () => this.#look());
-    // Who has just moved has no link yet. While a stolen CA is replaced the certificate of now stays.
-    const canAsk = this.#around.controller() !== null || this.#around.link()?.isConnected === true;
-    if (!canAsk || this.#isHeld) {
-      this.#place = '';
+    this.#cancelAddressCheck = this.#context.clock.after(addressCheckMs, () =>
+      this.#checkAddresses(),
+    );
+    // A node that just changed networks has no link yet. A held certificate must not be replaced.
+    const canRenew =
+      this.#callbacks.controller() !== null || this.#callbacks.link()?.isConnected === true;
+    if (!canRenew || this.#isHeld) {
+      this.#addressKey = '';
       return;
     }
     const place = [...this.#context.place.vouchable(), ...namesOf(this.#context)].join();
-    this.#looks = place === this.#place ? this.#looks + 1 : 1;
-    this.#place = place;
-    const isTurn = (this.#looks & (this.#looks - 1)) === 0;
-    if (!isTurn || this.#namesAll()) return;
-    void this.#inTurn(async () => {
-      // One that was asked for before may do. Another could get lost with the link that the first one renews,
-      // and the controller would wait for this node to use it.
+    this.#checkCount = place === this.#addressKey ? this.#checkCount + 1 : 1;
+    this.#addressKey = place;
+    const isBackoffOver = (this.#checkCount & (this.#checkCount - 1)) === 0;
+    if (!isBackoffOver || this.#namesAll()) return;
+    void this.#serialise(async () => {
+      // An earlier renewal may have been sufficient. A second certificate could be lost when the
+      // first one restarts the link, and the controller would then wait for this node to use it.
       if (this.#namesAll()) return;
       try {
         await this.#renew();
       } catch (error) {
         if (toMusterError(error).code !== 'UNAVAILABLE') throw error;
-        this.#place = '';
+        this.#addressKey = '';
       }
     });
   }
 
-  /** Does the certificate say all that this machine has? Without a network there is nothing to say. */
+  /**
+   * Returns true if the certificate lists all local addresses and names, or if there is no network.
+   */
   #namesAll(): boolean {
     const { place, membership } = this.#context;
     const addresses = place.vouchable();
@@ -118,34 +130,35 @@ export class OwnCertificate {
   }
 
   /**
-   * Trusts the CAs that the cluster trusts, and gets a certificate of the one that signs. Never rejects: what
-   * failed is tried again.
-   * @param isHeld the certificate of now stays for the moment, because others do not trust the new CA yet
+   * Adopts the cluster's trusted CAs, and obtains a certificate from the current one. Never
+   * rejects; failures are retried.
+   * @param isHeld Keeps the current certificate for now, because other nodes do not trust the new
+   *   CA yet.
    */
   follow({ ca_pem, former_cas = [] }: CaFacts, isHeld = false): Promise<void> {
     if (ca_pem === undefined) return Promise.resolve();
-    return this.#inTurn(async () => {
-      this.#told = { ca_pem, former_cas };
+    return this.#serialise(async () => {
+      this.#clusterCas = { ca_pem, former_cas };
       this.#isHeld = isHeld;
-      // Where the certificate of now means nothing any more, the next one comes first.
-      if (this.#isSignedBy(trustedCas(this.#told))) await this.#takeOver(this.#told);
+      // If the current certificate would become untrusted, renew it before adopting the new CAs.
+      if (this.#isSignedBy(trustedCas(this.#clusterCas))) await this.#adopt(this.#clusterCas);
       await this.#renewIfDue();
     });
   }
 
-  /** The node is called something else: its certificate is to say so, too. */
+  /** Renews the certificate after the node has been renamed. */
   renamed(): Promise<void> {
-    return this.#inTurn(() => this.#renewIfDue());
+    return this.#serialise(() => this.#renewIfDue());
   }
 
-  /** Was this certificate signed by a CA that is trusted now? */
+  /** Returns true if the certificate was signed by a currently trusted CA. */
   readonly isTrusted = (certificate: X509Certificate): boolean =>
     isSignedBy(certificate, trustedCas(this.#context.membership()));
 
-  #inTurn(work: () => Promise<void>): Promise<void> {
+  #serialise(work: () => Promise<void>): Promise<void> {
     this.#work = this.#work.then(work).catch((error: unknown) => {
       const { message: problem, details } = toMusterError(error);
-      this.#context.log.warn('the certificate could not be renewed', { problem, details });
+      this.#context.log.warn('certificate renewal failed', { problem, details });
     });
     return this.#work.finally(() => this.#checkAfter(this.#isUrgent() ? retryMs : checkMs));
   }
@@ -153,16 +166,16 @@ export class OwnCertificate {
   #checkAfter(delayMs: number): void {
     this.#cancelCheck();
     if (this.#isStopped) return;
-    const check = () => void this.#inTurn(() => this.#renewIfDue());
+    const check = () => void this.#serialise(() => this.#renewIfDue());
     this.#cancelCheck = this.#context.clock.after(delayMs, check);
   }
 
-  async #takeOver(facts: CaFacts & Partial<Pick<JoinAnswer, 'certificate_pem'>>): Promise<void> {
+  async #adopt(facts: CaFacts & Partial<Pick<JoinAnswer, 'certificate_pem'>>): Promise<void> {
     const before = this.#context.credentials();
     await this.#context.changeMembership((membership) => ({ ...membership, ...facts }));
     const now = this.#context.credentials();
     const isSame = now.certificatePem === before.certificatePem && now.caPem === before.caPem;
-    if (!isSame) this.#around.changed(facts.certificate_pem !== undefined);
+    if (!isSame) this.#callbacks.changed(facts.certificate_pem !== undefined);
   }
 
   async #renewIfDue(): Promise<void> {
@@ -176,37 +189,37 @@ export class OwnCertificate {
     const { pem, digest } = await this.#context.makeRequest(identity.tlsKeyPem);
     const signature = Buffer.from(identity.sign(renewalStatement(digest))).toString('base64');
     const certificatePem = await this.#certify({ csr_pem: pem, signature });
-    await this.#takeOver({ ...this.#told, certificate_pem: certificatePem });
-    log.info('the certificate was renewed', {
+    await this.#adopt({ ...this.#clusterCas, certificate_pem: certificatePem });
+    log.info('certificate renewed', {
       until: new X509Certificate(certificatePem).validTo,
     });
   }
 
-  /** Resolves with the certificate in PEM. Rejects with UNAVAILABLE when nobody can be asked. */
+  /** Returns the new certificate as PEM. Rejects with UNAVAILABLE if no controller is reachable. */
   async #certify(request: DataOf<'renew'>): Promise<string> {
     const { place, ports, membership, clock } = this.#context;
-    const controller = this.#around.controller();
+    const controller = this.#callbacks.controller();
     const addresses = place.vouchable();
     if (controller) return await controller.certify(request, addresses, namesOf(this.#context));
-    // Without a certificate that holds there is no link.
+    // A control link requires a valid certificate.
     if (!isValidAt(validityOf(membership().certificate_pem), clock.wallNow())) {
       return await this.#certifyAtServer(request);
     }
-    const link = this.#around.link();
-    if (!link) throw new MusterError('UNAVAILABLE', 'there is no link yet');
+    const link = this.#callbacks.link();
+    if (!link) throw new MusterError('UNAVAILABLE', 'the control link is not open yet');
     return await link.renew({ ...request, addresses: [...addresses], https_port: ports.https });
   }
 
-  /** At the door for those who are no members. */
+  /** Renews through the controller's unauthenticated join endpoint. */
   async #certifyAtServer(request: DataOf<'renew'>): Promise<string> {
     const { identity, credentials, joinClient } = this.#context;
     let problem = new MusterError('UNAVAILABLE', 'no controller is known');
-    for (const { https } of this.#around.controllers()) {
+    for (const { https } of this.#callbacks.controllers()) {
       try {
         const body = { node_id: identity.nodeId, ...request };
-        const answer = await joinClient(https).send('renew', body, credentials().caPem);
-        if (matches(MemberRenewed, answer)) return answer.certificate_pem;
-        problem = new MusterError('UNAVAILABLE', 'the controller answered something else');
+        const response = await joinClient(https).send('renew', body, credentials().caPem);
+        if (matches(MemberRenewed, response)) return response.certificate_pem;
+        problem = new MusterError('UNAVAILABLE', 'unexpected response from the controller');
       } catch (error) {
         problem = toMusterError(error);
       }
@@ -220,13 +233,13 @@ export class OwnCertificate {
     return !isValid || this.#isBehind() || this.#isMisnamed();
   }
 
-  /** Does another CA sign now than the one that signed the certificate? */
+  /** Returns true if the certificate was not signed by the current CA. */
   #isBehind(): boolean {
-    const { ca_pem } = this.#told ?? this.#context.membership();
+    const { ca_pem } = this.#clusterCas ?? this.#context.membership();
     return !this.#isHeld && !this.#isSignedBy([ca_pem ?? '']);
   }
 
-  /** Does the certificate say another name than the cluster? */
+  /** Returns true if the certificate does not list the node's current name. */
   #isMisnamed(): boolean {
     const { certificate_pem: pem, node, cluster } = this.#context.membership();
     const certificate = new X509Certificate(certificatesOf(pem).own.at(-1) ?? pem);
@@ -238,17 +251,17 @@ export class OwnCertificate {
   }
 }
 
-/** What this machine is called by others around it. */
+/** Returns the node's DNS names on the local network. */
 function namesOf({ place, membership }: NodeContext): readonly string[] {
   const { node } = membership();
-  // A member has the name that the cluster gave it, and may not take another one.
-  const isFree = node.roles.includes('controller');
-  const names = new Set([node.name, ...(isFree ? [cleanNodeName(place.hostName)] : [])]);
+  // Only a controller may add its host name. Other members get only their cluster-assigned name.
+  const mayUseHostName = node.roles.includes('controller');
+  const names = new Set([node.name, ...(mayUseHostName ? [cleanNodeName(place.hostName)] : [])]);
   const domain = place.domain();
   return [...names].flatMap((name) => lanNames(name, domain));
 }
 
-/** Does the certificate name all of these, and no address that is gone? */
+/** Returns true if the certificate lists all these addresses and names, and no stale address. */
 function namesAll(
   { certificate_pem: pem, ca_pem: caPem }: JoinAnswer,
   addresses: readonly string[],

@@ -40,7 +40,7 @@ test('what happened is listed, and a follower gets what it missed before what co
   assert.equal(joined?.type, 'node.joined');
   assert.deepEqual(
     later.map(({ type, node, cause }) => [type, node, cause]),
-    [['node.online', 'pi', 'its link is open']],
+    [['node.online', 'pi', 'control link is open']],
   );
   const following = take(3, { since: joined?.id ?? '', kind: 'node' });
   await cluster.join('box');

@@ -329,7 +329,7 @@ test('another machine at the address of a controller gets nothing', async () => 
   const caller = new TestClient(deceived.door);
   const answer = await caller.call('GET', '/api/v1/status', { key });
   assert.equal(answer.status, 503);
-  assert.match(answer.text, /another machine answers/);
+  assert.match(answer.text, /unexpected node at/);
   await caller.close();
   await deceived.door.stop();
 });

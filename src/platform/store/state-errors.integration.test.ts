@@ -15,7 +15,7 @@ test('a controller that could not start with what it has is told what it has los
   const problem = async (roles: readonly string[] | null = ['controller']) =>
     (await stateProblem(home, () => path, roles))?.message;
 
-  assert.match((await problem()) ?? '', /lost the key of its cluster/);
+  assert.match((await problem()) ?? '', /lost its CA key/);
   await writeAuthorityFiles(home, { name: 'ca', keyPem: 'key', certificatePem: 'certificate' });
   assert.match((await problem()) ?? '', /lost its store/);
 
@@ -37,5 +37,5 @@ test('a controller that could not start with what it has is told what it has los
   await rm(join(home, 'identity'), { recursive: true });
   assert.match((await problem(null)) ?? '', /lost its identity/);
   await mkdir(join(home, 'restore.partial'));
-  assert.match((await problem(null)) ?? '', /restore .* was cut short/);
+  assert.match((await problem(null)) ?? '', /restore .* was interrupted/);
 });

@@ -377,7 +377,7 @@ test('a controller stall does not mark nodes as lost', async () => {
     ['online'],
   );
   queue.disconnect(nodeId, 1);
-  assert.equal(queue.nodes()[0]?.cause, 'its link closed');
+  assert.equal(queue.nodes()[0]?.cause, 'control link closed');
   assert.equal(node.sent.length, 0);
 });
 
@@ -400,10 +400,10 @@ test('node and task events are emitted in order with their causes', async () => 
   watched.disconnect(nodeId, 1);
   await watched.stop();
   assert.deepEqual(emitted, [
-    'node online: its link is open',
+    'node online: control link is open',
     'task assigned: null',
     'task completed: null',
-    'node suspect: its link closed',
+    'node suspect: control link closed',
   ]);
 });
 

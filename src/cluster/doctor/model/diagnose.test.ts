@@ -1,3 +1,4 @@
+/** Tests the findings that `diagnose` derives from machine, clock and network facts. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { diagnose, type Finding } from './diagnose.ts';
@@ -18,7 +19,7 @@ const peer: PeerFacts = {
   servers: { gossip: { port: 7946, problem: null, clockAheadMs: null } },
 };
 
-const well: Facts = {
+const healthyFacts: Facts = {
   machine: {
     system: 'linux 6.1 x64',
     runtimeVersion: '1.5.0',
@@ -61,8 +62,8 @@ const well: Facts = {
   },
 };
 
-/** What is found about one thing when some facts are others. */
-function found(
+/** Returns the finding for `check` after applying overrides to the healthy facts. */
+function findingFor(
   check: string,
   changed: {
     machine?: Partial<Facts['machine']>;
@@ -72,216 +73,249 @@ function found(
   },
 ): Finding {
   const { findings } = diagnose({
-    machine: { ...well.machine, ...changed.machine },
-    clock: { ...well.clock, ...changed.clock },
-    network: { ...well.network, peers: [{ ...peer, ...changed.peer }], ...changed.network },
+    machine: { ...healthyFacts.machine, ...changed.machine },
+    clock: { ...healthyFacts.clock, ...changed.clock },
+    network: { ...healthyFacts.network, peers: [{ ...peer, ...changed.peer }], ...changed.network },
   });
   const finding = findings.find((each) => each.check === check);
-  assert.ok(finding, `nothing is said about ${check}`);
+  assert.ok(finding, `no finding for ${check}`);
   if (finding.level === 'blocker') assert.notEqual(finding.suggestion, null, finding.summary);
   return finding;
 }
 
 const verdict = ({ level, summary }: Finding) => `${level}: ${summary}`;
 
-test('where all is well nothing is found', () => {
-  const { healthy, findings } = diagnose(well);
+test('a healthy machine has only ok findings', () => {
+  const { healthy, findings } = diagnose(healthyFacts);
   assert.ok(healthy);
   assert.deepEqual([...new Set(findings.map(({ level }) => level))], ['ok']);
 });
 
 test('a blocker makes the report unhealthy, a warning does not', () => {
-  const warned = { ...well, machine: { ...well.machine, daemonRuns: false } };
+  const warned = { ...healthyFacts, machine: { ...healthyFacts.machine, daemonRuns: false } };
   assert.ok(diagnose(warned).healthy);
-  const blocked = { ...well, machine: { ...well.machine, takenPorts: ['https 7443'] } };
+  const blocked = {
+    ...healthyFacts,
+    machine: { ...healthyFacts.machine, takenPorts: ['https 7443'] },
+  };
   assert.ok(!diagnose(blocked).healthy);
 });
 
-test('an identity that is damaged blocks; one that belongs to another user hides the daemon', () => {
+test('a damaged identity is a blocker; an identity owned by another user skips the daemon checks', () => {
   const identityProblem = { message: 'damaged', details: '', suggestion: 'x', isForbidden: false };
-  assert.equal(found('identity', { machine: { identityProblem } }).level, 'blocker');
-  const machine = { ...well.machine, identityProblem: { ...identityProblem, isForbidden: true } };
-  const network = { ...well.network, clusters: [] };
-  const { findings } = diagnose({ ...well, machine: { ...machine, homeProblem: 'x' }, network });
+  assert.equal(findingFor('identity', { machine: { identityProblem } }).level, 'blocker');
+  const machine = {
+    ...healthyFacts.machine,
+    identityProblem: { ...identityProblem, isForbidden: true },
+  };
+  const network = { ...healthyFacts.network, clusters: [] };
+  const { findings } = diagnose({
+    ...healthyFacts,
+    machine: { ...machine, homeProblem: 'x' },
+    network,
+  });
   assert.ok(findings.every(({ check }) => !['daemon', 'disk', 'clusters'].includes(check)));
   assert.equal(findings.find(({ check }) => check === 'identity')?.level, 'warning');
 });
 
-test('the disk is judged by what is free', () => {
-  const level = (diskFreeBytes: number) => found('disk', { machine: { diskFreeBytes } }).level;
+test('the disk level depends on free space', () => {
+  const level = (diskFreeBytes: number) => findingFor('disk', { machine: { diskFreeBytes } }).level;
   assert.deepEqual([2 ** 20, 2 ** 28, 2 ** 31].map(level), ['blocker', 'warning', 'ok']);
 });
 
-test('the sandbox needs bubblewrap, and must work', () => {
-  assert.equal(found('isolation', { machine: { programs: { sh: false } } }).level, 'blocker');
-  assert.match(found('isolation', { machine: { programs: {} } }).suggestion ?? '', /dnf install b/);
-  const { level, details } = found('isolation', { machine: { sandboxProblem: 'no namespaces' } });
+test('the sandbox check requires a working bubblewrap', () => {
+  assert.equal(findingFor('isolation', { machine: { programs: { sh: false } } }).level, 'blocker');
+  assert.match(
+    findingFor('isolation', { machine: { programs: {} } }).suggestion ?? '',
+    /dnf install b/,
+  );
+  const { level, details } = findingFor('isolation', {
+    machine: { sandboxProblem: 'no namespaces' },
+  });
   assert.equal(level, 'warning');
   assert.deepEqual(details, ['no namespaces']);
 });
 
-test('it says whether services listen in the network of the machine', () => {
+test('reports whether services use the host network', () => {
   const details = (machine: Partial<MachineFacts>) =>
-    found('isolation', { machine }).details.join();
+    findingFor('isolation', { machine }).details.join();
   const programs = { bwrap: true };
-  assert.match(details({ isRoot: false, programs }), /as Muster does not run as root/);
+  assert.match(details({ isRoot: false, programs }), /because Muster does not run as root/);
   assert.match(details({ isRoot: true, programs }), /with --network .*: dnf install slirp4netns/);
   const all = { ...programs, slirp4netns: true };
-  assert.match(details({ isRoot: true, programs: all }), /a network of its own/);
+  assert.match(details({ isRoot: true, programs: all }), /its own network namespace/);
 });
 
-test('a GPU that cannot be used is named, and what to do depends on why', () => {
+test('an unusable GPU is named, and the suggestion depends on the cause', () => {
   const mismatch = 'GPU 0 (GPU): Failed to initialize NVML: Driver/library version mismatch';
-  const { level, summary, suggestion } = found('gpu', { machine: { gpuProblems: [mismatch] } });
+  const { level, summary, suggestion } = findingFor('gpu', {
+    machine: { gpuProblems: [mismatch] },
+  });
   assert.deepEqual([level, summary], ['warning', mismatch]);
-  assert.match(suggestion ?? '', /was updated while it ran: restart/);
-  const two = found('gpu', { machine: { gpuProblems: ['GPU 0: a', 'GPU 1: b'] } });
+  assert.match(suggestion ?? '', /was updated while loaded: restart/);
+  const two = findingFor('gpu', { machine: { gpuProblems: ['GPU 0: a', 'GPU 1: b'] } });
   assert.deepEqual([two.summary, two.details.length], ['2 GPUs cannot be used', 2]);
-  assert.equal(found('gpu', { machine: { gpuDriver: '610.57' } }).summary, 'GPU driver 610.57');
+  assert.equal(
+    findingFor('gpu', { machine: { gpuDriver: '610.57' } }).summary,
+    'GPU driver 610.57',
+  );
 });
 
-test('a kernel that forbids sandboxes is told of with the command that allows them', () => {
+test('suggests the sysctl command when the kernel blocks sandboxes', () => {
   const sandboxSettings = ['user.max_user_namespaces=15000'];
   const machine = { sandboxProblem: 'No permissions', sandboxSettings };
   const todo = 'allow user namespaces: sysctl -w user.max_user_namespaces=15000';
-  assert.equal(found('isolation', { machine }).suggestion, todo);
+  assert.equal(findingFor('isolation', { machine }).suggestion, todo);
 });
 
-test('a card without a driver is told what brings it back', () => {
+test('warns about a GPU without a driver', () => {
   const card = { hasNvidiaCard: true };
-  assert.match(verdict(found('gpu', { machine: card })), /warning: .*no driver/);
+  assert.match(verdict(findingFor('gpu', { machine: card })), /warning: .*no driver/);
 });
 
-test('what containers need and is missing is a note, with what brings it', () => {
-  const none = found('containers', { machine: { engine: null } });
+test('a missing container prerequisite is a note with an install suggestion', () => {
+  const none = findingFor('containers', { machine: { engine: null } });
   assert.deepEqual([none.level, /dnf install podman/.test(none.suggestion ?? '')], ['note', true]);
   const machine = { hasNvidiaCard: true };
-  assert.match(verdict(found('containers', { machine })), /note: docker cannot give GPUs/);
+  assert.match(verdict(findingFor('containers', { machine })), /note: docker cannot pass GPUs/);
   const silent = { engine: null, engineProblem: 'Is the docker daemon running?' };
-  const { level, details } = found('containers', { machine: silent });
+  const { level, details } = findingFor('containers', { machine: silent });
   assert.deepEqual([level, details], ['note', ['Is the docker daemon running?']]);
 });
 
-test('the clock is judged by the server whose answer was quickest', () => {
+test('the clock check uses the NTP server with the shortest round trip', () => {
   const clock = {
     answers: [
       { server: 'far', offsetMs: 99_000, roundTripMs: 900 },
       { server: 'near', offsetMs: -2000, roundTripMs: 10 },
     ],
   };
-  assert.match(verdict(found('clock', { clock })), /^warning: .* 2s ahead of near$/);
+  assert.match(verdict(findingFor('clock', { clock })), /^warning: .* 2s ahead of near$/);
   const wrong = { answers: [{ server: 'near', offsetMs: day, roundTripMs: 10 }] };
-  assert.equal(found('clock', { clock: wrong }).level, 'blocker');
-  assert.equal(found('clock', { clock: { answers: [], silent: ['x'] } }).level, 'note');
-  assert.equal(found('clock', { clock: { answers: [] } }).level, 'ok');
+  assert.equal(findingFor('clock', { clock: wrong }).level, 'blocker');
+  assert.equal(findingFor('clock', { clock: { answers: [], silent: ['x'] } }).level, 'note');
+  assert.equal(findingFor('clock', { clock: { answers: [] } }).level, 'ok');
 });
 
-test('a name in the network for which the CA may not vouch is told', () => {
-  const { level, summary, suggestion } = found('certificate', {
+test('reports a DNS name that the CA name constraints exclude', () => {
+  const { level, summary, suggestion } = findingFor('certificate', {
     clock: { forbiddenName: 'nas.corp.internal' },
   });
   assert.equal(level, 'note');
   assert.match(
     `${summary}. ${suggestion}`,
-    /nas\.corp\.internal: .* may not vouch .* muster ca regen/,
+    /nas\.corp\.internal: .* name constraints .* muster ca regen/,
   );
 });
 
-test('a certificate that is not valid is told from a clock that is wrong', () => {
+test('distinguishes an invalid certificate from a wrong clock', () => {
   const early = { certificate: { notBefore: now + day, notAfter: now + 90 * day } };
   const over = { certificate: { notBefore: now - 90 * day, notAfter: now - day } };
   const timeServer = (offsetMs: number) => ({
     answers: [{ server: 'x', offsetMs, roundTripMs: 1 }],
   });
-  const told = (clock: Partial<Facts['clock']>) => {
-    const { summary, suggestion } = found('certificate', { clock });
+  const describeFinding = (clock: Partial<Facts['clock']>) => {
+    const { summary, suggestion } = findingFor('certificate', { clock });
     return `${summary}. ${suggestion}`;
   };
-  assert.match(told(early), /not valid yet: a clock was ahead when it was made\. start the node/);
   assert.match(
-    told({ ...early, ...timeServer(30 * day) }),
-    /this machine is behind\. set the clock/,
+    describeFinding(early),
+    /not valid yet: the issuer clock was ahead\. start the node/,
   );
-  assert.match(told({ ...early, answers: [] }), /is behind, or one was ahead .*\. set the clock/);
-  assert.match(told(over), /has expired\. start the node: it gets another/);
   assert.match(
-    told({ ...over, ...timeServer(-30 * day) }),
-    /this machine is ahead\. set the clock/,
+    describeFinding({ ...early, ...timeServer(30 * day) }),
+    /local clock is behind\. set the clock/,
+  );
+  assert.match(
+    describeFinding({ ...early, answers: [] }),
+    /is behind, or the issuer clock was ahead\. set the clock/,
+  );
+  assert.match(describeFinding(over), /has expired\. start the node: it renews the certificate/);
+  assert.match(
+    describeFinding({ ...over, ...timeServer(-30 * day) }),
+    /local clock is ahead\. set the clock/,
   );
 });
 
-test('multicast is filtered, goes one way, or misses some', () => {
+test('detects filtered, one-way and partial multicast', () => {
   const level = (heard: PeerFacts['heard'], hearsUs: PeerFacts['hearsUs']) =>
-    verdict(found('multicast', { peer: { heard, hearsUs } }));
+    verdict(findingFor('multicast', { peer: { heard, hearsUs } }));
   assert.match(level('unicast', 'unicast'), /^blocker: multicast is filtered/);
   assert.match(level('none', null), /^blocker: multicast is filtered/);
-  assert.match(level('multicast', 'none'), /^blocker: .* one way, nothing of ours arrives/);
-  assert.match(level('unicast', 'multicast'), /^blocker: .* one way, nothing comes in/);
+  assert.match(level('multicast', 'none'), /^blocker: .* one way, outbound is blocked/);
+  assert.match(level('unicast', 'multicast'), /^blocker: .* one way, inbound is blocked/);
   assert.match(level('multicast', null), /^ok: /);
   const some = [peer, { ...peer, name: 'pi', heard: 'unicast' as const }];
-  assert.equal(found('multicast', { network: { peers: some } }).level, 'warning');
-  assert.equal(found('multicast', { peer: { answers: 'no', heard: 'none' } }).level, 'ok');
+  assert.equal(findingFor('multicast', { network: { peers: some } }).level, 'warning');
+  assert.equal(findingFor('multicast', { peer: { answers: 'no', heard: 'none' } }).level, 'ok');
 });
 
-test('accounts of the machine that cannot sign in are told why', () => {
+test('explains why host accounts cannot sign in', () => {
   const pam = (changed: object, isRoot = true) => {
     const good = { service: 'login', hasService: true, problem: null, isAnybodyListed: true };
     const facts = { ...good, ...changed };
-    return verdict(found('pam', { machine: { hostSignin: facts, isRoot } }));
+    return verdict(findingFor('pam', { machine: { hostSignin: facts, isRoot } }));
   };
   assert.match(pam({}), /^ok: .* PAM service login/);
   assert.match(
     pam({ problem: 'the library libpam.so.0 cannot be used' }),
     /^warning: .* PAM cannot be used/,
   );
-  assert.match(pam({ hasService: false }), /^warning: there is no PAM service login/);
-  assert.match(pam({ isAnybodyListed: false }), /^warning: no account .* may sign in/);
+  assert.match(pam({ hasService: false }), /^warning: PAM service login does not exist/);
+  assert.match(pam({ isAnybodyListed: false }), /^warning: no host account is allowed to sign in/);
   assert.match(pam({}, false), /^warning: only root/);
 });
 
-test('a machine that is in no cluster is told which ones it hears', () => {
-  const level = (clusters: readonly string[]) => found('clusters', { network: { clusters } }).level;
+test('a machine outside any cluster warns if it discovers none', () => {
+  const level = (clusters: readonly string[]) =>
+    findingFor('clusters', { network: { clusters } }).level;
   assert.deepEqual([level(['home at 10.0.0.2:7443']), level([])], ['ok', 'warning']);
 });
 
-test('when our own node does not understand the doctor, nobody is accused', () => {
+test('peers are not reported as faulty when the local daemon ignores the probe', () => {
   const mute = { ...peer, answers: 'no', answersLarge: false, reachesUs: null } as const;
   const changed = { network: { ownAnswers: false, peers: [mute] } };
-  assert.equal(found('gossip', changed).level, 'warning');
-  assert.equal(found('peer:nas', changed).level, 'ok');
+  assert.equal(findingFor('gossip', changed).level, 'warning');
+  assert.equal(findingFor('peer:nas', changed).level, 'ok');
 });
 
-test('an address that others cannot reach is named with a better one', () => {
+test('an unreachable advertised address is reported with an alternative', () => {
   const network = { advertised: '172.17.0.1', advertisedProblem: 'it is on docker0' };
-  const { level, suggestion } = found('interfaces', { network });
+  const { level, suggestion } = findingFor('interfaces', { network });
   assert.equal(level, 'blocker');
   assert.match(suggestion ?? '', /--bind 10\.0\.0\.1/);
-  assert.equal(found('interfaces', { network: { advertised: '127.0.0.1' } }).level, 'note');
+  assert.equal(findingFor('interfaces', { network: { advertised: '127.0.0.1' } }).level, 'note');
 });
 
-test('a container on a network of its engine is told to take that of its machine', () => {
+test('suggests the host network for a container on an engine network', () => {
   const network = { advertised: '172.17.0.2', isContainerNetwork: true };
-  const { level, suggestion } = found('interfaces', { network });
+  const { level, suggestion } = findingFor('interfaces', { network });
   assert.equal(level, 'warning');
   assert.match(suggestion ?? '', /network_mode: host/);
 });
 
-test('the first thing that is wrong with a peer explains it', () => {
-  const of = (changed: Partial<PeerFacts>) => verdict(found('peer:nas', { peer: changed }));
-  const closed = { gossip: { port: 7946, problem: 'no answer', clockAheadMs: null } };
+test('reports only the first problem with a peer', () => {
+  const of = (changed: Partial<PeerFacts>) => verdict(findingFor('peer:nas', { peer: changed }));
+  const closed = { gossip: { port: 7946, problem: 'no response', clockAheadMs: null } };
   const deaf = { answers: 'no', answersLarge: false, reachesUs: null, heard: 'none' } as const;
   const silent = { ...deaf, servers: closed };
-  assert.match(of({ answers: 'relayed' }), /^blocker: .* hears this node, but .* \(one way\)/);
-  assert.match(of({ ...silent, heard: 'multicast' }), /^blocker: .* is heard here, but .*one way/);
+  assert.match(
+    of({ answers: 'relayed' }),
+    /^blocker: .* receives packets from this node, but .* \(one way\)/,
+  );
+  assert.match(
+    of({ ...silent, heard: 'multicast' }),
+    /^blocker: .* reaches this node, but .*one way/,
+  );
   assert.match(of(silent), /^blocker: .* cannot be reached/);
-  assert.match(of({ ...silent, status: 'failed' }), /^warning: .* is failed/);
+  assert.match(of({ ...silent, status: 'failed' }), /^warning: .*gossip status: failed/);
   const tcp = { gossip: { port: 7946, problem: null, clockAheadMs: null } };
-  assert.match(of({ ...silent, servers: tcp }), /^blocker: .* by TCP, but .* no datagram/);
+  assert.match(of({ ...silent, servers: tcp }), /^blocker: .* over TCP, but .* over UDP/);
   assert.match(of({ answersLarge: false }), /^blocker: .* MTU/);
-  assert.match(of({ reachesUs: false }), /^blocker: .* does not reach the gossip port here/);
-  const shut = { https: { port: 7443, problem: 'no answer', clockAheadMs: null } };
-  assert.match(of({ servers: shut }), /^blocker: .* https door does not open: no answer/);
+  assert.match(of({ reachesUs: false }), /^blocker: .* do not reach the local gossip port/);
+  const shut = { https: { port: 7443, problem: 'no response', clockAheadMs: null } };
+  assert.match(of({ servers: shut }), /^blocker: .* https port failed: no response/);
   const early = { https: { port: 7443, problem: null, clockAheadMs: -day } };
-  assert.match(of({ servers: early }), /^blocker: the clock of nas .* behind ours/);
+  assert.match(of({ servers: early }), /^blocker: the clock of nas .* behind the local clock/);
   assert.match(of({ reachesUs: null }), /^ok: .* not tested/);
 });

@@ -1,3 +1,7 @@
+/**
+ * Turns the facts collected by `muster doctor` into findings, each with a severity and a suggested
+ * fix.
+ */
 import { formatDuration } from '../../../lib/duration.ts';
 import { formatSize } from '../../../lib/size.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
@@ -13,50 +17,52 @@ import {
   programNames,
 } from './facts.ts';
 
-/** What the facts mean, and what to do about it. */
+/** Evaluates the facts and returns the report. */
 export function diagnose({ machine, clock, network }: Facts): DoctorReport {
-  const isForeign = machine.identityProblem?.isForbidden === true;
+  const isOtherUser = machine.identityProblem?.isForbidden === true;
   const findings = [
     ...diagnoseMachine(machine),
     ...diagnoseClock(clock),
     ...diagnoseNetwork(network),
-  ].filter(({ check }) => !isForeign || !ownersChecks.has(check));
+  ].filter(({ check }) => !isOtherUser || !daemonUserChecks.has(check));
   return { healthy: findings.every(({ level }) => level !== 'blocker'), findings };
 }
 
-/** What another user than that of the node would find wrong, whatever it is. */
-const ownersChecks = new Set(['daemon', 'disk', 'clusters', 'multicast']);
+/** Checks that always fail when the doctor runs as a different user from the daemon. */
+const daemonUserChecks = new Set(['daemon', 'disk', 'clusters', 'multicast']);
 
-/** Certificates are back-dated an hour; a clock that is this wrong makes trouble long before. */
+/**
+ * Certificates are backdated by one hour, but a much smaller clock offset already causes problems.
+ */
 const driftBlockerMs = 10 * 60_000;
 const driftWarningMs = 1000;
 
-/** Is the time right, and does our certificate hold at this time? */
+/** Checks the clock offset and the validity period of the node certificate. */
 function diagnoseClock(clock: ClockFacts): readonly Finding[] {
   return [driftFinding(clock), ...certificateFinding(clock)];
 }
 
 function driftFinding({ answers, silent }: ClockFacts): Finding {
-  // The answer that travelled the shortest time is the most precise one.
+  // The response with the shortest round trip is the most accurate.
   const best = answers.toSorted((a, b) => a.roundTripMs - b.roundTripMs)[0];
   if (best === undefined && silent.length === 0) {
-    return ok('clock', 'the clock was compared with no time server: ntp.servers names none');
+    return ok('clock', 'the clock was not checked: ntp.servers is empty');
   }
   if (best === undefined) {
-    return trouble('note', 'clock', 'no time server answers', 'set ntp.servers', silent);
+    return issue('note', 'clock', 'no NTP server responded', 'set ntp.servers', silent);
   }
   const offMs = Math.abs(best.offsetMs);
-  const way = best.offsetMs > 0 ? 'behind' : 'ahead';
+  const way = best.offsetMs > 0 ? 'behind' : 'ahead of';
   const details = answers.map(
     ({ server, offsetMs, roundTripMs }) =>
       `${server}: ${offsetMs.toFixed(1)} ms, round trip ${roundTripMs.toFixed(1)} ms`,
   );
   if (offMs < driftWarningMs) {
-    return ok('clock', `the clock is ${offMs.toFixed(0)} ms ${way} of ${best.server}`, details);
+    return ok('clock', `the clock is ${offMs.toFixed(0)} ms ${way} ${best.server}`, details);
   }
   const level = offMs >= driftBlockerMs ? 'blocker' : 'warning';
-  const summary = `the clock is ${formatDuration(offMs)} ${way} of ${best.server}`;
-  return trouble(level, 'clock', summary, 'switch time synchronisation on (NTP)', details);
+  const summary = `the clock is ${formatDuration(offMs)} ${way} ${best.server}`;
+  return issue(level, 'clock', summary, 'enable time synchronisation (NTP)', details);
 }
 
 function certificateFinding({
@@ -69,42 +75,44 @@ function certificateFinding({
   const until = isoTime(certificate.notAfter);
   if (isValidAt(certificate, now)) {
     if (name === undefined)
-      return [ok('certificate', `the certificate of this node is valid until ${until}`)];
-    const summary = `browsers warn of https://${name}: the CA of this cluster may not vouch for that domain`;
+      return [ok('certificate', `the node certificate is valid until ${until}`)];
+    const summary = `browsers warn about https://${name}: the CA name constraints exclude that domain`;
     const regen =
-      'muster ca regen makes one that may; nothing stops, and browsers have to learn it';
-    return [trouble('note', 'certificate', summary, regen, [`it is valid until ${until}`])];
+      'create a new CA with muster ca regen; there is no downtime, but browsers must trust the new CA';
+    return [
+      issue('note', 'certificate', summary, regen, [`the certificate is valid until ${until}`]),
+    ];
   }
   const isEarly = now < certificate.notBefore;
   const details = [
-    `it is valid from ${isoTime(certificate.notBefore)} to ${until}`,
-    `this machine believes it is ${isoTime(now)}`,
+    `valid from ${isoTime(certificate.notBefore)} to ${until}`,
+    `the local time is ${isoTime(now)}`,
   ];
-  const what = `the certificate of this node ${isEarly ? 'is not valid yet' : 'has expired'}`;
-  const clockNow = `the clock of this machine is ${isEarly ? 'behind' : 'ahead'}`;
-  const clockThen = isEarly ? ': a clock was ahead when it was made' : '';
-  const [answer] = answers;
-  if (answer === undefined) {
+  const what = `the node certificate ${isEarly ? 'is not valid yet' : 'has expired'}`;
+  const clockNow = `the local clock is ${isEarly ? 'behind' : 'ahead'}`;
+  const clockThen = isEarly ? ': the issuer clock was ahead' : '';
+  const [ntpResponse] = answers;
+  if (ntpResponse === undefined) {
     const summary = isEarly
-      ? `${what}: ${clockNow}, or one was ahead when it was made`
+      ? `${what}: ${clockNow}, or the issuer clock was ahead`
       : `${what}, or ${clockNow}`;
     return [
-      trouble('blocker', 'certificate', summary, `${setClock}; if it is right, ${renew}`, details),
+      issue('blocker', 'certificate', summary, `${setClock}; if it is correct, ${renew}`, details),
     ];
   }
-  return isValidAt(certificate, now + answer.offsetMs)
-    ? [trouble('blocker', 'certificate', `${what}: ${clockNow}`, setClock, details)]
-    : [trouble('blocker', 'certificate', `${what}${clockThen}`, renew, details)];
+  return isValidAt(certificate, now + ntpResponse.offsetMs)
+    ? [issue('blocker', 'certificate', `${what}: ${clockNow}`, setClock, details)]
+    : [issue('blocker', 'certificate', `${what}${clockThen}`, renew, details)];
 }
 
-const setClock = 'set the clock (date -u; NTP), then start the node again';
-const renew = 'start the node: it gets another one as soon as it reaches a controller';
+const setClock = 'set the clock (date -u; NTP), then restart the node';
+const renew = 'start the node: it renews the certificate when it reaches a controller';
 
-/** Below it nothing can be relied on; below the other it gets tight. */
+/** Free disk space below these thresholds is a blocker and a warning, respectively. */
 const diskBlockerBytes = 64 << 20;
 const diskWarningBytes = 1 << 30;
 
-/** Is this machine fit to be a node? */
+/** Checks whether this machine can run a node. */
 function diagnoseMachine(machine: MachineFacts): readonly Finding[] {
   return [
     ok('system', `${machine.system}, Bun ${machine.runtimeVersion}`),
@@ -121,19 +129,19 @@ function diagnoseMachine(machine: MachineFacts): readonly Finding[] {
 }
 
 function identityFinding({ message, details, suggestion, isForbidden }: IdentityProblem): Finding {
-  if (!isForbidden) return trouble('blocker', 'identity', message, suggestion, [details]);
-  const summary = 'the state of this node belongs to another user, so much of it cannot be seen';
-  return trouble('warning', 'identity', summary, 'run the doctor as the user of the daemon');
+  if (!isForbidden) return issue('blocker', 'identity', message, suggestion, [details]);
+  const summary = 'the data directory belongs to another user, so some checks were skipped';
+  return issue('warning', 'identity', summary, 'run muster doctor as the daemon user');
 }
 
 function daemonFinding({ daemonRuns }: MachineFacts): Finding {
   if (daemonRuns) return ok('daemon', 'the node is running');
-  return trouble('warning', 'daemon', 'the node is not running', 'start it: muster up');
+  return issue('warning', 'daemon', 'the node is not running', 'start it: muster up');
 }
 
 function homeFinding({ home, homeProblem, diskFreeBytes }: MachineFacts): Finding {
   if (homeProblem !== null) {
-    return trouble(
+    return issue(
       'warning',
       'disk',
       `${home}: ${homeProblem}`,
@@ -144,33 +152,31 @@ function homeFinding({ home, homeProblem, diskFreeBytes }: MachineFacts): Findin
   const free = `${formatSize(diskFreeBytes)} free at ${home}`;
   if (diskFreeBytes >= diskWarningBytes) return ok('disk', free);
   const level = diskFreeBytes < diskBlockerBytes ? 'blocker' : 'warning';
-  return trouble(level, 'disk', `only ${free}`, 'free some space, or move MUSTER_HOME');
+  return issue(level, 'disk', `only ${free}`, 'free some space, or move MUSTER_HOME');
 }
 
 function isolationFinding(machine: MachineFacts): Finding {
   const { programs, sandboxProblem, hasCgroups, isRoot, installCommand } = machine;
   const missing = programNames.filter((name) => programs[name] === false);
   const details = missing.length === 0 ? [] : [`not installed: ${missing.join(', ')}`];
-  const limits = hasCgroups
-    ? 'control groups'
-    : 'no control groups (memory is limited per process)';
-  const uid = isRoot ? 'a user of its own per attempt' : 'tasks run as the user of the daemon';
+  const limits = hasCgroups ? 'cgroups' : 'no cgroups (memory is limited per process)';
+  const uid = isRoot ? 'a separate user per attempt' : 'tasks run as the daemon user';
   if (programs.sh === false) {
-    const todo = 'give this system a shell as /bin/sh; busybox is enough';
-    return trouble('blocker', 'isolation', 'no task can run here: there is no sh', todo, details);
+    const fix = 'install a shell as /bin/sh; busybox is sufficient';
+    return issue('blocker', 'isolation', 'tasks cannot run: sh is not installed', fix, details);
   }
   if (programs.bwrap !== true) {
-    const todo = `install it: ${installCommand} bubblewrap`;
+    const fix = `install it: ${installCommand} bubblewrap`;
     const summary = 'tasks cannot be sandboxed: bubblewrap is missing';
-    return trouble('warning', 'isolation', summary, todo, details);
+    return issue('warning', 'isolation', summary, fix, details);
   }
   if (sandboxProblem !== null) {
     const { sandboxSettings: settings } = machine;
-    const todo =
+    const fix =
       settings.length > 0
         ? `allow user namespaces: ${isRoot ? '' : 'sudo '}sysctl -w ${settings.join(' ')}`
-        : 'allow user namespaces; for a container its engine does, as deploy/compose.yaml shows';
-    return trouble('warning', 'isolation', 'tasks cannot be sandboxed', todo, [
+        : 'allow user namespaces; in a container, use the settings in deploy/compose.yaml';
+    return issue('warning', 'isolation', 'tasks cannot be sandboxed', fix, [
       sandboxProblem,
       ...details,
     ]);
@@ -178,49 +184,52 @@ function isolationFinding(machine: MachineFacts): Finding {
   return ok('isolation', `sandbox, ${limits}, ${uid}`, [...details, networkOfServices(machine)]);
 }
 
-/** Can a program that listens on all addresses be reached past the gateway? */
+/** Describes whether a service that listens on all addresses can be reached without the gateway. */
 function networkOfServices({ programs, isRoot, installCommand }: MachineFacts): string {
-  if (!isRoot)
-    return 'services listen in the network of this machine, as Muster does not run as root';
-  if (programs.slirp4netns === true) return 'each service has a network of its own';
-  const todo = `${installCommand} slirp4netns`;
-  return `services with --network listen in the network of this machine; to change that: ${todo}`;
+  if (!isRoot) return 'services use the host network because Muster does not run as root';
+  if (programs.slirp4netns === true) return 'each service has its own network namespace';
+  const fix = `${installCommand} slirp4netns`;
+  return `services with --network use the host network; to isolate them: ${fix}`;
 }
 
 function gpuFindings({ gpuDriver, gpuProblems, hasNvidiaCard }: MachineFacts): readonly Finding[] {
   const [first] = gpuProblems;
   if (first === undefined && gpuDriver === null && hasNvidiaCard) {
-    const install = 'install the driver of NVIDIA that your system offers, and restart the machine';
-    return [trouble('warning', 'gpu', 'the NVIDIA card has no driver, so it is not lent', install)];
+    const install = 'install the NVIDIA driver from your distribution, then reboot';
+    return [issue('warning', 'gpu', 'the NVIDIA GPU has no driver, so it is not lent', install)];
   }
   if (first === undefined) return gpuDriver === null ? [] : [ok('gpu', `GPU driver ${gpuDriver}`)];
   const summary = gpuProblems.length === 1 ? first : `${gpuProblems.length} GPUs cannot be used`;
   const isMismatch = gpuProblems.some((problem) => /version mismatch/i.test(problem));
-  const todo = isMismatch
-    ? 'the driver was updated while it ran: restart the machine, or the container'
-    : 'install the driver of the GPU, or restart the machine; a container must be given the GPU again';
-  return [trouble('warning', 'gpu', summary, todo, gpuProblems.length === 1 ? [] : gpuProblems)];
+  const fix = isMismatch
+    ? 'the driver was updated while loaded: restart the machine or the container'
+    : 'install the GPU driver or reboot; in a container, pass the GPU through again';
+  return [issue('warning', 'gpu', summary, fix, gpuProblems.length === 1 ? [] : gpuProblems)];
 }
 
-/** What images run in. */
+/** Reports whether images run in containers or in sandboxes. */
 function containerFinding(machine: MachineFacts): Finding {
   const { engine, engineProblem, isRoot, programs, hasNvidiaCard, installCommand } = machine;
-  if (!isRoot) return ok('containers', 'images run in sandboxes: containers take a node of root');
+  if (!isRoot)
+    return ok(
+      'containers',
+      'images run in sandboxes: containers require the daemon to run as root',
+    );
   if (engineProblem !== null) {
-    const todo = 'start or repair it; Podman is found when Muster restarts, Docker by itself';
-    const summary = 'the container engine does not answer, so images run in sandboxes';
-    return trouble('note', 'containers', summary, todo, [engineProblem]);
+    const fix = 'start or repair it; Docker is detected automatically, Podman when Muster restarts';
+    const summary = 'the container engine is not responding, so images run in sandboxes';
+    return issue('note', 'containers', summary, fix, [engineProblem]);
   }
   if (engine === null) {
-    const todo = `for containers: ${installCommand} podman; then restart Muster`;
-    const summary = 'there is no container engine, so images run in sandboxes';
-    return trouble('note', 'containers', summary, todo);
+    const fix = `to use containers: ${installCommand} podman; then restart Muster`;
+    const summary = 'no container engine was found, so images run in sandboxes';
+    return issue('note', 'containers', summary, fix);
   }
   if (hasNvidiaCard && programs['nvidia-ctk'] !== true) {
-    const todo = 'install the NVIDIA Container Toolkit (nvidia-container-toolkit)';
-    return trouble('note', 'containers', `${engine} cannot give GPUs to containers`, todo);
+    const fix = 'install the NVIDIA Container Toolkit (nvidia-container-toolkit)';
+    return issue('note', 'containers', `${engine} cannot pass GPUs to containers`, fix);
   }
-  return ok('containers', `images run in containers of ${engine}`);
+  return ok('containers', `images run in ${engine} containers`);
 }
 
 function signinFinding(
@@ -228,67 +237,69 @@ function signinFinding(
   isRoot: boolean,
 ): Finding {
   if (problem !== null) {
-    const todo = 'install libpam (apt-get install libpam0g)';
-    const summary = 'accounts of this machine cannot sign in: PAM cannot be used';
-    return trouble('warning', 'pam', summary, todo, [problem]);
+    const fix = 'install libpam (apt-get install libpam0g)';
+    const summary = 'host accounts cannot sign in: PAM cannot be used';
+    return issue('warning', 'pam', summary, fix, [problem]);
   }
   if (!hasService) {
-    const todo = 'name a file of /etc/pam.d as pam.service in muster.toml, or write that file';
-    return trouble('warning', 'pam', `there is no PAM service ${service}`, todo);
+    const fix = 'set pam.service in muster.toml to a file in /etc/pam.d, or create that file';
+    return issue('warning', 'pam', `PAM service ${service} does not exist`, fix);
   }
   if (!isAnybodyListed) {
-    const todo =
-      'say who may: pam.admins, pam.operators, pam.submitters or pam.viewers in muster.toml';
-    return trouble('warning', 'pam', 'no account of this machine may sign in', todo);
+    const fix = 'set pam.admins, pam.operators, pam.submitters or pam.viewers in muster.toml';
+    return issue('warning', 'pam', 'no host account is allowed to sign in', fix);
   }
   if (!isRoot) {
-    const todo = 'run the daemon as root, or make users of the cluster: muster users create';
-    const summary = 'only root may check the passwords of all accounts of this machine';
-    return trouble('warning', 'pam', summary, todo);
+    const fix = 'run the daemon as root, or create cluster users: muster users create';
+    const summary = 'only root can verify the passwords of all host accounts';
+    return issue('warning', 'pam', summary, fix);
   }
-  return ok('pam', `accounts of this machine sign in by the PAM service ${service}`);
+  return ok('pam', `host accounts sign in through PAM service ${service}`);
 }
 
 function portsFinding({ takenPorts }: MachineFacts): Finding {
-  const summary = `ports are taken by other programs: ${takenPorts.join(', ')}`;
-  return trouble('blocker', 'ports', summary, 'end that program, or choose other ports');
+  const summary = `ports are in use by other processes: ${takenPorts.join(', ')}`;
+  return issue('blocker', 'ports', summary, 'stop those processes, or configure other ports');
 }
 
 function firewallFinding({ refusingChains }: MachineFacts): Finding {
   if (refusingChains === null) {
-    return ok('firewall', 'the packet filter cannot be read (it takes root, and nft)');
+    return ok('firewall', 'firewall rules were not checked (requires root and nft)');
   }
-  if (refusingChains.length === 0) return ok('firewall', 'nothing is refused on this machine');
-  const summary = `a firewall refuses what it does not know: ${refusingChains.join(', ')}`;
-  const todo = 'let in 7443/tcp, 7946/tcp+udp, 47100:47101/udp; on controllers 7947/tcp';
-  return trouble('note', 'firewall', summary, todo);
+  if (refusingChains.length === 0)
+    return ok('firewall', 'no firewall chain drops inbound traffic by default');
+  const summary = `the firewall drops inbound traffic by default: ${refusingChains.join(', ')}`;
+  const fix = 'allow inbound 7443/tcp, 7946/tcp+udp, 47100:47101/udp; on controllers 7947/tcp';
+  return issue('note', 'firewall', summary, fix);
 }
 
-/** Does this machine use the right network, and do the others hear it as it hears them? */
+/** Checks the choice of network interface and the connectivity to peers in both directions. */
 function diagnoseNetwork(network: NetworkFacts): readonly Finding[] {
   const { duplicateAt, peers, clusters } = network;
   return [
     interfaceFinding(network),
     ...(duplicateAt === null ? [] : [duplicateFinding(duplicateAt)]),
     clusters === null ? multicastFinding(network) : clusterFinding(clusters, network),
-    ...(network.ownAnswers === false ? [strangeSettings()] : []),
+    ...(network.ownAnswers === false ? [settingsMismatchFinding()] : []),
     ...peers.map((peer) =>
-      diagnosePeer(network.ownAnswers === false ? byServersAlone(peer) : peer),
+      diagnosePeer(network.ownAnswers === false ? withoutUdpResults(peer) : peer),
     ),
   ];
 }
 
-function strangeSettings(): Finding {
-  return trouble(
+function settingsMismatchFinding(): Finding {
+  return issue(
     'warning',
     'gossip',
-    'the node here does not understand the doctor: it runs with other settings, so gossip is not examined',
-    'put the flags of the daemon (--gossip-key, --no-gossip-encryption) into muster.toml or the environment',
+    'gossip was not checked: the local daemon runs with different gossip settings from muster doctor',
+    'move the daemon flags (--gossip-key, --no-gossip-encryption) to muster.toml or environment variables',
   );
 }
 
-/** What its silence means is not known then. */
-function byServersAlone(peer: PeerFacts): PeerFacts {
+/**
+ * Discards the UDP probe results, which are meaningless if even the local daemon does not respond.
+ */
+function withoutUdpResults(peer: PeerFacts): PeerFacts {
   return { ...peer, answers: 'directly', answersLarge: true, reachesUs: null };
 }
 
@@ -302,204 +313,222 @@ function interfaceFinding(network: NetworkFacts): Finding {
   const names = used.map(({ name }) => name).join(', ');
   if (advertised === null) {
     if (used.length > 0) return ok('interfaces', `networks: ${names}`, details);
-    const todo = 'connect this machine to a network';
-    return trouble('warning', 'interfaces', 'no network for other machines', todo, details);
+    const fix = 'connect this machine to a network';
+    return issue(
+      'warning',
+      'interfaces',
+      'no network is reachable by other machines',
+      fix,
+      details,
+    );
   }
   if (advertised.startsWith('127.') || advertised === '::1') {
-    const summary = 'this node listens on the loopback alone: no other machine reaches it';
-    return trouble('note', 'interfaces', summary, null, details);
+    const summary = 'this node listens only on loopback, so other machines cannot reach it';
+    return issue('note', 'interfaces', summary, null, details);
   }
   if (isContainerNetwork) {
-    const summary = `this container has a network of its own: other machines do not reach ${advertised}`;
-    const todo =
-      'give it the network of its machine: network_mode: host, or docker run --network host';
-    return trouble('warning', 'interfaces', summary, todo, details);
+    const summary = `this container has its own network, so other machines cannot reach ${advertised}`;
+    const fix = 'use the host network: network_mode: host, or docker run --network host';
+    return issue('warning', 'interfaces', summary, fix, details);
   }
   if (advertisedProblem === null) {
-    return ok('interfaces', `members reach this node at ${advertised}`, details);
+    return ok('interfaces', `this node is reachable at ${advertised}`, details);
   }
   const better = used.flatMap(({ addresses }) => addresses).find((a) => a !== advertised);
-  const todo = `bind the node to the right address: muster up --bind ${better ?? 'ADDRESS'}`;
-  const summary = `members know this node at ${advertised}, which they cannot reach: ${advertisedProblem}`;
-  return trouble('blocker', 'interfaces', summary, todo, details);
+  const fix = `bind the node to a reachable address: muster up --bind ${better ?? 'ADDRESS'}`;
+  const summary = `this node advertises ${advertised}, which peers cannot reach: ${advertisedProblem}`;
+  return issue('blocker', 'interfaces', summary, fix, details);
 }
 
 function duplicateFinding(at: string): Finding {
-  const summary = `another machine, ${at}, runs with the identity of this node`;
-  const todo =
-    'its data folder was copied: stop one of the two and start it with another MUSTER_HOME, ' +
-    'or let it join anew: muster join --new-identity';
-  return trouble('blocker', 'duplicate', summary, todo);
+  const summary = `another machine (${at}) is running with the identity of this node`;
+  const fix =
+    'the data directory was copied: stop one of the two nodes and use a different MUSTER_HOME, ' +
+    'or rejoin it: muster join --new-identity';
+  return issue('blocker', 'duplicate', summary, fix);
 }
 
 function clusterFinding(clusters: readonly string[], { beaconsOn }: NetworkFacts): Finding {
-  if (!beaconsOn) return ok('clusters', 'this machine is in no cluster; beacons are switched off');
-  if (clusters.length > 0) return ok('clusters', `clusters heard here: ${clusters.join(', ')}`);
-  const summary = 'this machine is in no cluster, and hears none';
-  const todo =
-    'make one: muster up; or, where multicast does not get through, join by address: ' +
-    'muster join ADDRESS, or by a code: muster join CODE';
-  return trouble('warning', 'clusters', summary, todo);
+  if (!beaconsOn) return ok('clusters', 'this machine is not in a cluster; beacons are disabled');
+  if (clusters.length > 0) return ok('clusters', `clusters discovered: ${clusters.join(', ')}`);
+  const summary = 'this machine is not in a cluster, and no cluster was discovered';
+  const fix =
+    'create a cluster: muster up; or, if multicast is blocked, join by address: ' +
+    'muster join ADDRESS, or with a join code: muster join CODE';
+  return issue('warning', 'clusters', summary, fix);
 }
 
 function multicastFinding({ beaconsOn, peers }: NetworkFacts): Finding {
-  if (!beaconsOn) return ok('multicast', 'beacons are switched off');
+  if (!beaconsOn) return ok('multicast', 'beacons are disabled');
   const present = peers.filter(({ answers, heard }) => answers !== 'no' || heard !== 'none');
-  const telling = present.filter(({ hearsUs }) => hearsUs !== null);
-  if (present.length === 0) return ok('multicast', 'nobody is there to be heard');
-  const there = present.filter(({ heard }) => heard === 'multicast').length;
-  const back = telling.filter(({ hearsUs }) => hearsUs === 'multicast').length;
-  const details = present.map(hearingText);
-  const summary = `${there} of ${present.length} others are heard by multicast, ${back} of ${telling.length} hear this node`;
-  const todo =
-    'switch off multicast filtering, IGMP snooping or client isolation of the access point or ' +
-    'switch, let UDP port 47100 through firewalls; machines still join by address: muster join ADDRESS';
-  if (there === 0 && back === 0) {
-    return trouble('blocker', 'multicast', `multicast is filtered: ${summary}`, todo, details);
+  const reporting = present.filter(({ hearsUs }) => hearsUs !== null);
+  if (present.length === 0)
+    return ok('multicast', 'no peers are reachable, so multicast was not tested');
+  const inbound = present.filter(({ heard }) => heard === 'multicast').length;
+  const outboundOk = reporting.filter(({ hearsUs }) => hearsUs === 'multicast').length;
+  const details = present.map(beaconDetail);
+  const summary =
+    `receiving multicast from ${inbound} of ${present.length} peers; ` +
+    `${outboundOk} of ${reporting.length} receive it from this node`;
+  const fix =
+    'disable multicast filtering, IGMP snooping or client isolation on the access point or switch, ' +
+    'and allow 47100/udp in firewalls; machines can still join by address: muster join ADDRESS';
+  if (inbound === 0 && outboundOk === 0) {
+    return issue('blocker', 'multicast', `multicast is filtered: ${summary}`, fix, details);
   }
-  if (telling.length > 0 && (there === 0 || back === 0)) {
-    const direction = there === 0 ? 'nothing comes in' : 'nothing of ours arrives';
-    const oneWay = `multicast goes one way, ${direction}: ${summary}`;
-    return trouble('blocker', 'multicast', oneWay, todo, details);
+  if (reporting.length > 0 && (inbound === 0 || outboundOk === 0)) {
+    const direction = inbound === 0 ? 'inbound is blocked' : 'outbound is blocked';
+    const oneWay = `multicast works only one way, ${direction}: ${summary}`;
+    return issue('blocker', 'multicast', oneWay, fix, details);
   }
-  if (there < present.length || back < telling.length) {
-    return trouble('warning', 'multicast', summary, todo, details);
+  if (inbound < present.length || outboundOk < reporting.length) {
+    return issue('warning', 'multicast', summary, fix, details);
   }
   return ok('multicast', summary, details);
 }
 
-function hearingText({ name, heard, hearsUs }: PeerFacts): string {
-  const words = { multicast: 'by multicast', unicast: 'only when asked', none: 'not' };
-  const back = hearsUs === null ? 'did not say whether it hears us' : `hears us ${words[hearsUs]}`;
-  return `${name}: heard ${words[heard]}; ${back}`;
+function beaconDetail({ name, heard, hearsUs }: PeerFacts): string {
+  const words = { multicast: 'multicast', unicast: 'unicast only', none: 'none' };
+  const outbound = hearsUs === null ? 'unknown' : words[hearsUs];
+  return `${name}: inbound beacons: ${words[heard]}; outbound beacons: ${outbound}`;
 }
 
 const clockBlockerMs = 10 * 60_000;
 const clockWarningMs = 5000;
 
-/** How another member and this one reach each other: the first thing that is wrong explains the others. */
+/**
+ * Checks connectivity with one peer. Reports only the first problem, which explains any later ones.
+ */
 function diagnosePeer(peer: PeerFacts): Finding {
   const { name, host, answers } = peer;
   const check = `peer:${name}`;
   if (answers === 'relayed') {
-    return trouble(
+    return issue(
       'blocker',
       check,
-      `${name} (${host}) hears this node, but what it sends here gets lost (one way)`,
-      'look at the firewall of this machine, and at what is between the two: it lets only one direction through',
-      ['its answer came through another node'],
+      `${name} (${host}) receives packets from this node, but its replies are lost (one way)`,
+      'check the firewall on this machine and the network between the two: one direction is blocked',
+      ['its reply was relayed by another node'],
     );
   }
-  if (answers === 'no') return silentPeer(peer, check);
+  if (answers === 'no') return unresponsivePeerFinding(peer, check);
   if (!peer.answersLarge) {
-    return trouble(
+    return issue(
       'blocker',
       check,
-      `${name} (${host}) answers small datagrams, but large ones get lost: the MTU on the way is too small`,
-      'set the same MTU on both machines and everything between (tunnels and VPNs take some): ip link',
-      ['a datagram of 1,400 bytes, the largest that gossip sends, was lost'],
+      `${name} (${host}) responds to small datagrams, but large ones are lost: the path MTU is too small`,
+      'set the same MTU on both machines and all links between them (tunnels add overhead): ip link',
+      ['a 1,400-byte datagram, the largest that gossip sends, was lost'],
     );
   }
   if (peer.reachesUs === false) {
-    return trouble(
+    return issue(
       'blocker',
       check,
-      `${name} (${host}) answers, but what it sends unasked does not reach the gossip port here`,
-      'a firewall on this machine: let in 7946/udp and 7946/tcp',
+      `${name} (${host}) responds, but its unsolicited datagrams do not reach the local gossip port`,
+      'allow inbound 7946/udp and 7946/tcp in the firewall on this machine',
     );
   }
-  return closedServer(peer, check) ?? clockOf(peer, check) ?? fine(peer, check);
+  return (
+    closedPortFinding(peer, check) ??
+    peerClockFinding(peer, check) ??
+    healthyPeerFinding(peer, check)
+  );
 }
 
-function silentPeer({ name, host, heard, status, servers }: PeerFacts, check: string): Finding {
+function unresponsivePeerFinding(
+  { name, host, heard, status, servers }: PeerFacts,
+  check: string,
+): Finding {
   const details = Object.entries(servers).map(
-    ([door, { port, problem }]) => `${door} ${port}/tcp: ${problem ?? 'open'}`,
+    ([portName, { port, problem }]) => `${portName} ${port}/tcp: ${problem ?? 'open'}`,
   );
   if (servers['gossip']?.problem === null) {
-    return trouble(
+    return issue(
       'blocker',
       check,
-      `${name} (${host}) is reached by TCP, but answers no datagram`,
-      'let in 7946/udp on both machines; if that is open, the two have different gossip keys (gossip.key)',
+      `${name} (${host}) is reachable over TCP, but does not respond over UDP`,
+      'allow inbound 7946/udp on both machines; if it is already open, their gossip keys differ (gossip.key)',
       details,
     );
   }
   if (heard !== 'none') {
-    return trouble(
+    return issue(
       'blocker',
       check,
-      `${name} (${host}) is heard here, but what this node sends to it gets lost (one way)`,
-      `look at the firewall of ${name} (let in 7946/udp and tcp), and at what is between the two`,
+      `${name} (${host}) reaches this node, but packets sent to it are lost (one way)`,
+      `check the firewall on ${name} (allow inbound 7946/udp and tcp) and the network between the two`,
       details,
     );
   }
   if (status === 'failed' || status === 'left' || status === 'leaving') {
-    const summary = `${name} (${host}) is ${status}, and does not answer`;
-    return trouble(
+    const summary = `${name} (${host}) is not responding (gossip status: ${status})`;
+    return issue(
       'warning',
       check,
       summary,
-      'is the machine on? see there: muster doctor',
+      'check that the machine is on, then run muster doctor on it',
       details,
     );
   }
-  return trouble(
+  return issue(
     'blocker',
     check,
     `${name} (${host}) cannot be reached`,
-    'is it on, and on this network? compare cables, VLANs, Wi-Fi client isolation, firewalls',
+    'check that it is on and on this network: cables, VLANs, Wi-Fi client isolation, firewalls',
     details,
   );
 }
 
-function closedServer({ name, host, servers }: PeerFacts, check: string): Finding | undefined {
-  for (const [door, { port, problem }] of Object.entries(servers)) {
+function closedPortFinding({ name, host, servers }: PeerFacts, check: string): Finding | undefined {
+  for (const [portName, { port, problem }] of Object.entries(servers)) {
     if (problem === null) continue;
-    return trouble(
+    return issue(
       'blocker',
       check,
-      `${name} (${host}) answers, but its ${door} door does not open: ${problem}`,
-      `let in ${port}/tcp at ${name}, or see its log`,
+      `${name} (${host}) responds, but the connection to its ${portName} port failed: ${problem}`,
+      `allow inbound ${port}/tcp on ${name}, or check its log`,
     );
   }
   return undefined;
 }
 
-function clockOf({ name, host, servers }: PeerFacts, check: string): Finding | undefined {
+function peerClockFinding({ name, host, servers }: PeerFacts, check: string): Finding | undefined {
   const aheadMs =
-    Object.values(servers).find((door) => door.clockAheadMs !== null)?.clockAheadMs ?? 0;
+    Object.values(servers).find((portName) => portName.clockAheadMs !== null)?.clockAheadMs ?? 0;
   if (Math.abs(aheadMs) < clockWarningMs) return undefined;
   const level = Math.abs(aheadMs) >= clockBlockerMs ? 'blocker' : 'warning';
   const way = aheadMs > 0 ? 'ahead of' : 'behind';
-  const summary = `the clock of ${name} (${host}) is ${formatDuration(Math.abs(aheadMs))} ${way} ours`;
-  return trouble(level, check, summary, 'switch time synchronisation on (NTP) on both');
+  const offset = formatDuration(Math.abs(aheadMs));
+  const summary = `the clock of ${name} (${host}) is ${offset} ${way} the local clock`;
+  return issue(level, check, summary, 'enable time synchronisation (NTP) on both machines');
 }
 
-function fine({ name, host, servers, reachesUs }: PeerFacts, check: string): Finding {
-  const open = ['datagrams both ways', ...Object.keys(servers)].join(', ');
-  const back = reachesUs === true ? '' : '; whether it reaches us unasked was not tested';
-  return ok(check, `${name} (${host}): ${open}${back}`);
+function healthyPeerFinding({ name, host, servers, reachesUs }: PeerFacts, check: string): Finding {
+  const open = ['UDP in both directions', ...Object.keys(servers)].join(', ');
+  const caveat = reachesUs === true ? '' : '; unsolicited inbound UDP was not tested';
+  return ok(check, `${name} (${host}): ${open}${caveat}`);
 }
 
-/** How much a finding matters. A blocker keeps the node from doing its work; exit code 1. */
+/** Severity of a finding. A blocker prevents the node from working, and causes exit code 1. */
 export type FindingLevel = 'ok' | 'note' | 'warning' | 'blocker';
 
-/** One thing that was looked at. */
+/** The result of one check. */
 export interface Finding {
-  /** What was looked at, for programs: `clock`, `multicast`, `peer:nas` … */
+  /** Machine-readable check name, such as `clock`, `multicast` or `peer:nas`. */
   readonly check: string;
   readonly level: FindingLevel;
-  /** One line for people. */
+  /** Human-readable, one-line result. */
   readonly summary: string;
-  /** Why, for who wants to know more. */
+  /** Supporting details. */
   readonly details: readonly string[];
-  /** What to do about it; null: nothing. */
+  /** Suggested fix, or null if there is none. */
   readonly suggestion: string | null;
 }
 
-/** What `muster doctor` found, the worst last. */
+/** The result of `muster doctor`. */
 export interface DoctorReport {
-  /** No blocker was found. */
+  /** True if no finding is a blocker. */
   readonly healthy: boolean;
   readonly findings: readonly Finding[];
 }
@@ -508,8 +537,8 @@ function ok(check: string, summary: string, details: readonly string[] = []): Fi
   return { check, level: 'ok', summary, details, suggestion: null };
 }
 
-/** A finding that is not all right. */
-function trouble(
+/** Creates a note, warning or blocker. */
+function issue(
   level: Exclude<FindingLevel, 'ok'>,
   check: string,
   summary: string,

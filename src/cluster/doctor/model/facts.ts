@@ -1,13 +1,14 @@
+/** The input to `diagnose`, and the wire format of the doctor's gossip query. */
 import type { Validity } from '../../pki/model/certificates.ts';
 
-/** What is known of this machine and its network. Unknown is null: not everybody may see everything. */
+/** Facts about this machine and its network. Values that the current user cannot read are null. */
 export interface Facts {
   readonly machine: MachineFacts;
   readonly clock: ClockFacts;
   readonly network: NetworkFacts;
 }
 
-/** Programs that drivers use; a node does without all but the first. */
+/** Executables that drivers use. Only the first is required. */
 export const programNames = [
   'sh',
   'bwrap',
@@ -20,40 +21,40 @@ export const programNames = [
 type ProgramName = (typeof programNames)[number];
 
 export interface MachineFacts {
-  /** `linux 6.18.1 x64`. */
+  /** For example, `linux 6.18.1 x64`. */
   readonly system: string;
   readonly runtimeVersion: string;
   readonly isRoot: boolean;
   readonly home: string;
-  /** Why MUSTER_HOME cannot be used; null: it can. */
+  /** Why MUSTER_HOME is unusable, or null if it is usable. */
   readonly homeProblem: string | null;
   readonly diskFreeBytes: number | null;
-  /** Programs by name, and whether they are there. */
+  /** Whether each executable is installed. */
   readonly programs: Readonly<Partial<Record<ProgramName, boolean>>>;
-  /** The Docker or Podman that runs images here; null: none does. */
+  /** The container engine (Docker or Podman) that runs images, or null if there is none. */
   readonly engine: string | null;
-  /** Why one that is installed does not; null: none is, or it does. */
+  /** Why an installed engine is unusable. Null if it works or none is installed. */
   readonly engineProblem: string | null;
-  /** Why a sandbox cannot be made, as it was just tried; null: it can. */
+  /** The error from a test run of the sandbox, or null if it succeeded. */
   readonly sandboxProblem: string | null;
-  /** Settings of the kernel that forbid sandboxes, with values that allow them. */
+  /** Sysctls that block sandboxes, as `name=value` with a value that allows them. */
   readonly sandboxSettings: readonly string[];
   readonly hasCgroups: boolean;
   readonly gpuDriver: string | null;
-  /** GPUs that cannot be used, each with the reason. */
+  /** One message per unusable GPU, with the reason. */
   readonly gpuProblems: readonly string[];
-  /** Is a card of NVIDIA plugged in, whatever its driver does? */
+  /** True if an NVIDIA GPU is on the PCI bus, regardless of its driver. */
   readonly hasNvidiaCard: boolean;
-  /** What installs a package here, such as `apt-get install`. */
+  /** The package install command for this system, such as `apt-get install`. */
   readonly installCommand: string;
-  /** Whether its accounts can sign in by PAM; null: they are not to. */
+  /** State of PAM sign-in for host accounts, or null if it is disabled. */
   readonly hostSignin: HostSigninFacts | null;
   readonly daemonRuns: boolean;
-  /** Why this machine cannot be the node that it was; null: it can, or was none. */
+  /** Why the node cannot start with its stored identity. Null if it can, or if it has none. */
   readonly identityProblem: IdentityProblem | null;
-  /** Doors that could not be opened, though the daemon does not run. */
+  /** Configured ports that are in use although the daemon is not running. */
   readonly takenPorts: readonly string[];
-  /** Chains of the packet filter that refuse what they do not know; null: they cannot be read. */
+  /** Firewall chains that drop inbound traffic by default, or null if they cannot be read. */
   readonly refusingChains: readonly string[] | null;
 }
 
@@ -61,116 +62,132 @@ export interface IdentityProblem {
   readonly message: string;
   readonly details: string;
   readonly suggestion: string;
-  /** It is there, but for another user: then this one sees nothing of the running node either. */
+  /** True if the identity belongs to another user. The running daemon is then inaccessible too. */
   readonly isForbidden: boolean;
 }
 
 export interface HostSigninFacts {
   readonly service: string;
-  /** Is there such a service? Else PAM takes another one, which lets nobody in, or everybody. */
+  /**
+   * Whether the PAM service exists. If not, PAM uses a fallback that may deny or admit everyone.
+   */
   readonly hasService: boolean;
-  /** Why PAM cannot be used; null: it can. */
+  /** Why PAM is unusable, or null if it is usable. */
   readonly problem: string | null;
-  /** Does a setting say who may sign in? */
+  /** Whether any setting lists accounts that may sign in. */
   readonly isAnybodyListed: boolean;
 }
 
 export interface ClockFacts {
-  /** Wall-clock ms. */
+  /** Wall-clock time in ms. */
   readonly now: number;
-  /** Answers of time servers: how far they are ahead of us. */
+  /** NTP responses. `offsetMs` is positive if the server is ahead of the local clock. */
   readonly answers: readonly {
     readonly server: string;
     readonly offsetMs: number;
     readonly roundTripMs: number;
   }[];
-  /** Servers that did not answer, and why. */
+  /** NTP servers that did not respond, each with the error. */
   readonly silent: readonly string[];
-  /** Of our certificate, wall-clock ms; null while this machine is in no cluster. */
+  /**
+   * Validity period of the node certificate in wall-clock ms, or null if the node is not in a
+   * cluster.
+   */
   readonly certificate: Validity | null;
-  /** A name that others may call this node by, and that its CA may not vouch for. */
+  /** A DNS name of this node that the CA's name constraints exclude. */
   readonly forbiddenName?: string | undefined;
 }
 
-/** How a beacon came to its listener; `none`: it was not heard. */
+/** How a beacon was received. `none` means that it was not received. */
 export type Hearing = 'multicast' | 'unicast' | 'none';
 
 export interface NetworkFacts {
   readonly interfaces: readonly {
     readonly name: string;
     readonly addresses: readonly string[];
-    /** Are beacons sent and heard there? */
+    /** Whether beacons are sent and received on this interface. */
     readonly used: boolean;
-    /** Why not, or what does not work. */
+    /** Why the interface is unused, or what fails on it. */
     readonly reason: string | null;
   }[];
-  /** Address at which members know this node; null while it is in no cluster. */
+  /** The address advertised to other members, or null if the node is not in a cluster. */
   readonly advertised: string | null;
-  /** Why other machines do not reach that address; null: they should. */
+  /** Why other machines cannot reach that address, or null if they should be able to. */
   readonly advertisedProblem: string | null;
-  /** Is this a container on a network of its engine, and not on that of its machine? */
+  /** True in a container that uses an engine network instead of the host network. */
   readonly isContainerNetwork: boolean;
   readonly beaconsOn: boolean;
-  /** Clusters that are heard by a machine that is in none, for people; null: it is in one. */
+  /** Display names of the discovered clusters, or null if this machine is already in a cluster. */
   readonly clusters: readonly string[] | null;
-  /** Where another machine runs with the identity of this node. */
+  /** Address of another machine that uses this node's identity. */
   readonly duplicateAt: string | null;
-  /** Our own node's answer to our own datagrams; null: it does not run. */
+  /** Whether the local daemon responded to the gossip probe, or null if it is not running. */
   readonly ownAnswers: boolean | null;
   readonly peers: readonly PeerFacts[];
 }
 
-/** What a TCP connection to a door of a peer came to. */
+/** The result of connecting to one TCP port of a peer. */
 export interface ServerFacts {
   readonly port: number;
-  /** Null: it was opened. */
+  /** Null if the connection succeeded. */
   readonly problem: string | null;
-  /** Wall-clock ms by the peer's own clock, minus ours; null: it did not say. */
+  /** The peer's wall clock minus the local one, in ms. Null if the peer did not report its time. */
   readonly clockAheadMs: number | null;
 }
 
-/** Another member, and what of it reaches us and what of us reaches it. */
+/** Connectivity with another member, in both directions. */
 export interface PeerFacts {
   readonly name: string;
   readonly host: string;
-  /** As gossip says; null: not known. */
+  /** Gossip status, or null if unknown. */
   readonly status: string | null;
-  /** Its beacons, here. */
+  /** How this node receives the peer's beacons. */
   readonly heard: Hearing;
-  /** Our beacons there, as it says itself; null: it did not say. */
+  /** How the peer reports receiving this node's beacons, or null if it did not report. */
   readonly hearsUs: Hearing | null;
-  /** Its answer to a datagram: from itself, only through another member, or none. */
+  /**
+   * How the response to a UDP probe arrived: directly, only through another member, or not at all.
+   */
   readonly answers: 'directly' | 'relayed' | 'no';
-  /** Does it answer the largest datagram that gossip sends? */
+  /** Whether the peer responds to the largest datagram that gossip sends. */
   readonly answersLarge: boolean;
-  /** Does a datagram that it sends unasked reach our gossip port? null: nobody listens there, or unknown. */
+  /**
+   * Whether the peer's unsolicited datagrams reach the local gossip port. Null if unknown, or if
+   * nothing listens on that port.
+   */
   readonly reachesUs: boolean | null;
-  /** Doors by name: gossip, https, link. */
+  /** Results by port name: gossip, https, link. */
   readonly servers: Readonly<Record<string, ServerFacts>>;
 }
 
-/** The query by which the doctor of one node asks another whether it hears its beacons. */
+/** Name of the gossip query that checks whether another node receives this node's beacons. */
 export const doctorQuery = 'muster-doctor';
 const nodeIdPattern = /^[0-9a-f]{32}$/;
 
-/** The node id that is asked about; undefined when the payload is no question. Padding follows it. */
+/**
+ * Returns the node id in a query payload, ignoring any padding. Undefined if the payload is
+ * invalid.
+ */
 export function parseDoctorQuestion(payload: Uint8Array): string | undefined {
   const id = new TextDecoder().decode(payload.subarray(0, 32));
   return nodeIdPattern.test(id) ? id : undefined;
 }
 
-/** @param paddingBytes makes the datagram larger, to find out whether large ones get through */
+/**
+ * Encodes a query payload.
+ * @param paddingBytes Enlarges the datagram to test the path MTU.
+ */
 export function encodeDoctorQuestion(nodeId: string, paddingBytes: number): Uint8Array {
   const payload = new Uint8Array(32 + paddingBytes);
   payload.set(new TextEncoder().encode(nodeId.slice(0, 32)));
   return payload;
 }
 
-export function encodeDoctorAnswer(hears: Hearing): Uint8Array {
-  return new TextEncoder().encode(hears);
+export function encodeDoctorAnswer(reception: Hearing): Uint8Array {
+  return new TextEncoder().encode(reception);
 }
 
-/** Undefined when it is no answer. */
+/** Parses a query response. Returns undefined if the payload is invalid. */
 export function parseDoctorAnswer(payload: Uint8Array): Hearing | undefined {
   const text = new TextDecoder().decode(payload.subarray(0, 16));
   return text === 'multicast' || text === 'unicast' || text === 'none' ? text : undefined;

@@ -1,3 +1,7 @@
+/**
+ * Verifies join and renewal requests, and decides which names and addresses a node certificate may
+ * list.
+ */
 import { createHash, createPublicKey, type KeyObject, verify } from 'node:crypto';
 import type { Creator } from '../../../accounts/model/roles.ts';
 import { MusterError } from '../../../lib/errors.ts';
@@ -32,39 +36,41 @@ import type {
 } from '../model/join-messages.ts';
 import type { NodeRegistry } from './node-registry.ts';
 
-/** One machine that waits for approval, as people see it. Times are wall-clock ms. */
+/** A pending join request, as shown to operators. Times are wall-clock ms. */
 export interface JoinRequestInfo {
   readonly id: string;
   readonly nodeId: string;
-  /** Cleaned; it may get a number when it is approved. */
+  /** Sanitised name. It may get a numeric suffix on approval. */
   readonly name: string;
-  /** Address the request came from. */
+  /** Source address of the request. */
   readonly source: string;
   readonly state: JoinRequestState;
-  /** Null until the node has shown its nonce. */
+  /** Null until the node has revealed its nonce. */
   readonly digits: string | null;
   readonly requestedAt: number;
   readonly expiresAt: number;
 }
 
-/** What enrolment is made of. */
+/** Dependencies of `Enrolment` and its components. */
 export interface EnrolmentDeps {
   readonly store: Store;
   readonly authority: Authority;
   readonly clock: Clock;
   readonly random: RandomSource;
   readonly cluster: ClusterRecord;
-  /** Where a new member finds the controllers now, and how gossip is encrypted. */
+  /** Returns the current controller addresses and gossip keys for a new member. */
   facts(): ClusterFacts;
-  /** By which claims of members are checked; absent: they keep the addresses that they came with. */
+  /**
+   * Verifies the addresses that members claim. If absent, they keep the addresses they joined with.
+   */
   readonly neighbourhood?: Neighbourhood;
-  /** May who made a join code by a key or an account still make one? Absent: yes. */
+  /** Whether the API key or account that created a join code may still invite. Defaults to true. */
   mayInvite?(maker: Creator): boolean;
-  /** Is a service called so? Then no machine may be. Absent: there are none. */
+  /** Whether a service has this name, in which case no node may use it. Defaults to false. */
   isService?(name: string): boolean;
-  /** A machine asks for approval, and has shown what its six digits are made of. */
+  /** Called when a joining node has revealed its nonce, so that its digits can be compared. */
   onRequest?(request: JoinRequestInfo): void;
-  /** A member's record, or its removal, is durable: the queue and the doors act on it. */
+  /** Called once a change to a node record, or its removal, is durable. */
   onChanged?(node: NodeRecord): void;
 }
 
@@ -72,28 +78,31 @@ export function sha256(data: Uint8Array): Uint8Array {
   return createHash('sha256').update(data).digest();
 }
 
-/** What a node becomes when it is new here; one that comes again keeps what it is. */
+/** Roles granted to a new node. A node that rejoins keeps its existing roles. */
 export interface Grant {
   readonly roles: readonly NodeRole[];
   readonly localRole: LocalRole;
 }
 
-/** A certificate request, signed by the identity key of the member that makes it. */
+/** A certificate signing request, signed with the requesting member's identity key. */
 export type RenewalRequest = DataOf<'renew'>;
 
-/** An application found to be made by the holder of its keys. */
+/** A join application whose signatures have been verified. */
 export interface CheckedApplication {
   readonly nodeId: string;
   readonly publicKey: Uint8Array;
   /** SHA-256 of the certificate request (DER). */
   readonly requestDigest: Uint8Array;
-  /** Cleaned, not yet unique. */
+  /** Sanitised, but not yet unique. */
   readonly name: string;
   readonly addresses: readonly string[];
   readonly certificateRequest: string;
 }
 
-/** Lets nodes in: checks what they show, names them, certifies them, writes it down. */
+/**
+ * Admits nodes: verifies the application, assigns a name, issues a certificate and stores the
+ * record.
+ */
 export class Admission {
   readonly #deps: EnrolmentDeps;
   readonly #registry: NodeRegistry;
@@ -104,8 +113,9 @@ export class Admission {
   }
 
   /**
-   * Rejects with INVALID_ARGUMENT for a forgery, PERMISSION_DENIED for a removed node.
-   * @param source address that it came from
+   * Verifies an application. Rejects with INVALID_ARGUMENT for a bad signature, or
+   * PERMISSION_DENIED for a removed node.
+   * @param source Source address of the request.
    */
   async check(application: JoinApplication, source: string): Promise<CheckedApplication> {
     const publicKey = Buffer.from(application.identity_public_key, 'base64');
@@ -132,8 +142,8 @@ export class Admission {
   }
 
   /**
-   * Issues the certificate and makes the node a member, in one commit. Callers run it
-   * exclusively, so that no two nodes get one name.
+   * Issues the certificate and registers the node in one commit. The caller must serialise calls,
+   * so that two nodes cannot get the same name.
    */
   async admit(
     application: CheckedApplication,
@@ -168,19 +178,19 @@ export class Admission {
       localRole: known?.localRole ?? grant.localRole,
     };
     await this.#registry.commit(node, audit);
-    return this.#answer(node, issued.pem);
+    return this.#membership(node, issued.pem);
   }
 
-  /** What a machine can be called that wants this name: it, or the same with a number. */
-  freeName(wanted: string, nodeId: string): string {
+  /** Returns the requested name, with a numeric suffix if it is taken. */
+  freeName(requestedName: string, nodeId: string): string {
     const { isService = () => false } = this.#deps;
     return uniqueNodeName(
-      wanted,
+      requestedName,
       (name) => isService(name) || this.#registry.isKnown(name, nodeId),
     );
   }
 
-  /** Resolves to the member that asks. Rejects with UNAUTHENTICATED when it is somebody else. */
+  /** Returns the requesting member. Rejects with UNAUTHENTICATED if it did not sign the request. */
   async checkRenewal(
     nodeId: string,
     { csr_pem: certificateRequest, signature }: RenewalRequest,
@@ -191,14 +201,14 @@ export class Admission {
     const key = ed25519Key(Buffer.from(node.identityPublicKey, 'base64'));
     const proof = Buffer.from(signature, 'base64');
     if (!key || !verify(null, renewalStatement(digest), key, proof)) {
-      throw new MusterError('UNAUTHENTICATED', 'the request is not signed by the node it is for', {
+      throw new MusterError('UNAUTHENTICATED', 'the renewal request is not signed by the node', {
         details: `node id ${nodeId}`,
       });
     }
     return node;
   }
 
-  /** A new certificate for a member. Rejects like `checkRenewal`. */
+  /** Issues a new certificate to a member. Rejects like `checkRenewal`. */
   async renew(
     nodeId: string,
     request: RenewalRequest,
@@ -206,8 +216,8 @@ export class Admission {
   ): Promise<JoinAnswer> {
     const node = await this.checkRenewal(nodeId, request);
     const others = this.#registry.active().filter((other) => other.id !== nodeId);
-    const own = ownAddresses(addresses, others);
-    const subject = { nodeId, name: node.name, addresses: own, names };
+    const accepted = ownAddresses(addresses, others);
+    const subject = { nodeId, name: node.name, addresses: accepted, names };
     const issued = await this.#deps.authority.issue(request.csr_pem, subject);
     const renewed: NodeRecord = {
       ...node,
@@ -218,10 +228,10 @@ export class Admission {
       addresses: subject.addresses,
     };
     await this.#registry.commit(renewed, commitWith());
-    return this.#answer(renewed, issued.pem);
+    return this.#membership(renewed, issued.pem);
   }
 
-  #answer(node: NodeRecord, certificatePem: string): JoinAnswer {
+  #membership(node: NodeRecord, certificatePem: string): JoinAnswer {
     const { id, name, domain } = this.#deps.cluster;
     return {
       ...this.#deps.facts(),
@@ -249,76 +259,76 @@ function removedNode(nodeId: string): MusterError {
 function clusterFull(): MusterError {
   return new MusterError('RESOURCE_EXHAUSTED', 'the cluster is full', {
     details: `it has ${limits.nodesMax} nodes`,
-    suggestion: 'remove nodes that are gone: muster nodes remove NAME',
+    suggestion: 'remove unused nodes: muster nodes remove NAME',
   });
 }
 
-/** Where a member says that it is reached. */
+/** The addresses at which a member claims to be reachable. */
 export interface Claim {
   readonly addresses: readonly string[];
   readonly httpsPort: number;
 }
 
-/** What a certificate names besides the node. */
+/** The addresses and DNS names that a certificate lists in addition to the node's identity. */
 export interface Named {
   readonly addresses: readonly string[];
   readonly names: readonly string[];
 }
 
 /**
- * What of a claim is true, since browsers that trust the cluster would take a liar for the router or the
- * printer. An address is a member's where the member itself answers, or where it was before. A name it does
- * not choose: it is that of the node, which is nobody else's in the cluster, and must not lead to another
- * machine of the network.
+ * Returns the verified part of a claim. Without verification, a node could impersonate a router or
+ * printer to browsers that trust the cluster CA. An address is accepted if the node responds there
+ * or already had it. DNS names derive from the unique node name, and must not resolve to another
+ * machine.
  */
 export async function proven(
   node: NodeRecord,
   { addresses: claimed, httpsPort: port }: Claim,
-  around: Neighbourhood,
+  lan: Neighbourhood,
 ): Promise<Named> {
   const addresses = [...new Set(claimed.map((text) => canonicalAddress(text) ?? ''))];
-  const isOwn = await Promise.all(
+  const isVerified = await Promise.all(
     addresses.map(
-      async (host) => node.addresses.includes(host) || (await around.isAt(node.id, { host, port })),
+      async (host) => node.addresses.includes(host) || (await lan.isAt(node.id, { host, port })),
     ),
   );
-  const own = addresses.filter((_address, at) => isOwn[at]);
-  return { addresses: own, names: await freeNames(node, own, around) };
+  const accepted = addresses.filter((_address, at) => isVerified[at]);
+  return { addresses: accepted, names: await freeNames(node, accepted, lan) };
 }
 
-/** The names of a member in its network, but for those that lead to somebody else. */
+/** Returns the member's LAN names, excluding those that resolve to another machine. */
 export async function freeNames(
   { name, addresses: before }: NodeRecord,
   addresses: readonly string[],
-  around: Neighbourhood,
+  lan: Neighbourhood,
 ): Promise<readonly string[]> {
-  const names = lanNames(name, around.domain());
-  const owners = await Promise.all(names.map((each) => around.whoHas(each)));
-  // Who keeps names may not have heard yet that the machine has moved.
-  const own = new Set([...addresses, ...before]);
-  return names.filter((_name, at) => owners[at]?.every((owner) => own.has(owner)));
+  const names = lanNames(name, lan.domain());
+  const owners = await Promise.all(names.map((each) => lan.whoHas(each)));
+  // DNS may still return the node's previous addresses.
+  const accepted = new Set([...addresses, ...before]);
+  return names.filter((_name, at) => owners[at]?.every((owner) => accepted.has(owner)));
 }
 
 /**
- * The addresses a node may have in its certificate: those that no other member has. Else one node could
- * pass for another before people's browsers, which know machines by address.
+ * Returns the claimed addresses that no other member has. Otherwise one node could impersonate
+ * another to a browser that connects by IP address.
  */
 export function ownAddresses(
   claimed: readonly string[],
   others: readonly NodeRecord[],
 ): readonly string[] {
   const taken = new Set(others.flatMap((node) => node.addresses));
-  const own = claimed.map(canonicalAddress).filter((address) => address !== undefined);
-  return [...new Set(own)]
+  const accepted = claimed.map(canonicalAddress).filter((address) => address !== undefined);
+  return [...new Set(accepted)]
     .filter((address) => !taken.has(address))
     .slice(0, limits.nodeAddressesMax);
 }
 
 /**
- * Of the addresses that a machine says it has, the one that it came from: browsers that trust the cluster
- * would take it for whoever has the others, the router for instance. All addresses of the loopback are the
- * same machine's.
- * @param source as the door saw it
+ * Keeps only the claimed address that the request came from. Other addresses could belong to
+ * another host, such as the router, which the node could then impersonate. All loopback addresses
+ * are treated as equal.
+ * @param source The peer address that the server observed.
  */
 function seenAddresses(claimed: readonly string[], source: string): readonly string[] {
   const seen = canonicalAddress(source);

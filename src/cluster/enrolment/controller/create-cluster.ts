@@ -1,3 +1,4 @@
+/** Creates a new cluster: its CA, its cluster record and its first node. */
 import { toHex } from '../../../lib/bytes.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
@@ -26,51 +27,55 @@ export interface CreateClusterDeps {
   readonly clock: Clock;
   readonly random: RandomSource;
   readonly makeRequest: MakeCertificateRequest;
-  /** Makes the CA and keeps its key. Called only when there is no cluster yet. */
+  /** Creates the CA and stores its key. Called only if no cluster exists yet. */
   makeAuthority(clusterName: string, domain: string): Promise<Authority>;
 }
 
 export interface NewCluster {
   readonly name: string;
-  /** Default `muster.internal`; cannot be changed later. */
+  /** Defaults to `muster.internal`. Cannot be changed later. */
   readonly domain?: string;
-  /** What the network around calls itself; default: nothing. */
+  /** DNS domain of the local network, if any. */
   readonly networkDomain?: string | null;
-  /** What this machine calls itself; it is cleaned. */
+  /** Requested name of this node, before sanitising. */
   readonly nodeName: string;
   /** IP addresses of this machine. */
   readonly addresses: readonly string[];
-  /** `host:port` where other nodes reach this one. */
+  /** The `host:port` addresses at which other nodes reach this one. */
   readonly link: string;
   readonly https: string;
-  /** A key of Serf in base64, which the cluster shares with others; default: a new one of its own. */
+  /**
+   * A base64 Serf key, for gossip that is shared with other agents. Defaults to a new random key.
+   */
   readonly gossipKey?: string | null;
 }
 
 const clusterNameMax = 64;
-/** Lower-case labels; short enough that a node's name and a dot fit in front (253 in all). */
+/**
+ * Lower-case DNS labels, short enough to prefix with a node name and a dot within 253 characters.
+ */
 const domainPattern =
   /^(?=.{1,189}$)[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?(\.[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?)*$/;
 
 /**
- * Makes this node the first of a new cluster, with every role. Resolves with its membership, which the
- * caller saves: until then it can be repeated. Rejects with INVALID_ARGUMENT, or with CONFLICT when the
- * store already has a cluster with other nodes.
+ * Creates a cluster with this node as its first member, holding every role. Returns the membership,
+ * which the caller must save; until then the call can safely be repeated. Rejects with
+ * INVALID_ARGUMENT, or with CONFLICT if the store already has a cluster with other nodes.
  */
 export async function createCluster(
   deps: CreateClusterDeps,
-  wanted: NewCluster,
+  options: NewCluster,
 ): Promise<JoinAnswer> {
   const { nodeId } = deps.identity;
-  const { name, domain = defaultDomain } = wanted;
+  const { name, domain = defaultDomain } = options;
   checkNames(name, domain);
   const stored = await deps.store.documents('nodes');
   if (stored.some(({ id }) => id !== nodeId)) throw alreadyACluster();
   const authority = await deps.makeAuthority(name, domain);
   const request = await deps.makeRequest(deps.identity.tlsKeyPem);
-  const nodeName = cleanNodeName(wanted.nodeName);
-  const addresses = ownAddresses(wanted.addresses, []);
-  const names = lanNames(nodeName, wanted.networkDomain ?? null);
+  const nodeName = cleanNodeName(options.nodeName);
+  const addresses = ownAddresses(options.addresses, []);
+  const names = lanNames(nodeName, options.networkDomain ?? null);
   const issued = await authority.issue(request.pem, { nodeId, name: nodeName, addresses, names });
   const now = deps.clock.wallNow();
   const cluster: ClusterRecord = {
@@ -110,18 +115,22 @@ export async function createCluster(
     { kind: 'document.put', collection: 'nodes', id: nodeId, body: node },
     { kind: 'audit.append', audit },
   ]);
-  const controller: ControllerAddress = { node_id: nodeId, link: wanted.link, https: wanted.https };
+  const controller: ControllerAddress = {
+    node_id: nodeId,
+    link: options.link,
+    https: options.https,
+  };
   return {
     certificate_pem: issued.pem,
     ca_pem: authority.certificatePem,
     cluster: { id: cluster.id, name, domain },
     node: { id: nodeId, name: nodeName, roles: [...nodeRoles] },
     controllers: [controller],
-    gossip_key: wanted.gossipKey ?? newGossipKey(deps.random),
+    gossip_key: options.gossipKey ?? newGossipKey(deps.random),
   };
 }
 
-/** What the settings of this machine want the first node and its cluster to be. */
+/** Derives the options for a new cluster from the local configuration and addresses. */
 export function wantedCluster(config: Config, place: Whereabouts): NewCluster {
   const [host = ''] = place.advertised();
   return {
@@ -135,7 +144,7 @@ export function wantedCluster(config: Config, place: Whereabouts): NewCluster {
   };
 }
 
-/** The cluster that this store holds; undefined before `createCluster`. */
+/** Reads the cluster record. Returns undefined before `createCluster` has run. */
 export async function readCluster(store: Store): Promise<ClusterRecord | undefined> {
   // Only `createCluster` writes this document.
   return (await store.document('settings', 'cluster')) as ClusterRecord | undefined;
@@ -143,27 +152,27 @@ export async function readCluster(store: Store): Promise<ClusterRecord | undefin
 
 function checkNames(name: string, domain: string): void {
   if (name.length > clusterNameMax || !/^[\p{L}\p{N}][\p{L}\p{N} ._-]*$/u.test(name)) {
-    throw new MusterError('INVALID_ARGUMENT', 'this cannot be the name of a cluster', {
-      details: `letters, digits, space, . _ - and at most ${clusterNameMax} characters`,
+    throw new MusterError('INVALID_ARGUMENT', 'invalid cluster name', {
+      details: `use at most ${clusterNameMax} letters, digits, spaces and . _ -`,
     });
   }
   if (!domainPattern.test(domain)) {
-    throw new MusterError('INVALID_ARGUMENT', 'this cannot be the domain of a cluster', {
-      details: `lower-case DNS labels, e.g. ${defaultDomain}`,
+    throw new MusterError('INVALID_ARGUMENT', 'invalid cluster domain', {
+      details: `use lower-case DNS labels, such as ${defaultDomain}`,
     });
   }
 }
 
 function alreadyACluster(): MusterError {
   return new MusterError('CONFLICT', 'this store already holds a cluster', {
-    details: 'there are other nodes in it',
-    suggestion: 'bring back the identity folder of this controller, or use an empty MUSTER_HOME',
+    details: 'it contains other nodes',
+    suggestion: 'restore the identity directory of this controller, or use an empty MUSTER_HOME',
   });
 }
 
 const gossipKeyBytes = 32;
 
-/** A key for the gossip of a cluster, base64. */
+/** Generates a base64 gossip encryption key. */
 export function newGossipKey(random: RandomSource): string {
   return Buffer.from(random.bytes(gossipKeyBytes)).toString('base64');
 }

@@ -1,3 +1,4 @@
+/** Tests cluster creation, node naming, certificate renewal and node removal. */
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import test from 'node:test';
@@ -37,8 +38,8 @@ async function join(
   return joinByCode(applicant, decoded.value, testServer(controller, source));
 }
 
-function legacy(answer: JoinAnswer) {
-  return new X509Certificate(answer.certificate_pem).toLegacyObject();
+function legacy(joined: JoinAnswer) {
+  return new X509Certificate(joined.certificate_pem).toLegacyObject();
 }
 
 async function renewalRequest({ identity, makeRequest }: Applicant) {
@@ -52,7 +53,7 @@ async function renew(controller: TestController, applicant: Applicant, addresses
   return controller.enrolment.renew(applicant.identity.nodeId, request, addresses);
 }
 
-test('the first node has every role, and its person is admin', async () => {
+test('the first node has every role, and its local user is an admin', async () => {
   const { enrolment, membership } = await testController();
   const [node] = enrolment.listNodes();
   assert.ok(node);
@@ -63,11 +64,11 @@ test('the first node has every role, and its person is admin', async () => {
   assert.equal(Buffer.from(membership.gossip_key, 'base64').length, 32);
 });
 
-test('making a cluster can be repeated until it is kept, but never over other nodes', async () => {
+test('cluster creation can be repeated, but not on a store with other nodes', async () => {
   const store = createMemoryStore();
   await store.open();
   const controller = await testController(store);
-  const parts = {
+  const deps = {
     store,
     clock: controller.clock,
     random,
@@ -75,18 +76,18 @@ test('making a cluster can be repeated until it is kept, but never over other no
     makeRequest: testApplicant('x').makeRequest,
     makeAuthority: async () => controller.authority,
   };
-  const wanted = { name: 'b', nodeName: 'b', addresses: [], link: 'b:1', https: 'b:2' };
-  await assert.rejects(createCluster(parts, wanted), { code: 'CONFLICT' });
+  const options = { name: 'b', nodeName: 'b', addresses: [], link: 'b:1', https: 'b:2' };
+  await assert.rejects(createCluster(deps, options), { code: 'CONFLICT' });
   const empty = createMemoryStore();
   await empty.open();
-  await createCluster({ ...parts, store: empty }, wanted);
-  await createCluster({ ...parts, store: empty }, wanted);
+  await createCluster({ ...deps, store: empty }, options);
+  await createCluster({ ...deps, store: empty }, options);
   assert.equal((await empty.documents('nodes')).length, 1);
 });
 
-test('a cluster needs a usable name and domain', async () => {
+test('a cluster requires a valid name and domain', async () => {
   const { store, clock, authority } = await testController();
-  const parts = {
+  const deps = {
     store,
     clock,
     random,
@@ -94,16 +95,16 @@ test('a cluster needs a usable name and domain', async () => {
     makeRequest: testApplicant('x').makeRequest,
     makeAuthority: async () => authority,
   };
-  const wanted = { name: 'b', nodeName: 'b', addresses: [], link: 'b:1', https: 'b:2' };
+  const options = { name: 'b', nodeName: 'b', addresses: [], link: 'b:1', https: 'b:2' };
   for (const name of ['', 'a\nb', '<b>', 'x'.repeat(65)]) {
-    await assert.rejects(createCluster(parts, { ...wanted, name }), { code: 'INVALID_ARGUMENT' });
+    await assert.rejects(createCluster(deps, { ...options, name }), { code: 'INVALID_ARGUMENT' });
   }
   for (const domain of ['', 'a..b', '-a', 'A.b', 'a_b', `${'a'.repeat(63)}.`.repeat(4)]) {
-    await assert.rejects(createCluster(parts, { ...wanted, domain }), { code: 'INVALID_ARGUMENT' });
+    await assert.rejects(createCluster(deps, { ...options, domain }), { code: 'INVALID_ARGUMENT' });
   }
 });
 
-test('a taken name gets a number, and a node that joins again keeps its own', async () => {
+test('a duplicate name gets a numeric suffix, and a rejoining node keeps its name', async () => {
   const controller = await testController();
   const applicants = [testApplicant('nas'), testApplicant('NAS.lan'), testApplicant('nas')];
   const names: string[] = [];
@@ -116,30 +117,30 @@ test('a taken name gets a number, and a node that joins again keeps its own', as
   assert.equal(controller.enrolment.listNodes().length, 4);
 });
 
-test('nodes that join at the same time under one name get different ones', async () => {
+test('nodes that join concurrently with the same name get distinct names', async () => {
   const controller = await testController();
   const joins = Array.from({ length: 8 }, () => join(controller, testApplicant('pi')));
   const names = (await Promise.all(joins)).map(({ node }) => node.name);
   assert.equal(new Set(names).size, 8);
 });
 
-test('an address of others is not put into a certificate: of a node, of the router', async () => {
+test('a certificate never lists the address of another node or host', async () => {
   const controller = await testController();
   const claimed = ['10.0.0.1', '10.0.0.7', '192.168.1.1'];
-  for (const [source, own] of [
+  for (const [source, expected] of [
     ['10.0.0.7', ['10.0.0.7']],
     ['10.0.0.1', []],
     ['::ffff:10.0.0.8', []],
     ['10.0.0.7 via other', []],
   ] as const) {
     const thief = await join(controller, testApplicant('thief', claimed), source);
-    assert.deepEqual(controller.enrolment.node(thief.node.id)?.addresses, own);
+    assert.deepEqual(controller.enrolment.node(thief.node.id)?.addresses, expected);
     assert.ok(!/10\.0\.0\.1(,|$)|192\.168/.test(legacy(thief).subjectaltname ?? ''));
     await controller.enrolment.removeNode(thief.node.id, audit);
   }
 });
 
-test('addresses have one spelling', () => {
+test('addresses are canonicalised', () => {
   const spellings: Record<string, string | undefined> = {
     '10.0.0.1': '10.0.0.1',
     '::ffff:10.0.0.1': '10.0.0.1',
@@ -157,15 +158,15 @@ test('addresses have one spelling', () => {
   }
 });
 
-test('a removed node is refused at the doors, cannot renew and cannot come back', async () => {
+test('a removed node cannot authenticate, renew or rejoin', async () => {
   const controller = await testController();
   const applicant = testApplicant('nas');
-  const answer = await join(controller, applicant);
-  const { id } = answer.node;
+  const joined = await join(controller, applicant);
+  const { id } = joined.node;
   await controller.enrolment.removeNode(id, audit);
   assert.deepEqual(controller.removed, [id]);
   for (const enrolment of [controller.enrolment, await controller.restart()]) {
-    assert.throws(() => enrolment.memberOf(legacy(answer)), { code: 'UNAUTHENTICATED' });
+    assert.throws(() => enrolment.memberOf(legacy(joined)), { code: 'UNAUTHENTICATED' });
     assert.equal(enrolment.node(id)?.state, 'removed');
     assert.ok(enrolment.revocations.hasNode(id));
   }
@@ -173,7 +174,7 @@ test('a removed node is refused at the doors, cannot renew and cannot come back'
   await assert.rejects(join(controller, applicant), { code: 'PERMISSION_DENIED' });
   await assert.rejects(controller.enrolment.removeNode(id, audit), { code: 'NOT_FOUND' });
   const fresh = await join(controller, testApplicant('nas'));
-  assert.equal(fresh.node.name, 'nas', 'its name is free for its new identity');
+  assert.equal(fresh.node.name, 'nas', 'a new identity can reuse the name');
 });
 
 test('a node whose removal could not be stored stays a member', async () => {
@@ -182,15 +183,15 @@ test('a node whose removal could not be stored stays a member', async () => {
     commitFault: () => (full ? new MusterError('STORAGE_FULL', 'the disk is full') : undefined),
   });
   const controller = await testController(store);
-  const answer = await join(controller, testApplicant('nas'));
+  const joined = await join(controller, testApplicant('nas'));
   full = true;
-  const removal = controller.enrolment.removeNode(answer.node.id, audit);
+  const removal = controller.enrolment.removeNode(joined.node.id, audit);
   await assert.rejects(removal, { code: 'STORAGE_FULL' });
-  assert.equal(controller.enrolment.memberOf(legacy(answer)).state, 'active');
+  assert.equal(controller.enrolment.memberOf(legacy(joined)).state, 'active');
   assert.deepEqual(controller.removed, []);
 });
 
-test('the only controller cannot be removed, whatever another node is called', async () => {
+test('the only controller cannot be removed, even if another node has the controller role', async () => {
   const controller = await testController();
   const { enrolment, membership } = controller;
   const other = await join(controller, testApplicant('other'));
@@ -199,7 +200,7 @@ test('the only controller cannot be removed, whatever another node is called', a
   await enrolment.removeNode(other.node.id, audit);
 });
 
-test('a removed node is forgotten a month after its certificate ended', async () => {
+test('a removed node is purged a month after its certificate expires', async () => {
   const controller = await testController();
   const old = testApplicant('old');
   const recent = testApplicant('recent');
@@ -207,7 +208,7 @@ test('a removed node is forgotten a month after its certificate ended', async ()
   await controller.enrolment.removeNode(old.identity.nodeId, audit);
   controller.clock.advance(121 * dayMs);
   await join(controller, recent);
-  assert.ok(controller.enrolment.node(old.identity.nodeId), 'until the next removal');
+  assert.ok(controller.enrolment.node(old.identity.nodeId), 'retained until the next removal');
   await controller.enrolment.removeNode(recent.identity.nodeId, audit);
   for (const enrolment of [controller.enrolment, await controller.restart()]) {
     assert.equal(enrolment.node(old.identity.nodeId), undefined);
@@ -216,7 +217,7 @@ test('a removed node is forgotten a month after its certificate ended', async ()
   }
 });
 
-test('a member renews its certificate and its addresses, and keeps the rest', async () => {
+test('renewal updates the certificate and addresses, and preserves the rest of the record', async () => {
   const controller = await testController();
   const { enrolment, clock } = controller;
   const applicant = testApplicant('nas', ['10.0.0.2']);
@@ -234,20 +235,20 @@ test('a member renews its certificate and its addresses, and keeps the rest', as
   assert.deepEqual(after.addresses, ['10.0.0.3']);
   assert.equal(after.certificateNotAfter, before.certificateNotAfter + 60 * dayMs);
   assert.deepEqual([after.draining, after.joinedAt], [true, before.joinedAt]);
-  for (const answer of [first, second])
-    assert.equal(enrolment.memberOf(legacy(answer)).id, after.id);
+  for (const joined of [first, second])
+    assert.equal(enrolment.memberOf(legacy(joined)).id, after.id);
 });
 
-test('a node whose certificate could be from here but is not on record is refused', async () => {
+test('a well-formed certificate of an unregistered node is rejected', async () => {
   const controller = await testController();
   const other = await testController();
-  const stranger = await join(other, testApplicant('x'));
-  for (const certificate of [legacy(stranger), null, undefined, {}]) {
+  const foreignNode = await join(other, testApplicant('x'));
+  for (const certificate of [legacy(foreignNode), null, undefined, {}]) {
     assert.throws(() => controller.enrolment.memberOf(certificate), { code: 'UNAUTHENTICATED' });
   }
 });
 
-test('a change of a node is kept, and one of an unknown node is refused', async () => {
+test('node updates are persisted, and updates to unknown nodes are rejected', async () => {
   const { enrolment, membership, restart } = await testController();
   const { id } = membership.node;
   const changed = await enrolment.updateNode(id, () => ({ localRole: 'viewer' }), audit);
@@ -259,7 +260,7 @@ test('a change of a node is kept, and one of an unknown node is refused', async 
   );
 });
 
-test('a full cluster takes no new node, but its own again', async () => {
+test('a full cluster rejects new nodes but lets members rejoin', async () => {
   const controller = await testController();
   const [member] = controller.enrolment.listNodes();
   const applicant = testApplicant('last');
@@ -276,7 +277,7 @@ test('a full cluster takes no new node, but its own again', async () => {
   await join(full, applicant);
 });
 
-test('exclusive work runs one at a time and in order, goes on after a failure, and is bounded', async () => {
+test('the mutex runs jobs in order, continues after a failure, and bounds its queue', async () => {
   const exclusive = new Mutex(3);
   const log: string[] = [];
   const gate = Promise.withResolvers<void>();
@@ -301,7 +302,7 @@ test('exclusive work runs one at a time and in order, goes on after a failure, a
   assert.equal(await exclusive.run(async () => 'again'), 'again');
 });
 
-test('a member has the addresses at which it answers, and names that lead to nobody else', async () => {
+test('a certificate lists only verified addresses and names that resolve to no other host', async () => {
   const nas = testApplicant('nas', ['10.0.0.9']);
   const controller = await testController();
   const { node } = await join(controller, nas, '10.0.0.9');
@@ -317,8 +318,8 @@ test('a member has the addresses at which it answers, and names that lead to nob
   const renewed = async (...addresses: string[]) => {
     const request = await renewalRequest(nas);
     const claim = { addresses, httpsPort: 7443 };
-    const answer = await enrolment.renewClaimed(node.id, request, claim);
-    const names = legacy(answer).subjectaltname?.split(', ').slice(1) ?? [];
+    const joined = await enrolment.renewClaimed(node.id, request, claim);
+    const names = legacy(joined).subjectaltname?.split(', ').slice(1) ?? [];
     return names.filter((name) => !/localhost|127|0:0:1$|muster/.test(name)).join(' ');
   };
   const names = 'DNS:nas.local DNS:nas.lan';
@@ -326,28 +327,28 @@ test('a member has the addresses at which it answers, and names that lead to nob
     await renewed('10.0.0.9', '10.1.0.9', '10.0.0.1', printer),
     `${names} IP Address:10.0.0.9 IP Address:10.1.0.9`,
   );
-  // It has moved, and the names lead to where it was.
+  // The node has moved, and its names still resolve to the previous address.
   assert.equal(await renewed('10.0.0.10'), `${names} IP Address:10.0.0.10`);
   owners['nas.local'] = ['10.0.0.10', printer];
   assert.equal(await renewed('10.0.0.10'), 'DNS:nas.lan IP Address:10.0.0.10');
 });
 
-test('a member that renews without end keeps nobody from removing it', async () => {
+test('a node that floods renewals cannot block its own removal', async () => {
   const controller = await testController();
   const applicant = testApplicant('greedy');
   const { nodeId } = applicant.identity;
   await join(controller, applicant);
   const request = await renewalRequest(applicant);
-  const asked = Array.from({ length: limits.enrolmentQueueMax }, () =>
+  const renewals = Array.from({ length: limits.enrolmentQueueMax }, () =>
     controller.enrolment.renew(nodeId, request, []),
   );
-  const answered = Promise.allSettled(asked);
+  const settled = Promise.allSettled(renewals);
   await controller.enrolment.removeNode(nodeId, audit);
-  const given = (await answered).filter(({ status }) => status === 'fulfilled');
-  assert.equal(given.length, 1);
+  const succeeded = (await settled).filter(({ status }) => status === 'fulfilled');
+  assert.equal(succeeded.length, 1);
 });
 
-test('only the node itself gets a new certificate, whatever certificate somebody shows', async () => {
+test('renewal requires the identity key of the node', async () => {
   const controller = await testController();
   const victim = testApplicant('victim');
   const thief = testApplicant('thief');
@@ -357,13 +358,13 @@ test('only the node itself gets a new certificate, whatever certificate somebody
   await renew(controller, victim);
 });
 
-test('a node has moved on once it comes with the certificate that it was given last', async () => {
+test('a node counts as migrated once it connects with its newest certificate', async () => {
   const controller = await testController();
   const { enrolment } = controller;
   const applicant = testApplicant('nas');
   const { nodeId } = applicant.identity;
-  const peerOf = (answer: JoinAnswer) => {
-    const peer = readPeerCertificate(legacy(answer));
+  const peerOf = (joined: JoinAnswer) => {
+    const peer = readPeerCertificate(legacy(joined));
     return peer.ok ? peer.value : assert.fail();
   };
   const first = peerOf(await join(controller, applicant));
@@ -378,7 +379,7 @@ test('a node has moved on once it comes with the certificate that it was given l
   assert.equal(enrolment.mayLink(second), false);
 });
 
-test('one name means one machine, also the names that machines had before', async () => {
+test('node names are unique, including previous names', async () => {
   const controller = await testController();
   const { enrolment } = controller;
   const idOf = async (name: string) => (await join(controller, testApplicant(name))).node.id;
@@ -393,13 +394,13 @@ test('one name means one machine, also the names that machines had before', asyn
   }
   await enrolment.renameNode(nas, 'rig', audit);
   assert.deepEqual([nameOf(nas), enrolment.node(nas)?.formerNames], ['rig', ['nas']]);
-  // Tasks may still be meant for the machine that was called so: only an admin gives the name away.
+  // Tasks may still refer to a previous name, so only an admin can reassign it.
   assert.equal(nameOf(await idOf('nas')), 'nas-2');
   assert.equal(nameOf(await idOf('web')), 'web-2');
   await enrolment.nodeNamesItself(pi, 'nas');
   assert.equal(nameOf(pi), 'nas-3');
   await enrolment.nodeNamesItself(pi, 'nas');
-  assert.equal(nameOf(pi), 'nas-3', 'a number stays');
+  assert.equal(nameOf(pi), 'nas-3', 'the suffix is stable');
   await enrolment.renameNode(pi, 'nas', audit);
   assert.deepEqual([nameOf(pi), enrolment.node(nas)?.formerNames], ['nas', []]);
   await enrolment.nodeNamesItself(pi, 'Big Box');

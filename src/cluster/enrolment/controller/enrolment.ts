@@ -1,3 +1,4 @@
+/** The controller's entry point for enrolling, renewing, renaming and removing nodes. */
 import { fromHex, toHex } from '../../../lib/bytes.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { limits } from '../../../lib/limits.ts';
@@ -45,9 +46,9 @@ import { JoinRequests } from './join-requests.ts';
 import { NodeRegistry } from './node-registry.ts';
 
 /**
- * How machines become members and cease to be: the controller's side. Everything that changes is on
- * stable storage before it is answered, in one commit with its line of the audit log: `audit` where a
- * person asks, a line of its own where a machine comes with a join code.
+ * Manages cluster membership on the controller. Every change is durable before the response is
+ * sent, and is committed together with its audit log entry. The `audit` parameter supplies that
+ * entry for user requests; a join with a code writes its own.
  */
 export class Enrolment {
   readonly #deps: EnrolmentDeps;
@@ -56,9 +57,11 @@ export class Enrolment {
   readonly #codes: JoinCodes;
   readonly #requests: JoinRequests;
   readonly #exclusive = new Mutex(limits.enrolmentQueueMax);
-  /** Checks what strangers show who have no code. Others do not wait for it. */
-  readonly #strangers = new Mutex(limits.joinRequestsMax);
-  /** Members that are given a new certificate just now. */
+  /**
+   * Serialises signature checks for unauthenticated clients, so that they cannot block other work.
+   */
+  readonly #unauthenticated = new Mutex(limits.joinRequestsMax);
+  /** Ids of the nodes whose certificate renewal is in progress. */
   readonly #renewing = new Set<string>();
 
   constructor(deps: EnrolmentDeps) {
@@ -69,18 +72,18 @@ export class Enrolment {
     this.#requests = new JoinRequests(deps);
   }
 
-  /** Loads the members and the revocations. Nothing else may be called before. */
+  /** Loads the nodes and revocations. Must be called before any other method. */
   async start(): Promise<void> {
     await this.#registry.load();
   }
 
-  /** Ends the long polls, waits for what is being written. Idempotent. */
+  /** Ends the long polls and waits for pending writes. Idempotent. */
   async stop(): Promise<void> {
     this.#requests.stop();
     await this.#exclusive.idle();
   }
 
-  /** Every node on record, also the removed ones. */
+  /** Returns every node record, including removed nodes. */
   listNodes(): readonly NodeRecord[] {
     return this.#registry.all();
   }
@@ -94,44 +97,47 @@ export class Enrolment {
   }
 
   /**
-   * The member whose certificate this is. Throws UNAUTHENTICATED when it names no member, or a removed
-   * one. That the cluster CA signed it must have been verified (`TLSSocket.authorized`).
+   * Returns the member that a certificate belongs to. Throws UNAUTHENTICATED if the node is unknown
+   * or removed. The caller must have verified that the cluster CA signed it
+   * (`TLSSocket.authorized`).
    */
   memberOf(certificate: PeerCertificate | null | undefined): NodeRecord {
     const peer = readPeerCertificate(certificate);
     if (!peer.ok) throw new MusterError('UNAUTHENTICATED', peer.problem);
     const node = this.#registry.get(peer.value.nodeId);
     if (node?.state === 'active' && !this.revocations.isRevoked(peer.value)) return node;
-    throw new MusterError('UNAUTHENTICATED', 'this node is no member of the cluster (any more)', {
+    throw new MusterError('UNAUTHENTICATED', 'this node is not a member of the cluster', {
       details: `node id ${peer.value.nodeId}`,
       suggestion: 'join with a new identity: muster join --new-identity',
     });
   }
 
-  /** Throws INVALID_ARGUMENT, or RESOURCE_EXHAUSTED past `limits.joinCodesMax`. */
+  /** Rejects with INVALID_ARGUMENT, or with RESOURCE_EXHAUSTED above `limits.joinCodesMax`. */
   createJoinCode(options: JoinCodeOptions, audit: AuditedCommit): Promise<CreatedJoinCode> {
     return this.#exclusive.run(() => this.#codes.create(options, audit));
   }
 
-  /** Those that still let a machine in, the newest first. */
+  /** Returns the usable join codes, newest first. */
   openJoinCodes(): Promise<readonly JoinCodeRecord[]> {
     return this.#codes.open();
   }
 
-  /** Rejects with NOT_FOUND when it is not open (any more). */
+  /** Revokes a join code. Rejects with NOT_FOUND unless it is still usable. */
   endJoinCode(id: string, audit: AuditedCommit): Promise<JoinCodeRecord> {
     return this.#exclusive.run(() => this.#codes.end(id, audit));
   }
 
-  /** Rejects with UNAUTHENTICATED, INVALID_ARGUMENT, PERMISSION_DENIED (a removed node). */
+  /** Rejects with UNAUTHENTICATED, INVALID_ARGUMENT, or PERMISSION_DENIED for a removed node. */
   async redeemJoinCode(message: JoinByCode, source: string): Promise<JoinAnswer> {
     await this.#codes.screen(message);
     return await this.#exclusive.run(() => this.#codes.redeem(message, source));
   }
 
-  /** First step of joining by approval. Rejects like `redeemJoinCode`, and with RESOURCE_EXHAUSTED. */
+  /** Step 1 of joining by approval. Rejects like `redeemJoinCode`, or with RESOURCE_EXHAUSTED. */
   async openRequest(message: JoinByApproval, source: string): Promise<JoinOffer> {
-    const application = await this.#strangers.run(() => this.#admission.check(message, source));
+    const application = await this.#unauthenticated.run(() =>
+      this.#admission.check(message, source),
+    );
     const commitment = fromHex(message.commitment) ?? new Uint8Array();
     const { id, controllerNonce } = this.#requests.open(application, commitment, source);
     const { cluster, authority, clock } = this.#deps;
@@ -145,22 +151,26 @@ export class Enrolment {
     };
   }
 
-  /** Second step. Throws NOT_FOUND, PERMISSION_DENIED (not its nonce), CONFLICT (decided). */
+  /** Step 2. Throws NOT_FOUND, PERMISSION_DENIED (wrong nonce) or CONFLICT (already decided). */
   reveal(message: JoinReveal): void {
     this.#requests.reveal(message);
   }
 
-  /** Third step, repeated. Long poll; the answer may be fetched again until it is forgotten. */
+  /**
+   * Step 3, a repeated long poll. The result can be fetched again until the request is discarded.
+   */
   poll(message: JoinPoll): Promise<JoinProgress> {
     return this.#requests.poll(message);
   }
 
-  /** The requests that wait for a decision, oldest first. */
+  /** Returns the pending requests, oldest first. */
   listRequests(): readonly JoinRequestInfo[] {
     return this.#requests.list();
   }
 
-  /** Rejects with NOT_FOUND, or CONFLICT when the digits are not known yet or it is decided. */
+  /**
+   * Rejects with NOT_FOUND, or CONFLICT if the digits are not known yet or the request is decided.
+   */
   approve(
     requestId: string,
     audit: AuditedCommit,
@@ -168,20 +178,20 @@ export class Enrolment {
   ): Promise<NodeRecord> {
     return this.#exclusive.run(async () => {
       const application = this.#requests.approvable(requestId);
-      const whole = { roles: defaultRoles, localRole: defaultLocalRole, ...grant };
-      const answer = await this.#admission.admit(application, whole, audit);
-      this.#requests.approve(requestId, answer);
+      const fullGrant = { roles: defaultRoles, localRole: defaultLocalRole, ...grant };
+      const membership = await this.#admission.admit(application, fullGrant, audit);
+      this.#requests.approve(requestId, membership);
       return this.#member(application.nodeId);
     });
   }
 
-  /** Rejects with NOT_FOUND, or CONFLICT when it is decided. */
+  /** Rejects with NOT_FOUND, or CONFLICT if the request is already decided. */
   async deny(requestId: string, audit: AuditedCommit): Promise<void> {
     this.#requests.deny(requestId);
     await audit.commit(this.#deps.store, []);
   }
 
-  /** Does the member use a certificate of the CA that signs now? */
+  /** Returns true if the node has connected with a certificate from the current CA. */
   hasMoved(nodeId: string): boolean {
     const node = this.#registry.get(nodeId);
     if (node?.isCertificateUsed !== true) return false;
@@ -189,9 +199,9 @@ export class Enrolment {
   }
 
   /**
-   * A new certificate for a member, with addresses and names that are known to be its own. Rejects with
-   * UNAUTHENTICATED when somebody else asks for it, and with RESOURCE_EXHAUSTED while it is given one: who
-   * asks without end would keep all others waiting.
+   * Issues a new certificate for addresses and names that the caller has already verified. Rejects
+   * with UNAUTHENTICATED if the request is not signed by the node. Rejects with RESOURCE_EXHAUSTED
+   * if a renewal for this node is in progress, so that one node cannot fill the queue.
    */
   renew(
     nodeId: string,
@@ -203,7 +213,8 @@ export class Enrolment {
   }
 
   /**
-   * The same for what a member says of itself; null: nothing, and it keeps what it had. Rejects like `renew`.
+   * Like `renew`, but verifies the addresses that the node claims. With a null claim, the node
+   * keeps its current addresses.
    */
   async renewClaimed(
     nodeId: string,
@@ -226,12 +237,12 @@ export class Enrolment {
     find: () => Named | Promise<Named>,
   ): Promise<JoinAnswer> {
     if (this.#renewing.has(nodeId)) {
-      throw new MusterError('RESOURCE_EXHAUSTED', 'this certificate is being renewed already');
+      throw new MusterError('RESOURCE_EXHAUSTED', 'a certificate renewal is already in progress');
     }
     this.#renewing.add(nodeId);
     try {
       const found = find();
-      // Others do not wait for what has to be found out.
+      // Verify the claims outside the mutex, so that network probes do not block other operations.
       const named = found instanceof Promise ? await found : found;
       return await this.#exclusive.run(() => this.#admission.renew(nodeId, request, named));
     } finally {
@@ -239,23 +250,26 @@ export class Enrolment {
     }
   }
 
-  /** The same for a member that has no link, since its certificate does not hold. */
+  /**
+   * Like `renew`, for a member that cannot open a control link because its certificate is not
+   * valid.
+   */
   async renewWithoutLink({ node_id: nodeId, ...request }: MemberRenewal): Promise<MemberRenewed> {
-    // Anybody may ask: who is no member does not wait in line with the others.
-    await this.#strangers.run(() => this.#admission.checkRenewal(nodeId, request));
+    // This endpoint is unauthenticated. Check the signature before joining the main queue.
+    await this.#unauthenticated.run(() => this.#admission.checkRenewal(nodeId, request));
     const { certificate_pem } = await this.renewClaimed(nodeId, request, null);
     return { certificate_pem };
   }
 
   /**
-   * May this peer open a link, whose certificate was verified? That a member comes with its newest one is
-   * remembered: only then the one before is not needed any more.
+   * Returns whether a peer with a verified certificate may open a control link. Also records the
+   * first use of a node's newest certificate, because the previous one is needed until then.
    */
   mayLink({ nodeId, serial }: PeerIdentity): boolean {
     const node = this.#registry.get(nodeId);
     if (node?.state !== 'active' || this.revocations.isRevoked({ nodeId, serial })) return false;
     if (node.certificateSerial === serial && node.isCertificateUsed !== true) {
-      // What could not be written down is found out again with the next link.
+      // If the write fails, the next control link retries it.
       void this.#exclusive.run(() => this.#certificateUsed(nodeId, serial)).catch(() => {});
     }
     return true;
@@ -268,8 +282,9 @@ export class Enrolment {
   }
 
   /**
-   * Lets `replace` put another CA in the place of this one, while nobody is let in or renewed. Join codes
-   * and requests that were made for the one before end: the writes given belong to the same change.
+   * Runs `replace` to rotate the CA while joins and renewals are blocked. Join codes and requests
+   * for the previous CA become invalid; `replace` must commit the given writes in the same
+   * transaction.
    */
   replaceAuthority(replace: (alongside: readonly Write[]) => Promise<void>): Promise<void> {
     return this.#exclusive.run(async () => {
@@ -278,7 +293,10 @@ export class Enrolment {
     });
   }
 
-  /** @param change gives what is different of it from now on. Rejects with NOT_FOUND. */
+  /**
+   * Updates a node record. Rejects with NOT_FOUND.
+   * @param change Returns the fields to change.
+   */
   updateNode(
     nodeId: string,
     change: (node: NodeRecord) => Partial<NodeRecord>,
@@ -291,31 +309,32 @@ export class Enrolment {
     });
   }
 
-  /** Rejects with NOT_FOUND, INVALID_ARGUMENT, or CONFLICT for the name of a machine or a service. */
+  /** Rejects with NOT_FOUND, INVALID_ARGUMENT, or CONFLICT if a node or service has the name. */
   renameNode(nodeId: string, name: string, audit: AuditedCommit): Promise<NodeRecord> {
-    const possible = cleanNodeName(name);
+    const sanitised = cleanNodeName(name);
     const rename = (node: NodeRecord) => {
-      if (possible !== name) {
-        throw new MusterError('INVALID_ARGUMENT', 'no machine can be called this', {
-          details: 'a name is lower-case letters, digits and hyphens: it is part of addresses',
-          suggestion: `how about ${possible}?`,
+      if (sanitised !== name) {
+        throw new MusterError('INVALID_ARGUMENT', 'invalid node name', {
+          details:
+            'a node name is used in DNS names, so it may contain only lower-case letters, digits and hyphens',
+          suggestion: `try ${sanitised}`,
         });
       }
       const isNode = this.#registry.active().some((each) => each !== node && each.name === name);
       if (!isNode && !this.#deps.isService?.(name)) return this.#renamed(node, name);
-      throw new MusterError('CONFLICT', `a ${isNode ? 'node' : 'service'} has this name already`, {
-        suggestion: 'choose another one, or rename that first',
+      throw new MusterError('CONFLICT', `a ${isNode ? 'node' : 'service'} already has this name`, {
+        suggestion: 'choose a different name, or rename the other one first',
       });
     };
     return this.updateNode(nodeId, rename, audit);
   }
 
   /**
-   * Calls a node as its own settings say, or the same with a number when that is taken, also by what another
-   * one was called: tasks may still be meant for that.
+   * Applies the name from the node's own configuration, with a numeric suffix if it is taken.
+   * Previous names of other nodes count as taken, because tasks may still refer to them.
    */
-  async nodeNamesItself(nodeId: string, wanted: string): Promise<void> {
-    const name = cleanNodeName(wanted);
+  async nodeNamesItself(nodeId: string, requestedName: string): Promise<void> {
+    const name = cleanNodeName(requestedName);
     await this.#exclusive.run(async () => {
       const node = this.#member(nodeId);
       const free = this.#admission.freeName(name, nodeId);
@@ -330,11 +349,13 @@ export class Enrolment {
   removeNode(nodeId: string, audit: AuditedCommit): Promise<void> {
     return this.#exclusive.run(async () => {
       const node = this.#member(nodeId);
-      // What it is, not what its record says: an invitation may have promised more than there can be.
+      // Check the actual controllers. A join code may have granted a role that the node does not
+      // run.
       if (this.#deps.facts().controllers.some(({ node_id: id }) => id === nodeId)) {
         throw new MusterError('CONFLICT', 'the controller cannot be removed', {
-          details: 'the state of the cluster is on it, and there is no other one',
-          suggestion: 'to move it to another machine: muster backup there, muster restore here',
+          details: 'it holds the cluster state, and there is no other controller',
+          suggestion:
+            'to move it, run muster backup on the old machine and muster restore on the new one',
         });
       }
       await this.#registry.revoke(node, this.#deps.clock.wallNow(), audit);
@@ -342,18 +363,18 @@ export class Enrolment {
   }
 
   #renamed(node: NodeRecord, name: string): Partial<NodeRecord> {
-    const own = [node.name, ...(node.formerNames ?? [])];
-    const former = own.filter((each) => each !== name).slice(0, limits.formerNodeNamesMax);
-    const isNew = !own.includes(name);
-    return { name, formerNames: former, ...(isNew && { namedAt: this.#deps.clock.wallNow() }) };
+    const knownNames = [node.name, ...(node.formerNames ?? [])];
+    const previous = knownNames.filter((each) => each !== name).slice(0, limits.formerNodeNamesMax);
+    const isNew = !knownNames.includes(name);
+    return { name, formerNames: previous, ...(isNew && { namedAt: this.#deps.clock.wallNow() }) };
   }
 
   #member(nodeId: string): NodeRecord {
     const node = this.#registry.get(nodeId);
     if (node?.state === 'active') return node;
-    throw new MusterError('NOT_FOUND', 'there is no such node', {
+    throw new MusterError('NOT_FOUND', 'node not found', {
       details: `node id ${nodeId}`,
-      suggestion: 'see the nodes: muster nodes list',
+      suggestion: 'list the nodes: muster nodes list',
     });
   }
 }

@@ -1,3 +1,4 @@
+/** Tests joining a cluster with a join code. */
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import test from 'node:test';
@@ -23,7 +24,7 @@ async function newCode({ enrolment }: TestController): Promise<JoinCode> {
   return decoded.value;
 }
 
-function refused(message: RegExp) {
+function rejectedWith(message: RegExp) {
   return (error: unknown) => {
     assert.ok(error instanceof MusterError);
     assert.equal(error.code, 'UNAUTHENTICATED');
@@ -36,38 +37,38 @@ function refused(message: RegExp) {
 test('a machine with a join code becomes a member', async () => {
   const controller = await testController();
   const applicant = testApplicant('Laptop.lan', ['10.0.0.9', '192.168.7.7']);
-  const answer = await joinByCode(applicant, await newCode(controller), testServer(controller));
-  assert.deepEqual(answer.node, {
+  const membership = await joinByCode(applicant, await newCode(controller), testServer(controller));
+  assert.deepEqual(membership.node, {
     id: applicant.identity.nodeId,
     name: 'laptop',
     roles: ['worker', 'memory'],
   });
-  assert.deepEqual(answer.cluster, controller.membership.cluster);
-  assert.equal(answer.gossip_key, controller.membership.gossip_key);
-  assert.deepEqual(answer.controllers, controller.membership.controllers);
-  const certificate = new X509Certificate(answer.certificate_pem);
-  assert.ok(certificate.verify(new X509Certificate(answer.ca_pem).publicKey));
+  assert.deepEqual(membership.cluster, controller.membership.cluster);
+  assert.equal(membership.gossip_key, controller.membership.gossip_key);
+  assert.deepEqual(membership.controllers, controller.membership.controllers);
+  const certificate = new X509Certificate(membership.certificate_pem);
+  assert.ok(certificate.verify(new X509Certificate(membership.ca_pem).publicKey));
   const member = controller.enrolment.memberOf(certificate.toLegacyObject());
   assert.equal(member.name, 'laptop');
   assert.equal(member.localRole, 'submitter');
-  assert.deepEqual(member.addresses, ['10.0.0.9'], 'of those it claims, the one it came from');
+  assert.deepEqual(member.addresses, ['10.0.0.9'], 'only the source address is accepted');
   const restarted = await controller.restart();
-  assert.deepEqual(restarted.node(member.id), member, 'it is on record after a restart');
+  assert.deepEqual(restarted.node(member.id), member, 'the record survives a restart');
 });
 
-test('a code gives the roles that it was made with', async () => {
+test('a join code grants the roles that it was created with', async () => {
   const controller = await testController();
   const options = { addresses, roles: ['gateway'] as const, localRole: 'none' as const };
   const { code } = await controller.enrolment.createJoinCode(options, audit);
   const decoded = decodeJoinCode(code);
   assert.ok(decoded.ok);
   const applicant = testApplicant('edge');
-  const answer = await joinByCode(applicant, decoded.value, testServer(controller));
-  assert.deepEqual(answer.node.roles, ['gateway']);
-  assert.equal(controller.enrolment.node(answer.node.id)?.localRole, 'none');
+  const membership = await joinByCode(applicant, decoded.value, testServer(controller));
+  assert.deepEqual(membership.node.roles, ['gateway']);
+  assert.equal(controller.enrolment.node(membership.node.id)?.localRole, 'none');
 });
 
-test('a code lives ten minutes, to the millisecond', async () => {
+test('a join code expires after exactly ten minutes', async () => {
   const controller = await testController();
   const first = await newCode(controller);
   const second = await newCode(controller);
@@ -75,23 +76,26 @@ test('a code lives ten minutes, to the millisecond', async () => {
   await joinByCode(testApplicant('in-time'), first, testServer(controller));
   controller.clock.advance(1);
   const late = joinByCode(testApplicant('late'), second, testServer(controller));
-  await assert.rejects(late, refused(/expired/));
+  await assert.rejects(late, rejectedWith(/expired/));
 });
 
-test('a code is void after five wrong secrets, also over a restart', async () => {
+test('five wrong secrets invalidate a join code, even across restarts', async () => {
   const controller = await testController();
   const code = await newCode(controller);
   const wrong = { ...code, secret: new Uint8Array(12) };
   const applicant = testApplicant('guesser');
   for (let tried = 1; tried <= limits.joinCodeTriesMax; tried++) {
     const enrolment = await controller.restart();
-    const door = testServer({ ...controller, enrolment });
-    await assert.rejects(joinByCode(applicant, wrong, door), refused(/not right/));
+    const server = testServer({ ...controller, enrolment });
+    await assert.rejects(joinByCode(applicant, wrong, server), rejectedWith(/is incorrect/));
   }
-  await assert.rejects(joinByCode(applicant, code, testServer(controller)), refused(/void/));
+  await assert.rejects(
+    joinByCode(applicant, code, testServer(controller)),
+    rejectedWith(/invalidated/),
+  );
 });
 
-test('four wrong secrets do no harm to the fifth try', async () => {
+test('a join code still works after four wrong secrets', async () => {
   const controller = await testController();
   const code = await newCode(controller);
   const wrong = { ...code, secret: new Uint8Array(12) };
@@ -101,7 +105,7 @@ test('four wrong secrets do no harm to the fifth try', async () => {
   await joinByCode(testApplicant('x'), code, testServer(controller));
 });
 
-test('guesses made at the same time are counted one by one', async () => {
+test('concurrent guesses are all counted', async () => {
   const controller = await testController();
   const code = await newCode(controller);
   const wrong = { ...code, secret: new Uint8Array(12) };
@@ -109,23 +113,23 @@ test('guesses made at the same time are counted one by one', async () => {
     joinByCode(testApplicant('x'), wrong, testServer(controller)).catch((error: unknown) => error),
   );
   const messages = (await Promise.all(guesses)).map(String);
-  const compared = messages.filter((message) => message.includes('not right'));
+  const compared = messages.filter((message) => message.includes('is incorrect'));
   assert.equal(compared.length, limits.joinCodeTriesMax);
 });
 
-test('a used code lets in no other machine, and its own again', async () => {
+test('a used join code works again only for the node that used it', async () => {
   const controller = await testController();
   const code = await newCode(controller);
   const applicant = testApplicant('laptop');
   await joinByCode(applicant, code, testServer(controller));
   const other = joinByCode(testApplicant('thief'), code, testServer(controller));
-  await assert.rejects(other, refused(/used by another/));
+  await assert.rejects(other, rejectedWith(/used by another/));
   const again = await joinByCode(applicant, code, testServer(controller));
-  assert.equal(again.node.name, 'laptop', 'the first answer may have been lost');
+  assert.equal(again.node.name, 'laptop', 'the first response may have been lost');
   assert.equal(controller.enrolment.listNodes().length, 2);
 });
 
-test('of machines that come with one code at the same time, exactly one gets in', async () => {
+test('exactly one of several concurrent joins with the same code succeeds', async () => {
   const controller = await testController();
   const code = await newCode(controller);
   const joins = Array.from({ length: 12 }, (_, i) =>
@@ -136,28 +140,28 @@ test('of machines that come with one code at the same time, exactly one gets in'
   assert.equal(controller.enrolment.listNodes().length, 2);
 });
 
-test('a code of another cluster is refused, and its secret is never sent', async () => {
+test('a join code for another cluster is rejected without sending its secret', async () => {
   const controller = await testController();
   const other = await testController();
   const code = await newCode(other);
   const sent: string[] = [];
-  const door = testServer(controller);
-  const watched: typeof door = {
-    ...door,
+  const server = testServer(controller);
+  const watched: typeof server = {
+    ...server,
     send: (step, body, caPem) => {
       sent.push(step);
-      return door.send(step, body, caPem);
+      return server.send(step, body, caPem);
     },
   };
   const join = joinByCode(testApplicant('x'), code, watched);
-  await assert.rejects(join, refused(/another cluster answers/));
+  await assert.rejects(join, rejectedWith(/for a different cluster/));
   assert.deepEqual(sent, []);
   const unknown = { ...code, caFingerprint: (await newCode(controller)).caFingerprint };
-  const guess = joinByCode(testApplicant('x'), unknown, door);
-  await assert.rejects(guess, refused(/no such join code/));
+  const guess = joinByCode(testApplicant('x'), unknown, server);
+  await assert.rejects(guess, rejectedWith(/unknown join code/));
 });
 
-test('the store never sees the secret', async () => {
+test('the secret is never stored', async () => {
   const controller = await testController();
   const { secret } = await newCode(controller);
   const stored = JSON.stringify(await controller.store.documents('join_codes'));
@@ -165,7 +169,7 @@ test('the store never sees the secret', async () => {
   assert.ok(!stored.includes(Buffer.from(secret).toString('base64')));
 });
 
-test('when the disk is full nobody becomes a member, and the code stays good', async () => {
+test('a join fails when the disk is full, and the code stays valid', async () => {
   let full = false;
   const store = createMemoryStore({
     commitFault: () => (full ? new MusterError('STORAGE_FULL', 'the disk is full') : undefined),
@@ -182,7 +186,7 @@ test('when the disk is full nobody becomes a member, and the code stays good', a
   assert.equal(controller.enrolment.listNodes().length, 2);
 });
 
-test('only so many codes are open at once, and expired ones make room', async () => {
+test('the number of active join codes is limited, and expired codes do not count', async () => {
   const controller = await testController();
   for (let made = 0; made < limits.joinCodesMax; made++) await newCode(controller);
   await assert.rejects(newCode(controller), { code: 'RESOURCE_EXHAUSTED' });
@@ -191,7 +195,7 @@ test('only so many codes are open at once, and expired ones make room', async ()
   assert.equal((await controller.store.documents('join_codes')).length, 1);
 });
 
-test('a code for nowhere, or for ever, is refused', async () => {
+test('a join code with invalid addresses, roles or lifetime cannot be created', async () => {
   const { enrolment } = await testController();
   const bad = [
     { addresses: [] },
@@ -207,7 +211,7 @@ test('a code for nowhere, or for ever, is refused', async () => {
   }
 });
 
-test('joins and wrong secrets stand in the audit log, with the change they tell of', async () => {
+test('joins and wrong secrets are recorded in the audit log', async () => {
   const controller = await testController();
   const code = await newCode(controller);
   const applicant = testApplicant('laptop');
@@ -228,21 +232,21 @@ test('joins and wrong secrets stand in the audit log, with the change they tell 
   ]);
 });
 
-test('strangers without a code keep no admin from inviting, nor machines from asking', async () => {
+test('a flood of invalid join attempts does not block the creation of join codes', async () => {
   const controller = await testController();
   const { enrolment } = controller;
-  const door = testServer(controller);
+  const server = testServer(controller);
   const mine = await newCode(controller);
   const other = await newCode(await testController());
-  const strangers = Array.from({ length: limits.enrolmentQueueMax + 50 }, () =>
-    joinByCode(testApplicant('stranger'), { ...other, caFingerprint: mine.caFingerprint }, door),
+  const invalidJoins = Array.from({ length: limits.enrolmentQueueMax + 50 }, () =>
+    joinByCode(testApplicant('stranger'), { ...other, caFingerprint: mine.caFingerprint }, server),
   );
-  const refusals = strangers.map((stranger) =>
-    assert.rejects(stranger, refused(/knows no such join code/)),
+  const rejections = invalidJoins.map((invalidJoin) =>
+    assert.rejects(invalidJoin, rejectedWith(/unknown join code/)),
   );
   const invited = await Promise.all(
     Array.from({ length: 5 }, () => enrolment.createJoinCode({ addresses }, audit)),
   );
   assert.equal(invited.length, 5);
-  await Promise.all(refusals);
+  await Promise.all(rejections);
 });

@@ -1,3 +1,4 @@
+/** Creates, revokes and redeems single-use join codes. */
 import type { Creator } from '../../../accounts/model/roles.ts';
 import { fromHex, toHex } from '../../../lib/bytes.ts';
 import { type ErrorCode, MusterError } from '../../../lib/errors.ts';
@@ -24,25 +25,25 @@ import { type Admission, type EnrolmentDeps, type Grant, sha256 } from './admiss
 import type { NodeRegistry } from './node-registry.ts';
 
 export interface JoinCodeOptions extends Partial<Grant> {
-  /** `host:port` of the HTTPS doors of controllers, 1 to 4. */
+  /** One to four controller HTTPS addresses, as `host:port`. */
   readonly addresses: readonly string[];
-  /** Default 10 minutes, at most a day. */
+  /** Defaults to 10 minutes. At most one day. */
   readonly ttlMs?: number;
-  /** Null or absent: it is made at the machine of a controller. */
+  /** The creator. Null or absent if the code is created locally on a controller. */
   readonly maker?: Creator | null;
 }
 
 export interface CreatedJoinCode {
   readonly id: string;
-  /** The only time that it is shown. */
+  /** The code itself. Only hashes are stored, so it cannot be shown again. */
   readonly code: string;
-  /** Wall-clock ms. */
+  /** Wall-clock time in ms. */
   readonly expiresAt: number;
 }
 
 const collection = 'join_codes';
 
-/** Makes join codes and lets in who shows one. Callers run its methods exclusively. */
+/** Manages join codes and admits nodes that present one. The caller must serialise calls. */
 export class JoinCodes {
   readonly #deps: EnrolmentDeps;
   readonly #admission: Admission;
@@ -59,11 +60,11 @@ export class JoinCodes {
     checkOptions(options.addresses, ttlMs);
     if (options.roles?.includes('controller')) throw secondController();
     const now = this.#deps.clock.wallNow();
-    const { usable, expired } = await this.#sort(now);
+    const { usable, expired } = await this.#partition(now);
     if (usable.length >= limits.joinCodesMax) {
-      throw new MusterError('RESOURCE_EXHAUSTED', 'too many join codes are open', {
+      throw new MusterError('RESOURCE_EXHAUSTED', 'too many active join codes', {
         details: `${usable.length} are neither used nor expired`,
-        suggestion: 'end some of them (muster nodes invites), or wait until they expire',
+        suggestion: 'revoke some (muster nodes invites), or wait until they expire',
       });
     }
     const codeId = this.#deps.random.bytes(codeIdBytes);
@@ -94,24 +95,26 @@ export class JoinCodes {
     return { id: record.id, code, expiresAt: record.expiresAt };
   }
 
-  /** Those that still let a machine in, the newest first. */
+  /** Returns the usable join codes, newest first. */
   async open(): Promise<readonly JoinCodeRecord[]> {
-    const { usable } = await this.#sort(this.#deps.clock.wallNow());
+    const { usable } = await this.#partition(this.#deps.clock.wallNow());
     return usable.toSorted((a, b) => b.createdAt - a.createdAt);
   }
 
-  /** What voids them all: they name a CA that signs no more. */
+  /**
+   * Returns writes that delete all join codes. Used for CA rotation, because each code pins the CA.
+   */
   async ending(): Promise<readonly Write[]> {
     const documents = await this.#deps.store.documents(collection);
     return documents.map(({ id }) => ({ kind: 'document.delete', collection, id }));
   }
 
-  /** Nobody joins with it any more. Rejects with NOT_FOUND when it is not open. */
+  /** Revokes a join code. Rejects with NOT_FOUND unless it is still usable. */
   async end(id: string, audit: AuditedCommit): Promise<JoinCodeRecord> {
     const record = (await this.open()).find((one) => one.id === id);
     if (record === undefined) {
-      throw new MusterError('NOT_FOUND', 'there is no such join code', {
-        details: 'it was used, has expired, or was ended',
+      throw new MusterError('NOT_FOUND', 'join code not found', {
+        details: 'it may have been used, expired or revoked',
         suggestion: 'see: muster nodes invites',
       });
     }
@@ -120,25 +123,27 @@ export class JoinCodes {
   }
 
   /**
-   * Rejects with UNAUTHENTICATED when there is no such code that is open. Need not run exclusively, and costs
-   * little: strangers without a code must not keep others waiting.
+   * A cheap pre-check that rejects with UNAUTHENTICATED unless the code id is usable. It runs
+   * outside the mutex, so that clients without a code cannot block other operations.
    */
   async screen(message: JoinByCode): Promise<void> {
     const claimed = nodeIdOfKey(sha256, Buffer.from(message.identity_public_key, 'base64'));
     const secretHash = sha256(fromHex(message.secret) ?? new Uint8Array());
     const record = await this.#get(message.code_id);
     const verdict = joinCodeVerdict(record, secretHash, claimed, this.#deps.clock.wallNow());
-    if (verdict !== 'good' && verdict !== 'wrong') throw refusal(verdict);
+    if (verdict !== 'good' && verdict !== 'wrong') throw verdictError(verdict);
   }
 
-  /** Rejects with UNAUTHENTICATED when the code is not good (any more), and counts wrong secrets. */
+  /**
+   * Admits a node. Rejects with UNAUTHENTICATED if the code is invalid, and counts wrong secrets.
+   */
   async redeem(message: JoinByCode, source: string): Promise<JoinAnswer> {
     const application = await this.#admission.check(message, source);
     const now = this.#deps.clock.wallNow();
     const record = await this.#get(message.code_id);
     const secretHash = sha256(fromHex(message.secret) ?? new Uint8Array());
     const verdict = joinCodeVerdict(record, secretHash, application.nodeId, now);
-    const line = {
+    const auditFields = {
       at: now,
       actor: `code:${message.code_id}`,
       action: 'node.join',
@@ -147,33 +152,33 @@ export class JoinCodes {
     };
     if (record && verdict === 'good') {
       const used = { ...record, usedBy: application.nodeId };
-      const audit: AuditRecord = { ...line, result: 'ok', details: application.name };
+      const audit: AuditRecord = { ...auditFields, result: 'ok', details: application.name };
       const commit = commitWith(put(used), auditWrite(audit));
       return this.#admission.admit(application, record, commit);
     }
     if (record && verdict === 'wrong') {
       const wrong = { ...record, wrongTries: record.wrongTries + 1 };
-      const audit: AuditRecord = { ...line, result: 'denied', details: 'wrong secret' };
+      const audit: AuditRecord = { ...auditFields, result: 'denied', details: 'wrong secret' };
       await this.#deps.store.commit([put(wrong), auditWrite(audit)]);
     }
-    throw refusal(verdict);
+    throw verdictError(verdict);
   }
 
   async #get(id: string): Promise<JoinCodeRecord | undefined> {
     // Only `put` below writes this collection.
     const record = (await this.#deps.store.document(collection, id)) as JoinCodeRecord | undefined;
-    return record && this.#isVouchedFor(record) ? record : undefined;
+    return record && this.#isCreatorAuthorised(record) ? record : undefined;
   }
 
-  /** Who was removed lets nobody in any more. */
-  #isVouchedFor({ maker }: JoinCodeRecord): boolean {
+  /** A code is valid only while its creator is still allowed to invite nodes. */
+  #isCreatorAuthorised({ maker }: JoinCodeRecord): boolean {
     if (maker === undefined) return true;
     if (maker.kind !== 'node') return this.#deps.mayInvite?.(maker) !== false;
     const node = this.#registry.get(maker.id);
     return node?.state === 'active' && node.localRole === 'admin';
   }
 
-  async #sort(
+  async #partition(
     now: number,
   ): Promise<{ usable: readonly JoinCodeRecord[]; expired: readonly string[] }> {
     const documents = await this.#deps.store.documents(collection);
@@ -185,7 +190,7 @@ export class JoinCodes {
           record.usedBy === null &&
           now < record.expiresAt &&
           record.wrongTries < limits.joinCodeTriesMax &&
-          this.#isVouchedFor(record),
+          this.#isCreatorAuthorised(record),
       ),
       expired: records.filter((record) => now >= record.expiresAt).map((record) => record.id),
     };
@@ -203,36 +208,40 @@ function auditWrite(audit: AuditRecord): Write {
 function checkOptions(addresses: readonly string[], ttlMs: number): void {
   const usable = addresses.length >= 1 && addresses.length <= codeAddressesMax;
   if (!usable || !addresses.every(isServerAddress)) {
-    throw new MusterError('INVALID_ARGUMENT', 'a join code needs addresses of controllers', {
-      details: `1 to ${codeAddressesMax} of the form host:port`,
+    throw new MusterError('INVALID_ARGUMENT', 'a join code requires controller addresses', {
+      details: `expected 1 to ${codeAddressesMax} addresses in the form host:port`,
     });
   }
   if (!(ttlMs > 0 && ttlMs <= limits.joinCodeMsMax)) {
-    throw new MusterError('INVALID_ARGUMENT', 'a join code lives a day at most', {
-      details: `${ttlMs} ms was asked for`,
-    });
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      'the lifetime of a join code must be positive and at most one day',
+      {
+        details: `requested ${ttlMs} ms`,
+      },
+    );
   }
 }
 
 function secondController(): MusterError {
-  return new MusterError('INVALID_ARGUMENT', 'a cluster has one controller', {
-    details: 'a machine that joins cannot be another one yet',
+  return new MusterError('INVALID_ARGUMENT', 'a cluster can have only one controller', {
+    details: 'joining as an additional controller is not supported yet',
     suggestion: 'invite it as a worker: --role worker',
   });
 }
 
-const refusals: Readonly<Record<JoinCodeVerdict, readonly [ErrorCode, string]>> = {
-  good: ['INTERNAL', 'a good join code was refused'],
-  unknown: ['UNAUTHENTICATED', 'this cluster knows no such join code'],
+const verdictErrors: Readonly<Record<JoinCodeVerdict, readonly [ErrorCode, string]>> = {
+  good: ['INTERNAL', 'a valid join code was rejected'],
+  unknown: ['UNAUTHENTICATED', 'unknown join code'],
   expired: ['UNAUTHENTICATED', 'the join code has expired'],
-  void: ['UNAUTHENTICATED', 'the join code is void after too many wrong tries'],
-  wrong: ['UNAUTHENTICATED', 'the join code is not right'],
+  void: ['UNAUTHENTICATED', 'the join code was invalidated after too many failed attempts'],
+  wrong: ['UNAUTHENTICATED', 'the join code is incorrect'],
   used: ['UNAUTHENTICATED', 'the join code has been used by another machine'],
 };
 
-function refusal(verdict: JoinCodeVerdict): MusterError {
-  const [code, message] = refusals[verdict];
+function verdictError(verdict: JoinCodeVerdict): MusterError {
+  const [code, message] = verdictErrors[verdict];
   return new MusterError(code, message, {
-    suggestion: 'make a new one on a machine of the cluster: muster nodes invite',
+    suggestion: 'create a new code on a cluster node: muster nodes invite',
   });
 }

@@ -1,3 +1,9 @@
+/**
+ * Tracks pending requests to join by approval.
+ *
+ * A request moves from `opened` to `revealed` and then to `approved`. Before approval it can become
+ * `denied` or `expired`. The last three states are final (see `joinRequestTransitions`).
+ */
 import { equalBytes, fromHex, toHex } from '../../../lib/bytes.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { addressGroup, FairShare, networkOf } from '../../../lib/fair-share.ts';
@@ -29,41 +35,41 @@ interface JoinRequest {
   readonly commitment: Uint8Array;
   readonly controllerNonce: Uint8Array;
   readonly requestedAt: number;
-  /** Monotonic ms. */
+  /** Monotonic time in ms. */
   readonly deadlineMs: number;
   state: JoinRequestState;
   digits: string | null;
   answer: JoinAnswer | null;
-  /** Monotonic ms: when its node asked last, or was answered. */
+  /** Monotonic time in ms at which the request was opened or its last poll ended. */
   heardMs: number;
-  /** Ends the long poll under way. */
+  /** Ends the current long poll. */
   wake: (() => void) | null;
 }
 
 /**
- * The machines that wait for approval: soft state, since one that is forgotten asks again. Each request is a
- * guess at the six digits, so that there can be only a few: one that expired, or had to make room, counts
- * until its time is over.
+ * Pending join requests. They are held only in memory, because a node can simply request again.
+ * Each request gives an attacker one guess at the six digits, so requests are rate limited. An
+ * evicted request counts towards the limit until its deadline.
  */
 export class JoinRequests {
   readonly #deps: EnrolmentDeps;
   readonly #requests = new Map<string, JoinRequest>();
-  readonly #places = new FairShare<JoinRequest>(limits.joinRequestsMax);
+  readonly #slots = new FairShare<JoinRequest>(limits.joinRequestsMax);
 
   constructor(deps: EnrolmentDeps) {
     this.#deps = deps;
   }
 
   /**
-   * Rejects with RESOURCE_EXHAUSTED when there were too many, from this address, its network or in all; when
-   * too many wait, one from where most of them came has to go.
+   * Opens a request. Rejects with RESOURCE_EXHAUSTED above the per-address, per-network or total
+   * limit. If too many are pending, evicts one from the source that has the most.
    */
   open(
     application: CheckedApplication,
     commitment: Uint8Array,
     source: string,
   ): { readonly id: string; readonly controllerNonce: Uint8Array } {
-    this.#age();
+    this.#sweep();
     this.#checkRate(addressGroup(source));
     const request: JoinRequest = {
       id: toHex(this.#deps.random.bytes(requestIdBytes)),
@@ -80,8 +86,8 @@ export class JoinRequests {
       wake: null,
     };
     this.#requests.set(request.id, request);
-    for (const excess of this.#places.take(addressGroup(source), request)) {
-      become(excess, 'expired');
+    for (const excess of this.#slots.take(addressGroup(source), request)) {
+      transition(excess, 'expired');
       excess.wake?.();
     }
     if (isUndecided(request)) return request;
@@ -103,11 +109,11 @@ export class JoinRequests {
     if (guesses.length >= limits.joinRequestsOpenedMax) throw tooMany('from many networks');
   }
 
-  /** The node shows its nonce; from now on both sides know the digits. */
+  /** Accepts the node's nonce, after which both sides can compute the digits. */
   reveal(message: JoinReveal): void {
-    const { request, nodeNonce } = this.#own(message);
+    const { request, nodeNonce } = this.#authenticate(message);
     if (request.state === 'revealed') return;
-    become(request, 'revealed');
+    transition(request, 'revealed');
     request.digits = approvalDigits(sha256, {
       caFingerprint: Buffer.from(this.#deps.authority.fingerprint, 'hex'),
       identityPublicKey: request.application.publicKey,
@@ -115,76 +121,78 @@ export class JoinRequests {
       nodeNonce,
       controllerNonce: request.controllerNonce,
     });
-    this.#deps.onRequest?.(describe(request));
+    this.#deps.onRequest?.(toInfo(request));
   }
 
-  /** Resolves when the request is decided or expired, at last after the time asked for. */
+  /** Resolves when the request is decided or expires, or after `wait_ms` at the latest. */
   async poll(message: JoinPoll): Promise<JoinProgress> {
-    const { request } = this.#own(message);
+    const { request } = this.#authenticate(message);
     if (isUndecided(request)) {
       const leftMs = request.deadlineMs - this.#deps.clock.now();
-      await this.#decision(request, Math.min(message.wait_ms, leftMs));
+      await this.#waitForDecision(request, Math.min(message.wait_ms, leftMs));
       request.heardMs = this.#deps.clock.now();
-      this.#age();
+      this.#sweep();
     }
     if (request.answer) return { state: 'approved', answer: request.answer };
     const { state } = request;
     return { state: state === 'denied' || state === 'expired' ? state : 'waiting' };
   }
 
-  /** Those that are not decided and whose machine still asks, oldest first. */
+  /** Returns the undecided requests whose node is still polling, oldest first. */
   list(): readonly JoinRequestInfo[] {
-    this.#age();
+    this.#sweep();
     return [...this.#requests.values()]
-      .filter((request) => isUndecided(request) && this.#isThere(request))
-      .map(describe);
+      .filter((request) => isUndecided(request) && this.#isPolling(request))
+      .map(toInfo);
   }
 
-  /** The application a person may approve. Throws NOT_FOUND, or CONFLICT when it is not ready. */
+  /**
+   * Returns the application to approve. Throws NOT_FOUND, or CONFLICT if it cannot be approved now.
+   */
   approvable(id: string): CheckedApplication {
     const request = this.#find(id);
-    checkStep(request, 'approved');
-    if (!this.#isThere(request)) throw gone(request);
+    checkTransition(request, 'approved');
+    if (!this.#isPolling(request)) throw abandonedError(request);
     return request.application;
   }
 
   approve(id: string, answer: JoinAnswer): void {
     const request = this.#find(id);
-    // The node is a member by now, even if its request expired while it was written down.
+    // The node is already a member, even if the request expired during the commit.
     request.state = 'approved';
-    this.#places.giveBack(request);
+    this.#slots.giveBack(request);
     request.answer = answer;
     request.wake?.();
   }
 
   deny(id: string): void {
     const request = this.#find(id);
-    become(request, 'denied');
-    this.#places.giveBack(request);
+    transition(request, 'denied');
+    this.#slots.giveBack(request);
     request.wake?.();
   }
 
-  /** Nobody can decide on them any more: their digits are for a CA that signs no more. */
+  /** Expires all undecided requests after a CA rotation, because their digits depend on the CA. */
   expire(): void {
     for (const request of this.#requests.values()) {
       if (!isUndecided(request)) continue;
-      become(request, 'expired');
-      this.#places.giveBack(request);
+      transition(request, 'expired');
+      this.#slots.giveBack(request);
       request.wake?.();
     }
   }
 
-  /** Ends all long polls; the nodes ask another controller, or this one again. */
+  /** Ends all long polls. The nodes retry with this or another controller. */
   stop(): void {
     for (const request of this.#requests.values()) {
-      this.#places.giveBack(request);
+      this.#slots.giveBack(request);
       request.wake?.();
     }
     this.#requests.clear();
   }
 
-  #decision(request: JoinRequest, waitMs: number): Promise<void> {
-    // One poll for each request: an older one, whose connection may be gone, is answered now.
+  #waitForDecision(request: JoinRequest, waitMs: number): Promise<void> {
+    // Allow one poll per request. End any earlier poll, whose connection may be dead.
     request.wake?.();
     return new Promise((resolve) => {
       const wake = () => {
@@ -198,38 +206,43 @@ export class JoinRequests {
   }
 
   #find(id: string): JoinRequest {
-    this.#age();
+    this.#sweep();
     const request = this.#requests.get(id);
     if (request) return request;
-    throw new MusterError('NOT_FOUND', 'there is no such join request', {
-      suggestion: 'see what waits: muster nodes requests',
+    throw new MusterError('NOT_FOUND', 'join request not found', {
+      suggestion: 'list the pending requests: muster nodes requests',
     });
   }
 
-  /** The request, for the node that made it: nobody else knows the nonce. */
-  #own(message: JoinReveal): { request: JoinRequest; nodeNonce: Uint8Array } {
+  /**
+   * Finds a request and authenticates the caller by the nonce, which only the joining node knows.
+   */
+  #authenticate(message: JoinReveal): { request: JoinRequest; nodeNonce: Uint8Array } {
     const request = this.#find(message.request_id);
     const nodeNonce = fromHex(message.nonce) ?? new Uint8Array();
     if (equalBytes(commitmentTo(sha256, nodeNonce), request.commitment)) {
       return { request, nodeNonce };
     }
-    throw new MusterError('PERMISSION_DENIED', 'the nonce does not fit this join request', {
+    throw new MusterError('PERMISSION_DENIED', 'the nonce does not match this join request', {
       suggestion: 'start again: muster join',
     });
   }
 
-  /** It keeps its place all the same: see above. */
-  #isThere({ wake, heardMs }: JoinRequest): boolean {
+  /** Whether the node is still polling. An abandoned request still counts towards the limits. */
+  #isPolling({ wake, heardMs }: JoinRequest): boolean {
     return wake !== null || this.#deps.clock.now() - heardMs < joinSilenceMs;
   }
 
-  /** Requests expire at their deadline, and are forgotten when their node has had time to hear of it. */
-  #age(): void {
+  /**
+   * Expires requests at their deadline, and deletes them once the node has had time to see the
+   * result.
+   */
+  #sweep(): void {
     const now = this.#deps.clock.now();
     for (const request of this.#requests.values()) {
       if (isUndecided(request) && now >= request.deadlineMs) {
-        become(request, 'expired');
-        this.#places.giveBack(request);
+        transition(request, 'expired');
+        this.#slots.giveBack(request);
       }
       if (now >= request.deadlineMs + joinRequestMs) this.#requests.delete(request.id);
     }
@@ -240,35 +253,35 @@ function isUndecided(request: JoinRequest): boolean {
   return Object.keys(joinRequestTransitions[request.state]).length > 0;
 }
 
-function checkStep(request: JoinRequest, next: JoinRequestState): void {
+function checkTransition(request: JoinRequest, next: JoinRequestState): void {
   if (joinRequestTransitions[request.state][next] !== undefined) return;
   throw new MusterError('CONFLICT', `a join request that is ${request.state} cannot be ${next}`, {
-    details: `request ${request.id} of ${request.application.name}`,
+    details: `request ${request.id} from ${request.application.name}`,
   });
 }
 
-function become(request: JoinRequest, next: JoinRequestState): void {
-  checkStep(request, next);
+function transition(request: JoinRequest, next: JoinRequestState): void {
+  checkTransition(request, next);
   request.state = next;
 }
 
-function describe(request: JoinRequest): JoinRequestInfo {
+function toInfo(request: JoinRequest): JoinRequestInfo {
   const { id, application, source, state, digits, requestedAt } = request;
   const { nodeId, name } = application;
   const expiresAt = requestedAt + joinRequestMs;
   return { id, nodeId, name, source, state, digits, requestedAt, expiresAt };
 }
 
-function gone({ application, source }: JoinRequest): MusterError {
-  return new MusterError('CONFLICT', 'the machine that asked to join does so no longer', {
+function abandonedError({ application, source }: JoinRequest): MusterError {
+  return new MusterError('CONFLICT', 'the node is no longer waiting to join', {
     details: `${application.name} at ${source}`,
-    suggestion: 'start there again: muster join',
+    suggestion: 'run muster join on that machine again',
   });
 }
 
 function tooMany(where: string): MusterError {
-  return new MusterError('RESOURCE_EXHAUSTED', 'too many machines have asked to join', {
-    details: `${where}, in ten minutes`,
+  return new MusterError('RESOURCE_EXHAUSTED', 'too many join requests', {
+    details: `${where} within ten minutes`,
     suggestion: 'approve or deny them, wait, or use a join code: muster nodes invite',
   });
 }

@@ -1,20 +1,24 @@
+/** Stores node records and certificate revocations. */
 import type { AuditedCommit } from '../../../platform/store/controller/collection.ts';
 import type { Store, Write } from '../../../platform/store/ports.ts';
 import { keyChangeDue } from '../../gossip/controller/key-rotation.ts';
 import type { NodeRecord } from '../../identity/model/node-record.ts';
 import { RevocationList, type RevocationRecord } from '../../pki/model/certificates.ts';
 
-/** A removed node is forgotten this long after its last certificate ended: clocks may be wrong. */
+/**
+ * How long a removed node is retained after its last certificate expires, to allow for clock
+ * errors.
+ */
 const forgetAfterMs = 30 * 24 * 3600 * 1000;
 
-/** The nodes on record, in memory for the doors and in the store for good. */
+/** Node records, persisted in the store and cached in memory for request authentication. */
 export class NodeRegistry {
   readonly revocations = new RevocationList();
   readonly #nodes = new Map<string, NodeRecord>();
   readonly #store: Store;
   readonly #onChanged: (node: NodeRecord) => void;
 
-  /** @param onChanged called with every record once it is durable */
+  /** @param onChanged Called with each changed record once it is durable. */
   constructor(store: Store, onChanged: (node: NodeRecord) => void = () => {}) {
     this.#store = store;
     this.#onChanged = onChanged;
@@ -44,14 +48,19 @@ export class NodeRegistry {
     return this.all().filter((node) => node.state === 'active');
   }
 
-  /** Does the name mean a member, or did it and nobody has given it to another one? */
+  /**
+   * Returns true if this is the current or a previous name of an active node other than `except`.
+   */
   isKnown(name: string, except: string): boolean {
     return this.active().some(
       (node) => node.id !== except && [node.name, ...(node.formerNames ?? [])].includes(name),
     );
   }
 
-  /** Resolves once the record is durable; shown from then on. Its name means no other node any more. */
+  /**
+   * Saves a record, which becomes visible once it is durable. Also removes its name from the
+   * previous names of other nodes.
+   */
   async commit(node: NodeRecord, audit: AuditedCommit): Promise<void> {
     const changed = [node];
     for (const other of this.active()) {
@@ -63,10 +72,10 @@ export class NodeRegistry {
       this.#store,
       changed.map((each) => put('nodes', each.id, each)),
     );
-    changed.forEach((each) => this.#show(each));
+    changed.forEach((each) => this.#publish(each));
   }
 
-  /** Ends the membership of a node for good, and forgets nodes removed long ago. */
+  /** Permanently removes a node from the cluster, and purges records of nodes removed long ago. */
   async revoke(node: NodeRecord, revokedAt: number, audit: AuditedCommit): Promise<void> {
     const removed: NodeRecord = { ...node, state: 'removed', removedAt: revokedAt };
     const revocation: RevocationRecord = {
@@ -90,10 +99,10 @@ export class NodeRegistry {
       this.revocations.forget(id);
     }
     this.revocations.add(revocation);
-    this.#show(removed);
+    this.#publish(removed);
   }
 
-  #show(node: NodeRecord): void {
+  #publish(node: NodeRecord): void {
     this.#nodes.set(node.id, node);
     this.#onChanged(node);
   }

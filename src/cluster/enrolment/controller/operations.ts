@@ -1,3 +1,7 @@
+/**
+ * API handlers for enrolment: managing join codes and requests, and the endpoints for joining
+ * nodes.
+ */
 import { createHash } from 'node:crypto';
 import type { Call } from '../../../accounts/controller/audit.ts';
 import { installLine, type ProgramOperations } from '../../../install/controller.ts';
@@ -25,7 +29,7 @@ import type {
 import type { JoinRequestInfo } from './admission.ts';
 import type { Enrolment } from './enrolment.ts';
 
-/** Addresses that fit in a join code. */
+/** Maximum number of addresses in a join code. */
 const codeAddressesMax = 4;
 
 export interface JoiningDeps {
@@ -33,7 +37,7 @@ export interface JoiningDeps {
   controllers(): readonly ControllerView[];
 }
 
-/** What members do about machines that join. */
+/** Creates the handlers that manage join codes and join requests. */
 export function joiningOperations({
   enrolment,
   controllers,
@@ -41,14 +45,14 @@ export function joiningOperations({
   const requestOf = (id: string): JoinRequestInfo => {
     const request = enrolment.listRequests().find((other) => other.id === id);
     if (request !== undefined) return request;
-    throw new MusterError('NOT_FOUND', 'there is no such request', {
-      details: 'it may have been decided, or have expired',
+    throw new MusterError('NOT_FOUND', 'join request not found', {
+      details: 'it may have been approved, denied or expired',
       suggestion: 'see: muster nodes requests',
     });
   };
   return {
-    async invite(wanted, { caller, commit }) {
-      const { ttl_ms: ttlMs, roles, local_role: localRole = defaultLocalRole } = wanted;
+    async invite(input, { caller, commit }) {
+      const { ttl_ms: ttlMs, roles, local_role: localRole = defaultLocalRole } = input;
       const addresses = controllers().map(({ https }) => https);
       const options = {
         addresses: addresses.slice(0, codeAddressesMax),
@@ -57,25 +61,25 @@ export function joiningOperations({
         localRole,
         maker: makerOf(caller),
       };
-      const made = await enrolment.createJoinCode(options, commit);
+      const created = await enrolment.createJoinCode(options, commit);
       return {
-        id: made.id,
-        code: made.code,
-        expires_at: isoTime(made.expiresAt),
-        command: `muster join ${made.code}`,
-        install_command: installLine(`https://${addresses[0]}`, made.id, made.code),
+        id: created.id,
+        code: created.code,
+        expires_at: isoTime(created.expiresAt),
+        command: `muster join ${created.code}`,
+        install_command: installLine(`https://${addresses[0]}`, created.id, created.code),
         local_role: localRole,
       };
     },
-    /** The newest first. */
+    /** Newest first. */
     invitations: async () => (await enrolment.openJoinCodes()).map(openJoinCodeView),
     endInvitation: async ({ id }, { commit }) =>
       openJoinCodeView(await enrolment.endJoinCode(id, commit)),
     requests: () => enrolment.listRequests().map(requestView),
-    /** With digits, only when they are those of the request. */
+    /** If `digits` is given, it must match the request's digits. */
     async approve({ id, digits, local_role: localRole = defaultLocalRole }, { commit }) {
       const request = requestOf(id);
-      if (digits !== undefined && digits !== request.digits) throw otherDigits(request);
+      if (digits !== undefined && digits !== request.digits) throw digitsMismatchError(request);
       const node = await enrolment.approve(id, commit, { localRole });
       return { ...requestView(request), name: node.name, state: 'approved' };
     },
@@ -109,14 +113,17 @@ function requestView(request: JoinRequestInfo): JoinRequestView {
   };
 }
 
-function otherDigits(request: JoinRequestInfo): MusterError {
-  return new MusterError('CONFLICT', 'the request shows other digits', {
-    details: request.digits === null ? 'it shows none yet' : `it shows ${request.digits}`,
-    suggestion: 'compare them with the machine that joins; if they differ there too, deny it',
+function digitsMismatchError(request: JoinRequestInfo): MusterError {
+  return new MusterError('CONFLICT', 'the digits do not match the join request', {
+    details: request.digits === null ? 'it has no digits yet' : `it shows ${request.digits}`,
+    suggestion: 'compare them with the joining machine; if they differ there too, deny the request',
   });
 }
 
-/** What a machine does that is no member yet: nobody signs in for it, enrolment judges what it shows. */
+/**
+ * Handlers for joining nodes. These need no sign-in; `Enrolment` verifies the credentials in the
+ * body.
+ */
 export class JoinOperations {
   readonly #enrolment: Enrolment;
   readonly #programs: ProgramOperations;
@@ -144,9 +151,10 @@ export class JoinOperations {
   }
 
   /**
-   * Which bytes are Muster for that machine, and the proof that this cluster says so: the machine has the
-   * join code, and trusts no certificate yet. Null: they are being made, ask again.
-   * @param invitation id of a join code that is open; else rejects with UNAUTHENTICATED
+   * Returns the SHA-256 digest of the Muster executable for a platform, with a proof that it comes
+   * from this cluster. The proof is keyed by the join code, because the machine trusts no
+   * certificate yet. Returns null while the executable is being prepared; the client should retry.
+   * @param invitation Id of a usable join code; otherwise rejects with UNAUTHENTICATED.
    */
   async program(
     invitation: string,
@@ -155,7 +163,7 @@ export class JoinOperations {
     const key = await this.#keyOf(invitation);
     const file = await this.#programs.within(platform);
     if (file === null) return null;
-    // Both have a fixed length, so that nothing can be put behind them.
+    // Both inputs have a fixed length, which prevents a length extension attack.
     const proof = createHash('sha256').update(key + file.sha256);
     return { sha256: file.sha256, proof: proof.digest('hex') };
   }
@@ -169,9 +177,9 @@ export class JoinOperations {
     const codes = await this.#enrolment.openJoinCodes();
     const key = codes.find(({ id }) => id === invitation)?.textHash;
     if (key !== undefined) return key;
-    throw new MusterError('UNAUTHENTICATED', 'nobody is invited by this', {
-      details: 'the join code was used, has expired, or was ended',
-      suggestion: 'make a new one on a machine of the cluster: muster nodes invite',
+    throw new MusterError('UNAUTHENTICATED', 'invalid invitation', {
+      details: 'the join code may have been used, expired or revoked',
+      suggestion: 'create a new code on a cluster node: muster nodes invite',
     });
   }
 
@@ -183,5 +191,5 @@ export class JoinOperations {
 
 function checkId(id: string, message: JoinReveal): void {
   if (message.request_id === id) return;
-  throw new MusterError('INVALID_ARGUMENT', 'the path and the body name different requests');
+  throw new MusterError('INVALID_ARGUMENT', 'the request ids in the path and body differ');
 }

@@ -1,3 +1,6 @@
+/**
+ * Tests the verification digits, nonce commitment and signed statement used to join by approval.
+ */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import test from 'node:test';
@@ -15,11 +18,11 @@ const facts = {
   controllerNonce: part(5),
 };
 
-test('the digits are those that every version computes', () => {
+test('the digits match a fixed test vector', () => {
   assert.equal(approvalDigits(sha256, facts), '530882');
 });
 
-test('the digits depend on every fact, and are always six', () => {
+test('the digits depend on every input and are always six characters long', () => {
   const digits = approvalDigits(sha256, facts);
   for (const name of Object.keys(facts)) {
     assert.notEqual(approvalDigits(sha256, { ...facts, [name]: part(9) }), digits, name);

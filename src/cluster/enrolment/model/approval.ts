@@ -1,13 +1,13 @@
 import { concatBytes, type Sha256 } from '../../../lib/bytes.ts';
 
 /**
- * Joining by approval. Both machines show six digits that a person compares. The node commits to its
- * nonce before it sees the controller's, and reveals it after: so a man in the middle, who would need
- * equal digits on both sides while the keys differ, has one guess in a million per request and cannot
- * search for a fitting nonce.
+ * Cryptography for joining by approval. Both machines show six digits, which an operator compares.
+ * The node commits to its nonce before it sees the controller's nonce, and reveals it afterwards. A
+ * man in the middle therefore cannot search for a nonce that gives equal digits for different keys,
+ * and has a one in a million chance per request.
  */
 
-/** Size of the nonces of both sides. */
+/** Size of each side's nonce. */
 export const nonceBytes = 32;
 
 const encoder = new TextEncoder();
@@ -15,7 +15,7 @@ const digitsDomain = encoder.encode('muster join digits 1\0');
 const statementDomain = encoder.encode('muster join statement 1\0');
 const renewalDomain = encoder.encode('muster renewal statement 1\0');
 
-/** Everything that the two sides must agree on. Each part has 32 bytes, so none runs into the next. */
+/** The values that both sides must agree on. Each is 32 bytes, so concatenation is unambiguous. */
 export interface ApprovalFacts {
   /** SHA-256 of the CA's certificate (DER). */
   readonly caFingerprint: Uint8Array;
@@ -27,12 +27,12 @@ export interface ApprovalFacts {
   readonly controllerNonce: Uint8Array;
 }
 
-/** What the node sends before it knows the controller's nonce. */
+/** Returns the commitment that the node sends before it receives the controller's nonce. */
 export function commitmentTo(sha256: Sha256, nodeNonce: Uint8Array): Uint8Array {
   return sha256(nodeNonce);
 }
 
-/** Six decimal digits. */
+/** Derives the six decimal verification digits. */
 export function approvalDigits(sha256: Sha256, facts: ApprovalFacts): string {
   const hash = sha256(
     concatBytes(
@@ -44,15 +44,15 @@ export function approvalDigits(sha256: Sha256, facts: ApprovalFacts): string {
       facts.controllerNonce,
     ),
   );
-  // 48 bits: the remainder is uneven by less than one in 10^8.
+  // With 48 bits, the modulo bias is below one in 10^8.
   const number = hash.subarray(0, 6).reduce((sum, byte) => sum * 256 + byte, 0);
   return String(number % 1_000_000).padStart(6, '0');
 }
 
 /**
- * What a joining node signs with its identity key: that this certificate request, name and addresses
- * are its own. The digits cover the key, and so all of it.
- * @param requestDigest SHA-256 of the certificate request (DER)
+ * Returns the message that a joining node signs with its identity key to bind its certificate
+ * request, name and addresses. The digits cover the key, and therefore this message too.
+ * @param requestDigest SHA-256 of the certificate request (DER).
  */
 export function joinStatement(
   requestDigest: Uint8Array,
@@ -67,9 +67,9 @@ export function joinStatement(
 }
 
 /**
- * What a member signs with its identity key when it wants a new certificate. Who stole the key of the CA can
- * make a certificate that names the member, but not this.
- * @param requestDigest SHA-256 of the certificate request (DER)
+ * Returns the message that a member signs with its identity key to renew its certificate. An
+ * attacker with a stolen CA key can forge the member's certificate, but not this signature.
+ * @param requestDigest SHA-256 of the certificate request (DER).
  */
 export function renewalStatement(requestDigest: Uint8Array): Uint8Array {
   return concatBytes(renewalDomain, requestDigest);

@@ -1,3 +1,4 @@
+/** Tests the rules for redeeming a stored join code. */
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import { fromHex } from '../../../lib/bytes.ts';
@@ -17,25 +18,25 @@ const record: JoinCodeRecord = {
   localRole: 'operator',
 };
 
-test('a join code is good up to the millisecond in which it expires', () => {
+test('a join code is valid until its exact expiry time', () => {
   assert.equal(joinCodeVerdict(record, rightHash, 'n', 600_999), 'good');
   assert.equal(joinCodeVerdict(record, rightHash, 'n', 601_000), 'expired');
 });
 
-test('a join code is void after the last wrong try, even for the right secret', () => {
+test('a join code is void after too many wrong attempts, even with the correct secret', () => {
   const last = { ...record, wrongTries: limits.joinCodeTriesMax - 1 };
   assert.equal(joinCodeVerdict(last, rightHash, 'n', 0), 'good');
   const tried = { ...record, wrongTries: limits.joinCodeTriesMax };
   assert.equal(joinCodeVerdict(tried, rightHash, 'n', 0), 'void');
 });
 
-test('a used join code is good only for the node that used it', () => {
+test('a used join code is valid only for the node that used it', () => {
   const used = { ...record, usedBy: 'a' };
   assert.equal(joinCodeVerdict(used, rightHash, 'a', 0), 'good');
   assert.equal(joinCodeVerdict(used, rightHash, 'b', 0), 'used');
 });
 
-test('a wrong secret says nothing about whether the code was used', () => {
+test('a wrong secret does not reveal whether the code was used', () => {
   assert.equal(joinCodeVerdict({ ...record, usedBy: 'a' }, wrongHash, 'b', 0), 'wrong');
   assert.equal(joinCodeVerdict(record, wrongHash, 'b', 0), 'wrong');
   assert.equal(joinCodeVerdict({ ...record, secretHash: 'damaged' }, wrongHash, 'b', 0), 'wrong');

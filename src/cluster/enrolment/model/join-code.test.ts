@@ -1,3 +1,4 @@
+/** Tests the encoding and decoding of join codes. */
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
@@ -31,7 +32,7 @@ const joinCode = fc.record(
   { noNullPrototype: true },
 );
 
-test('a join code has the form that is documented', () => {
+test('a join code has the documented format', () => {
   assert.equal(
     exampleText,
     'muster1-sb5cnjpa-sb5cnjpa-sb5cnjpa-s80g40r4-0nf5wqjy-bsf5wqjy-bsf5wc9s-' +
@@ -39,7 +40,7 @@ test('a join code has the form that is documented', () => {
   );
 });
 
-test('a join code is read back, whatever its case, dashes and white space', () => {
+test('decoding ignores case, dashes and white space', () => {
   fc.assert(
     fc.property(joinCode, (code) => {
       const text = encodeJoinCode(code);
@@ -51,7 +52,7 @@ test('a join code is read back, whatever its case, dashes and white space', () =
   );
 });
 
-test('one mistyped character of a join code is called a typing mistake', () => {
+test('one mistyped character is reported as a typing mistake', () => {
   const digits = '0123456789abcdefghjkmnpqrstvwxyz'.split('');
   const at = fc.integer({ min: 'muster1-'.length, max: exampleText.length - 1 });
   fc.assert(
@@ -64,7 +65,7 @@ test('one mistyped character of a join code is called a typing mistake', () => {
   );
 });
 
-test('two swapped characters of a join code are called a typing mistake', () => {
+test('two swapped characters are reported as a typing mistake', () => {
   const compact = exampleText.replaceAll('-', '');
   for (let i = 'muster1'.length; i + 1 < compact.length; i++) {
     const [a = '', b = ''] = [compact[i], compact[i + 1]];
@@ -74,7 +75,7 @@ test('two swapped characters of a join code are called a typing mistake', () => 
   }
 });
 
-test('what is no join code is refused in words, and nothing is thrown', () => {
+test('invalid input returns an error message and never throws', () => {
   const hostile = fc.oneof(
     fc.string({ unit: 'binary' }),
     fc.string().map((text) => `muster1-${text}`),
@@ -85,20 +86,20 @@ test('what is no join code is refused in words, and nothing is thrown', () => {
     fc.property(hostile, (text) => {
       const decoded = decodeJoinCode(text);
       assert.ok(!decoded.ok && decoded.problem.length > 0);
-      assert.ok(decoded.problem.length < 200, 'the text is not repeated');
+      assert.ok(decoded.problem.length < 200, 'the error does not echo the input');
     }),
   );
   assert.match(JSON.stringify(decodeJoinCode('mk1_abc')), /must begin with muster1-/);
 });
 
-test('a join code with a good checksum but bad addresses is refused', () => {
+test('a join code with a valid checksum but invalid addresses is rejected', () => {
   for (const addresses of [[], ['a b'], ['x:0'], ['x:65536'], Array(5).fill('x:1'), ['x/y:1']]) {
     const decoded = decodeJoinCode(encodeJoinCode({ ...example, addresses }));
     assert.equal(decoded.ok, false, addresses.join());
   }
 });
 
-test('an address of a door has a host and a port', () => {
+test('a server address requires a host and a port', () => {
   for (const good of ['nas:7443', '10.0.0.1:1', '[::1]:65535', 'a.b-c.d:80']) {
     assert.ok(isServerAddress(good), good);
   }

@@ -1,3 +1,4 @@
+/** The text format of join codes, their stored record, and the rules for redeeming them. */
 import type { Creator } from '../../../accounts/model/roles.ts';
 import {
   concatBytes,
@@ -14,52 +15,57 @@ import { limits } from '../../../lib/limits.ts';
 import type { LocalRole, NodeRole } from '../../identity/model/node-record.ts';
 
 /**
- * The text that people paste on a machine that joins: `muster1-` and groups of base32, which hold
+ * A decoded join code. Its text form is `muster1-` followed by groups of base32 that encode (in bytes):
  *
- *     fingerprint 16 | code id 5 | secret 12 | addresses, ASCII, comma between | CRC-32 of all before 4
+ *     fingerprint 16 | code id 5 | secret 12 | comma-separated ASCII addresses | CRC-32 of the rest 4
  *
- * An address is `host:port`, without the port where it is the default; IPv6 in brackets.
+ * An address is `host:port`, with the default port omitted and IPv6 addresses in brackets.
  */
 export interface JoinCode {
   /** First 16 bytes of the SHA-256 of the cluster CA's certificate (DER). */
   readonly caFingerprint: Uint8Array;
-  /** Which code this is, 5 bytes. */
+  /** Identifies the code. 5 bytes. */
   readonly codeId: Uint8Array;
-  /** Proves that its holder was invited, once: 12 random bytes. */
+  /** Single-use proof of the invitation. 12 random bytes. */
   readonly secret: Uint8Array;
-  /** `host:port` of the HTTPS doors of controllers, 1 to 4. */
+  /** One to four controller HTTPS addresses, as `host:port`. */
   readonly addresses: readonly string[];
 }
 
-/** So many bytes of a fingerprint cannot be forged, and can be typed. */
+/**
+ * Length of the truncated CA fingerprint: long enough to resist forgery, and short enough to type.
+ */
 export const caFingerprintBytes = 16;
-/** Random bytes of a code id. */
+/** Length of the random code id. */
 export const codeIdBytes = 5;
-/** Random bytes of the secret: 96 bits, of which five tries find nothing. */
+/** Length of the random secret. 96 bits cannot be guessed in the five allowed attempts. */
 export const codeSecretBytes = 12;
-/** Addresses in one code; each makes it longer. */
+/** Maximum number of addresses in a code. Each one makes the code longer. */
 export const codeAddressesMax = 4;
-/** Port of the HTTPS door that a code need not spell out. */
+/** Default HTTPS port, which is omitted from the code. */
 export const defaultHttpsPort = 7443;
 
-const mark = 'muster1';
+const codePrefix = 'muster1';
 const groups = /.{1,8}/g;
 const checksumBytes = 4;
-const headBytes = caFingerprintBytes + codeIdBytes + codeSecretBytes;
-/** Longest text looked at: four host names of 253 characters in base32, with dashes. */
+const headerBytes = caFingerprintBytes + codeIdBytes + codeSecretBytes;
+/** Maximum input length: four 253-character host names in base32, with dashes. */
 const textLengthMax = 2048;
-/** A host name, an IPv4 address or an IPv6 address in brackets, and a port. */
+/** Matches a host name, IPv4 address or bracketed IPv6 address, followed by a port. */
 const addressPattern =
   /^(?:[A-Za-z0-9](?:[A-Za-z0-9.-]{0,252})|\[[0-9A-Fa-f:.]{2,45}\]):([0-9]{1,5})$/;
 const defaultSuffix = `:${defaultHttpsPort}`;
 
-/** Is this `host:port`, with a port from 1 to 65535? */
+/** Returns true for `host:port` with a port from 1 to 65535. */
 export function isServerAddress(text: string): boolean {
   const port = Number(addressPattern.exec(text)?.[1]);
   return port >= 1 && port <= 65_535;
 }
 
-/** The caller vouches for the sizes of the parts and for `isDoorAddress` of every address. */
+/**
+ * Encodes a join code. The caller must ensure the field sizes, and `isServerAddress` for each
+ * address.
+ */
 export function encodeJoinCode(code: JoinCode): string {
   const addresses = code.addresses.map((address) =>
     address.endsWith(defaultSuffix) ? address.slice(0, -defaultSuffix.length) : address,
@@ -67,34 +73,34 @@ export function encodeJoinCode(code: JoinCode): string {
   const ascii = Uint8Array.from(addresses.join(','), (letter) => letter.charCodeAt(0));
   const body = concatBytes(code.caFingerprint, code.codeId, code.secret, ascii);
   const text = encodeBase32(concatBytes(body, checksumOf(body)));
-  return [mark, ...(text.match(groups) ?? [])].join('-');
+  return [codePrefix, ...(text.match(groups) ?? [])].join('-');
 }
 
-/** Case, dashes and white space do not matter. Never throws. */
+/** Decodes a join code, ignoring case, dashes and white space. Never throws. */
 export function decodeJoinCode(text: string): Parsed<JoinCode> {
-  if (text.length > textLengthMax) return wrong('this is too long for a join code');
+  if (text.length > textLengthMax) return wrong('the join code is too long');
   const compact = text.replace(/[\s-]+/g, '').toLowerCase();
-  if (!compact.startsWith(mark)) {
-    return wrong(`this is not a join code: it must begin with ${mark}-`);
+  if (!compact.startsWith(codePrefix)) {
+    return wrong(`this is not a join code: it must begin with ${codePrefix}-`);
   }
-  const bytes = decodeBase32(compact.slice(mark.length));
+  const bytes = decodeBase32(compact.slice(codePrefix.length));
   if (bytes === undefined) {
-    return wrong('the join code has a typing mistake: a character is missing or does not belong');
+    return wrong('the join code has a typing mistake: a character is missing or invalid');
   }
-  if (bytes.length < headBytes + checksumBytes + 1) return wrong('the join code is incomplete');
+  if (bytes.length < headerBytes + checksumBytes + 1) return wrong('the join code is incomplete');
   const body = bytes.subarray(0, -checksumBytes);
   if (!equalBytes(checksumOf(body), bytes.subarray(-checksumBytes))) {
-    return wrong('the join code has a typing mistake: its checksum does not fit');
+    return wrong('the join code has a typing mistake: its checksum does not match');
   }
   return decodeBody(body);
 }
 
 function decodeBody(body: Uint8Array): Parsed<JoinCode> {
-  const addresses = String.fromCharCode(...body.subarray(headBytes))
+  const addresses = String.fromCharCode(...body.subarray(headerBytes))
     .split(',')
     .map((address) => (isServerAddress(address) ? address : address + defaultSuffix));
   if (addresses.length > codeAddressesMax || !addresses.every(isServerAddress)) {
-    return wrong('the join code names no usable address');
+    return wrong('the join code contains no valid address');
   }
   const secretAt = caFingerprintBytes + codeIdBytes;
   return {
@@ -102,51 +108,54 @@ function decodeBody(body: Uint8Array): Parsed<JoinCode> {
     value: {
       caFingerprint: copyOf(body, 0, caFingerprintBytes),
       codeId: copyOf(body, caFingerprintBytes, secretAt),
-      secret: copyOf(body, secretAt, headBytes),
+      secret: copyOf(body, secretAt, headerBytes),
       addresses,
     },
   };
 }
 
-/** Finds typing mistakes, proves nothing. */
+/** Detects typing mistakes. It provides no security. */
 function checksumOf(bytes: Uint8Array): Uint8Array {
   return uint32Bytes(crc32(bytes));
 }
 
-/** How long a join code lives, unless told otherwise. */
+/** Default lifetime of a join code. */
 export const joinCodeMsDefault = 10 * 60 * 1000;
 
-/** One join code as the store keeps it (collection `join_codes`, by id). Times are wall-clock ms. */
+/** A stored join code (collection `join_codes`, keyed by id). Times are wall-clock ms. */
 export interface JoinCodeRecord {
-  /** Hex of the code id. */
+  /** The code id in hex. */
   readonly id: string;
   /** SHA-256 of the secret, lower-case hex. */
   readonly secretHash: string;
   /**
-   * SHA-256 of the text that people paste, lower-case hex: what only the cluster and who was invited know.
-   * Codes of before have none.
+   * SHA-256 of the code's text in lower-case hex, known only to the cluster and the invitee. Absent
+   * in records from older versions.
    */
   readonly textHash?: string;
   readonly createdAt: number;
   readonly expiresAt: number;
-  /** Times that a wrong secret was shown for it. */
+  /** Number of attempts with a wrong secret. */
   readonly wrongTries: number;
-  /** The node that joined with it. */
+  /** Id of the node that joined with this code. */
   readonly usedBy: string | null;
-  /** What the node that joins becomes. */
+  /** Roles granted to the joining node. */
   readonly roles: readonly NodeRole[];
   readonly localRole: LocalRole;
-  /** Absent: it was made at the machine of a controller. */
+  /** The creator. Absent if the code was created locally on a controller. */
   readonly maker?: Creator;
 }
 
-/** `wrong`: the secret is. `void`: it was, too often. */
+/**
+ * `wrong` means that the secret does not match. `void` means that there were too many wrong
+ * secrets.
+ */
 export type JoinCodeVerdict = 'good' | 'wrong' | 'unknown' | 'expired' | 'used' | 'void';
 
 /**
- * May this node join with the code now? The node that used it may come again, since the answer to its
- * first try may have been lost.
- * @param secretHash SHA-256 of the secret shown
+ * Decides whether a node may join with this code now. The node that used the code may use it again,
+ * because the first response may have been lost.
+ * @param secretHash SHA-256 of the presented secret.
  */
 export function joinCodeVerdict(
   record: JoinCodeRecord | undefined,

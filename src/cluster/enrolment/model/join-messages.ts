@@ -4,11 +4,15 @@ import { gossipKeyPattern } from '../../gossip/model/wire/key-ring.ts';
 import { codeIdBytes, codeSecretBytes } from './join-code.ts';
 
 /**
- * What travels when a node joins, as bodies and answers of the HTTPS door. Snake case because it is
- * wire data. Joining by code: `/ca.pem` is fetched unverified and compared with the fingerprint in the
- * code, then `JoinByCode` is answered with `JoinAnswer`. Joining by approval: `JoinByApproval` →
- * `JoinOffer`, unverified; then, on connections verified with the CA of the offer, `JoinReveal`, and
- * `JoinPoll` → `JoinProgress` until it is decided.
+ * Request and response bodies of the HTTPS join protocol. Fields use snake case, like all wire
+ * data.
+ *
+ * Joining by code: the node fetches `/ca.pem` without verification and compares it with the
+ * fingerprint in the code. It then sends `JoinByCode` and receives `JoinAnswer`.
+ *
+ * Joining by approval: the node sends `JoinByApproval` and receives `JoinOffer` without
+ * verification. On connections verified with the offered CA, it then sends `JoinReveal`, and
+ * repeats `JoinPoll` (which returns `JoinProgress`) until the request is decided.
  */
 
 const hex = (bytes: number, description: string) =>
@@ -20,28 +24,29 @@ const ServerAddress = Type.String({ maxLength: 262, description: 'host:port' });
 const application = {
   name: Type.String({
     maxLength: 255,
-    description: 'what the machine calls itself; the controller cleans it and makes it unique',
+    description: 'requested node name; the controller sanitises it and makes it unique',
   }),
   identity_public_key: Type.String({
     pattern: '^[A-Za-z0-9+/]{43}=$',
     description: 'raw Ed25519 key, base64',
   }),
-  certificate_request: pem('PKCS#10, signed by the TLS key of the node'),
+  certificate_request: pem('PKCS#10 request, signed with the TLS key of the node'),
   addresses: Type.Array(Type.String({ maxLength: 45 }), {
     maxItems: limits.nodeAddressesMax,
     description: 'IP addresses of the node',
   }),
   signature: Type.String({
     pattern: '^[A-Za-z0-9+/]{86}==$',
-    description: 'by the identity key, of request digest, name and addresses; base64',
+    description:
+      'base64 signature of the request digest, name and addresses, made with the identity key',
   }),
 };
 
-/** What every joining node shows of itself. */
+/** Fields that every joining node sends. */
 export const JoinApplication = Type.Object(application);
 export type JoinApplication = Static<typeof JoinApplication>;
 
-/** An application with the proof that its sender was invited. */
+/** An application with the credentials from a join code. */
 export const JoinByCode = Type.Object({
   ...application,
   code_id: hex(codeIdBytes, 'from the join code'),
@@ -49,19 +54,19 @@ export const JoinByCode = Type.Object({
 });
 export type JoinByCode = Static<typeof JoinByCode>;
 
-/** An application that a person will decide on. */
+/** An application that needs operator approval. */
 export const JoinByApproval = Type.Object({
   ...application,
-  commitment: hex(32, 'SHA-256 of the nonce that JoinReveal will show'),
+  commitment: hex(32, 'SHA-256 of the nonce that JoinReveal will reveal'),
 });
 export type JoinByApproval = Static<typeof JoinByApproval>;
 
 const ClusterName = Type.Object({ id: text(64), name: text(64), domain: text(253) });
 
-/** What the controller shows of itself, once the node has committed to its nonce. */
+/** The controller's response after the node has committed to its nonce. */
 export const JoinOffer = Type.Object({
-  request_id: hex(16, 'names the request from here on'),
-  nonce: hex(32, 'random, of the controller'),
+  request_id: hex(16, 'id of the join request'),
+  nonce: hex(32, 'random nonce of the controller'),
   ca_pem: pem('certificate of the cluster CA'),
   cluster: ClusterName,
   expires_in_ms: Type.Integer({ minimum: 0, maximum: 3_600_000 }),
@@ -69,27 +74,30 @@ export const JoinOffer = Type.Object({
 });
 export type JoinOffer = Static<typeof JoinOffer>;
 
-/** Opens the commitment; from then on the nonce also proves that the request is the node's own. */
+/** Reveals the committed nonce. From then on, the nonce also authenticates the node's polls. */
 export const JoinReveal = Type.Object({
   request_id: hex(16, 'from the offer'),
-  nonce: hex(32, 'random, of the node'),
+  nonce: hex(32, 'random nonce of the node'),
 });
 export type JoinReveal = Static<typeof JoinReveal>;
 
-/** Asks how it stands, and waits for a while. */
+/** A long poll for the state of a request. */
 export const JoinPoll = Type.Object({
   ...JoinReveal.properties,
-  wait_ms: Type.Integer({ minimum: 0, maximum: 60_000, description: 'answer after this at last' }),
+  wait_ms: Type.Integer({ minimum: 0, maximum: 60_000, description: 'maximum time to wait' }),
 });
 export type JoinPoll = Static<typeof JoinPoll>;
 
-/** How a member without a link, since its certificate does not hold, asks for the next one. */
+/**
+ * Renewal request from a member that cannot open a control link because its certificate is not
+ * valid.
+ */
 export const MemberRenewal = Type.Object({
   node_id: text(64),
-  csr_pem: pem('PKCS#10, signed by the TLS key of the node'),
+  csr_pem: pem('PKCS#10 request, signed with the TLS key of the node'),
   signature: Type.String({
     ...application.signature,
-    description: 'by the identity key, of the request digest; base64',
+    description: 'base64 signature of the request digest, made with the identity key',
   }),
 });
 export type MemberRenewal = Static<typeof MemberRenewal>;
@@ -97,7 +105,7 @@ export type MemberRenewal = Static<typeof MemberRenewal>;
 export const MemberRenewed = Type.Object({ certificate_pem: pem('certificate of the node') });
 export type MemberRenewed = Static<typeof MemberRenewed>;
 
-/** Where a controller is reached, as `host:port` of its doors. */
+/** The listening addresses of a controller, as `host:port`. */
 export const ControllerAddress = Type.Object({
   node_id: text(64),
   link: ServerAddress,
@@ -113,36 +121,43 @@ const Role = Type.Union([
   Type.Literal('memory'),
 ]);
 
-/** A key of Serf, 16, 24 or 32 bytes in base64; empty: gossip is not encrypted. */
+/** A Serf key of 16, 24 or 32 bytes in base64. Empty if gossip is not encrypted. */
 const GossipKey = Type.String({ pattern: gossipKeyPattern });
-/** Keys of one ring; as many as a ring of Serf holds. */
+/** Capacity of a Serf keyring. */
 const gossipKeysMax = 16;
 
-/** A CA that signed before the one of now. */
+/** A previous CA of the cluster. */
 const EarlierCa = Type.Object({
-  ca_pem: pem('its certificate'),
-  link_pem: Type.Union([pem('signed by it, for the key of the CA after it'), Type.Null()]),
-  is_trusted: Type.Boolean({ description: 'what it signed still counts' }),
+  ca_pem: pem('certificate of the previous CA'),
+  link_pem: Type.Union([pem('cross-certificate that it signed for its successor'), Type.Null()]),
+  is_trusted: Type.Boolean({ description: 'whether its certificates are still trusted' }),
 });
 type EarlierCa = Static<typeof EarlierCa>;
 
-/** What changes in the life of a cluster, and every member must know: also sent over the link. */
+/**
+ * Cluster settings that can change and that every member needs. Also sent over the control link.
+ */
 export const ClusterFacts = Type.Object({
-  ca_pem: Type.Optional(pem('certificate of the CA that signs now')),
+  ca_pem: Type.Optional(pem('certificate of the current CA')),
   former_cas: Type.Optional(Type.Array(EarlierCa, { maxItems: limits.formerCasMax })),
   controllers: Type.Array(ControllerAddress, { maxItems: 64 }),
   gossip_key: GossipKey,
-  /** Understood, but not used for sending: while the key is being changed. */
+  /** Keys that are accepted but not used for sending, during a key rotation. */
   other_gossip_keys: Type.Optional(Type.Array(GossipKey, { maxItems: gossipKeysMax - 1 })),
-  /** Ids of those that were members: their certificates may hold, and mean nothing. */
+  /** Ids of removed nodes. Their certificates must be rejected even if they have not expired. */
   removed_nodes: Type.Optional(Type.Array(text(64), { maxItems: limits.removedNodesToldMax })),
 });
 export type ClusterFacts = Static<typeof ClusterFacts>;
 
-/** All that makes a machine a member. Holds the gossip key: only for verified connections. */
+/**
+ * A node's complete membership. It contains the gossip key, so send it only on verified
+ * connections.
+ */
 export const JoinAnswer = Type.Object({
   ...ClusterFacts.properties,
-  certificate_pem: pem('certificate of the node, and what leads to a CA that others may know'),
+  certificate_pem: pem(
+    'certificate of the node, followed by the chain to previous CAs that peers may trust',
+  ),
   ca_pem: pem('certificate of the cluster CA'),
   cluster: ClusterName,
   node: Type.Object({
@@ -153,7 +168,7 @@ export const JoinAnswer = Type.Object({
 });
 export type JoinAnswer = Static<typeof JoinAnswer>;
 
-/** How it stands with a request. */
+/** The response to `JoinPoll`. */
 export const JoinProgress = Type.Union([
   Type.Object({ state: Type.Literal('waiting') }),
   Type.Object({ state: Type.Literal('denied') }),
@@ -162,27 +177,29 @@ export const JoinProgress = Type.Union([
 ]);
 export type JoinProgress = Static<typeof JoinProgress>;
 
-/** How long a machine waits for its approval. */
+/** How long a join request waits for approval. */
 export const joinRequestMs = 10 * 60 * 1000;
-/** Ms. A machine that has not asked for so long is not shown until it does: it may be gone. */
+/**
+ * A request is hidden while its node has not polled for this many ms, because the node may be gone.
+ */
 export const joinSilenceMs = 15_000;
 
-/** Where a request for approval stands. */
+/** State of a request to join by approval. */
 export type JoinRequestState = 'opened' | 'revealed' | 'approved' | 'denied' | 'expired';
 
-/** From each state, the states that may follow, with what makes it happen. */
+/** The allowed transitions from each state, with the cause of each. */
 export const joinRequestTransitions: Readonly<
   Record<JoinRequestState, Readonly<Partial<Record<JoinRequestState, string>>>>
 > = {
   opened: {
-    revealed: 'the node showed the nonce that it had committed to',
-    denied: 'a person denied it',
-    expired: 'ten minutes passed, or the CA was replaced',
+    revealed: 'the node revealed the nonce that it had committed to',
+    denied: 'an operator denied the request',
+    expired: 'ten minutes passed, or the CA was rotated',
   },
   revealed: {
-    approved: 'a person compared the six digits and approved it',
-    denied: 'a person denied it',
-    expired: 'ten minutes passed, or the CA was replaced',
+    approved: 'an operator compared the six digits and approved the request',
+    denied: 'an operator denied the request',
+    expired: 'ten minutes passed, or the CA was rotated',
   },
   approved: {},
   denied: {},

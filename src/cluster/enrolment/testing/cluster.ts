@@ -1,3 +1,7 @@
+/**
+ * Test fixtures for enrolment: a manual clock, node identities, a controller and an in-process join
+ * client.
+ */
 import { generateKeyPairSync, randomBytes } from 'node:crypto';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
@@ -31,10 +35,10 @@ import {
 } from '../model/join-messages.ts';
 import type { Applicant } from '../node.ts';
 
-/** Time that passes when the test says so. */
+/** A clock that advances only when the test calls `advance`. */
 export class ManualClock implements Clock {
   #nowMs = 0;
-  /** How wrong the clock on the wall is. */
+  /** Offset added to the wall clock. */
   offMs = 0;
   readonly #startMs = Date.now();
   #timers: { readonly atMs: number; readonly callback: () => void }[] = [];
@@ -100,13 +104,13 @@ export interface TestController {
   readonly authority: SigningAuthority;
   readonly enrolment: Enrolment;
   readonly membership: JoinAnswer;
-  /** Ids of removed nodes, as the doors hear of them. */
+  /** Ids of the nodes that `onChanged` reported as removed. */
   readonly removed: readonly string[];
-  /** The same cluster after a restart. */
+  /** Simulates a controller restart on the same store. */
   restart(neighbourhood?: Neighbourhood): Promise<Enrolment>;
 }
 
-/** A cluster of one node, on the in-memory store. */
+/** Creates a one-node cluster on the in-memory store. */
 export async function testController(
   store = createMemoryStore(),
   clock = new ManualClock(),
@@ -114,7 +118,7 @@ export async function testController(
   await store.open();
   let files: AuthorityFiles | undefined;
   const wallNow = () => clock.wallNow();
-  const made: SigningAuthority[] = [];
+  const authorities: SigningAuthority[] = [];
   const membership = await createCluster(
     {
       store,
@@ -124,8 +128,8 @@ export async function testController(
       makeRequest: createCertificateRequest,
       async makeAuthority(clusterName, domain) {
         files = await createAuthority({ clusterName, domain, wallNow: clock.wallNow() });
-        made.push(openAuthority({ ...files, domain, wallNow }));
-        return made[0] ?? raise();
+        authorities.push(openAuthority({ ...files, domain, wallNow }));
+        return authorities[0] ?? raise();
       },
     },
     {
@@ -136,7 +140,7 @@ export async function testController(
       https: '10.0.0.1:7443',
     },
   );
-  const authority = made[0] ?? raise();
+  const authority = authorities[0] ?? raise();
   const cluster = (await readCluster(store)) ?? raise();
   const removed: string[] = [];
   const restart = async (neighbourhood?: Neighbourhood) => {
@@ -168,12 +172,12 @@ export async function testController(
 }
 
 function raise(): never {
-  throw new Error('createCluster did not do its part');
+  throw new Error('createCluster did not create the CA or the cluster record');
 }
 
 /**
- * The HTTPS door of a controller as a joining node meets it: it checks bodies, and cannot show itself
- * to a node that trusts another CA.
+ * Returns a join client that calls the controller in process. Like the HTTPS server, it validates
+ * request bodies, and fails if the node trusts a different CA.
  */
 export function testServer(
   controller: { readonly enrolment: Enrolment; readonly authority: Authority },
@@ -185,22 +189,22 @@ export function testServer(
     fetchCa: async () => authority.certificatePem,
     async send(step, body, caPem) {
       if (caPem !== null && caPem !== authority.certificatePem) {
-        throw new MusterError('UNAUTHENTICATED', 'the certificate is of another CA');
+        throw new MusterError('UNAUTHENTICATED', 'the certificate was issued by a different CA');
       }
       const sent: unknown = JSON.parse(JSON.stringify(body));
-      let answer: unknown;
+      let response: unknown;
       if (step === 'code' && matches(JoinByCode, sent)) {
-        answer = await enrolment.redeemJoinCode(sent, source);
+        response = await enrolment.redeemJoinCode(sent, source);
       } else if (step === 'open' && matches(JoinByApproval, sent)) {
-        answer = await enrolment.openRequest(sent, source);
+        response = await enrolment.openRequest(sent, source);
       } else if (step === 'reveal' && matches(JoinReveal, sent)) {
         enrolment.reveal(sent);
       } else if (step === 'poll' && matches(JoinPoll, sent)) {
-        answer = await enrolment.poll(sent);
+        response = await enrolment.poll(sent);
       } else {
-        throw new MusterError('INVALID_ARGUMENT', 'the body has an unknown form');
+        throw new MusterError('INVALID_ARGUMENT', 'the body has an unknown format');
       }
-      return answer === undefined ? undefined : JSON.parse(JSON.stringify(answer));
+      return response === undefined ? undefined : JSON.parse(JSON.stringify(response));
     },
   };
 }

@@ -1,9 +1,10 @@
+/** Tests parsing of DRM sysfs files and the PCI id list. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { gpuVendor, parseClockLevels, parseDrmGpu } from './drm-gpu.ts';
 import { pciName } from './procfs.ts';
 
-/** sysfs of a Radeon RX Vega 56 (amdgpu), as a publicly collected capture of a real machine has it. */
+/** Sysfs files of a Radeon RX Vega 56 (amdgpu), from a public capture of a real machine. */
 const vega = {
   vendor: '0x1002\n',
   device: '0x687f\n',
@@ -20,7 +21,7 @@ const vega = {
   power1_cap: '165000000\n',
 };
 
-test('an AMD card is measured by what its driver shows', () => {
+test('parses the metrics of an AMD GPU', () => {
   assert.deepEqual(parseDrmGpu(1, '0000:09:00.0', vega), {
     id: 1,
     model: 'AMD 1002:687f',
@@ -42,8 +43,8 @@ test('an AMD card is measured by what its driver shows', () => {
   });
 });
 
-test('the graphics of a large APU compute in the memory of the machine', () => {
-  // Strix Halo: 512 MiB are its own.
+test('a large APU reports system memory as unified GPU memory', () => {
+  // Strix Halo, with a 512 MiB VRAM carve-out.
   const halo = {
     vendor: '0x1002\n',
     device: '0x1586\n',
@@ -57,14 +58,14 @@ test('the graphics of a large APU compute in the memory of the machine', () => {
   assert.deepEqual([gpu?.is_memory_unified, gpu?.memory_total_bytes], [true, 96 * 2 ** 30]);
   assert.equal(gpu?.memory_free_bytes, 96 * 2 ** 30 - 18_874_368);
   const office = parseDrmGpu(0, 'b', { ...halo, mem_info_gtt_total: '8589934592\n' });
-  assert.equal(office?.memory_total_bytes, 2 ** 29, 'an office machine draws with it');
+  assert.equal(office?.memory_total_bytes, 2 ** 29, 'a small APU reports only its VRAM');
   const card = parseDrmGpu(0, 'b', { ...halo, mem_busy_percent: '0\n' });
   assert.equal(card?.memory_total_bytes, 2 ** 29);
   const old = parseDrmGpu(0, 'b', { ...vega, mem_info_gtt_total: '103079215104\n' });
   assert.equal(old?.memory_total_bytes, 8_573_157_376);
 });
 
-test('Intel’s cards tell their memory in files of their own', () => {
+test('reads the memory size of Intel GPUs from their driver-specific files', () => {
   const arc = { vendor: '0x8086\n', device: '0x56a0\n', uevent: 'DRIVER=xe\n' };
   const bytes = '17179869184\n';
   for (const file of [{ physical_vram_size_bytes: bytes }, { lmem_total_bytes: bytes }]) {
@@ -72,24 +73,24 @@ test('Intel’s cards tell their memory in files of their own', () => {
   }
 });
 
-test('a card without a driver, or lent to a virtual machine, says so', () => {
+test('a GPU without a driver or bound to vfio-pci is reported as no_driver', () => {
   const bare = { vendor: '0x10de', device: '0x2204', uevent: 'PCI_CLASS=30000\n' };
   assert.deepEqual(parseDrmGpu(0, 'b', bare)?.problem, 'it has no driver');
   const lent = parseDrmGpu(0, 'b', { ...bare, uevent: 'DRIVER=vfio-pci\n' });
   assert.deepEqual([lent?.state, lent?.problem], ['no_driver', 'its driver is vfio-pci']);
 });
 
-test('who makes no GPUs is nobody', () => {
+test('devices from other vendors are ignored', () => {
   assert.equal(gpuVendor('0x1234\n'), undefined);
   assert.equal(parseDrmGpu(0, 'b', { vendor: '0x1a03' }), undefined);
 });
 
-test('levels without a star have no current clock, and no levels are none', () => {
+test('clock levels without an asterisk have no current value, and garbage is rejected', () => {
   assert.deepEqual(parseClockLevels('0: 300Mhz\n1: 800Mhz\n'), { current: undefined, max: 800 });
   assert.equal(parseClockLevels('garbage\n'), undefined);
 });
 
-test('the name on the box is found in the list of PCI ids', () => {
+test('looks up the marketing name in the PCI id list', () => {
   const list =
     '# comment\n1002  Advanced Micro Devices, Inc. [AMD/ATI]\n' +
     '\t687f  Vega 10 XL/XT [Radeon RX Vega 56/64]\n\t\t1002 0b36  RX Vega64\n' +

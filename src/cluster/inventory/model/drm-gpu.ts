@@ -1,9 +1,10 @@
+/** Parses GPU information from the DRM files in sysfs. */
 import type { Gpu } from './schemas.ts';
 import { amountOf, nameOf } from './text-fields.ts';
 
-/** The files of one GPU below `/sys/class/drm/cardN/device`, as far as its driver has them. */
+/** Contents of a GPU's files under `/sys/class/drm/cardN/device`. Each driver provides a subset. */
 export interface DrmFiles {
-  /** PCI ids, `0x1002` and such. */
+  /** PCI ids, such as `0x1002`. */
   readonly vendor?: string | undefined;
   readonly device?: string | undefined;
   /** `DRIVER=amdgpu` */
@@ -12,45 +13,45 @@ export interface DrmFiles {
   readonly unique_id?: string | undefined;
   readonly mem_info_vram_total?: string | undefined;
   readonly mem_info_vram_used?: string | undefined;
-  /** Memory of the machine that the GPU may use. */
+  /** System memory that the GPU may use (GTT). */
   readonly mem_info_gtt_total?: string | undefined;
   readonly mem_info_gtt_used?: string | undefined;
-  /** Only cards have it that have memory of their own. */
+  /** Present only on GPUs with dedicated memory. */
   readonly mem_busy_percent?: string | undefined;
-  /** Memory of Intel's cards: xe, and i915. */
+  /** Memory size on Intel GPUs, for the xe and i915 drivers respectively. */
   readonly physical_vram_size_bytes?: string | undefined;
   readonly lmem_total_bytes?: string | undefined;
   readonly gpu_busy_percent?: string | undefined;
   readonly pp_dpm_sclk?: string | undefined;
   readonly pp_dpm_mclk?: string | undefined;
-  /** Of its hwmon: thousandths of °C, and µW. */
+  /** From hwmon: temperature in thousandths of °C, and power in µW. */
   readonly temp1_input?: string | undefined;
   readonly power1_average?: string | undefined;
   readonly power1_input?: string | undefined;
   readonly power1_cap?: string | undefined;
-  /** i915: MHz. */
+  /** Clock speeds in MHz (i915). */
   readonly gt_act_freq_mhz?: string | undefined;
   readonly gt_max_freq_mhz?: string | undefined;
 }
 
-/** PCI ids of those who make GPUs. */
+/** GPU vendors by PCI vendor id. */
 const vendors: Readonly<Record<string, NonNullable<Gpu['vendor']>>> = {
   '0x10de': 'nvidia',
   '0x1002': 'amd',
   '0x8086': 'intel',
 };
 
-/** Who made it, by its PCI vendor id. */
+/** Returns the GPU vendor for a PCI vendor id. */
 export function gpuVendor(vendorId: string | undefined): Gpu['vendor'] {
   return vendors[vendorId?.trim() ?? ''];
 }
 
-/** Drivers that only make a picture, or that lend the GPU to a virtual machine. */
+/** Drivers that provide only a framebuffer, or that pass the GPU through to a virtual machine. */
 const idleDrivers: ReadonlySet<string> = new Set(['vfio-pci', 'simpledrm', 'efifb']);
 
 /**
- * A GPU as its kernel driver tells of it in sysfs (amdgpu, i915, xe, nouveau; documented in the kernel's
- * `gpu/amdgpu/driver-misc`). Undefined: made by nobody known.
+ * Parses a GPU from the sysfs files of its kernel driver (amdgpu, i915, xe or nouveau; see the kernel's
+ * `gpu/amdgpu/driver-misc` documentation). Returns undefined for an unknown vendor.
  */
 export function parseDrmGpu(id: number, bus: string, files: DrmFiles): Gpu | undefined {
   const vendor = gpuVendor(files.vendor);
@@ -62,7 +63,7 @@ export function parseDrmGpu(id: number, bus: string, files: DrmFiles): Gpu | und
   return {
     id,
     model: nameOf(files.product_name) ?? `${vendorNames[vendor]} ${pciId}`.slice(0, 128),
-    // ROCm's name for it where the card has a number of its own; else where it is plugged in.
+    // Use ROCm's UUID format if the GPU has a unique id, and the PCI address otherwise.
     uuid: unique === undefined ? `PCI-${bus}` : `GPU-${unique}`,
     vendor,
     bus,
@@ -78,25 +79,25 @@ export function parseDrmGpu(id: number, bus: string, files: DrmFiles): Gpu | und
   };
 }
 
-/** What a processor's own graphics may take of the machine before it counts as a GPU to compute on. */
+/** Minimum GTT size for an integrated GPU to be treated as a unified-memory compute GPU. */
 const unifiedBytesMin = 16 * 2 ** 30;
 
 /**
- * A processor's own graphics (an APU, e.g. Strix Halo) has a small part of the memory for itself, and by GTT
- * as much of the rest as the machine allows: the driver computes in the larger of them. Cards have a GTT,
- * too.
+ * Selects the memory pool to report. An APU such as Strix Halo has a small VRAM carve-out and can
+ * map system memory through the GTT; the driver uses the larger pool for compute. Discrete GPUs
+ * also have a GTT, so they must be excluded.
  */
 function memoryOf(files: DrmFiles) {
-  const own = amountOf(
+  const vram = amountOf(
     files.mem_info_vram_total ?? files.physical_vram_size_bytes ?? files.lmem_total_bytes,
   );
   const gtt = amountOf(files.mem_info_gtt_total) ?? 0;
-  // Vega cards do not tell how busy their memory is, but have a number of their own, as no APU has.
-  const isCard = files.mem_busy_percent !== undefined || nameOf(files.unique_id) !== undefined;
-  const isUnified = !isCard && gtt >= unifiedBytesMin && gtt > (own ?? 0);
+  // Discrete Vega GPUs lack `mem_busy_percent`, but they have a unique id, which no APU has.
+  const isDiscrete = files.mem_busy_percent !== undefined || nameOf(files.unique_id) !== undefined;
+  const isUnified = !isDiscrete && gtt >= unifiedBytesMin && gtt > (vram ?? 0);
   return isUnified
     ? { total: gtt, used: amountOf(files.mem_info_gtt_used), isUnified }
-    : { total: own, used: amountOf(files.mem_info_vram_used), isUnified };
+    : { total: vram, used: amountOf(files.mem_info_vram_used), isUnified };
 }
 
 const vendorNames = { nvidia: 'NVIDIA', amd: 'AMD', intel: 'Intel' } as const;
@@ -132,7 +133,7 @@ function microwatts(text: string | undefined): number | undefined {
   return value === undefined ? undefined : Math.round(value / 1e4) / 100;
 }
 
-/** amdgpu's levels, `1: 991Mhz *`: the starred one is in force. */
+/** Parses amdgpu clock levels such as `1: 991Mhz *`. The asterisk marks the current level. */
 export function parseClockLevels(
   text: string | undefined,
 ): { readonly current: number | undefined; readonly max: number } | undefined {

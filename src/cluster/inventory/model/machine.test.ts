@@ -1,3 +1,4 @@
+/** Tests the procfs parsers, platform detection and the derivation of node tags. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
@@ -18,7 +19,7 @@ import {
 } from './procfs.ts';
 import type { MachineProfile } from './schemas.ts';
 
-/** Captured on real machines, shortened. */
+/** Shortened captures from real machines. */
 const x86 = (processor: number, socket: number, core: number) =>
   `processor\t: ${processor}\nvendor_id\t: AuthenticAMD\nmodel name\t: AMD EPYC\n` +
   `physical id\t: ${socket}\ncore id\t\t: ${core}\nflags\t\t: fpu vme hypervisor lahf_lm\n\n`;
@@ -27,12 +28,12 @@ const raspberry =
   'processor\t: 1\nCPU implementer\t: 0x41\nCPU part\t: 0xd08\n\n' +
   'Hardware\t: BCM2835\nRevision\t: c03111\nModel\t\t: Raspberry Pi 4 Model B Rev 1.1\n';
 
-test('sockets, cores and threads are counted by what x86 names', () => {
+test('counts sockets, cores and threads from x86 topology fields', () => {
   const text = x86(0, 0, 0) + x86(1, 0, 0) + x86(2, 1, 0) + x86(3, 1, 0);
   assert.deepEqual(parseCpuInfo(text), { model: 'AMD EPYC', sockets: 2, cores: 2, threads: 4 });
 });
 
-test('a board’s processors are known by their parts, else by its chip', () => {
+test('names ARM CPUs by part id, and falls back to the SoC name', () => {
   assert.deepEqual(parseCpuInfo(raspberry), {
     model: 'ARM Cortex-A72',
     sockets: 1,
@@ -40,10 +41,10 @@ test('a board’s processors are known by their parts, else by its chip', () => 
     threads: 2,
   });
   const partless = raspberry.replaceAll(/^CPU part.*\n/gm, '');
-  assert.equal(parseCpuInfo(partless).model, 'BCM2835', 'not that of the board');
+  assert.equal(parseCpuInfo(partless).model, 'BCM2835', 'not the board model');
 });
 
-test('processors are named as lscpu names them', () => {
+test('CPU model names match lscpu', () => {
   const arm = (implementer: string, ...parts: string[]) =>
     parts
       .map(
@@ -64,13 +65,13 @@ test('processors are named as lscpu names them', () => {
   for (const [text, model] of cases) assert.equal(parseCpuInfo(text).model, model);
 });
 
-test('CPU time is read without counting guests twice', () => {
+test('CPU time does not count guest time twice', () => {
   const times = parseCpuTimes('cpu  100 1 50 800 40 2 3 4 90 1\ncpu0 1 2 3\n');
   assert.deepEqual(times, { busy: 160, total: 1000 });
   assert.equal(parseCpuTimes('cpu x y\n'), undefined);
 });
 
-test('memory is what is available, and what was free and cached on old kernels', () => {
+test('uses MemAvailable, or free plus cached memory on old kernels', () => {
   const text = 'MemTotal: 8000 kB\nMemFree: 1000 kB\nBuffers: 10 kB\nCached: 2000 kB\n';
   assert.equal(parseMeminfo(text)?.availableBytes, 3010 * 1024);
   const swap = 'MemAvailable: 4000 kB\nSwapTotal: 100 kB\nSwapFree: 40 kB\n';
@@ -83,13 +84,13 @@ test('memory is what is available, and what was free and cached on old kernels',
   assert.equal(parseMeminfo('garbage'), undefined);
 });
 
-test('a system is named as os-release quotes it', () => {
+test('parses quoted os-release values', () => {
   const text = `PRETTY_NAME="Debian \\"12\\""\nNAME="Debian"\nVERSION_ID='12'\nID=debian\n`;
   assert.deepEqual(parseOsRelease(text), { id: 'debian', name: 'Debian "12"', version: '12' });
   assert.deepEqual(parseOsRelease(''), { id: 'linux', name: 'Linux' });
 });
 
-test('only traffic to the outside counts, and each disk once', () => {
+test('counts only external interfaces and whole disks', () => {
   const net =
     '    lo: 100 1 0 0 0 0 0 0 100 1 0 0 0 0 0 0\n  eth0: 7 1 0 0 0 0 0 0 9 1 0 0 0 0 0 0\n' +
     'veth12: 5 1 0 0 0 0 0 0 5 1 0 0 0 0 0 0\n wlan0:1 1 0 0 0 0 0 0 2 1 0 0 0 0 0 0\n';
@@ -109,23 +110,23 @@ test('only traffic to the outside counts, and each disk once', () => {
   });
 });
 
-test('a device that came, went or began anew does not change what the others moved', () => {
-  const look = (amounts: Record<string, number>) =>
+test('added, removed or reset devices do not distort the traffic rate', () => {
+  const counters = (amounts: Record<string, number>) =>
     new Map(Object.entries(amounts).map(([name, inBytes]) => [name, { inBytes, outBytes: 0 }]));
-  const before = look({ eth0: 1000, eth1: 9000, gone: 5 });
-  const now = look({ eth0: 3000, eth1: 10, usb0: 1_000_000 });
+  const before = counters({ eth0: 1000, eth1: 9000, gone: 5 });
+  const now = counters({ eth0: 3000, eth1: 10, usb0: 1_000_000 });
   assert.equal(trafficPerSecond(before, now, 'inBytes', 1000), 2000);
-  assert.equal(trafficPerSecond(look({}), now, 'inBytes', 1000), undefined);
+  assert.equal(trafficPerSecond(counters({}), now, 'inBytes', 1000), undefined);
 });
 
-test('what a process moved is split into disk and the rest', () => {
+test('splits process I/O into disk and other I/O', () => {
   const io = 'rchar: 1000\nwchar: 500\nsyscr: 1\nread_bytes: 400\nwrite_bytes: 600\n';
   const expected = { diskReadBytes: 400, diskWrittenBytes: 600, otherBytes: 600 };
   assert.deepEqual(parseProcessIo(io), expected);
   assert.equal(parseProcessIo('rchar: 1\n'), undefined);
 });
 
-test('a counter that began anew gives no rate', () => {
+test('a reset counter gives no rate', () => {
   assert.equal(ratePerSecond(100, 300, 2000), 100);
   assert.deepEqual(
     [ratePerSecond(300, 100, 1000), ratePerSecond(undefined, 1, 1000), ratePerSecond(1, 2, 0)],
@@ -133,7 +134,7 @@ test('a counter that began anew gives no rate', () => {
   );
 });
 
-test('pressure and load are read, and their absence is none', () => {
+test('parses pressure and load average, and returns undefined for invalid input', () => {
   const text = 'some avg10=1.25 avg60=0.10 avg300=1.89 total=37\nfull avg10=0.50 avg60=0\n';
   assert.equal(parsePressure(text), 1.25);
   assert.equal(parsePressure(''), undefined);
@@ -141,7 +142,7 @@ test('pressure and load are read, and their absence is none', () => {
   assert.equal(parseLoadAverage('x y z'), undefined);
 });
 
-test('virtual machines, containers and WSL are told apart from real machines', () => {
+test('distinguishes virtual machines, containers and WSL from bare metal', () => {
   assert.equal(virtualizationOf({ vendor: 'Dell Inc.', product: 'PowerEdge R6515' }), undefined);
   assert.equal(virtualizationOf({ vendor: 'QEMU', product: 'Standard PC' }), 'qemu');
   assert.equal(virtualizationOf({ vendor: 'innotek GmbH', product: 'VirtualBox' }), 'virtualbox');
@@ -152,7 +153,7 @@ test('virtual machines, containers and WSL are told apart from real machines', (
   assert.equal(virtualizationOf({ container: 'docker\n', vendor: 'QEMU' }), 'docker');
 });
 
-test('a board is named by its device tree, else by its maker', () => {
+test('names a board by its device tree, and falls back to DMI', () => {
   assert.equal(
     boardOf({ deviceTree: 'Raspberry Pi 4 Model B Rev 1.4\0' }),
     'Raspberry Pi 4 Model B Rev 1.4',
@@ -168,7 +169,7 @@ test('a board is named by its device tree, else by its maker', () => {
   );
 });
 
-test('Termux is known by its variables', () => {
+test('detects Termux from environment variables', () => {
   assert.equal(isTermux({ PREFIX: '/data/data/com.termux/files/usr' }), true);
   assert.equal(isTermux({ ANDROID_ROOT: '/system' }), true);
   assert.equal(isTermux({ PREFIX: '/usr/local' }), false);
@@ -197,7 +198,7 @@ const facts: TagFacts = {
   gpus: [],
 };
 
-test('tags follow from what the machine is', () => {
+test('derives tags from the machine profile', () => {
   assert.deepEqual(nodeTags(facts), [
     'linux',
     'x64',
@@ -217,27 +218,27 @@ test('tags follow from what the machine is', () => {
   ]);
 });
 
-test('a RISC-V machine is neither arm nor x86, and a lost GPU computes nothing', () => {
+test('RISC-V gets neither the arm nor the x86 tag, and a lost GPU adds no compute tags', () => {
   const gpu = { id: 0, model: 'x', vendor: 'nvidia', state: 'lost' } as const;
   const tags = nodeTags({ ...facts, architecture: 'riscv64', gpus: [gpu] });
   for (const absent of ['arm', 'x86', 'gpu_compute', 'cuda']) assert.ok(!tags.includes(absent));
   assert.ok(nodeTags({ ...facts, gpus: [{ ...gpu, state: 'ok' }] }).includes('cuda'));
 });
 
-test('a node in a container is not taken for one with the engine', () => {
+test('a node inside a Docker container does not get the docker tag', () => {
   const inside = { ...machine, virtualization: 'docker', tools: ['node'] };
   const tags = nodeTags({ ...facts, machine: inside });
   assert.deepEqual(tags.slice(-3), ['container', 'worker', 'node']);
   assert.ok(!tags.includes('docker'));
 });
 
-test('a tag that no task could name is not told', () => {
+test('invalid tags are dropped', () => {
   const hostile = { ...machine, virtualization: '<script>', tools: ['a b', '../x', 'ok'] };
   const tags = nodeTags({ ...facts, machine: hostile });
   assert.deepEqual(tags.slice(-2), ['worker', 'ok']);
 });
 
-test('no text makes a parser throw', () => {
+test('the parsers never throw on arbitrary text', () => {
   const parsers = [
     parseCpuInfo,
     parseCpuTimes,

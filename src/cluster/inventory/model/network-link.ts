@@ -1,15 +1,16 @@
+/** Parses network interface information: link speed, interface kind and the default route. */
 import { amountOf, nameOf } from './text-fields.ts';
 
-/** Negotiated speed in Mbit/s of `/sys/class/net/X/speed`; undefined when it is down or has none. */
+/** Parses `/sys/class/net/X/speed` into Mbit/s. Undefined if the link is down or has no speed. */
 export function parseLinkSpeed(text: string | undefined): number | undefined {
   const speed = amountOf(text);
-  // Unknown is -1, and 4294967295 with some drivers.
+  // An unknown speed is reported as -1, or as 4294967295 by some drivers.
   return speed === undefined || speed === 0 || speed > 10_000_000 ? undefined : speed;
 }
 
 /**
- * The fastest mode that `ethtool X` prints as supported, Mbit/s. Of the three lists it prints, only the
- * first is about this side of the cable.
+ * Returns the fastest supported link mode in the output of `ethtool X`, in Mbit/s. Only the first
+ * of its three lists describes the local hardware's capabilities.
  */
 export function parseEthtoolMaxSpeed(output: string): number | undefined {
   const start = output.indexOf('Supported link modes:');
@@ -26,13 +27,16 @@ export interface InterfaceFacts {
   readonly name: string;
   /** `/sys/class/net/X/wireless` exists. */
   readonly isWireless: boolean;
-  /** It has a `device`: it is a piece of hardware. */
+  /** True if it has a `device` entry, which means that it is a physical interface. */
   readonly hasDevice: boolean;
-  /** Bridge, tunnel and such are told by the text of `uevent`: `DEVTYPE=bridge`. */
+  /** Contents of `uevent`, which identifies bridges, tunnels and so on, as in `DEVTYPE=bridge`. */
   readonly uevent: string;
 }
 
-/** `ethernet`, `wireless`, or what the kernel calls it: `bridge`, `vlan`, `wireguard`; else `virtual`. */
+/**
+ * Returns `ethernet`, `wireless`, the kernel's device type (`bridge`, `vlan`, `wireguard`) or
+ * `virtual`.
+ */
 export function interfaceKind({ isWireless, hasDevice, uevent }: InterfaceFacts): string {
   const type = nameOf(/^DEVTYPE=(.+)$/m.exec(uevent)?.[1]);
   if (isWireless || type === 'wlan') return 'wireless';
@@ -40,7 +44,7 @@ export function interfaceKind({ isWireless, hasDevice, uevent }: InterfaceFacts)
   return hasDevice ? 'ethernet' : 'virtual';
 }
 
-/** The interface of the default route with the lowest metric, of `/proc/net/route`. */
+/** Returns the interface of the default route with the lowest metric in `/proc/net/route`. */
 export function parseDefaultInterface(routes: string): string | undefined {
   let best: { readonly name: string; readonly metric: number } | undefined;
   for (const line of routes.split('\n')) {
@@ -53,7 +57,7 @@ export function parseDefaultInterface(routes: string): string | undefined {
   return best?.name;
 }
 
-/** A link's speed as people say it: `100M`, `1G`, `2.5G`; `?` when it is not known. */
+/** Formats a link speed as `100M`, `1G` or `2.5G`, or `?` if it is unknown. */
 export function speedLabel(mbps: number | undefined): string {
   if (mbps === undefined || mbps <= 0) return '?';
   return mbps < 1000 ? `${mbps}M` : `${mbps / 1000}G`;

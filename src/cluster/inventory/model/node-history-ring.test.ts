@@ -1,3 +1,4 @@
+/** Tests the metric ring buffer and the per-node history. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
@@ -11,27 +12,27 @@ import {
   thinnedStepMs,
 } from './node-history.ts';
 
-test('a ring holds the last points, whatever came before', () => {
+test('a ring retains the most recent points', () => {
   const points = fc.array(fc.float({ noNaN: true, noDefaultInfinity: true }), { maxLength: 400 });
   fc.assert(
     fc.property(points, fc.integer({ min: 1, max: 200 }), (values, capacity) => {
       const ring = new MetricRing(2, capacity);
       for (const [index, value] of values.entries()) ring.push(index, [value, Number.NaN]);
-      const kept = values.slice(-capacity);
-      assert.equal(ring.length, kept.length);
-      const first = values.length - kept.length;
+      const retained = values.slice(-capacity);
+      assert.equal(ring.length, retained.length);
+      const first = values.length - retained.length;
       assert.deepEqual(
         ring.times(0),
-        kept.map((_, index) => first + index),
+        retained.map((_, index) => first + index),
       );
-      const rounded = kept.map((value) => Number(value.toPrecision(6)));
+      const rounded = retained.map((value) => Number(value.toPrecision(6)));
       assert.deepEqual(ring.series(0, 0), rounded);
       assert.ok(ring.series(1, 0).every((value) => value === null));
     }),
   );
 });
 
-test('what was measured is found under its name, what was not is absent', () => {
+test('returns measured series by name and omits the others', () => {
   const history = new NodeHistory();
   history.record(1000, { system_metrics: { cpu_usage: 12.5, load_average: [0.5, 1, 2] } });
   const { at, series } = history.recent(1000);
@@ -39,7 +40,7 @@ test('what was measured is found under its name, what was not is absent', () => 
   assert.deepEqual(series, { cpu_usage: [12.5], load_average: [0.5], tasks: [0] });
 });
 
-test('GPUs are summed up: mean use, share of all memory, hottest', () => {
+test('aggregates GPUs as mean utilisation, combined memory share and highest temperature', () => {
   const gpu = { id: 0, model: 'x', memory_total_bytes: 100, memory_used_bytes: 50 };
   const gpus = [
     { ...gpu, utilization: 20, temperature: 40 },
@@ -54,7 +55,7 @@ test('GPUs are summed up: mean use, share of all memory, hottest', () => {
   );
 });
 
-test('15 minutes are kept in full, and a day as means and maxima of five minutes', () => {
+test('retains 15 minutes in full, and a day as five-minute means and maxima', () => {
   const history = new NodeHistory();
   const dayMs = 24 * 3600 * 1000;
   for (let atMs = 0; atMs < dayMs + thinnedStepMs; atMs += 5000) {
@@ -71,7 +72,7 @@ test('15 minutes are kept in full, and a day as means and maxima of five minutes
   assert.deepEqual([...new Set(history.maxima(nowMs).series.cpu_usage)], [59]);
 });
 
-test('a node whose clock is set back is recorded all the same', () => {
+test('samples are still recorded after the clock is set back', () => {
   const history = new NodeHistory();
   for (const atMs of [10 * thinnedStepMs, 1000, 2000]) {
     history.record(atMs, { system_metrics: { cpu_usage: 1 } });
@@ -79,7 +80,7 @@ test('a node whose clock is set back is recorded all the same', () => {
   assert.equal(history.means(10 * thinnedStepMs).at.length, 1);
 });
 
-test('a trend is the means of equal steps up to now, with gaps where nothing was measured', () => {
+test('a trend contains the means of equal buckets, with null for gaps', () => {
   const history = new NodeHistory();
   const stepMs = recentMs / 3;
   const measure = (atMs: number, cpu: number) =>

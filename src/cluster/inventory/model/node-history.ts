@@ -1,47 +1,51 @@
+/** In-memory time series of a node's metrics, at full resolution and downsampled. */
 import { limits } from '../../../lib/limits.ts';
 import type { DataOf } from '../../../platform/link/model/messages.ts';
 
-/** How far back full resolution goes. */
+/** Retention period at full resolution. */
 export const recentMs = 15 * 60_000;
-/** Points of this much time become one in the long history. */
+/** Bucket width of the downsampled history. */
 export const thinnedStepMs = 5 * 60_000;
-const thinnedMs = limits.thinnedPointsMax * thinnedStepMs;
+const downsampledRetentionMs = limits.thinnedPointsMax * thinnedStepMs;
 
-/** Some of the series of a node, point by point; null: not measured. */
+/** Selected series of a node, with their timestamps. A null value was not measured. */
 export interface HistoryPart {
-  /** Wall-clock ms since 1970. */
+  /** Unix time in ms. */
   readonly at: readonly number[];
   readonly series: Readonly<Partial<Record<MetricName, readonly (number | null)[]>>>;
 }
 
-/** A node's measurements: all of 15 minutes, and means and maxima of 5 minutes for a day. */
+/** A node's metrics: every sample for 15 minutes, and 5-minute means and maxima for one day. */
 export class NodeHistory {
   readonly #recent = new MetricRing(metricNames.length, limits.recentPointsMax);
   readonly #means = new MetricRing(metricNames.length, limits.thinnedPointsMax);
   readonly #maxima = new MetricRing(metricNames.length, limits.thinnedPointsMax);
-  #step: Step | null = null;
+  #bucket: Bucket | null = null;
 
-  /** @param atMs wall-clock ms; those of one node never go back by more than its clock is set */
-  record(atMs: number, look: DataOf<'metrics'>): void {
-    const values = metricValues(look);
+  /**
+   * Records a sample.
+   * @param atMs Wall-clock time in ms. It decreases only if the clock is adjusted.
+   */
+  record(atMs: number, sample: DataOf<'metrics'>): void {
+    const values = metricValues(sample);
     this.#recent.push(atMs, values);
-    if (this.#step && (atMs >= this.#step.endMs || atMs < this.#step.startMs)) {
-      this.#means.push(this.#step.startMs, this.#step.means());
-      this.#maxima.push(this.#step.startMs, this.#step.maxima);
-      this.#step = null;
+    if (this.#bucket && (atMs >= this.#bucket.endMs || atMs < this.#bucket.startMs)) {
+      this.#means.push(this.#bucket.startMs, this.#bucket.means());
+      this.#maxima.push(this.#bucket.startMs, this.#bucket.maxima);
+      this.#bucket = null;
     }
-    this.#step ??= new Step(atMs);
-    this.#step.add(values);
+    this.#bucket ??= new Bucket(atMs);
+    this.#bucket.add(values);
   }
 
   recent(nowMs: number, names: readonly MetricName[] = metricNames): HistoryPart {
-    return part(this.#recent, nowMs - recentMs, names);
+    return readSeries(this.#recent, nowMs - recentMs, names);
   }
 
-  /** The last 15 minutes of one series in `count` equal steps, whole numbers. */
+  /** Returns the last 15 minutes of one series as `count` equal buckets, rounded to integers. */
   trend(name: MetricName, nowMs: number, count: number): readonly (number | null)[] {
     const stepMs = recentMs / count;
-    // Steps begin at the same times whenever it is asked, so that the shape moves and does not wobble.
+    // Align buckets to fixed times, so that the graph scrolls without changing shape.
     const endMs = (Math.floor(nowMs / stepMs) + 1) * stepMs;
     const index = metricNames.indexOf(name);
     const means = this.#recent.means(index, endMs - recentMs, stepMs, count);
@@ -49,24 +53,24 @@ export class NodeHistory {
   }
 
   means(nowMs: number, names: readonly MetricName[] = metricNames): HistoryPart {
-    return part(this.#means, nowMs - thinnedMs, names);
+    return readSeries(this.#means, nowMs - downsampledRetentionMs, names);
   }
 
   maxima(nowMs: number, names: readonly MetricName[] = metricNames): HistoryPart {
-    return part(this.#maxima, nowMs - thinnedMs, names);
+    return readSeries(this.#maxima, nowMs - downsampledRetentionMs, names);
   }
 }
 
-/** Series of which nothing was measured are left out. */
-function part(ring: MetricRing, sinceMs: number, names: readonly MetricName[]): HistoryPart {
+/** Reads series from a ring, omitting those that have no values. */
+function readSeries(ring: MetricRing, sinceMs: number, names: readonly MetricName[]): HistoryPart {
   const found = names
     .map((name) => [name, ring.series(metricNames.indexOf(name), sinceMs)] as const)
     .filter(([, values]) => values.some((value) => value !== null));
   return { at: ring.times(sinceMs), series: Object.fromEntries(found) };
 }
 
-/** What is being thinned to one point. */
-class Step {
+/** Accumulates the samples of one downsampling bucket. */
+class Bucket {
   readonly startMs: number;
   readonly maxima: number[] = metricNames.map(() => Number.NaN);
   readonly #sums: number[] = metricNames.map(() => 0);
@@ -101,18 +105,18 @@ class Step {
 const firstCapacity = 64;
 
 /**
- * The last points of several series, in typed arrays that grow up to `capacity` points and are then written
- * over from the start.
+ * A ring buffer for several series. Its typed arrays grow to `capacity` points, after which the
+ * oldest points are overwritten.
  */
 export class MetricRing {
   readonly #seriesCount: number;
   readonly #capacity: number;
-  /** Wall-clock ms of each point. */
+  /** Wall-clock time of each point, in ms. */
   #times: Float64Array;
-  /** Point after point, `seriesCount` numbers each. */
+  /** `seriesCount` consecutive values per point. */
   #values: Float32Array;
   #length = 0;
-  /** Where the next point goes. */
+  /** Slot of the next point. */
   #next = 0;
 
   constructor(seriesCount: number, capacity: number) {
@@ -127,7 +131,10 @@ export class MetricRing {
     return this.#length;
   }
 
-  /** @param values one for each series; NaN: not measured */
+  /**
+   * Appends a point.
+   * @param values One value per series; NaN if it was not measured.
+   */
   push(atMs: number, values: readonly number[]): void {
     if (this.#next === this.#times.length && this.#times.length < this.#capacity) this.#grow();
     if (this.#next === this.#times.length) this.#next = 0;
@@ -139,27 +146,30 @@ export class MetricRing {
     this.#length = Math.min(this.#length + 1, this.#times.length);
   }
 
-  /** Times of the points since then, oldest first. */
+  /** Returns the timestamps from `sinceMs` on, oldest first. */
   times(sinceMs: number): number[] {
-    return this.#places(sinceMs).map((place) => this.#times[place] ?? 0);
+    return this.#slots(sinceMs).map((slot) => this.#times[slot] ?? 0);
   }
 
-  /** The numbers of one series at those times; null: not measured. */
+  /** Returns the values of one series at those timestamps; null if not measured. */
   series(index: number, sinceMs: number): (number | null)[] {
-    return this.#places(sinceMs).map((place) => {
-      const value = this.#values[place * this.#seriesCount + index] ?? Number.NaN;
-      // A 32-bit number is exact to seven digits; more would be noise.
+    return this.#slots(sinceMs).map((slot) => {
+      const value = this.#values[slot * this.#seriesCount + index] ?? Number.NaN;
+      // A 32-bit float has about seven significant digits, so further digits are noise.
       return Number.isNaN(value) ? null : Number(value.toPrecision(6));
     });
   }
 
-  /** Means of one series over `count` steps of time from then, in order; null: nothing was measured. */
+  /**
+   * Returns the means of one series in `count` buckets starting at `sinceMs`; null for an empty
+   * bucket.
+   */
   means(index: number, sinceMs: number, stepMs: number, count: number): (number | null)[] {
     const sums = new Float64Array(count);
     const counts = new Uint32Array(count);
-    for (let place = 0; place < this.#length; place++) {
-      const step = Math.floor(((this.#times[place] ?? 0) - sinceMs) / stepMs);
-      const value = this.#values[place * this.#seriesCount + index] ?? Number.NaN;
+    for (let slot = 0; slot < this.#length; slot++) {
+      const step = Math.floor(((this.#times[slot] ?? 0) - sinceMs) / stepMs);
+      const value = this.#values[slot * this.#seriesCount + index] ?? Number.NaN;
       if (step < 0 || step >= count || Number.isNaN(value)) continue;
       sums[step] = (sums[step] ?? 0) + value;
       counts[step] = (counts[step] ?? 0) + 1;
@@ -170,17 +180,17 @@ export class MetricRing {
     });
   }
 
-  /** Where the points since then stand, oldest first. */
-  #places(sinceMs: number): number[] {
-    const places: number[] = [];
+  /** Returns the slots of the points from `sinceMs` on, oldest first. */
+  #slots(sinceMs: number): number[] {
+    const slots: number[] = [];
     for (let count = 0; count < this.#length; count++) {
-      const place = (this.#next - this.#length + count + this.#times.length) % this.#times.length;
-      if ((this.#times[place] ?? 0) >= sinceMs) places.push(place);
+      const slot = (this.#next - this.#length + count + this.#times.length) % this.#times.length;
+      if ((this.#times[slot] ?? 0) >= sinceMs) slots.push(slot);
     }
-    return places;
+    return slots;
   }
 
-  /** Only while it has not been filled: the points stand in order. */
+  /** Doubles the arrays. Valid only before the ring wraps, while the points are still in order. */
   #grow(): void {
     const size = Math.min(this.#capacity, 2 * this.#times.length);
     const times = new Float64Array(size);
@@ -192,7 +202,7 @@ export class MetricRing {
   }
 }
 
-/** What is kept of a node over time: its name in the API, and where it stands in a measurement. */
+/** The recorded series: each API name with the function that extracts its value from a sample. */
 const series = {
   /** Percent. */
   cpu_usage: ({ system_metrics: it }) => it.cpu_usage,
@@ -212,24 +222,24 @@ const series = {
   muster_cpu_percent: ({ system_metrics: it }) => it.muster?.cpu_percent,
   muster_memory_bytes: ({ system_metrics: it }) => it.muster?.memory_bytes,
   muster_network_bytes_per_s: ({ system_metrics: it }) => it.muster?.network_bytes_per_s,
-  /** The mean of all GPUs, percent. */
+  /** Mean of all GPUs, in percent. */
   gpu_utilization: ({ gpus = [] }) => meanOf(gpus.map(({ utilization }) => utilization)),
-  /** Of the memory of all GPUs together, percent. */
+  /** Percent of the combined memory of all GPUs. */
   gpu_memory_usage: ({ gpus = [] }) => memoryShare(gpus),
-  /** The hottest GPU, °C. */
+  /** Temperature of the hottest GPU, in °C. */
   gpu_temperature: ({ gpus = [] }) => largestOf(gpus.map(({ temperature }) => temperature)),
-  /** Attempts that were measured. */
+  /** Number of sampled attempts. */
   tasks: ({ attempts = [] }) => attempts.length,
-} as const satisfies Record<string, (look: DataOf<'metrics'>) => number | undefined>;
+} as const satisfies Record<string, (sample: DataOf<'metrics'>) => number | undefined>;
 
 export type MetricName = keyof typeof series;
 
-// The keys of the table are its names.
+// `Object.keys` loses the key type.
 export const metricNames = Object.keys(series) as readonly MetricName[];
 
-/** One number for each of `metricNames`; NaN where nothing was measured. */
-export function metricValues(look: DataOf<'metrics'>): readonly number[] {
-  return metricNames.map((name) => series[name](look) ?? Number.NaN);
+/** Returns one value for each of `metricNames`, or NaN if it was not measured. */
+export function metricValues(sample: DataOf<'metrics'>): readonly number[] {
+  return metricNames.map((name) => series[name](sample) ?? Number.NaN);
 }
 
 type Gpus = NonNullable<DataOf<'metrics'>['gpus']>;

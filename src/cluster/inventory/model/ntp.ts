@@ -1,4 +1,4 @@
-/** SNTP (RFC 4330): what one question needs of NTP, version 4. */
+/** Packet encoding and offset calculation for an SNTP version 4 client (RFC 4330). */
 
 export const ntpPort = 123;
 export const ntpNonceBytes = 8;
@@ -11,12 +11,12 @@ const stratumMax = 15;
 const transmitAt = 40;
 const receiveAt = 32;
 const originateAt = 24;
-/** Seconds from 1900, where NTP begins, to 1970. */
+/** Seconds from the NTP epoch (1900) to the Unix epoch (1970). */
 const unixEpochSeconds = 2_208_988_800;
-/** NTP's seconds begin anew in 2036; smaller ones are of that time. */
+/** The NTP seconds field wraps in 2036. Values in the lower half belong to the next era. */
 const eraSeconds = 2 ** 32;
 
-/** What a server says. Wall-clock ms since 1970, by its clock. */
+/** A server's reply. Times are Unix ms on the server's clock. */
 export interface NtpReply {
   readonly receivedAtMs: number;
   readonly sentAtMs: number;
@@ -27,7 +27,10 @@ export type NtpDecoded =
   | { readonly reply: NtpReply; readonly problem?: undefined }
   | { readonly problem: string };
 
-/** @param nonce 8 random bytes in place of our time: who cannot see the question cannot answer it */
+/**
+ * Encodes a client request.
+ * @param nonce 8 random bytes, sent as the transmit timestamp to prevent off-path spoofing.
+ */
 export function encodeNtpRequest(nonce: Uint8Array): Uint8Array {
   const packet = new Uint8Array(packetBytes);
   packet[0] = clientHeader;
@@ -35,17 +38,17 @@ export function encodeNtpRequest(nonce: Uint8Array): Uint8Array {
   return packet;
 }
 
-/** The answer to the question with that nonce; extensions behind it are left alone. */
+/** Decodes the reply to the request with this nonce. Extension fields are ignored. */
 export function decodeNtpReply(packet: Uint8Array, nonce: Uint8Array): NtpDecoded {
-  const [head = 0, stratum = 0] = packet;
-  if (packet.length < packetBytes || (head & 7) !== serverMode) {
-    return { problem: 'it is no answer of a time server' };
+  const [header = 0, stratum = 0] = packet;
+  if (packet.length < packetBytes || (header & 7) !== serverMode) {
+    return { problem: 'not an NTP server reply' };
   }
-  const repeated = packet.subarray(originateAt, originateAt + ntpNonceBytes);
-  if (!repeated.every((byte, i) => byte === nonce[i])) return { problem: 'it answers another one' };
-  if (stratum === 0) return { problem: 'the server wants to be left alone' };
-  if (head >> 6 === unsynchronised || stratum > stratumMax) {
-    return { problem: 'the server does not know the time itself' };
+  const echoed = packet.subarray(originateAt, originateAt + ntpNonceBytes);
+  if (!echoed.every((byte, i) => byte === nonce[i])) return { problem: 'reply to another request' };
+  if (stratum === 0) return { problem: 'the server sent a kiss-o-death packet' };
+  if (header >> 6 === unsynchronised || stratum > stratumMax) {
+    return { problem: 'the server is not synchronised' };
   }
   const receivedAtMs = readTime(packet, receiveAt);
   return { reply: { receivedAtMs, sentAtMs: readTime(packet, transmitAt), stratum } };
@@ -59,18 +62,19 @@ function readTime(packet: Uint8Array, at: number): number {
 }
 
 /**
- * How far the server's clock is ahead of ours, when both ways take the same time.
- * @param askedAtMs our wall clock when the question left
- * @param tookMs until the answer came, by a clock that does not jump
+ * Computes how far the server's clock is ahead of the local clock, assuming a symmetric network
+ * delay.
+ * @param sentRequestAtMs Local wall-clock time at which the request was sent.
+ * @param tookMs Time until the reply arrived, measured with a monotonic clock.
  */
 export function clockOffset(
-  askedAtMs: number,
+  sentRequestAtMs: number,
   tookMs: number,
   { receivedAtMs, sentAtMs }: NtpReply,
 ): { readonly offsetMs: number; readonly roundTripMs: number } {
-  const answeredAtMs = askedAtMs + tookMs;
+  const gotReplyAtMs = sentRequestAtMs + tookMs;
   return {
-    offsetMs: (receivedAtMs - askedAtMs + sentAtMs - answeredAtMs) / 2,
+    offsetMs: (receivedAtMs - sentRequestAtMs + sentAtMs - gotReplyAtMs) / 2,
     roundTripMs: Math.max(0, tookMs - (sentAtMs - receivedAtMs)),
   };
 }

@@ -1,3 +1,4 @@
+/** Tests parsing of `nvidia-smi` output. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
@@ -11,8 +12,8 @@ import {
 } from './nvidia-smi.ts';
 
 /**
- * Values as real machines printed them in publicly collected captures: an RTX 2080 SUPER (driver 610.57.04)
- * under load, an H100 with MIG (590.48.01), and the processes of the first. UUIDs were masked there.
+ * Values from public captures of real machines, with masked UUIDs: an RTX 2080 SUPER under load
+ * (driver 610.57.04) and its processes, and an H100 with MIG (driver 590.48.01).
  */
 const uuid = 'GPU-00000000-0000-0000-0000-000000000000';
 const busy =
@@ -22,7 +23,7 @@ const mig =
   `0, ${uuid}, NVIDIA H100 80GB HBM3, 00000000:00:09.0, 590.48.01, 81559, 11125, 69956, [N/A], 53, ` +
   '433.78, 700.00, 1980, 1980, 2619, 9.0, Enabled, Default';
 
-test('a line of a busy GeForce says everything that it measured', () => {
+test('parses every field of a busy GeForce', () => {
   assert.deepEqual(parseGpuLine(busy, gpuQueryFields), {
     id: 0,
     model: 'GeForce RTX 2080 SUPER',
@@ -45,69 +46,69 @@ test('a line of a busy GeForce says everything that it measured', () => {
   });
 });
 
-test('what a card does not measure is absent, and MIG is seen', () => {
+test('omits unavailable values and detects MIG', () => {
   const gpu = parseGpuLine(mig, gpuQueryFields);
   assert.equal(gpu?.is_mig_enabled, true);
   assert.equal(gpu && 'utilization' in gpu, false);
 });
 
-/** The busy card, with other answers to some of the questions. */
-function answering(answers: Partial<Record<GpuQueryField, string>>) {
+/** Parses the line of the busy GPU with some fields replaced. */
+function parseWith(overrides: Partial<Record<GpuQueryField, string>>) {
   const cells = busy.split(', ');
-  const line = gpuQueryFields.map((field, index) => answers[field] ?? cells[index]).join(', ');
+  const line = gpuQueryFields.map((field, index) => overrides[field] ?? cells[index]).join(', ');
   return parseGpuLine(line, gpuQueryFields);
 }
 
-test('whom a card lets compute is seen', () => {
+test('parses the compute mode', () => {
   const modes = ['Default', 'Exclusive_Process', 'Exclusive_Thread', 'Prohibited', '[N/A]'];
   assert.deepEqual(
-    modes.map((mode) => answering({ compute_mode: mode })?.compute_mode),
+    modes.map((mode) => parseWith({ compute_mode: mode })?.compute_mode),
     [undefined, 'exclusive', 'exclusive', 'prohibited', undefined],
   );
 });
 
-test('a card that answers with an error is lost, and says why', () => {
-  for (const answer of ['GPU requires reset', 'GPU is lost', 'Unknown Error', 'Interrupt issue']) {
-    const gpu = answering({ 'memory.used': `[${answer}]`, 'memory.free': `[${answer}]` });
-    assert.deepEqual([gpu?.state, gpu?.problem], ['lost', answer]);
+test('a GPU that reports an error is lost, with the error as the reason', () => {
+  for (const value of ['GPU requires reset', 'GPU is lost', 'Unknown Error', 'Interrupt issue']) {
+    const gpu = parseWith({ 'memory.used': `[${value}]`, 'memory.free': `[${value}]` });
+    assert.deepEqual([gpu?.state, gpu?.problem], ['lost', value]);
   }
-  assert.equal(answering({ 'utilization.gpu': '[GPU requires reset]' })?.state, 'lost');
-  assert.equal(answering({ 'memory.free': 'ERR!' })?.state, 'lost');
+  assert.equal(parseWith({ 'utilization.gpu': '[GPU requires reset]' })?.state, 'lost');
+  assert.equal(parseWith({ 'memory.free': 'ERR!' })?.state, 'lost');
 });
 
-test('a broken sensor does not make a card a broken one, nor does what it cannot tell', () => {
-  assert.equal(answering({ 'power.draw': '[Unknown Error]' })?.state, 'ok');
-  for (const answer of ['[N/A]', '[Not Supported]', '[Insufficient Permissions]']) {
-    assert.equal(answering({ 'memory.used': answer, 'memory.free': answer })?.state, 'ok');
+test('a broken sensor or an unavailable value does not mark the GPU as lost', () => {
+  assert.equal(parseWith({ 'power.draw': '[Unknown Error]' })?.state, 'ok');
+  for (const value of ['[N/A]', '[Not Supported]', '[Insufficient Permissions]']) {
+    assert.equal(parseWith({ 'memory.used': value, 'memory.free': value })?.state, 'ok');
   }
 });
 
-test('a GPU that has no memory of its own says so', () => {
-  // As a DGX Spark was reported to answer.
+test('detects a GPU with unified memory', () => {
+  // Output reported for a DGX Spark.
   const spark =
     '0, GPU-2dee1e25-b3b5, NVIDIA GB10, 0000000F:01:00.0, 580.126.09, [N/A], [N/A], [N/A], 0, 36, 3.12, ' +
     '[N/A], 208, 3003, [N/A], 12.1, [N/A], Default';
   const gpu = parseGpuLine(spark, gpuQueryFields);
   assert.deepEqual([gpu?.state, gpu?.is_memory_unified, gpu?.bus], ['ok', true, '000f:01:00.0']);
-  assert.equal(answering({})?.is_memory_unified, undefined);
+  assert.equal(parseWith({})?.is_memory_unified, undefined);
 });
 
-test('a field that the driver does not know is named by its complaint, and can be left out', () => {
-  const complaint = 'Field "compute_cap" is not a valid field to query.';
-  assert.equal(invalidField(complaint), 'compute_cap');
+test('an unsupported field is identified from the error and can be omitted', () => {
+  const errorLine = 'Field "compute_cap" is not a valid field to query.';
+  assert.equal(invalidField(errorLine), 'compute_cap');
   const fields = gpuQueryFields.filter((field) => field !== 'compute_cap');
   const line = busy.replace(' 7.5,', '');
   assert.equal(parseGpuLine(line, fields)?.driver, '610.57.04');
   assert.ok(!gpuQueryArguments(fields, 5000)[0]?.includes('compute_cap'));
 });
 
-test('a complaint about a field that nothing works without, or about another, changes nothing', () => {
+test('errors about required or unknown fields are ignored', () => {
   assert.equal(invalidField('Field "uuid" is not a valid field to query.'), undefined);
   assert.equal(invalidField('Field "x" is not a valid field to query.'), undefined);
   assert.equal(invalidField('No devices were found'), undefined);
 });
 
-test('what is no line of values is none', () => {
+test('invalid lines and error messages are not parsed as GPUs', () => {
   const lines = [
     '',
     'No devices were found',
@@ -124,7 +125,7 @@ test('what is no line of values is none', () => {
   );
 });
 
-test('processes are read with and without their memory', () => {
+test('parses processes with and without memory usage', () => {
   assert.deepEqual(parseProcessLine(`${uuid}, 28512, 370`), {
     gpuUuid: uuid,
     pid: 28_512,
@@ -135,7 +136,7 @@ test('processes are read with and without their memory', () => {
   assert.equal(parseProcessLine(`${uuid}, -1, 370`), undefined);
 });
 
-test('no line makes the readers throw, and no model is long or has a line end', () => {
+test('the parsers never throw, and model names are bounded and single-line', () => {
   const cell = fc.oneof(fc.string(), fc.constantFrom('[N/A]', '0', uuid, 'NVIDIA X', '1e999'));
   fc.assert(
     fc.property(fc.array(cell, { maxLength: 20 }), (cells) => {

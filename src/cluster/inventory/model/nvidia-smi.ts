@@ -1,10 +1,11 @@
+/** Builds `nvidia-smi` command lines and parses their CSV output. */
 import { sysfsAddress } from './pcie-link.ts';
 import type { Gpu } from './schemas.ts';
 import { amountOf, bytesOf, nameOf, numberOf } from './text-fields.ts';
 
 /**
- * The command line of one long-lived `nvidia-smi` that prints a line of values for each GPU, again and
- * again. Its fields come and go with the driver: see `invalidField`.
+ * Fields for the long-running `nvidia-smi` process that repeatedly prints one line per GPU. The
+ * supported fields depend on the driver version (see `invalidField`).
  */
 export const gpuQueryFields = [
   'index',
@@ -28,13 +29,15 @@ export const gpuQueryFields = [
 ] as const;
 export type GpuQueryField = (typeof gpuQueryFields)[number];
 
-/** The second one, for the processes on all GPUs. Their names may hold anything: they are not asked for. */
+/**
+ * Fields for the process query. Process names are omitted because they can contain any character.
+ */
 export const processQueryFields = ['gpu_uuid', 'pid', 'used_gpu_memory'] as const;
 
-/** Without these a line says nothing. */
-const indispensable: ReadonlySet<string> = new Set(['index', 'uuid', 'name']);
+/** Fields without which a line is useless. */
+const requiredFields: ReadonlySet<string> = new Set(['index', 'uuid', 'name']);
 
-/** @param card UUID or PCI address of the only one that is asked for; absent: all */
+/** @param card UUID or PCI address of the one GPU to query. Defaults to all GPUs. */
 export function gpuQueryArguments(
   fields: readonly GpuQueryField[],
   intervalMs: number,
@@ -62,19 +65,21 @@ function queryArguments(
 }
 
 /**
- * The field that this driver does not know, as nvidia-smi complains of it; undefined when the line says
- * something else. Only fields that can be done without.
+ * Returns the optional field that an "is not a valid field" error names. Returns undefined for
+ * other lines and for required fields.
  */
 export function invalidField(line: string): GpuQueryField | undefined {
   const name = /^Field "([\w.]{1,64})" is not a valid field to query/.exec(line)?.[1];
-  return gpuQueryFields.find((field) => field === name && !indispensable.has(field));
+  return gpuQueryFields.find((field) => field === name && !requiredFields.has(field));
 }
 
-/** Longest line that is looked at. */
+/** Longer lines are ignored. */
 const lineLengthMax = 2048;
 const mebibyte = 2 ** 20;
 
-/** One line of the GPU query; undefined when it is none, e.g. an error message. */
+/**
+ * Parses one line of the GPU query. Returns undefined for anything else, such as an error message.
+ */
 export function parseGpuLine(line: string, fields: readonly GpuQueryField[]): Gpu | undefined {
   if (line.length > lineLengthMax) return undefined;
   const cells = line.split(', ');
@@ -109,26 +114,26 @@ const isUuid = /^GPU-[0-9a-f-]{8,64}$/i;
 
 type Cell = (field: GpuQueryField) => string | undefined;
 
-/** Answers after which nothing runs on the card, whatever was asked. */
-const brokenAnswer = /requires? reset|reset required|is lost|fallen off/i;
-/** What a healthy card says of what it does not have or may not tell. */
-const modestAnswer = /^\[?(N\/A|(GPU )?Not |Unsupported|Insufficient|Requested)/i;
+/** Values in any field that mean the GPU is unusable. */
+const fatalValue = /requires? reset|reset required|is lost|fallen off/i;
+/** Values that a healthy GPU reports for unsupported or restricted fields. */
+const unavailableValue = /^\[?(N\/A|(GPU )?Not |Unsupported|Insufficient|Requested)/i;
 
 /**
- * What is wrong with the card, in its own words. Broken fans and sensors say *Unknown Error*, too, so that it
- * counts only where the card does not know its own memory.
+ * Returns the error that the GPU reports, if any. Broken fans and sensors also report "Unknown
+ * Error", so that value counts only in the memory fields.
  */
 function problemOf(cells: readonly string[], cell: Cell): string | undefined {
   const memory = [cell('memory.used'), cell('memory.free')].filter((text) => text !== undefined);
-  const answer =
-    cells.find((text) => brokenAnswer.test(text)) ??
-    memory.find((text) => amountOf(text) === undefined && !modestAnswer.test(text));
-  return nameOf(answer?.replace(/^\s*\[(.*)\]\s*$/, '$1'));
+  const failure =
+    cells.find((text) => fatalValue.test(text)) ??
+    memory.find((text) => amountOf(text) === undefined && !unavailableValue.test(text));
+  return nameOf(failure?.replace(/^\s*\[(.*)\]\s*$/, '$1'));
 }
 
 function memoryOf(cell: Cell): Partial<Gpu> {
   const bytes = (field: GpuQueryField) => bytesOf(cell(field), mebibyte);
-  // GB10 (DGX Spark) and Thor have no memory of their own, and say so.
+  // GB10 (DGX Spark) and Thor have no dedicated memory, and report the total as unavailable.
   const isUnified = /^\[?(N\/A|Not Supported)\]?$/i.test(cell('memory.total') ?? '');
   return {
     ...some('is_memory_unified', isUnified || undefined),
@@ -152,14 +157,14 @@ function measurementsOf(cell: Cell): Partial<Gpu> {
   };
 }
 
-/** `[N/A]`, `[Not Supported]`, `[GPU is lost]` … are no values. */
+/** Filters out placeholders such as `[N/A]`, `[Not Supported]` and `[GPU is lost]`. */
 function known(text: string | undefined): string | undefined {
   return text === undefined || text.startsWith('[') || text === 'N/A'
     ? undefined
     : nameOf(text)?.slice(0, 16);
 }
 
-/** Whom the owner lets compute on it; undefined: all. */
+/** Parses the compute mode. Undefined means the default mode, which allows any process. */
 function computeModeOf(text: string | undefined): Gpu['compute_mode'] {
   if (text === 'Prohibited') return 'prohibited';
   return text?.startsWith('Exclusive') === true ? 'exclusive' : undefined;
@@ -174,7 +179,7 @@ function some<Name extends keyof Gpu>(
   name: Name,
   value: Gpu[Name] | undefined,
 ): Partial<Pick<Gpu, Name>> {
-  // One own property of the right type, or none.
+  // TypeScript widens the computed key. The object has either that one property or none.
   return (value === undefined ? {} : { [name]: value }) as Partial<Pick<Gpu, Name>>;
 }
 

@@ -1,3 +1,4 @@
+/** Tests PCIe link parsing and the bottleneck calculation. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
@@ -19,7 +20,7 @@ const hop = (address: string, max: PcieLink, current = unknown): PcieHop => ({
   current,
 });
 
-test('a gen 4 x16 GPU in a gen 3 x4 slot is a 3.0 x 4 (CoreLink’s vector)', () => {
+test('a gen 4 x16 GPU in a gen 3 x4 slot is limited to 3.0 x 4 (CoreLink test vector)', () => {
   const gpu = hop('0000:01:00.0', parsePcieLink('16.0 GT/s PCIe', '16'));
   const slot = hop('0000:00:01.0', parsePcieLink('8.0 GT/s PCIe', '4'));
   assert.deepEqual(pcieSummary([gpu, slot]), {
@@ -30,7 +31,7 @@ test('a gen 4 x16 GPU in a gen 3 x4 slot is a 3.0 x 4 (CoreLink’s vector)', ()
   });
 });
 
-test('every speed has its generation, and the words of old and new kernels are known', () => {
+test('maps every speed to its generation, in old and new kernel formats', () => {
   const speeds = ['2.5', '5.0', '8.0', '16.0', '32.0', '64.0'];
   assert.deepEqual(
     speeds.map((speed) => parseGeneration(`${speed} GT/s PCIe`)),
@@ -43,7 +44,7 @@ test('every speed has its generation, and the words of old and new kernels are k
   );
 });
 
-test('a switch above the bridge is found, and an unknown bridge limits nothing', () => {
+test('finds a limit above a bridge, and ignores a bridge with unknown values', () => {
   const gpu = hop('0000:03:00.0', { generation: 4, width: 16 });
   const bridge = hop('0000:02:00.0', unknown);
   const root = hop('0000:00:01.0', { generation: 4, width: 8 });
@@ -52,7 +53,7 @@ test('a switch above the bridge is found, and an unknown bridge limits nothing',
   assert.equal(summary?.limited_by, '0000:00:01.0');
 });
 
-test('an idle GPU that went down to 2.5 GT/s is not limited, one that got only 8 lanes is', () => {
+test('a lower idle speed is not a bottleneck, but a narrower width is', () => {
   const max = { generation: 3, width: 16 };
   const idle = hop('a', max, { generation: 1, width: 16 });
   assert.deepEqual(pcieSummary([idle]), {
@@ -64,7 +65,7 @@ test('an idle GPU that went down to 2.5 GT/s is not limited, one that got only 8
   assert.deepEqual([narrow?.bottleneck, narrow?.limited_by], ['3.0 x 8', 'a']);
 });
 
-test('the way of a GPU is read from its real path, and addresses are written as sysfs does', () => {
+test('derives the hops from the real path, and converts addresses to sysfs format', () => {
   const path = '/sys/devices/pci0000:40/0000:40:01.1/0000:41:00.0/0000:42:00.0/0000:43:00.0';
   assert.deepEqual(hopsOf(path), ['0000:43:00.0', '0000:42:00.0', '0000:41:00.0', '0000:40:01.1']);
   assert.equal(sysfsAddress('00000000:AF:00.0'), '0000:af:00.0');
@@ -72,7 +73,7 @@ test('the way of a GPU is read from its real path, and addresses are written as 
   assert.equal(sysfsAddress('../../etc/passwd'), undefined);
 });
 
-test('the bottleneck is never better than any hop, and is one of their numbers', () => {
+test('the bottleneck is the minimum over all known hops', () => {
   const link = fc.record({ generation: fc.nat(6), width: fc.constantFrom(0, 1, 2, 4, 8, 16) });
   const hops = fc.array(
     link.map((max) => hop('0000:00:01.0', max)),

@@ -1,59 +1,59 @@
+/** Parses PCIe link attributes and finds the bottleneck between a GPU and the root port. */
 import { amountOf } from './text-fields.ts';
 
-/** Generation and lanes of a PCIe link; 0 is not known. */
+/** Generation and lane count of a PCIe link. 0 means unknown. */
 export interface PcieLink {
   readonly generation: number;
   readonly width: number;
 }
 
-/** One device on the way from a GPU up to the root: the GPU, its bridges, the root port. */
+/** One device on the path from a GPU to the root: the GPU, a bridge or the root port. */
 export interface PcieHop {
   /** Lower-case address: `0000:af:00.0`. */
   readonly address: string;
-  /** The most it can do. */
+  /** The device's maximum link. */
   readonly max: PcieLink;
-  /** What it does now. The generation goes down while nothing is to do; the width is settled at start. */
+  /** The negotiated link. The generation drops while idle; the width is fixed at boot. */
   readonly current: PcieLink;
 }
 
 export interface PcieSummary {
-  /** What the GPU can do. */
+  /** The GPU's maximum link. */
   readonly max: string;
-  /** What it has negotiated just now. */
+  /** The GPU's currently negotiated link. */
   readonly current: string;
-  /** The worst of everything on the way: what it can have at most. */
+  /** The best link that the whole path allows. */
   readonly bottleneck: string;
-  /** Address of the nearest hop that gives less than the GPU can do; absent when none does. */
+  /** Address of the nearest hop that is slower than the GPU's maximum, if any. */
   readonly limited_by?: string;
 }
 
 /** GT/s of each generation, 1 to 6. */
 const speeds = ['2.5', '5', '8', '16', '32', '64'];
 
-/** Sysfs' `16.0 GT/s PCIe` (older kernels: `16 GT/s`) as a generation. */
+/** Converts a sysfs speed such as `16.0 GT/s PCIe` (`16 GT/s` on older kernels) to a generation. */
 export function parseGeneration(text: string | undefined): number {
   const speed = /^(\d+(?:\.\d+)?) GT\/s/.exec(text ?? '')?.[1]?.replace(/\.0$/, '');
   return speed === undefined ? 0 : speeds.indexOf(speed) + 1;
 }
 
-/** The four files of one hop. */
+/** Parses a pair of sysfs link speed and link width files. */
 export function parsePcieLink(speed: string | undefined, width: string | undefined): PcieLink {
   const lanes = amountOf(width) ?? 0;
-  // 255 is what a device says that is gone.
+  // A device that has dropped off the bus reports 255.
   return { generation: parseGeneration(speed), width: lanes <= 32 ? lanes : 0 };
 }
 
-/** `3.0 x 4`, and `0.0 x 0` when nothing is known (CoreLink's words). */
+/** Formats a link as `3.0 x 4`, or `0.0 x 0` if unknown. This is CoreLink's format. */
 export function pcieText({ generation, width }: PcieLink): string {
   return `${generation}.0 x ${width}`;
 }
 
 /**
- * The PCIe bottleneck: the least generation and the least width of all hops, each by itself; what is not
- * known limits nothing. The negotiated width counts, the negotiated generation does not: it drops while the
- * GPU is idle and comes back under load.
- *
- * @param hops from the GPU up to the root
+ * Finds the PCIe bottleneck: the lowest generation and, independently, the lowest width of all
+ * hops, ignoring unknown values. It uses the negotiated width but not the negotiated generation,
+ * which drops while the GPU is idle and recovers under load.
+ * @param hops The path from the GPU to the root.
  */
 export function pcieSummary(hops: readonly PcieHop[]): PcieSummary | undefined {
   const [gpu] = hops;
@@ -79,7 +79,7 @@ function usableWidth({ max, current }: PcieHop): number {
   return leastOf(max.width, current.width);
 }
 
-/** The least of those that are known. */
+/** Returns the smallest known (non-zero) value. */
 function leastOf(...values: readonly number[]): number {
   const known = values.filter((value) => value > 0);
   return known.length === 0 ? 0 : Math.min(...known);
@@ -87,14 +87,18 @@ function leastOf(...values: readonly number[]): number {
 
 const busAddress = /^([0-9a-f]{4,8}):([0-9a-f]{2}:[0-9a-f]{2}\.[0-7])$/i;
 
-/** A PCI address as sysfs writes it: nvidia-smi's `00000000:AF:00.0` is `0000:af:00.0`. */
+/**
+ * Converts a PCI address to sysfs format: nvidia-smi's `00000000:AF:00.0` becomes `0000:af:00.0`.
+ */
 export function sysfsAddress(text: string): string | undefined {
   const [, domain, rest] = busAddress.exec(text.trim()) ?? [];
   if (domain === undefined || rest === undefined) return undefined;
   return `${domain.replace(/^0+(?=[0-9a-f]{4})/i, '')}:${rest}`.toLowerCase();
 }
 
-/** The addresses of a device and its bridges, itself first, of its real path below `/sys/devices`. */
+/**
+ * Returns the addresses of a device and then its bridges, given its real path under `/sys/devices`.
+ */
 export function hopsOf(realPath: string): readonly string[] {
   return realPath
     .split('/')

@@ -1,6 +1,9 @@
+/**
+ * Detects virtualisation, the board model and Termux from system files and environment variables.
+ */
 import { nameOf } from './text-fields.ts';
 
-/** What tells whether a machine is a real one. Absent files are undefined. */
+/** File contents used to detect virtualisation. A field is undefined if its file does not exist. */
 export interface SurroundingFacts {
   /** `/proc/sys/kernel/osrelease` */
   readonly kernel?: string | undefined;
@@ -11,14 +14,14 @@ export interface SurroundingFacts {
   readonly deviceTree?: string | undefined;
   /** `/sys/hypervisor/type` */
   readonly hypervisor?: string | undefined;
-  /** `/proc/cpuinfo`: its flags tell of a hypervisor. */
+  /** `/proc/cpuinfo`, whose flags indicate a hypervisor. */
   readonly cpuInfo?: string | undefined;
-  /** `/run/systemd/container`, or `docker`, `podman` where their marker file is. */
+  /** `/run/systemd/container`, or `docker` or `podman` if that engine's marker file exists. */
   readonly container?: string | undefined;
 }
 
-/** Makers of virtual machines as DMI names them, in the words of systemd-detect-virt. */
-const virtualMakers: readonly (readonly [RegExp, string])[] = [
+/** DMI patterns of hypervisor vendors, with names that follow systemd-detect-virt. */
+const hypervisorVendors: readonly (readonly [RegExp, string])[] = [
   [/kvm|red hat|openstack|google compute engine|amazon ec2|digitalocean|hetzner/i, 'kvm'],
   [/qemu|bochs/i, 'qemu'],
   [/vmware/i, 'vmware'],
@@ -29,17 +32,20 @@ const virtualMakers: readonly (readonly [RegExp, string])[] = [
   [/firecracker/i, 'firecracker'],
 ];
 
-/** What QEMU, Firecracker and others call their ARM machine where there is no DMI. */
+/** The device tree model of ARM guests without DMI under QEMU, Firecracker and others. */
 const virtualBoard = /^linux,dummy-virt/;
 
-/** What the system runs in: `docker`, `wsl`, `kvm` …; undefined on a real machine. */
+/**
+ * Returns the container or hypervisor type, such as `docker`, `wsl` or `kvm`. Undefined on bare
+ * metal.
+ */
 export function virtualizationOf(facts: SurroundingFacts): string | undefined {
   const container = nameOf(facts.container);
   if (container !== undefined) return container.slice(0, 32);
   if (/microsoft/i.test(facts.kernel ?? '')) return 'wsl';
-  const made = `${facts.vendor ?? ''} ${facts.product ?? ''}`;
-  const maker = virtualMakers.find(([pattern]) => pattern.test(made));
-  if (maker) return maker[1];
+  const dmiText = `${facts.vendor ?? ''} ${facts.product ?? ''}`;
+  const match = hypervisorVendors.find(([pattern]) => pattern.test(dmiText));
+  if (match) return match[1];
   const hypervisor = nameOf(facts.hypervisor);
   if (hypervisor !== undefined) return hypervisor.slice(0, 32);
   const isVirtual =
@@ -55,11 +61,14 @@ export interface BoardFacts {
   readonly product?: string | undefined;
 }
 
-/** What DMI says where the maker filled in nothing. */
+/** DMI placeholders for fields that the manufacturer left empty. */
 const placeholder =
   /^(to be filled|system (manufacturer|product)|default string|not applicable|none)/i;
 
-/** The machine's make: `Raspberry Pi 4 Model B Rev 1.4`, `Dell Inc. PowerEdge R6515`. */
+/**
+ * Returns the machine model, such as `Raspberry Pi 4 Model B Rev 1.4` or `Dell Inc. PowerEdge
+ * R6515`.
+ */
 export function boardOf({ deviceTree, vendor, product }: BoardFacts): string | undefined {
   const tree = nameOf(deviceTree);
   if (tree !== undefined && !virtualBoard.test(tree)) return tree;
@@ -69,7 +78,7 @@ export function boardOf({ deviceTree, vendor, product }: BoardFacts): string | u
   return nameOf(parts.join(' '));
 }
 
-/** Is it Termux on a phone? By the variables that Android and Termux set. */
+/** Detects Termux on Android from the environment variables that they set. */
 export function isTermux(env: Readonly<Record<string, string | undefined>>): boolean {
   return (
     env['ANDROID_ROOT'] !== undefined ||

@@ -1,7 +1,11 @@
+/**
+ * Parsers for files in `/proc` and related system files: OS release, CPU, memory, network and disk
+ * I/O.
+ */
 import type { MachineProfile } from './schemas.ts';
 import { amountOf, bytesOf, fieldsOf, nameOf, numberOf, pairsOf } from './text-fields.ts';
 
-/** The system as `/etc/os-release` names it (os-release(5)). */
+/** Parses `/etc/os-release` (see os-release(5)). */
 export function parseOsRelease(text: string): MachineProfile['os'] {
   const pairs = pairsOf(text, '=');
   const value = (name: string) => nameOf(unquoted(pairs.get(name) ?? ''));
@@ -13,16 +17,16 @@ export function parseOsRelease(text: string): MachineProfile['os'] {
   };
 }
 
-/** Shell quoting as os-release allows it: one pair of quotes, backslash before `"$\` and backquote. */
+/** Removes os-release's shell quoting: one pair of quotes, and backslash escapes. */
 function unquoted(value: string): string {
   const quoted = /^(["'])(.*)\1$/.exec(value);
   return (quoted?.[2] ?? value).replaceAll(/\\(["'$`\\])/g, '$1');
 }
 
 /**
- * The name of a device in the list `pci.ids` (pciutils): vendors at the start of a line, devices below
- * them after one tab. Undefined when it is not in the list.
- * @param vendorId four hexadecimal digits
+ * Looks up a device name in `pci.ids` (pciutils), where vendors start a line and their devices
+ * follow, indented by one tab. Returns undefined if the device is not listed.
+ * @param vendorId Four hexadecimal digits.
  */
 export function pciName(list: string, vendorId: string, deviceId: string): string | undefined {
   if (!/^[0-9a-f]{4}$/.test(vendorId) || !/^[0-9a-f]{4}$/.test(deviceId)) return undefined;
@@ -32,20 +36,20 @@ export function pciName(list: string, vendorId: string, deviceId: string): strin
   const end = below.search(/\n[0-9a-fC]/);
   const section = end < 0 ? below : below.slice(0, end);
   const line = new RegExp(`^\\t${deviceId}  (.+)$`, 'm').exec(section)?.[1];
-  // `Vega 10 XL/XT [Radeon RX Vega 56/64]`: what is in brackets is the name on the box.
+  // In `Vega 10 XL/XT [Radeon RX Vega 56/64]`, the part in brackets is the marketing name.
   return nameOf(/\[([^\]]+)\]$/.exec(line ?? '')?.[1] ?? line);
 }
 
 /**
- * Pressure stall information (`/proc/pressure/*`): the share of the last 10 s, in percent, in which
- * something waited for the resource. Undefined where the kernel does not tell.
+ * Parses pressure stall information (`/proc/pressure/*`): the percentage of the last 10 s in which
+ * some task waited for the resource. Undefined if the kernel does not report it.
  */
 export function parsePressure(text: string): number | undefined {
   const share = numberOf(/^some .*?\bavg10=(\d+(?:\.\d+)?)/m.exec(text)?.[1]);
   return share === undefined ? undefined : Math.min(100, share);
 }
 
-/** The three averages of `/proc/loadavg`. */
+/** Parses the three load averages in `/proc/loadavg`. */
 export function parseLoadAverage(text: string): number[] | undefined {
   const averages = text.split(' ', 3).map(numberOf);
   const found = averages.filter((value) => value !== undefined);
@@ -54,15 +58,15 @@ export function parseLoadAverage(text: string): number[] | undefined {
 
 export interface MemoryState {
   readonly totalBytes: number;
-  /** What new work can have without swapping. */
+  /** Memory available to new processes without swapping. */
   readonly availableBytes: number;
   readonly swapTotalBytes: number;
   readonly swapUsedBytes: number;
 }
 
 /**
- * What the cache of ZFS gives back when others need memory: the kernel does not count it as available.
- * `/proc/spl/kstat/zfs/arcstats`: lines of name, type and value.
+ * Returns the reclaimable size of the ZFS ARC, which the kernel does not count as available memory.
+ * The input is `/proc/spl/kstat/zfs/arcstats`, with a name, type and value on each line.
  */
 export function parseArcStats(text: string): number {
   const value = (name: string) =>
@@ -70,7 +74,9 @@ export function parseArcStats(text: string): number {
   return Math.max(0, value('size') - value('c_min'));
 }
 
-/** `/proc/meminfo`; undefined when it has no total. Kernels before 3.14 do not tell what is available. */
+/**
+ * Parses `/proc/meminfo`. Undefined if MemTotal is missing. Kernels before 3.14 lack MemAvailable.
+ */
 export function parseMeminfo(text: string): MemoryState | undefined {
   const pairs = pairsOf(text, ':');
   const bytes = (name: string) => bytesOf(pairs.get(name)?.replace(/ kB$/, ''), 1024);
@@ -87,8 +93,9 @@ export function parseMeminfo(text: string): MemoryState | undefined {
 }
 
 /**
- * The PCI address of a GPU in the topology of AMD's compute driver, of its `properties`: `location_id` is
- * bus, device and function in 16 bits (kernel: `kfd_topology.c`). Undefined for a CPU.
+ * Returns the PCI address from the `properties` file of an AMD KFD topology node, or undefined for
+ * a CPU. `location_id` packs the bus, device and function into 16 bits (see the kernel's
+ * `kfd_topology.c`).
  */
 export function parseKfdAddress(properties: string): string | undefined {
   const value = (name: string) =>
@@ -100,32 +107,36 @@ export function parseKfdAddress(properties: string): string | undefined {
   return `${hex(domain, 4)}:${hex(location >> 8, 2)}:${hex(device, 2)}.${location & 7}`;
 }
 
-/** Two counters that only grow: bytes in and out since the start. */
+/** Cumulative counters of bytes in and out. */
 export interface Traffic {
   readonly inBytes: number;
   readonly outBytes: number;
 }
 
-/** That of each device, by its name. */
+/** Counters by device name. */
 export type DeviceTraffic = ReadonlyMap<string, Traffic>;
 
 /**
- * What is behind another interface, or inside the machine: it would be counted twice, or for nothing. Only
- * where nobody says which interfaces are cards, as in a container.
+ * Virtual and host-internal interfaces, whose traffic is either counted elsewhere or irrelevant.
+ * Used only if the physical interfaces are unknown, as in a container.
  */
 const innerInterface =
   /^(lo|veth|docker|br-|br\d|vmbr|virbr|vnet|tap|tun|tailscale|zt|wg|ppp|ifb|dummy|bond|team|cni|flannel|cali)|\.\d+$/;
 
 /**
- * Bytes over the interfaces to the outside, of `/proc/net/dev`.
- * @param cards names of those that are hardware; none: not known
+ * Parses the byte counters of the external interfaces in `/proc/net/dev`.
+ * @param physical Names of the physical interfaces. Empty if unknown.
  */
-export function parseNetDev(text: string, cards: ReadonlySet<string> = new Set()): DeviceTraffic {
+export function parseNetDev(
+  text: string,
+  physical: ReadonlySet<string> = new Set(),
+): DeviceTraffic {
   const found = new Map<string, Traffic>();
   for (const line of text.split('\n')) {
     const colon = line.indexOf(':');
     const name = line.slice(0, colon).trim();
-    if (colon < 0 || (cards.size > 0 ? !cards.has(name) : innerInterface.test(name))) continue;
+    if (colon < 0 || (physical.size > 0 ? !physical.has(name) : innerInterface.test(name)))
+      continue;
     const fields = fieldsOf(line.slice(colon + 1)).map(amountOf);
     const received = fields[0];
     const sent = fields[8];
@@ -135,12 +146,15 @@ export function parseNetDev(text: string, cards: ReadonlySet<string> = new Set()
   return found;
 }
 
-/** Sectors are 512 bytes in `/proc/diskstats`, whatever the disk uses. */
+/** `/proc/diskstats` always counts 512-byte sectors, regardless of the disk's sector size. */
 const sectorBytes = 512;
-/** Whole disks: what stands on top of them (partitions, dm, md, loop, zram) would be counted twice. */
+/**
+ * Matches whole disks. Partitions and dm, md, loop and zram devices are excluded to avoid double
+ * counting.
+ */
 const wholeDisk = /^([shv]d[a-z]+|xvd[a-z]+|nvme\d+n\d+|mmcblk\d+)$/;
 
-/** Bytes read from (in) and written to (out) the disks, of `/proc/diskstats`. */
+/** Parses the bytes read (in) and written (out) per disk in `/proc/diskstats`. */
 export function parseDiskStats(text: string): DeviceTraffic {
   const found = new Map<string, Traffic>();
   for (const line of text.split('\n')) {
@@ -156,29 +170,29 @@ export function parseDiskStats(text: string): DeviceTraffic {
 }
 
 /**
- * What all devices together moved per second. One that came since, or whose counter began anew, counts from
- * the next look on. Undefined where there is none to compare.
+ * Returns the combined rate of all devices in bytes per second. A device that is new or whose
+ * counter was reset is skipped until the next sample. Undefined if no device has two samples.
  */
 export function trafficPerSecond(
   before: DeviceTraffic,
   now: DeviceTraffic,
-  way: keyof Traffic,
+  direction: keyof Traffic,
   elapsedMs: number,
 ): number | undefined {
   const rates = [...now].flatMap(([name, traffic]) => {
-    const rate = ratePerSecond(before.get(name)?.[way], traffic[way], elapsedMs);
+    const rate = ratePerSecond(before.get(name)?.[direction], traffic[direction], elapsedMs);
     return rate === undefined ? [] : [rate];
   });
   return rates.length === 0 ? undefined : rates.reduce((sum, rate) => sum + rate, 0);
 }
 
-/** What a process itself moved, of `/proc/PID/io`. */
+/** I/O counters of one process, from `/proc/PID/io`. */
 export interface ProcessTraffic {
   readonly diskReadBytes: number;
   readonly diskWrittenBytes: number;
   /**
-   * Read and written, but not from or to a disk: an estimate of the network traffic. Files read from the
-   * page cache and pipes are in it.
+   * Bytes read and written other than disk I/O, as an estimate of network traffic. Includes page
+   * cache reads and pipes.
    */
   readonly otherBytes: number;
 }
@@ -196,7 +210,7 @@ export function parseProcessIo(text: string): ProcessTraffic | undefined {
   return { diskReadBytes, diskWrittenBytes, otherBytes };
 }
 
-/** Change per second of a counter; undefined before the second look, or when it began anew. */
+/** Returns a counter's change per second. Undefined before the second sample or after a reset. */
 export function ratePerSecond(
   before: number | undefined,
   now: number | undefined,
@@ -207,8 +221,8 @@ export function ratePerSecond(
 }
 
 /**
- * The processors as `/proc/cpuinfo` tells of them. x86 names package and core of every thread; others do
- * not, and there every thread counts as a core.
+ * Parses `/proc/cpuinfo`. Only x86 reports the package and core of each thread; on other
+ * architectures every thread counts as a core.
  */
 export function parseCpuInfo(text: string): MachineProfile['cpu'] {
   const blocks = text
@@ -231,15 +245,16 @@ export function parseCpuInfo(text: string): MachineProfile['cpu'] {
 }
 
 /**
- * x86 names every processor. ARM gives numbers, which are looked up as `lscpu` does; the chip of a board
- * stands below the processors, if at all, and is often that of an older board. Others have their own words.
+ * Determines the CPU model. x86 reports a name. ARM reports numeric ids, which are looked up as
+ * `lscpu` does; the SoC name after the processor blocks is only a fallback, because it is often
+ * missing or outdated. Other architectures use their own field names.
  */
 function modelOf(text: string, blocks: readonly ReadonlyMap<string, string>[]): string {
   const [first] = blocks;
   const everything = pairsOf(text, ':');
   const named = ['model name', 'Model Name', 'cpu model', 'uarch', 'cpu']
     .map((field) => first?.get(field))
-    // 32-bit ARM: `ARMv7 Processor rev 4 (v7l)`, whatever it is.
+    // 32-bit ARM reports a generic name such as `ARMv7 Processor rev 4 (v7l)`.
     .find((name) => name !== undefined && !/^(ARM|AArch64)/i.test(name));
   const parts = [...new Set(blocks.map(armPart).filter((part) => part !== undefined))];
   return (
@@ -252,8 +267,10 @@ function modelOf(text: string, blocks: readonly ReadonlyMap<string, string>[]): 
   );
 }
 
-/** Who makes ARM processors, and which, by the numbers in their identification register (MIDR). */
-const armMakers: Readonly<Record<string, readonly [string, Readonly<Record<string, string>>]>> = {
+/** ARM implementer and part names, keyed by their ids in the Main ID Register (MIDR). */
+const armImplementers: Readonly<
+  Record<string, readonly [string, Readonly<Record<string, string>>]>
+> = {
   '0x41': [
     'ARM',
     {
@@ -342,19 +359,21 @@ const armMakers: Readonly<Record<string, readonly [string, Readonly<Record<strin
   '0xc0': ['Ampere', { '0xac3': 'Ampere-1', '0xac4': 'Ampere-1a' }],
 };
 
-/** Maker and part, as a phone has several of; undefined: it is no ARM processor. */
+/**
+ * Returns a core's implementer and part ids, which can differ within one SoC. Undefined if not ARM.
+ */
 function armPart(pairs: ReadonlyMap<string, string>): string | undefined {
   const part = pairs.get('CPU part');
   return part === undefined ? undefined : `${pairs.get('CPU implementer') ?? ''} ${part}`;
 }
 
-function armName(makerAndPart: string): string {
-  const [implementer = '', part = ''] = makerAndPart.toLowerCase().split(' ');
-  const [maker, parts] = armMakers[implementer] ?? ['ARM', {}];
-  return `${maker} ${parts[part] ?? `part ${part}`}`;
+function armName(implementerAndPart: string): string {
+  const [implementer = '', part = ''] = implementerAndPart.toLowerCase().split(' ');
+  const [implementerName, parts] = armImplementers[implementer] ?? ['ARM', {}];
+  return `${implementerName} ${parts[part] ?? `part ${part}`}`;
 }
 
-/** Busy and total CPU time since the start, in ticks, of the first line of `/proc/stat`. */
+/** Busy and total CPU time since boot in ticks, from the first line of `/proc/stat`. */
 export interface CpuTimes {
   readonly busy: number;
   readonly total: number;
@@ -362,7 +381,7 @@ export interface CpuTimes {
 
 export function parseCpuTimes(stat: string): CpuTimes | undefined {
   const [label, ...values] = stat.split('\n', 1)[0]?.trim().split(/\s+/) ?? [];
-  // guest and guest_nice, the ninth and tenth, are part of user and nice.
+  // The ninth and tenth fields (guest and guest_nice) are already included in user and nice.
   const ticks = values.slice(0, 8).map(amountOf);
   if (label !== 'cpu' || ticks.length < 5 || ticks.includes(undefined)) return undefined;
   const total = ticks.reduce<number>((sum, value) => sum + (value ?? 0), 0);

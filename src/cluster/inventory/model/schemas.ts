@@ -1,7 +1,10 @@
 import { limits } from '../../../lib/limits.ts';
 import { type Static, Type } from '../../../lib/schema.ts';
 
-/** What a node tells of its machine and how it is doing: parts of `register`, `heartbeat`, `metrics`. */
+/**
+ * Schemas of the hardware profile and metrics in the `register`, `heartbeat` and `metrics`
+ * messages.
+ */
 
 const text = (max: number) => Type.String({ maxLength: max });
 const Count = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
@@ -11,13 +14,13 @@ const Id = Type.String({ minLength: 1, maxLength: 64, pattern: '^[A-Za-z0-9_-]+$
 
 export const NetworkInterface = Type.Object({
   name: text(64),
-  /** `ethernet`, `wireless`, or what the kernel calls it: `bridge`, `wireguard` … */
+  /** `ethernet`, `wireless`, or the kernel's device type, such as `bridge` or `wireguard`. */
   kind: text(16),
   is_up: Type.Boolean(),
-  /** The default route goes over it. */
+  /** True if the default route uses this interface. */
   is_default: Type.Boolean(),
   addresses: Type.Array(text(64), { maxItems: 32 }),
-  /** Negotiated, and the most that it can do, Mbit/s. */
+  /** Negotiated and maximum speed, in Mbit/s. */
   speed_mbps: Type.Optional(Count),
   speed_max_mbps: Type.Optional(Count),
 });
@@ -40,11 +43,11 @@ export const MachineProfile = Type.Object({
     { maxItems: limits.devicesPerNodeMax },
   ),
   interfaces: Type.Array(NetworkInterface, { maxItems: limits.devicesPerNodeMax }),
-  /** What the system runs in: `kvm`, `docker`, `wsl` …; absent on a real machine. */
+  /** Container or hypervisor type, such as `kvm`, `docker` or `wsl`. Absent on bare metal. */
   virtualization: Type.Optional(text(32)),
-  /** The machine's make: `Raspberry Pi 4 Model B Rev 1.4`. */
+  /** Machine model, such as `Raspberry Pi 4 Model B Rev 1.4`. */
   board: Type.Optional(text(128)),
-  /** Runtimes and tools found on its PATH: `docker`, `python3`, `ffmpeg` … */
+  /** Runtimes and tools found on PATH, such as `docker`, `python3` and `ffmpeg`. */
   tools: Type.Array(text(64), { maxItems: 64 }),
 });
 export type MachineProfile = Static<typeof MachineProfile>;
@@ -53,30 +56,30 @@ export const GpuProcess = Type.Object({
   pid: Count,
   name: text(64),
   memory_bytes: Type.Optional(Count),
-  /** The attempt it belongs to; absent: it is none of Muster's. */
+  /** The attempt that owns the process. Absent if Muster did not start it. */
   task_id: Type.Optional(Id),
   attempt: Type.Optional(Type.Integer({ minimum: 1 })),
 });
 export type GpuProcess = Static<typeof GpuProcess>;
 
 export const Gpu = Type.Object({
-  /** Its number on its node. */
+  /** Index of the GPU on its node. */
   id: Count,
   model: text(128),
   uuid: Type.Optional(text(96)),
   vendor: Type.Optional(Type.Enum(['nvidia', 'amd', 'intel'])),
-  /** `lost`: it was there and is not any more; `no_driver`: nothing can be run on it. Absent: ok. */
+  /** `lost`: the GPU has disappeared. `no_driver`: it has no usable driver. Absent means `ok`. */
   state: Type.Optional(Type.Enum(['ok', 'lost', 'no_driver'])),
-  /** Why it is not ok. */
+  /** The reason if `state` is not `ok`. */
   problem: Type.Optional(text(256)),
   /** PCI address: `0000:af:00.0`. */
   bus: Type.Optional(text(32)),
   driver: Type.Optional(text(64)),
   memory_total_bytes: Type.Optional(Count),
   memory_used_bytes: Type.Optional(Count),
-  /** As measured: less than total − used, since the driver keeps some. */
+  /** Measured value. It is less than total minus used, because the driver reserves some memory. */
   memory_free_bytes: Type.Optional(Count),
-  /** Its memory is the machine's. */
+  /** True if the GPU shares system memory. */
   is_memory_unified: Type.Optional(Type.Boolean()),
   utilization: Type.Optional(Percent),
   /** °C */
@@ -86,10 +89,12 @@ export const Gpu = Type.Object({
   clock_mhz: Type.Optional(Amount),
   clock_max_mhz: Type.Optional(Amount),
   memory_clock_mhz: Type.Optional(Amount),
-  /** `8.9` */
+  /** CUDA compute capability, such as `8.9`. */
   compute_capability: Type.Optional(text(16)),
   is_mig_enabled: Type.Optional(Type.Boolean()),
-  /** Whom its driver lets compute: one process at a time, or nobody. Absent: all. */
+  /**
+   * Whether the driver allows one compute process at a time or none. Absent means no restriction.
+   */
   compute_mode: Type.Optional(Type.Enum(['exclusive', 'prohibited'])),
   pcie: Type.Optional(
     Type.Object({
@@ -105,12 +110,12 @@ export type Gpu = Static<typeof Gpu>;
 
 export const Gpus = Type.Array(Gpu, { maxItems: limits.devicesPerNodeMax });
 
-/** What Muster itself uses on its node. */
+/** Resource usage of Muster itself on the node. */
 export const OwnFootprint = Type.Object({
-  /** Of one core. */
+  /** Percent of one core. */
   cpu_percent: Amount,
   memory_bytes: Count,
-  /** An estimate: what it read and wrote that was no disk. */
+  /** Estimated as all I/O except disk I/O. */
   network_bytes_per_s: Type.Optional(Amount),
   disk_read_bytes_per_s: Type.Optional(Amount),
   disk_write_bytes_per_s: Type.Optional(Amount),
@@ -118,18 +123,18 @@ export const OwnFootprint = Type.Object({
 export type OwnFootprint = Static<typeof OwnFootprint>;
 
 export const SystemMetrics = Type.Object({
-  /** Percent of all CPUs, of memory, of the disk that tasks use. */
+  /** Usage in percent of all CPUs, of memory, and of the disk that tasks use. */
   cpu_usage: Type.Optional(Type.Number()),
   memory_usage: Type.Optional(Type.Number()),
   disk_usage: Type.Optional(Type.Number()),
   load_average: Type.Optional(Type.Array(Type.Number(), { maxItems: 3 })),
-  /** Seconds since the machine started. */
+  /** Seconds since boot. */
   uptime: Type.Optional(Type.Number()),
-  /** °C, of the processor's hottest place. */
+  /** Highest CPU temperature, in °C. */
   temperature: Type.Optional(Type.Number()),
-  /** Charge, percent. */
+  /** Battery charge in percent. */
   battery: Type.Optional(Type.Number()),
-  /** Does it run on mains? Absent: it cannot tell. */
+  /** True if the machine runs on mains power. Absent if unknown. */
   mains: Type.Optional(Type.Boolean()),
   disk_free_bytes: Type.Optional(Count),
   memory_available_bytes: Type.Optional(Count),
@@ -138,7 +143,7 @@ export const SystemMetrics = Type.Object({
   network_out_bytes_per_s: Type.Optional(Amount),
   disk_read_bytes_per_s: Type.Optional(Amount),
   disk_write_bytes_per_s: Type.Optional(Amount),
-  /** Share of the last 10 s in which something waited for it, percent (PSI). */
+  /** Pressure stall information: the percentage of the last 10 s in which some task waited. */
   pressure: Type.Optional(
     Type.Object({
       cpu: Type.Optional(Percent),
@@ -147,23 +152,23 @@ export const SystemMetrics = Type.Object({
     }),
   ),
   muster: Type.Optional(OwnFootprint),
-  /** Local clock less the time servers', seconds. */
+  /** Local time minus NTP server time, in seconds. */
   clock_drift_s: Type.Optional(Type.Number()),
 });
 export type SystemMetrics = Static<typeof SystemMetrics>;
 
-/** What one running attempt uses now. */
+/** Current resource usage of one running attempt. */
 export const AttemptLoad = Type.Object({
   task_id: Id,
   attempt: Type.Integer({ minimum: 1 }),
-  /** Of one core, since the last look. */
+  /** Percent of one core since the previous sample. */
   cpu_percent: Type.Optional(Amount),
   cpu_ms: Type.Optional(Amount),
   memory_bytes: Type.Optional(Count),
 });
 export type AttemptLoad = Static<typeof AttemptLoad>;
 
-/** One look at a node. */
+/** One metrics sample of a node. */
 export const Measurement = {
   system_metrics: SystemMetrics,
   gpus: Type.Optional(Gpus),

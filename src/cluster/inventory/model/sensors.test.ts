@@ -1,8 +1,9 @@
+/** Tests the interpretation of temperature sensors and power supplies. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { hottestOf, parseTermuxBattery, powerOf } from './sensors.ts';
 
-test('the hottest place of the processor counts, not a disk', () => {
+test('uses the hottest CPU sensor and ignores a hotter disk', () => {
   const sensors = [
     { name: 'nvme', text: '71850\n' },
     { name: 'k10temp', text: '52000' },
@@ -11,13 +12,13 @@ test('the hottest place of the processor counts, not a disk', () => {
   assert.equal(hottestOf(sensors), 54.6);
 });
 
-test('without a sensor of the processor the hottest plausible one counts', () => {
+test('falls back to the hottest plausible sensor if there is no CPU sensor', () => {
   const broken = { name: 'acpitz', text: '-273200' };
   assert.equal(hottestOf([{ name: 'acpitz', text: '27800' }, broken]), 27.8);
   assert.equal(hottestOf([broken, { name: 'x', text: 'N/A' }]), undefined);
 });
 
-test('a laptop says its charge and whether it is plugged in', () => {
+test('reports the charge and mains state of a laptop', () => {
   const battery = { type: 'Battery\n', capacity: '87\n', status: 'Discharging\n' };
   assert.deepEqual(powerOf([battery, { type: 'Mains\n', online: '0\n' }]), {
     battery: 87,
@@ -26,12 +27,12 @@ test('a laptop says its charge and whether it is plugged in', () => {
   assert.deepEqual(powerOf([{ ...battery, status: 'Charging' }]), { battery: 87, mains: true });
 });
 
-test('the battery of a mouse is not the machine’s', () => {
+test('ignores the battery of a peripheral', () => {
   const mouse = { type: 'Battery', capacity: '5', status: 'Discharging', scope: 'Device' };
   assert.deepEqual(powerOf([mouse]), {});
 });
 
-test('a desktop is on mains, whatever its ports and adapters say', () => {
+test('a machine without a battery reports no power state', () => {
   const port = { type: 'USB\n', online: '0\n' };
   const adapter = { type: 'Mains\n', online: '0\n' };
   const emptyBay = { type: 'Battery\n', present: '0\n', status: 'Unknown\n', capacity: '0\n' };
@@ -40,7 +41,7 @@ test('a desktop is on mains, whatever its ports and adapters say', () => {
   }
 });
 
-test('two batteries are as one, by their size', () => {
+test('two batteries are weighted by capacity', () => {
   const adapter = { type: 'Mains', online: '0' };
   const inner = { type: 'Battery', capacity: '100', status: 'Unknown', full: '20000000' };
   const outer = { type: 'Battery', capacity: '5', status: 'Discharging', full: '60000000' };
@@ -49,7 +50,7 @@ test('two batteries are as one, by their size', () => {
   assert.equal(powerOf([inner, unknown]).battery, 53);
 });
 
-test('a phone tells by Termux, and nonsense tells nothing', () => {
+test('parses the Termux battery status and ignores invalid input', () => {
   const text = '{"health":"GOOD","percentage":64,"plugged":"UNPLUGGED","status":"DISCHARGING"}';
   assert.deepEqual(parseTermuxBattery(text), { battery: 64, mains: false });
   assert.deepEqual(['', 'null', '[]', '{"percentage":"x"}'].map(parseTermuxBattery), [

@@ -1,22 +1,26 @@
+/** Interprets sysfs readings of temperature sensors, power supplies and Jetson (Tegra) GPUs. */
 import type { MemoryState } from './procfs.ts';
 import type { Gpu } from './schemas.ts';
 import { amountOf, nameOf, numberOf } from './text-fields.ts';
 
-/** One temperature file of sysfs with what says where it is measured. */
+/** A sysfs temperature reading and the name of its sensor. */
 export interface TemperatureSensor {
   /** `x86_pkg_temp`, `coretemp`, `k10temp`, `cpu-thermal`, `nvme` … */
   readonly name: string;
-  /** Thousandths of a degree Celsius, as sysfs has them. */
+  /** The file contents, in thousandths of a degree Celsius. */
   readonly text: string;
 }
 
-/** What measures the processor; others (disks, radios, batteries) count only where none of these is. */
+/** Matches CPU sensors. Other sensors (disks, radios, batteries) are used only if none matches. */
 const processorSensor = /cpu|soc|x86_pkg|coretemp|k10temp|zenpower|core|tctl/i;
-/** Sensors that are not connected say such things. */
+/** Plausible range in °C. Disconnected sensors report values outside it. */
 const coldest = -40;
 const hottest = 150;
 
-/** The hottest place of the processor, °C with one decimal; undefined when nothing plausible is measured. */
+/**
+ * Returns the highest CPU temperature in °C with one decimal, or undefined if no reading is
+ * plausible.
+ */
 export function hottestOf(sensors: readonly TemperatureSensor[]): number | undefined {
   const measured = sensors.flatMap(({ name, text }) => {
     const degrees = (numberOf(text) ?? Number.NaN) / 1000;
@@ -28,34 +32,35 @@ export function hottestOf(sensors: readonly TemperatureSensor[]): number | undef
   return Math.round(10 * Math.max(...counted.map(({ degrees }) => degrees))) / 10;
 }
 
-/** A folder of `/sys/class/power_supply`. */
+/** The files of one directory in `/sys/class/power_supply`. */
 export interface PowerSupply {
   readonly type: string;
   readonly capacity?: string;
   readonly status?: string;
   readonly online?: string;
-  /** `Device`: the battery of a mouse or a keyboard. */
+  /** `Device` for the battery of a peripheral such as a mouse or keyboard. */
   readonly scope?: string;
-  /** `0`: an empty bay. */
+  /** `0` for an empty battery bay. */
   readonly present?: string;
-  /** What it holds when it is full: `energy_full`, or `charge_full`. */
+  /** Capacity when full, from `energy_full` or `charge_full`. */
   readonly full?: string;
 }
 
 export interface PowerState {
-  /** Charge, percent. */
+  /** Battery charge in percent. */
   readonly battery?: number;
-  /** Does it run on mains? */
+  /** True if the machine runs on mains power. */
   readonly mains?: boolean;
 }
 
 /**
- * Battery and mains; several batteries are as one, each counted by its size. A machine without a battery says
- * nothing: it is on mains, whatever is plugged into its ports.
+ * Returns the battery charge and mains state. Multiple batteries are weighted by capacity. The
+ * result is empty for a machine without a battery, which must be on mains whatever its ports
+ * report.
  */
 export function powerOf(supplies: readonly PowerSupply[]): PowerState {
-  const own = supplies.filter((supply) => nameOf(supply.scope) !== 'Device');
-  const ofType = (type: RegExp) => own.filter((supply) => type.test(supply.type.trim()));
+  const systemSupplies = supplies.filter((supply) => nameOf(supply.scope) !== 'Device');
+  const ofType = (type: RegExp) => systemSupplies.filter((supply) => type.test(supply.type.trim()));
   const batteries = ofType(/^(Battery|UPS)$/).filter(({ present }) => present?.trim() !== '0');
   if (batteries.length === 0) return {};
   const charge = chargeOf(batteries);
@@ -68,21 +73,23 @@ export function powerOf(supplies: readonly PowerSupply[]): PowerState {
   };
 }
 
-/** Percent, of all of them together. */
+/** Returns the combined charge in percent. */
 function chargeOf(batteries: readonly PowerSupply[]): number | undefined {
   const known = batteries.flatMap(({ capacity, full }) => {
     const charge = amountOf(capacity);
     return charge === undefined ? [] : [{ charge, full: amountOf(full) ?? 0 }];
   });
   if (known.length === 0) return undefined;
-  // Where one does not tell its size, all count the same.
+  // If any battery does not report its capacity, weight them all equally.
   const sizes = known.map(({ full }) => (known.every((each) => each.full > 0) ? full : 1));
   const whole = sizes.reduce((sum, size) => sum + size, 0);
   const held = known.reduce((sum, { charge }, index) => sum + charge * (sizes[index] ?? 0), 0);
   return Math.min(100, Math.round(held / whole));
 }
 
-/** The JSON of `termux-battery-status`, for phones whose sysfs is closed to apps. */
+/**
+ * Parses the JSON output of `termux-battery-status`, for phones on which apps cannot read sysfs.
+ */
 export function parseTermuxBattery(text: string): PowerState {
   try {
     const value: unknown = JSON.parse(text);
@@ -99,21 +106,24 @@ export function parseTermuxBattery(text: string): PowerState {
   }
 }
 
-/** The files of a Jetson's GPU, which is part of the chip and not on a bus: no NVML, no memory of its own. */
+/**
+ * Sysfs files of a Jetson GPU. It is integrated in the SoC, with no PCI bus, NVML or dedicated
+ * memory.
+ */
 export interface TegraFiles {
-  /** `load` of its device, thousandths. */
+  /** The device's `load` file, in thousandths. */
   readonly load?: string | undefined;
-  /** `cur_freq` and `max_freq` of its devfreq, Hz. */
+  /** The devfreq `cur_freq` and `max_freq` files, in Hz. */
   readonly cur_freq?: string | undefined;
   readonly max_freq?: string | undefined;
-  /** Of the thermal zone `GPU-therm` or `gpu-thermal`, thousandths of °C. */
+  /** Temperature of the `GPU-therm` or `gpu-thermal` zone, in thousandths of °C. */
   readonly temp?: string | undefined;
 }
 
-/** Devices of `/sys/class/devfreq` that are the GPU: Nano and TX1, TX2, Xavier, Orin, and by its own name. */
+/** Matches GPUs in `/sys/class/devfreq`: the generic name, Nano and TX1, TX2, Xavier and Orin. */
 export const tegraDevice = /(^|\.)(gpu|gm20b|gp10b|gv11b|ga10b)$/;
 
-/** CUDA compute capability by the name of the device, as NVIDIA lists them. */
+/** CUDA compute capability by device name, as listed by NVIDIA. */
 const capabilities: Readonly<Record<string, string>> = {
   gm20b: '5.3',
   gp10b: '6.2',
@@ -122,8 +132,8 @@ const capabilities: Readonly<Record<string, string>> = {
 };
 
 /**
- * The GPU of a Jetson, after NVIDIA's documentation of its sysfs; no capture of a real one was at hand.
- * @param device its name in `/sys/class/devfreq`, e.g. `17000000.ga10b`
+ * Parses a Jetson GPU. Based on NVIDIA's sysfs documentation; not verified against real hardware.
+ * @param device Its name in `/sys/class/devfreq`, such as `17000000.ga10b`.
  */
 export function parseTegraGpu(
   device: string,
@@ -139,7 +149,7 @@ export function parseTegraGpu(
   return {
     id: 0,
     model: `${board} GPU`.slice(0, 128),
-    // CUDA knows this one only by its number.
+    // CUDA identifies this GPU only by its index.
     uuid: 'TEGRA-0',
     vendor: 'nvidia',
     state: 'ok',

@@ -1,3 +1,4 @@
+/** Tests parsing of the sysfs files of Jetson GPUs. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { parseTegraGpu, tegraDevice } from './sensors.ts';
@@ -9,7 +10,7 @@ const memory = {
   swapUsedBytes: 0,
 };
 
-test('a Jetson’s GPU shares the memory of the machine', () => {
+test('a Jetson GPU shares system memory', () => {
   const files = { load: '253\n', cur_freq: '306000000\n', max_freq: '1020000000', temp: '48562' };
   assert.deepEqual(parseTegraGpu('17000000.ga10b', 'NVIDIA Jetson Orin Nano', memory, files), {
     id: 0,
@@ -29,12 +30,12 @@ test('a Jetson’s GPU shares the memory of the machine', () => {
   });
 });
 
-test('what a Jetson does not show is absent', () => {
+test('omits values whose files are missing', () => {
   const gpu = parseTegraGpu('57000000.gpu', 'Jetson Nano', undefined, {});
   assert.deepEqual([gpu.memory_total_bytes, gpu.utilization], [undefined, undefined]);
 });
 
-test('the GPU is told from the other devices with a frequency', () => {
+test('distinguishes the GPU from other devfreq devices', () => {
   const names = ['17000000.ga10b', '57000000.gpu', '17000000.gv11b', 'gpu'];
   assert.ok(names.every((name) => tegraDevice.test(name)));
   assert.ok(!['ufshc', '15340000.vic', 'nvdec', 'mygpux'].some((name) => tegraDevice.test(name)));

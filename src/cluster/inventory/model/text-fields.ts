@@ -1,11 +1,14 @@
-/** Small readers of the kernel's text files. All of them are total: what is not as expected is undefined. */
+/**
+ * Helpers for parsing kernel text files. They never throw, and return undefined for unexpected
+ * input.
+ */
 
-/** Longest name of a model, device or tool that is passed on. */
+/** Maximum length of a model, device or tool name. */
 const nameLengthMax = 128;
 
-/** The first line, trimmed and bounded; undefined when there is nothing in it. */
+/** Returns the first line, trimmed and truncated, or undefined if it is empty. */
 export function nameOf(text: string | undefined): string | undefined {
-  // A device tree's strings end with NUL.
+  // Device tree strings are NUL-terminated.
   const line = text
     ?.split(/[\n\0]/, 1)[0]
     ?.trim()
@@ -13,14 +16,16 @@ export function nameOf(text: string | undefined): string | undefined {
   return line === undefined || line === '' ? undefined : line;
 }
 
-/** The whole text as one finite number; undefined when it is none (`N/A`, `[Not Supported]`, empty). */
+/**
+ * Parses the whole text as a finite number. Undefined for `N/A`, `[Not Supported]`, empty text etc.
+ */
 export function numberOf(text: string | undefined): number | undefined {
   const trimmed = text?.trim() ?? '';
   if (!/^-?\d{1,20}(\.\d{1,20})?$/.test(trimmed)) return undefined;
   return Number(trimmed);
 }
 
-/** The same, and not negative: sysfs says -1 for what it does not know. */
+/** Like `numberOf`, but rejects negative values, because sysfs uses -1 for unknown. */
 export function amountOf(text: string | undefined): number | undefined {
   const value = numberOf(text);
   return value === undefined || value < 0 || !Number.isSafeInteger(Math.floor(value))
@@ -28,23 +33,23 @@ export function amountOf(text: string | undefined): number | undefined {
     : value;
 }
 
-/** An amount of so many bytes each; undefined when it is none, or more than numbers can count. */
+/** Converts a count of `unitBytes` units to bytes. Undefined if invalid or not a safe integer. */
 export function bytesOf(text: string | undefined, unitBytes: number): number | undefined {
   const bytes = Math.round((amountOf(text) ?? Number.NaN) * unitBytes);
   return Number.isSafeInteger(bytes) ? bytes : undefined;
 }
 
-/** `part` of `whole` in percent with one decimal; 0 of nothing. */
+/** Returns `part` as a percentage of `whole` with one decimal, or 0 if `whole` is 0. */
 export function percentOf(part: number, whole: number): number {
   return whole > 0 ? Math.round((1000 * part) / whole) / 10 : 0;
 }
 
-/** The fields of a whitespace-separated line. */
+/** Splits a line at white space. */
 export function fieldsOf(line: string): string[] {
   return line.trim().split(/\s+/);
 }
 
-/** `name: value` or `NAME=value` lines as a map; the first of equal names counts. */
+/** Parses `name: value` or `NAME=value` lines into a map. The first occurrence of a name wins. */
 export function pairsOf(text: string, separator: ':' | '='): ReadonlyMap<string, string> {
   const pairs = new Map<string, string>();
   for (const line of text.split('\n')) {

@@ -1,3 +1,4 @@
+/** Tests the detection of containers and their network mode. */
 import assert from 'node:assert/strict';
 import { rm } from 'node:fs/promises';
 import { test } from 'node:test';
@@ -6,15 +7,15 @@ import { testTree } from '../testing/file-tree.ts';
 import { containerOf, hasContainerNetwork } from './machine-profile.ts';
 
 const lo = { 'sys/class/net/lo/ifindex': '1\n', 'sys/class/net/lo/iflink': '1\n' };
-const cable = {
+const veth = {
   'sys/class/net/eth0/ifindex': '6\n',
   'sys/class/net/eth0/iflink': '7\n',
   'sys/class/net/eth0/uevent': 'INTERFACE=eth0\nIFINDEX=6\n',
 };
-const macvlan = { ...cable, 'sys/class/net/eth0/uevent': 'DEVTYPE=macvlan\nINTERFACE=eth0\n' };
+const macvlan = { ...veth, 'sys/class/net/eth0/uevent': 'DEVTYPE=macvlan\nINTERFACE=eth0\n' };
 const bridge = { 'sys/class/net/docker0/ifindex': '3\n', 'sys/class/net/docker0/iflink': '3\n' };
 
-async function look(tree: Readonly<Record<string, string>>) {
+async function detect(tree: Readonly<Record<string, string>>) {
   const root = await testTree(tree);
   const files = new KernelFiles(root);
   const seen = [await containerOf(files), await hasContainerNetwork(files)];
@@ -22,11 +23,11 @@ async function look(tree: Readonly<Record<string, string>>) {
   return seen;
 }
 
-test('a container on a network of its engine is told from one on that of its machine', async () => {
+test('distinguishes a container on an engine network from one on the host network', async () => {
   const docker = { '.dockerenv': '', ...lo };
-  assert.deepEqual(await look({ ...docker, ...cable }), ['docker', true]);
-  assert.deepEqual(await look({ ...docker, ...cable, ...bridge }), ['docker', false]);
-  assert.deepEqual(await look({ ...docker, ...macvlan }), ['docker', false]);
-  assert.deepEqual(await look({ ...docker }), ['docker', false]);
-  assert.deepEqual(await look({ ...lo, ...cable }), [undefined, false]);
+  assert.deepEqual(await detect({ ...docker, ...veth }), ['docker', true]);
+  assert.deepEqual(await detect({ ...docker, ...veth, ...bridge }), ['docker', false]);
+  assert.deepEqual(await detect({ ...docker, ...macvlan }), ['docker', false]);
+  assert.deepEqual(await detect({ ...docker }), ['docker', false]);
+  assert.deepEqual(await detect({ ...lo, ...veth }), [undefined, false]);
 });

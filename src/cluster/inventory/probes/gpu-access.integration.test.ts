@@ -1,3 +1,6 @@
+/**
+ * Tests the device files and environment variables that give a process access to its reserved GPUs.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Gpu } from '../model/schemas.ts';
@@ -16,7 +19,7 @@ const files = (bus: string) => ({
   renderNode: `renderD${bus.slice(3)}`,
 });
 
-test('a process sees the GPU that is reserved for it and no other', () => {
+test('a process gets access only to its reserved GPU', () => {
   assert.deepEqual(gpuAccess([nvidia(0), nvidia(1)], ['GPU-1'], files), {
     devices: [
       '/dev/nvidia1',
@@ -34,7 +37,7 @@ test('a process sees the GPU that is reserved for it and no other', () => {
   });
 });
 
-test('a process without GPUs is told that there are none', () => {
+test('all GPUs are hidden from a process without a reservation', () => {
   const { devices, env } = gpuAccess([nvidia(0), amd(1, 'GPU-9')], [], files);
   assert.deepEqual(devices, []);
   const none = {
@@ -45,30 +48,30 @@ test('a process without GPUs is told that there are none', () => {
   assert.deepEqual(env, { ...none, ROCR_VISIBLE_DEVICES: '' });
 });
 
-test('CUDA is given numbers, which are places on the bus, or in a sandbox among its own', () => {
+test('CUDA gets indices in bus order, or relative to the visible GPUs in a sandbox', () => {
   const all = [{ ...nvidia(0), bus: 'bus9' }, amd(1, 'GPU-9'), nvidia(2), nvidia(3)];
-  const places = (uuids: readonly string[], seesAll: boolean) =>
+  const visibleDevices = (uuids: readonly string[], seesAll: boolean) =>
     gpuAccess(all, uuids, files, seesAll).env['CUDA_VISIBLE_DEVICES'];
-  assert.equal(places(['GPU-0', 'GPU-3'], true), '2,1');
-  assert.equal(places(['GPU-0', 'GPU-3'], false), '0,1');
-  assert.equal(places([], true), '');
-  // Nobody knows whether CUDA counts it.
+  assert.equal(visibleDevices(['GPU-0', 'GPU-3'], true), '2,1');
+  assert.equal(visibleDevices(['GPU-0', 'GPU-3'], false), '0,1');
+  assert.equal(visibleDevices([], true), '');
+  // CUDA may or may not count a lost GPU, so the UUID is used instead.
   all.push({ ...nvidia(4), state: 'lost' });
-  assert.equal(places(['GPU-3'], true), 'GPU-3');
+  assert.equal(visibleDevices(['GPU-3'], true), 'GPU-3');
 });
 
-test('a task never runs without a GPU that was reserved for it', () => {
+test('access fails if a reserved GPU is lost or missing', () => {
   const lost = { ...nvidia(0), state: 'lost', problem: 'GPU is lost' } as const;
   const unavailable = { code: 'UNAVAILABLE', details: 'GPU is lost' };
   assert.throws(() => gpuAccess([lost], ['GPU-0'], files), unavailable);
   assert.throws(() => gpuAccess([nvidia(1)], ['GPU-0'], files), { code: 'UNAVAILABLE' });
 });
 
-test('on a machine without GPUs nothing is said about them', () => {
+test('no variables are set on a machine without GPUs', () => {
   assert.deepEqual(gpuAccess([], [], files), { devices: [], env: {} });
 });
 
-test('an AMD card is named by its own number, or by its place', () => {
+test('an AMD GPU is selected by its UUID or its index', () => {
   const all = [amd(0, 'GPU-abc'), amd(1, 'PCI-0000:09:00.0')];
   const { devices, env } = gpuAccess(all, ['GPU-abc', 'PCI-0000:09:00.0'], files);
   assert.equal(env['ROCR_VISIBLE_DEVICES'], 'GPU-abc,1');

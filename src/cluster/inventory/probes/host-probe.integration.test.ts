@@ -1,3 +1,4 @@
+/** Tests `HostProbe` against fake procfs and sysfs trees. */
 import assert from 'node:assert/strict';
 import { rm, writeFile } from 'node:fs/promises';
 import { type networkInterfaces, tmpdir } from 'node:os';
@@ -14,7 +15,7 @@ after(async () => {
   await Promise.all(directories.map((directory) => rm(directory, { recursive: true })));
 });
 
-/** A machine made of these files, with a clock that is moved by hand. */
+/** Starts a probe on the given files, with a manual clock. */
 async function machine(files: Readonly<Record<string, string>>) {
   const directory = await testTree(files);
   directories.push(directory);
@@ -26,7 +27,7 @@ async function machine(files: Readonly<Record<string, string>>) {
   return { probe, directory, time };
 }
 
-/** Files as a Raspberry Pi 4 and a Dell server have them; lines that do not matter are left out. */
+/** Files of a Raspberry Pi 4, without the irrelevant lines. */
 const raspberry = {
   'etc/os-release': 'PRETTY_NAME="Raspbian GNU/Linux 12"\nID=raspbian\nVERSION_ID="12"\n',
   'proc/sys/kernel/osrelease': '6.1.0-rpi7-rpi-v8\n',
@@ -49,7 +50,7 @@ const raspberry = {
   'sys/class/thermal/thermal_zone0/temp': '48199\n',
 };
 
-test('a Raspberry Pi is known by its files', async () => {
+test('reads the profile and metrics of a Raspberry Pi', async () => {
   const { probe } = await machine(raspberry);
   assert.deepEqual(probe.machine(), {
     os: { id: 'raspbian', name: 'Raspbian GNU/Linux 12', version: '12' },
@@ -69,7 +70,7 @@ test('a Raspberry Pi is known by its files', async () => {
   assert.deepEqual([temperature, memory], [48.2, 50]);
 });
 
-test('a laptop in a container says so, and tells its charge', async () => {
+test('reports the container type and battery charge on a laptop', async () => {
   const { probe } = await machine({
     'sys/class/dmi/id/sys_vendor': 'LENOVO\n',
     'sys/class/dmi/id/product_name': '20W0003AGE\n',
@@ -90,7 +91,7 @@ test('a laptop in a container says so, and tells its charge', async () => {
   assert.deepEqual([battery, mains, temperature], [81, false, 61]);
 });
 
-test('in a container the memory is what it may have, and what of that is free', async () => {
+test('memory is capped by the cgroup limit in a container', async () => {
   const { probe } = await machine({
     'proc/meminfo': 'MemTotal: 24683728 kB\nMemAvailable: 20000000 kB\n',
     'proc/self/mounts': 'cgroup2 /sys/fs/cgroup cgroup2 ro 0 0\n',
@@ -103,7 +104,7 @@ test('in a container the memory is what it may have, and what of that is free', 
   assert.deepEqual([usage, free], [75, 2 ** 29]);
 });
 
-test('the cache of ZFS is free for who needs it', async () => {
+test('the ZFS ARC counts as available memory', async () => {
   const { probe } = await machine({
     'proc/meminfo': 'MemTotal: 65843200 kB\nMemFree: 2100000 kB\nMemAvailable: 2600000 kB\n',
     'proc/spl/kstat/zfs/arcstats':
@@ -114,7 +115,7 @@ test('the cache of ZFS is free for who needs it', async () => {
   assert.equal((await probe.metrics()).memory_usage, 22.7);
 });
 
-test('shares and rates are those of the time between two looks', async () => {
+test('usage and rates cover the time between two samples', async () => {
   const write = (directory: string, busy: number, idle: number, bytes: number) =>
     Promise.all([
       writeFile(join(directory, 'proc/stat'), `cpu  ${busy} 0 0 ${idle} 0 0 0 0\n`),
@@ -138,7 +139,7 @@ test('shares and rates are those of the time between two looks', async () => {
   assert.equal(second.disk_read_bytes_per_s, 2048);
 });
 
-test('traffic counts once, however many interfaces it passes', async () => {
+test('traffic through stacked interfaces is counted once', async () => {
   const names = ['enp1s0', 'enp1s0.20', 'home-net', 'office-vpn'];
   const write = (directory: string, bytes: number) =>
     writeFile(
@@ -159,22 +160,22 @@ test('traffic counts once, however many interfaces it passes', async () => {
   assert.equal((await probe.metrics()).network_in_bytes_per_s, 2000);
 });
 
-test('the share of busy processors is one, also when the kernel’s counters go back', async () => {
+test('CPU usage stays within range when the kernel counters decrease', async () => {
   const { probe, directory, time } = await machine({
     'proc/stat': 'cpu 1000 0 0 5000 900 0 0 0\n',
   });
-  const look = async (stat: string) => {
+  const sample = async (stat: string) => {
     time.nowMs += 1000;
     await writeFile(join(directory, 'proc/stat'), stat);
     return (await probe.metrics()).cpu_usage;
   };
   await probe.metrics();
-  assert.equal(await look('cpu 1100 0 0 5000 850 0 0 0\n'), 100);
-  assert.equal(await look('cpu 200 0 0 5951 850 0 0 0\n'), undefined);
-  assert.equal(await look('cpu 250 0 0 6001 850 0 0 0\n'), 50);
+  assert.equal(await sample('cpu 1100 0 0 5000 850 0 0 0\n'), 100);
+  assert.equal(await sample('cpu 200 0 0 5951 850 0 0 0\n'), undefined);
+  assert.equal(await sample('cpu 250 0 0 6001 850 0 0 0\n'), 50);
 });
 
-test('what AMD adds to the temperature of some processors is not counted', async () => {
+test('ignores the offset Tctl temperature of AMD CPUs', async () => {
   const chip = 'sys/class/hwmon/hwmon0';
   const { probe } = await machine({
     [`${chip}/name`]: 'k10temp\n',
@@ -186,18 +187,18 @@ test('what AMD adds to the temperature of some processors is not counted', async
   assert.equal((await probe.metrics()).temperature, 50);
 });
 
-test('a disk is full when there is no room but what is kept for root', () => {
+test('a disk is full when only the root reservation is left', () => {
   const disk = { frsize: 4096, blocks: 1000, bfree: 200, bavail: 100, files: 0, ffree: 0 };
   assert.deepEqual(diskSpaceOf(disk, true), { freeBytes: 409_600, usagePercent: 88.9 });
   const full = { ...disk, bfree: 50, bavail: 0 };
   assert.deepEqual(diskSpaceOf(full, true), { freeBytes: 0, usagePercent: 100 });
-  // As the kernel says -10.
+  // The kernel's unsigned representation of -10.
   const less = { ...full, bavail: 2 ** 64 - 10 };
   assert.deepEqual(diskSpaceOf(less, true), { freeBytes: 0, usagePercent: 100 });
   assert.equal(diskSpaceOf(disk, false).freeBytes, 0);
 });
 
-test('disks are those that one could hold in a hand, each once', async () => {
+test('lists each physical disk once and omits virtual devices', async () => {
   const disk = (name: string) => ({
     [`sys/block/${name}/size`]: '1000000\n',
     [`sys/block/${name}/device/model`]: 'x\n',
@@ -225,7 +226,7 @@ test('disks are those that one could hold in a hand, each once', async () => {
   );
 });
 
-test('on a host of many containers the cards are told of first', async () => {
+test('physical interfaces survive truncation on a host with many bridges', async () => {
   const bridges = Array.from({ length: 300 }, (_, index) => `br-${1000 + index}`);
   const { probe } = await machine({
     ...Object.fromEntries(bridges.map((name) => [`sys/class/net/${name}/operstate`, 'up\n'])),
@@ -240,7 +241,7 @@ test('on a host of many containers the cards are told of first', async () => {
   );
 });
 
-test('on a host of many bridges the addresses of its cards are told of first', async () => {
+test('addresses of physical interfaces come first on a host with many bridges', async () => {
   const names = [
     ...Array.from({ length: 70 }, (_, at) => `br-${at}`),
     ...['docker0', 'lab0', 'eno1', 'vmbr0', 'lo'],
@@ -254,16 +255,16 @@ test('on a host of many bridges the addresses of its cards are told of first', a
     'br-0/lower_veth1/uevent': '',
     'lab0/uevent': '',
   });
-  // Nothing else of an address is looked at.
-  const told = externalAddresses(found as ReturnType<typeof networkInterfaces>, directory);
-  assert.equal(told.length, 64);
+  // `externalAddresses` needs no other fields.
+  const addresses = externalAddresses(found as ReturnType<typeof networkInterfaces>, directory);
+  assert.equal(addresses.length, 64);
   assert.deepEqual(
-    told.slice(0, 4).map(({ address }) => address),
+    addresses.slice(0, 4).map(({ address }) => address),
     ['eno1', 'vmbr0', 'lab0', 'br-0'],
   );
 });
 
-test('a machine that shows nothing is measured as far as Node knows it', async () => {
+test('falls back to the os module when no kernel files exist', async () => {
   const { probe } = await machine({});
   assert.equal(probe.machine().cpu.threads > 0, true);
   assert.equal(
@@ -275,7 +276,7 @@ test('a machine that shows nothing is measured as far as Node knows it', async (
   assert.equal(metrics.temperature, undefined);
 });
 
-test('hostile names come out short and as one line', async () => {
+test('hostile names are truncated to one short line', async () => {
   const evil = `\u001b[31m${'x'.repeat(5000)}\nsecond`;
   const { probe } = await machine({
     'etc/os-release': `PRETTY_NAME="${evil}"\n`,

@@ -1,3 +1,6 @@
+/**
+ * The `Probe` adapter for the real host, and discovery of its local addresses and network domain.
+ */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { arch, hostname, networkInterfaces, platform } from 'node:os';
 import { join } from 'node:path';
@@ -17,15 +20,18 @@ import { readMachineProfile } from './machine-profile.ts';
 import { SensorFiles } from './sensor-files.ts';
 
 export interface HostProbeDeps {
-  /** The folder on whose disk tasks work. */
+  /** A directory on the disk that tasks use. */
   readonly directory: string;
   readonly clock: Clock;
   readonly env: Readonly<Record<string, string | undefined>>;
-  /** Default: those of this machine. */
+  /** Defaults to the real kernel files. */
   readonly files?: KernelFiles;
 }
 
-/** This machine, by the kernel's files where there are such, and by what Node knows elsewhere. */
+/**
+ * Probes the host through kernel files, and falls back to Node's `os` module where they are
+ * missing.
+ */
 export class HostProbe implements Probe {
   readonly #deps: HostProbeDeps;
   readonly #files: KernelFiles;
@@ -55,7 +61,7 @@ export class HostProbe implements Probe {
   }
 
   machine(): MachineProfile {
-    if (!this.#machine) throw new Error('the probe is started before it is asked');
+    if (!this.#machine) throw new Error('the probe must be started before its profile is read');
     return this.#machine;
   }
 
@@ -69,18 +75,18 @@ export class HostProbe implements Probe {
 }
 
 /**
- * Addresses that other machines may reach, one per interface and family. A host of many containers has
- * hundreds of bridges: cards and what stands on them come first.
- * @param directory where Linux tells of interfaces
+ * Lists the addresses that other machines may be able to reach. Physical interfaces and those built
+ * on them come first, because a container host can have hundreds of bridges.
+ * @param directory The sysfs directory of network interfaces.
  */
 export function externalAddresses(
   interfaces = networkInterfaces(),
   directory = interfaceDirectory,
 ): { name: string; address: string }[] {
   const found = Object.entries(interfaces).map(([name, addresses = []]) => {
-    const outer = addresses.filter(({ internal, scopeid = 0 }) => !internal && scopeid === 0);
-    const rank = leadsOut(join(directory, name)) ? 0 : innerNames.test(name) ? 2 : 1;
-    return { rank, addresses: outer.map(({ address }) => ({ name, address })) };
+    const external = addresses.filter(({ internal, scopeid = 0 }) => !internal && scopeid === 0);
+    const rank = isBackedByHardware(join(directory, name)) ? 0 : innerNames.test(name) ? 2 : 1;
+    return { rank, addresses: external.map(({ address }) => ({ name, address })) };
   });
   return found
     .toSorted((a, b) => a.rank - b.rank)
@@ -88,15 +94,15 @@ export function externalAddresses(
     .slice(0, limits.devicesPerNodeMax);
 }
 
-/** Is it a card, or something on one, as a bond or the bridge of virtual machines? */
-function leadsOut(directory: string): boolean {
+/** Returns true for a physical interface, or for one built on it, such as a bond or a VM bridge. */
+function isBackedByHardware(directory: string): boolean {
   if (existsSync(join(directory, 'device'))) return true;
   if (!existsSync(directory)) return false;
   const lower = readdirSync(directory).filter((name) => name.startsWith('lower_'));
   return lower.some((name) => existsSync(join(directory, name, 'device')));
 }
 
-/** As the system shows it, and the settings say. */
+/** Determines the local addresses, host name and domain from the system and the configuration. */
 export function whereaboutsOf(config: Config): Whereabouts {
   const bind = textOf(config, 'bind');
   const isWildcard = bind === '0.0.0.0' || bind === '::';
@@ -110,7 +116,8 @@ export function whereaboutsOf(config: Config): Whereabouts {
       return addresses.length > 0 ? addresses : ['127.0.0.1'];
     },
     vouchable() {
-      // Those that others reach first, should there be too many. Browsers come by IPv6, too.
+      // Put reachable addresses first in case the list is truncated. Include IPv6, which browsers
+      // also use.
       const all = isWildcard ? externalAddresses().map(({ address }) => address) : [];
       const addresses = new Set([...reachable(), ...all]);
       return [...addresses].filter(isPermittedAddress).slice(0, limits.nodeAddressesMax);
@@ -122,27 +129,27 @@ export function whereaboutsOf(config: Config): Whereabouts {
   };
 }
 
-/** IPv4 before IPv6, real interfaces before those of containers. */
+/** Sorts IPv4 before IPv6, and omits container interfaces if there are any others. */
 function bestFirst(all: ReturnType<typeof externalAddresses>): readonly string[] {
-  const outer = all.filter(({ name }) => !innerNames.test(name));
-  const chosen = (outer.length > 0 ? outer : all).map(({ address }) => address);
+  const external = all.filter(({ name }) => !innerNames.test(name));
+  const chosen = (external.length > 0 ? external : all).map(({ address }) => address);
   return chosen.toSorted((a, b) => Number(a.includes(':')) - Number(b.includes(':')));
 }
 
 /**
- * What the network around calls itself: its router tells that with the address, and the resolver keeps it.
- * Null where it says nothing, or a domain of the internet, which is not the network's alone.
+ * Returns the local network's domain, which usually comes from DHCP through resolv.conf. Returns
+ * null if there is none, or if it is a public domain that the network does not own exclusively.
  */
 export function networkDomain(resolverFile = '/etc/resolv.conf', host = hostname()): string | null {
   let settings = '';
   try {
     settings = readFileSync(resolverFile, 'utf8');
   } catch {
-    // Phones have none.
+    // Phones have no resolv.conf.
   }
-  const told = [...settings.matchAll(/^(?:search|domain)\s+(.*)$/gm)].flatMap(([, domains = '']) =>
-    domains.trim().toLowerCase().split(/\s+/),
+  const searchDomains = [...settings.matchAll(/^(?:search|domain)\s+(.*)$/gm)].flatMap(
+    ([, domains = '']) => domains.trim().toLowerCase().split(/\s+/),
   );
-  const domains = [...told, host.toLowerCase().replace(/^[^.]*\.?/, '')];
+  const domains = [...searchDomains, host.toLowerCase().replace(/^[^.]*\.?/, '')];
   return domains.map((domain) => domain.replace(/\.$/, '')).find(isPrivateDomain) ?? null;
 }

@@ -1,3 +1,4 @@
+/** Reads the host's network interfaces from sysfs and `ethtool`. */
 import { execFile } from 'node:child_process';
 import { networkInterfaces } from 'node:os';
 import { promisify } from 'node:util';
@@ -12,15 +13,15 @@ import {
 import type { NetworkInterface } from '../model/schemas.ts';
 
 const run = promisify(execFile);
-const ethtoolMs = 5000;
+const ethtoolTimeoutMs = 5000;
 
-/** The network interfaces of this machine, those of containers and the loopback left out. */
+/** Lists the network interfaces, excluding loopback and container interfaces. */
 export async function readInterfaces(files: KernelFiles): Promise<NetworkInterface[]> {
   const preferred = parseDefaultInterface((await files.read('proc/net/route')) ?? '');
   const names = (await files.list('sys/class/net')).filter((name) => !/^(lo|veth|ifb)/.test(name));
-  const cards = await networkCards(files);
-  // A host of many containers has hundreds of bridges and taps: what leads out of it comes first.
-  const rank = (name: string) => (name === preferred ? 0 : cards.has(name) ? 1 : 2);
+  const physical = await networkCards(files);
+  // A container host can have hundreds of bridges and taps, so prefer the external interfaces.
+  const rank = (name: string) => (name === preferred ? 0 : physical.has(name) ? 1 : 2);
   const chosen = names
     .toSorted((a, b) => rank(a) - rank(b))
     .slice(0, limits.devicesPerNodeMax)
@@ -28,24 +29,24 @@ export async function readInterfaces(files: KernelFiles): Promise<NetworkInterfa
   const found = await Promise.all(
     chosen.map((name) => readInterface(files, name, name === preferred)),
   );
-  // Where sysfs is closed to us (Android), Node still knows those with an address.
+  // If sysfs is inaccessible (Android), Node can still list the interfaces that have an address.
   return found.length > 0 ? found : addressedInterfaces();
 }
 
 /**
- * The interfaces that are hardware, and stand on no other: bridges, VLANs, VPNs and bonds carry the same
- * bytes again, and so do the ports of a switch on the board.
+ * Returns the physical interfaces that are not stacked on another one. Bridges, VLANs, VPNs, bonds
+ * and on-board switch ports would count the same traffic twice.
  */
 export async function networkCards(files: KernelFiles): Promise<ReadonlySet<string>> {
   const directory = 'sys/class/net';
   const names = await files.list(directory);
-  const areCards = await Promise.all(
+  const arePhysical = await Promise.all(
     names.map(async (name) => {
       if (!(await files.exists(`${directory}/${name}/device`))) return false;
       return !(await files.list(`${directory}/${name}`)).some((file) => file.startsWith('lower_'));
     }),
   );
-  return new Set(names.filter((_, index) => areCards[index]));
+  return new Set(names.filter((_, index) => arePhysical[index]));
 }
 
 async function readInterface(
@@ -62,23 +63,26 @@ async function readInterface(
     files.exists(at('device')),
   ]);
   const kind = interfaceKind({ name, isWireless, hasDevice, uevent });
-  const now = parseLinkSpeed(speed);
-  const most = kind === 'ethernet' ? ((await fastestMode(name)) ?? now) : undefined;
+  const currentMbps = parseLinkSpeed(speed);
+  const maxMbps = kind === 'ethernet' ? ((await fastestMode(name)) ?? currentMbps) : undefined;
   return {
     name: name.slice(0, 64),
     kind,
     is_up: state?.trim() === 'up',
     is_default: isDefault,
     addresses: addressesOf(name),
-    ...(now === undefined ? {} : { speed_mbps: now }),
-    ...(most === undefined ? {} : { speed_max_mbps: most }),
+    ...(currentMbps === undefined ? {} : { speed_mbps: currentMbps }),
+    ...(maxMbps === undefined ? {} : { speed_max_mbps: maxMbps }),
   };
 }
 
-/** Asked once when the node starts: what a card can do does not change. */
+/** Returns the maximum link speed. It never changes, so it is read only at startup. */
 async function fastestMode(name: string): Promise<number | undefined> {
   try {
-    const { stdout } = await run('ethtool', [name], { timeout: ethtoolMs, maxBuffer: 1 << 16 });
+    const { stdout } = await run('ethtool', [name], {
+      timeout: ethtoolTimeoutMs,
+      maxBuffer: 1 << 16,
+    });
     return parseEthtoolMaxSpeed(stdout);
   } catch {
     return undefined;

@@ -1,3 +1,7 @@
+/**
+ * Samples the host's CPU, memory, disk, network and sensor metrics, and the daemon's own resource
+ * usage.
+ */
 import type { StatsFs } from 'node:fs';
 import { access, constants, statfs } from 'node:fs/promises';
 import { loadavg } from 'node:os';
@@ -26,41 +30,43 @@ import { amountOf, percentOf } from '../model/text-fields.ts';
 import { networkCards } from './interfaces.ts';
 import type { SensorFiles } from './sensor-files.ts';
 
-/** Thermometers are slow to answer and slow to change. */
-const sensorMs = 4500;
-/** How often it is looked which interfaces are cards. */
-const cardsMs = 30_000;
+/** Temperature polling interval. Sensors are slow to read, and their values change slowly. */
+const sensorIntervalMs = 4500;
+/** Interval for refreshing the list of physical interfaces. */
+const interfacesIntervalMs = 30_000;
 
-/** Counters of an earlier look. */
-interface Look {
+/** Counter values from one sample. */
+interface Counters {
   readonly atMs: number;
   readonly cpu: CpuTimes | undefined;
   readonly network: DeviceTraffic;
   readonly disk: DeviceTraffic;
 }
 
-/** How this machine is doing. Rates and shares are since the look before: the first look has none. */
+/**
+ * Samples system metrics. Rates cover the time since the previous sample, so the first has none.
+ */
 export class LiveMetrics {
   readonly #files: KernelFiles;
   readonly #sensors: SensorFiles;
   readonly #clock: Clock;
   readonly #directory: string;
-  readonly #own: OwnUse;
-  #before: Look | null = null;
+  readonly #daemonUsage: DaemonUsage;
+  #before: Counters | null = null;
   #temperature: SystemMetrics['temperature'];
   #power: Pick<SystemMetrics, 'battery' | 'mains'> = {};
-  #cards: ReadonlySet<string> = new Set();
-  #cardsDueMs = 0;
+  #physicalInterfaces: ReadonlySet<string> = new Set();
+  #interfacesDueMs = 0;
   #temperatureDueMs = 0;
   #powerDueMs = 0;
 
-  /** @param directory stands on the disk that tasks use */
+  /** `deps.directory` is a directory on the disk that tasks use. */
   constructor(deps: { files: KernelFiles; sensors: SensorFiles; clock: Clock; directory: string }) {
     this.#files = deps.files;
     this.#sensors = deps.sensors;
     this.#clock = deps.clock;
     this.#directory = deps.directory;
-    this.#own = new OwnUse(deps.files);
+    this.#daemonUsage = new DaemonUsage(deps.files);
   }
 
   async sample(): Promise<SystemMetrics> {
@@ -75,26 +81,26 @@ export class LiveMetrics {
       ...this.#pressure(),
       ...(this.#temperature === undefined ? {} : { temperature: this.#temperature }),
       ...this.#power,
-      muster: this.#own.sample(nowMs),
+      muster: this.#daemonUsage.sample(nowMs),
     };
   }
 
   #rates(atMs: number): SystemMetrics {
     const read = (path: string) => this.#files.readKept(path) ?? '';
-    const look: Look = {
+    const counters: Counters = {
       atMs,
       cpu: parseCpuTimes(read('proc/stat')),
-      network: parseNetDev(read('proc/net/dev'), this.#cards),
+      network: parseNetDev(read('proc/net/dev'), this.#physicalInterfaces),
       disk: parseDiskStats(read('proc/diskstats')),
     };
     const before = this.#before;
-    this.#before = look;
+    this.#before = counters;
     if (!before) return {};
     const elapsedMs = atMs - before.atMs;
-    const rate = (kind: 'network' | 'disk', way: 'inBytes' | 'outBytes') =>
-      trafficPerSecond(before[kind], look[kind], way, elapsedMs);
+    const rate = (kind: 'network' | 'disk', direction: 'inBytes' | 'outBytes') =>
+      trafficPerSecond(before[kind], counters[kind], direction, elapsedMs);
     return {
-      ...some('cpu_usage', cpuShare(before.cpu, look.cpu)),
+      ...some('cpu_usage', cpuShare(before.cpu, counters.cpu)),
       ...some('network_in_bytes_per_s', rate('network', 'inBytes')),
       ...some('network_out_bytes_per_s', rate('network', 'outBytes')),
       ...some('disk_read_bytes_per_s', rate('disk', 'inBytes')),
@@ -132,12 +138,12 @@ export class LiveMetrics {
   }
 
   async #readSensors(nowMs: number): Promise<void> {
-    if (nowMs >= this.#cardsDueMs) {
-      this.#cardsDueMs = nowMs + cardsMs;
-      this.#cards = await networkCards(this.#files);
+    if (nowMs >= this.#interfacesDueMs) {
+      this.#interfacesDueMs = nowMs + interfacesIntervalMs;
+      this.#physicalInterfaces = await networkCards(this.#files);
     }
     if (nowMs >= this.#temperatureDueMs) {
-      this.#temperatureDueMs = nowMs + sensorMs;
+      this.#temperatureDueMs = nowMs + sensorIntervalMs;
       this.#temperature = await this.#sensors.temperature();
     }
     if (nowMs >= this.#powerDueMs) {
@@ -147,7 +153,10 @@ export class LiveMetrics {
   }
 }
 
-/** The kernel's counters go back now and then, when a processor goes or waits for a disk. */
+/**
+ * Returns CPU usage in percent. The kernel's counters can decrease after CPU hotplug or with
+ * iowait.
+ */
 function cpuShare(before: CpuTimes | undefined, now: CpuTimes | undefined): number | undefined {
   if (!before || !now || now.total <= before.total || now.busy < before.busy) return undefined;
   return Math.min(100, percentOf(now.busy - before.busy, now.total - before.total));
@@ -160,16 +169,16 @@ function some<Name extends keyof SystemMetrics>(
   return value === undefined ? {} : { [name]: value };
 }
 
-interface OwnLook {
+interface ProcessCounters {
   readonly atMs: number;
   readonly cpuUs: number;
   readonly traffic: ProcessTraffic | undefined;
 }
 
-/** What the daemon itself uses, since the look before. */
-class OwnUse {
+/** Measures the daemon's own resource usage since the previous sample. */
+class DaemonUsage {
   readonly #files: KernelFiles;
-  #before: OwnLook | null = null;
+  #before: ProcessCounters | null = null;
 
   constructor(files: KernelFiles) {
     this.#files = files;
@@ -178,16 +187,16 @@ class OwnUse {
   sample(atMs: number): OwnFootprint {
     const { user, system } = process.cpuUsage();
     const traffic = parseProcessIo(this.#files.readKept('proc/self/io') ?? '');
-    const look: OwnLook = { atMs, cpuUs: user + system, traffic };
+    const counters: ProcessCounters = { atMs, cpuUs: user + system, traffic };
     const before = this.#before;
-    this.#before = look;
+    this.#before = counters;
     const elapsedMs = before ? atMs - before.atMs : 0;
     const rate = (kind: keyof ProcessTraffic) =>
       ratePerSecond(before?.traffic?.[kind], traffic?.[kind], elapsedMs);
     const network = rate('otherBytes');
     const diskRead = rate('diskReadBytes');
     const diskWritten = rate('diskWrittenBytes');
-    const cpuUs = before ? look.cpuUs - before.cpuUs : 0;
+    const cpuUs = before ? counters.cpuUs - before.cpuUs : 0;
     return {
       cpu_percent: elapsedMs > 0 ? Math.round(cpuUs / elapsedMs) / 10 : 0,
       memory_bytes: process.memoryUsage.rss(),
@@ -198,7 +207,10 @@ class OwnUse {
   }
 }
 
-/** Most file systems have room for a fixed number of files. An attempt needs a dozen of its own. */
+/**
+ * Minimum number of free inodes. Most file systems have a fixed number, and an attempt needs about
+ * 12.
+ */
 const freeFilesMin = 100;
 
 export interface DiskSpace {
@@ -207,10 +219,10 @@ export interface DiskSpace {
 }
 
 /**
- * The space of the file system that a folder is on; none is free where nothing may be written, as on a disk
- * that became read-only, or that has no room for another file. Rejects with the system's error. Some that are
- * no disk say that they are larger than numbers can count. Blocks are counted in `frsize` bytes: `bsize` is
- * how much is best moved at once, which some network file systems and FUSE tell apart.
+ * Returns the space on a directory's file system. Free space is 0 if it is read-only or out of
+ * inodes. Rejects with the system error. Sizes are clamped, because some virtual file systems
+ * report more than a safe integer. Blocks are counted in units of `frsize`; `bsize` is the
+ * preferred transfer size, which differs on some network and FUSE file systems.
  */
 export async function readDiskSpace(directory: string): Promise<DiskSpace> {
   const found = await statfs(directory);
@@ -218,22 +230,23 @@ export async function readDiskSpace(directory: string): Promise<DiskSpace> {
   return diskSpaceOf(found, isWritable);
 }
 
-/** As `df` says it: what is kept for root alone is neither free nor used. */
+/** Computes usage as `df` does: blocks reserved for root count as neither free nor used. */
 export function diskSpaceOf(
   { bavail, frsize, blocks, bfree, files, ffree }: Omit<StatsFs, 'type' | 'bsize'>,
   isWritable: boolean,
 ): DiskSpace {
-  const hasRoom = isWritable && (files === 0 || ffree >= freeFilesMin);
-  // Where more is kept for root than there is left, some kernels go below zero, which reads as endless.
+  const canCreateFiles = isWritable && (files === 0 || ffree >= freeFilesMin);
+  // If the root reservation exceeds the free space, some kernels underflow `bavail` to a huge
+  // value.
   const available = blocks > 0 && bavail > blocks ? 0 : bavail;
   const used = blocks - bfree;
   return {
-    freeBytes: hasRoom ? Math.min(Number.MAX_SAFE_INTEGER, available * frsize) : 0,
+    freeBytes: canCreateFiles ? Math.min(Number.MAX_SAFE_INTEGER, available * frsize) : 0,
     usagePercent: percentOf(used, used + available),
   };
 }
 
-/** The memory of the machine, as far as the control groups of this node allow it. */
+/** Returns the host's memory, capped by the limits of this process's cgroups. */
 export function memoryNow(files: KernelFiles): MemoryState | undefined {
   const memory = parseMeminfo(files.readKept('proc/meminfo') ?? '');
   if (!memory) return undefined;

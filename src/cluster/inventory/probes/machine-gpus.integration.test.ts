@@ -1,3 +1,4 @@
+/** Tests `MachineGpus` against a fake sysfs tree and a scripted `nvidia-smi`. */
 import assert from 'node:assert/strict';
 import { chmod, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -10,8 +11,8 @@ import { testTree } from '../testing/file-tree.ts';
 import { MachineGpus } from './machine-gpus.ts';
 
 /**
- * The bus of a machine with an RTX 2080 SUPER behind a slot of four lanes, and an AMD card. The files' form
- * is that of captures from real machines; how they are put together is made up.
+ * The PCI bus of a machine with an RTX 2080 SUPER in a four-lane slot, and an AMD GPU. The file
+ * formats come from captures of real machines; the combination is invented.
  */
 const root = 'sys/devices/pci0000:00/0000:00:01.1';
 const link = (at: string, speed: string, width: string) => ({
@@ -44,7 +45,7 @@ const bus = {
   'proc/driver/nvidia/gpus/0000:0c:00.0/information':
     'Model: \t\t NVIDIA GeForce RTX 2080 SUPER\nDevice Minor: \t 0\n',
   'proc/28512/comm': 'ffmpeg\n',
-  // After the kernel's documentation of its compute driver.
+  // Based on the kernel's KFD documentation.
   'sys/class/kfd/kfd/topology/nodes/1/gpu_id': '43125\n',
   'sys/class/kfd/kfd/topology/nodes/1/properties': 'simd_count 224\nlocation_id 2304\n',
   'sys/class/kfd/kfd/proc/77/vram_43125': '1073741824\n',
@@ -64,7 +65,7 @@ after(async () => {
   await Promise.all(directories.map((directory) => rm(directory, { recursive: true })));
 });
 
-/** A machine whose nvidia-smi is this script; `$1` is its first argument, as with the real one. */
+/** Starts a probe that runs this shell script as `nvidia-smi`. */
 async function machine(script: string, files: Readonly<Record<string, string>> = bus) {
   const directory = await testTree(files);
   directories.push(directory);
@@ -83,10 +84,10 @@ async function machine(script: string, files: Readonly<Record<string, string>> =
   return gpus;
 }
 
-/** Looks again and again, until a GPU of the machine is so. */
-async function seen(probe: GpuProbe, isSo: (gpu: Gpu) => boolean): Promise<Gpu> {
+/** Polls until a GPU matches the predicate. */
+async function waitForGpu(probe: GpuProbe, predicate: (gpu: Gpu) => boolean): Promise<Gpu> {
   for (let tries = 0; tries < 400; tries++) {
-    const found = (await probe.gpus()).find(isSo);
+    const found = (await probe.gpus()).find(predicate);
     if (found) return found;
     await new Promise<void>((resolve) => clock.after(25, resolve));
   }
@@ -98,9 +99,9 @@ const both = `case "$1" in
 *) while :; do echo '${uuid}, 28512, 370'; sleep 0.1; done ;;
 esac`;
 
-test('NVIDIA’s and AMD’s are found, with their processes and what limits them', async () => {
+test('finds NVIDIA and AMD GPUs with their processes and PCIe bottleneck', async () => {
   const probe = await machine(both);
-  const nvidia = await seen(
+  const nvidia = await waitForGpu(
     probe,
     ({ vendor, processes = [] }) => vendor === 'nvidia' && processes.length > 0,
   );
@@ -121,7 +122,7 @@ test('NVIDIA’s and AMD’s are found, with their processes and what limits the
   assert.ok(devices.includes('/dev/nvidia0') && devices.includes('/dev/dri/renderD129'));
 });
 
-test('what CUDA needs of the driver is loaded, since from a sandbox nobody can', async () => {
+test('loads nvidia-uvm if it is missing, because sandboxed tasks cannot', async () => {
   const driver = { 'proc/driver/nvidia/version': 'NVRM version: NVIDIA UNIX\n' };
   for (const [files, isLoaded] of [
     [{ ...bus, ...driver }, true],
@@ -147,68 +148,68 @@ test('what CUDA needs of the driver is loaded, since from a sandbox nobody can',
   }
 });
 
-test('an old driver that does not know a field is asked without it', async () => {
-  const complaint = 'Field "compute_cap" is not a valid field to query.';
+test('retries without a field that an old driver does not support', async () => {
+  const errorLine = 'Field "compute_cap" is not a valid field to query.';
   const probe = await machine(`case "$1" in
-*compute_cap*) echo '${complaint}'; exit 2 ;;
+*compute_cap*) echo '${errorLine}'; exit 2 ;;
 --query-gpu=*) while :; do echo '${line.replace(' 7.5,', '')}'; sleep 0.1; done ;;
 *) exec sleep 60 ;;
 esac`);
-  const gpu = await seen(probe, ({ driver }) => driver === '610.57.04');
+  const gpu = await waitForGpu(probe, ({ driver }) => driver === '610.57.04');
   assert.equal('compute_capability' in gpu, false);
 });
 
-test('a card whose driver fails is shown, with what the driver says', async () => {
+test('a GPU whose driver fails is listed with the driver error', async () => {
   const failure = "NVIDIA-SMI has failed because it couldn't communicate with the NVIDIA driver.";
   const probe = await machine(`echo "${failure}"; exit 9`);
-  // Until it has spoken, the card is shown as the bus knows it.
-  const gpu = await seen(probe, ({ problem }) => problem === failure);
+  // Until nvidia-smi prints its error, the GPU has only the information from the bus.
+  const gpu = await waitForGpu(probe, ({ problem }) => problem === failure);
   assert.deepEqual([gpu.vendor, gpu.state], ['nvidia', 'no_driver']);
 });
 
-test('a card without nvidia-smi is shown as the bus knows it', async () => {
+test('without nvidia-smi, a GPU is listed with the information from the bus', async () => {
   const directory = await testTree(bus);
   directories.push(directory);
   const nvidiaSmi = join(directory, 'none');
-  const parts = { files: new KernelFiles(directory), clock, intervalMs: 100, nvidiaSmi };
-  const probe = new MachineGpus(parts);
+  const deps = { files: new KernelFiles(directory), clock, intervalMs: 100, nvidiaSmi };
+  const probe = new MachineGpus(deps);
   probes.push(probe);
   await probe.start();
-  const gpu = await seen(probe, ({ vendor }) => vendor === 'nvidia');
+  const gpu = await waitForGpu(probe, ({ vendor }) => vendor === 'nvidia');
   assert.equal(gpu.state, 'no_driver');
   assert.equal(gpu.pcie?.bottleneck, '3.0 x 4');
 });
 
-test('a GPU that falls off the bus is lost, and says what was heard last', async () => {
+test('a GPU that falls off the bus is marked lost with the last error', async () => {
   const probe = await machine(`case "$1" in
 --query-gpu=*) if [ -e "$0.seen" ]; then echo 'GPU is lost'; exit 15; fi
   echo '${line}'; : >"$0.seen" ;;
 *) exec sleep 60 ;;
 esac`);
-  const gpu = await seen(probe, ({ state }) => state === 'lost');
+  const gpu = await waitForGpu(probe, ({ state }) => state === 'lost');
   assert.deepEqual([gpu.uuid, gpu.problem], [uuid, 'GPU is lost']);
   assert.equal('utilization' in gpu, false);
 });
 
-test('a lost card takes no others along', async () => {
-  // After reports: for all cards together nvidia-smi ends at the broken one, by name the others answer.
-  const complaint = 'Unable to determine the device handle for GPU0000:02:00.0: Unknown Error';
+test('a lost GPU does not affect the other GPUs', async () => {
+  // As users report: a query for all GPUs exits at the broken one, but queries by id still work.
+  const errorLine = 'Unable to determine the device handle for GPU0000:02:00.0: Unknown Error';
   const second = line.replace('0, GPU-0', '1, GPU-1').replace('0C:00.0', '02:00.0');
   const probe = await machine(
     `case "$*" in
 --query-gpu=*--id=GPU-0*) while :; do echo '${line}'; sleep 0.1; done ;;
---query-gpu=*--id=*) echo '${complaint}'; exit 255 ;;
+--query-gpu=*--id=*) echo '${errorLine}'; exit 255 ;;
 --query-gpu=*) while [ ! -e "$0.broken" ]; do echo '${line}'; echo '${second}'; sleep 0.1; done
-  echo '${complaint}'; exit 255 ;;
+  echo '${errorLine}'; exit 255 ;;
 *) exec sleep 60 ;;
 esac`,
     { 'dev/nvidiactl': '' },
   );
-  await seen(probe, ({ id, state }) => id === 1 && state === 'ok');
+  await waitForGpu(probe, ({ id, state }) => id === 1 && state === 'ok');
   await writeFile(join(directories.at(-1) ?? '', 'nvidia-smi.broken'), '');
-  const lost = await seen(probe, ({ state }) => state === 'lost');
-  assert.deepEqual([lost.id, lost.problem], [1, complaint]);
-  // Longer than a card is remembered that nothing is heard of.
+  const lost = await waitForGpu(probe, ({ state }) => state === 'lost');
+  assert.deepEqual([lost.id, lost.problem], [1, errorLine]);
+  // Wait longer than the timeout after which an unreported GPU is marked lost.
   await new Promise<void>((resolve) => clock.after(3500, resolve));
   assert.deepEqual(
     (await probe.gpus()).map(({ state }) => state),
@@ -216,23 +217,23 @@ esac`,
   );
 });
 
-test('a driver that fails where no card can be seen is shown, in its own words', async () => {
+test('a driver error is reported even when no GPU is visible on the bus', async () => {
   const failure = 'Failed to initialize NVML: Driver/library version mismatch';
   const version = 'NVML library version: 550.163';
   const script = `echo '${failure}'; echo '${version}'; echo; exit 18`;
   const probe = await machine(script, { 'dev/nvidiactl': '' });
   const problem = `${failure}; ${version}`;
-  const gpu = await seen(probe, (each) => each.problem === problem);
+  const gpu = await waitForGpu(probe, (each) => each.problem === problem);
   assert.deepEqual([gpu.vendor, gpu.state], ['nvidia', 'no_driver']);
 });
 
-test('a program that floods with garbage is ended and does no harm', async () => {
+test('a process that floods its output with garbage is killed', async () => {
   const probe = await machine('head -c 100000 /dev/zero | tr "\\0" x; exec sleep 60');
-  const gpu = await seen(probe, ({ vendor }) => vendor === 'nvidia');
+  const gpu = await waitForGpu(probe, ({ vendor }) => vendor === 'nvidia');
   assert.equal(gpu.state, 'no_driver');
 });
 
-test('a Jetson’s GPU is found on its chip, and its nvidia-smi is left alone', async () => {
+test('finds a Jetson GPU through sysfs without using nvidia-smi', async () => {
   const probe = await machine(': >"$0.started"; exec sleep 60', {
     'proc/device-tree/model': 'NVIDIA Jetson Orin Nano Developer Kit\0',
     'proc/meminfo': 'MemTotal: 7802036 kB\nMemAvailable: 5000000 kB\n',
@@ -251,7 +252,7 @@ test('a Jetson’s GPU is found on its chip, and its nvidia-smi is left alone', 
   assert.ok(devices.includes('/dev/nvhost-gpu'));
 });
 
-test('a GPU without memory of its own has what the machine has free', async () => {
+test('a unified-memory GPU reports the available system memory', async () => {
   const spark =
     '0, GPU-2dee1e25-b3b5, NVIDIA GB10, 0000000F:01:00.0, 580.126.09, [N/A], [N/A], [N/A], 0, 36, 3.12, ' +
     '[N/A], 208, 3003, [N/A], 12.1, [N/A], Default';
@@ -262,14 +263,14 @@ test('a GPU without memory of its own has what the machine has free', async () =
       'proc/meminfo': 'MemTotal: 125513900 kB\nMemAvailable: 100000000 kB\n',
     },
   );
-  const gpu = await seen(probe, ({ state }) => state === 'ok');
+  const gpu = await waitForGpu(probe, ({ state }) => state === 'ok');
   assert.equal(gpu.memory_total_bytes, 125_513_900 * 1024);
   assert.equal(gpu.memory_free_bytes, 100_000_000 * 1024);
-  // It is a card like others, not a Jetson.
+  // It uses the normal NVIDIA device files, unlike a Jetson.
   assert.ok(probe.access([gpu.uuid ?? ''], true).devices.includes('/dev/nvidia0'));
 });
 
-test('nothing is started on a machine without NVIDIA', async () => {
+test('nvidia-smi is not started on a machine without NVIDIA GPUs', async () => {
   const probe = await machine(': >"$0.started"; exec sleep 60', {});
   assert.deepEqual(await probe.gpus(), []);
   assert.deepEqual(probe.access([], true), { devices: [], env: {} });

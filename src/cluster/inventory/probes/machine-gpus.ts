@@ -1,3 +1,7 @@
+/**
+ * The `GpuProbe` adapter: discovers and samples NVIDIA, AMD, Intel and Jetson GPUs, and controls
+ * which of them a process can access.
+ */
 import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { promisify } from 'node:util';
@@ -17,15 +21,15 @@ import { type PciGpu, PciGpus } from './pci-gpus.ts';
 
 const run = promisify(execFile);
 
-/** How often the bus is looked at for GPUs that came or went, and links for what they negotiated. */
-const busMs = 30_000;
-/** NVIDIA's driver may take seconds to wake up when nothing used it. */
+/** Interval for rescanning the PCI bus for added or removed GPUs and renegotiated links. */
+const scanIntervalMs = 30_000;
+/** Timeout for the first sample. An idle NVIDIA driver can take seconds to initialise. */
 const firstSeenMsMax = 8000;
 
 interface MachineGpusDeps {
   readonly files: KernelFiles;
   readonly clock: Clock;
-  /** How often to measure. */
+  /** Sampling interval. */
   readonly intervalMs: number;
   /** `nvidia-smi`, or its path. */
   readonly nvidiaSmi?: string;
@@ -33,7 +37,9 @@ interface MachineGpusDeps {
   readonly nvidiaModprobe?: string;
 }
 
-/** The GPUs of this machine: NVIDIA's by `nvidia-smi`, others and everything about the bus by sysfs. */
+/**
+ * Monitors NVIDIA GPUs with `nvidia-smi`, and reads other GPUs and all PCI information from sysfs.
+ */
 export class MachineGpus implements GpuProbe {
   readonly #deps: MachineGpusDeps;
   readonly #pci: PciGpus;
@@ -42,14 +48,14 @@ export class MachineGpus implements GpuProbe {
   readonly #smi: NvidiaSmi;
   readonly #links = new Map<string, PcieSummary>();
   readonly #devices = new Map<string, DeviceFiles>();
-  /** The GPUs that were told last. */
-  #told: readonly Gpu[] = [];
+  /** The most recent result of `gpus`. */
+  #latest: readonly Gpu[] = [];
   #plugged: readonly PciGpu[] = [];
-  #isSmiWanted = false;
+  #needsSmi = false;
   #hasLoadedMemory = false;
-  /** Its `nvidia-smi`, where there is one, measures next to nothing. */
+  /** On a Jetson, `nvidia-smi` is missing or reports almost nothing. */
   #isJetson = false;
-  #cancelLook: (() => void) | null = null;
+  #cancelScan: (() => void) | null = null;
   #isStopped = true;
 
   constructor(deps: MachineGpusDeps) {
@@ -64,15 +70,15 @@ export class MachineGpus implements GpuProbe {
   async start(): Promise<void> {
     this.#isStopped = false;
     this.#isJetson = await this.#tegra.find();
-    await this.#lookAtBus();
-    if (this.#isSmiWanted) await this.#firstSeen();
+    await this.#scanBus();
+    if (this.#needsSmi) await this.#firstSeen();
     await this.gpus();
   }
 
   async stop(): Promise<void> {
     this.#isStopped = true;
-    this.#cancelLook?.();
-    this.#cancelLook = null;
+    this.#cancelScan?.();
+    this.#cancelScan = null;
     await this.#smi.stop();
   }
 
@@ -94,18 +100,18 @@ export class MachineGpus implements GpuProbe {
       if (gpu) others.push(this.#withLink(await this.#completeOther(gpu, vendor, bus)));
     }
     const all = [...nvidia, ...others];
-    this.#told = (
+    this.#latest = (
       all.some(({ vendor }) => vendor === 'nvidia') ? all : [...all, ...this.#unseen(id)]
     )
       .slice(0, limits.devicesPerNodeMax)
       .map((gpu) => this.#withMachineMemory(gpu));
-    return this.#told;
+    return this.#latest;
   }
 
   access(uuids: readonly string[], isSandboxed: boolean): GpuAccess {
-    // In WSL one file leads to all of them.
+    // In WSL, one device file gives access to all GPUs.
     const seesAll = !isSandboxed || existsSync('/dev/dxg');
-    return gpuAccess(this.#told, uuids, (bus) => this.#devices.get(bus), seesAll);
+    return gpuAccess(this.#latest, uuids, (bus) => this.#devices.get(bus), seesAll);
   }
 
   async #firstSeen(): Promise<void> {
@@ -120,21 +126,27 @@ export class MachineGpus implements GpuProbe {
     return vendor === 'amd' ? { ...gpu, processes: await this.#kfd.on(bus) } : gpu;
   }
 
-  /** Where the bus shows no card, as in a container, and the driver is in trouble, one stands for all. */
+  /**
+   * Returns a placeholder GPU if the driver fails and no GPU is visible on the bus, as in a
+   * container.
+   */
   #unseen(lastId: number): readonly Gpu[] {
-    const problem = this.#isSmiWanted ? this.#smi.complaint() : undefined;
+    const problem = this.#needsSmi ? this.#smi.complaint() : undefined;
     if (problem === undefined) return [];
     return [{ id: lastId + 1, model: 'GPU', vendor: 'nvidia', state: 'no_driver', problem }];
   }
 
-  /** An NVIDIA card that `nvidia-smi` does not show: what the bus knows, and why there is no more. */
+  /** Marks an NVIDIA GPU that is on the bus but not listed by `nvidia-smi`, and adds the reason. */
   #unmeasured(gpu: Gpu): Gpu {
-    const missing = 'nvidia-smi does not show it: is the driver installed?';
+    const missing = 'not listed by nvidia-smi; check that the driver is installed';
     const problem = gpu.problem ?? this.#smi.complaint(gpu.bus) ?? missing;
     return { ...gpu, state: 'no_driver', problem };
   }
 
-  /** Who has no memory of its own has that of the machine, and never more of it than is free. */
+  /**
+   * Fills in system memory for a unified-memory GPU, capping free memory at what the host has
+   * available.
+   */
   #withMachineMemory(gpu: Gpu): Gpu {
     if (gpu.is_memory_unified !== true || (gpu.state ?? 'ok') !== 'ok') return gpu;
     const memory = memoryNow(this.#deps.files);
@@ -156,8 +168,8 @@ export class MachineGpus implements GpuProbe {
   }
 
   async #complete(gpu: Gpu): Promise<Gpu> {
-    const own = this.#smi.processes().filter(({ gpuUuid }) => gpuUuid === gpu.uuid);
-    const largest = own
+    const onGpu = this.#smi.processes().filter(({ gpuUuid }) => gpuUuid === gpu.uuid);
+    const largest = onGpu
       .map(({ process }) => process)
       .toSorted((a, b) => (b.memory_bytes ?? 0) - (a.memory_bytes ?? 0))
       .slice(0, limits.processesPerGpuMax);
@@ -170,8 +182,8 @@ export class MachineGpus implements GpuProbe {
     return { ...this.#withLink(gpu), processes };
   }
 
-  /** Never rejects: the files' reader does not. */
-  async #lookAtBus(): Promise<void> {
+  /** Rescans the PCI bus. Never rejects, because `KernelFiles` does not. */
+  async #scanBus(): Promise<void> {
     const before = this.#plugged.map(({ bus }) => bus).join();
     this.#plugged = await this.#pci.find();
     if (this.#plugged.some(({ vendor }) => vendor === 'amd')) await this.#kfd.find();
@@ -181,30 +193,31 @@ export class MachineGpus implements GpuProbe {
       this.#devices.set(gpu.bus, await this.#devicesOf(gpu));
     }
     const hasChanged = before !== this.#plugged.map(({ bus }) => bus).join();
-    const wasWanted = this.#isSmiWanted;
-    this.#isSmiWanted = await this.#hasNvidia();
+    const neededSmi = this.#needsSmi;
+    this.#needsSmi = await this.#hasNvidia();
     if (this.#isStopped) return;
-    if (this.#isSmiWanted) await this.#loadUnifiedMemory();
-    if (this.#isSmiWanted && (hasChanged || !wasWanted)) {
+    if (this.#needsSmi) await this.#loadUnifiedMemory();
+    if (this.#needsSmi && (hasChanged || !neededSmi)) {
       const cards = this.#plugged.filter(({ vendor }) => vendor === 'nvidia');
       this.#smi.restart(cards.map((gpu) => gpu.bus));
     }
-    this.#cancelLook = this.#deps.clock.after(busMs, () => void this.#lookAtBus());
+    this.#cancelScan = this.#deps.clock.after(scanIntervalMs, () => void this.#scanBus());
   }
 
   /**
-   * CUDA does not start without this part of the driver. The first program that needs it has it loaded, but
-   * from a sandbox it cannot: after a boot, no task would find a GPU. Any user may load it by this program.
+   * Loads the `nvidia-uvm` module, which CUDA requires. The first CUDA program normally loads it,
+   * but cannot from a sandbox, so no task would find a GPU after a reboot. Any user may load it
+   * with `nvidia-modprobe`.
    */
   async #loadUnifiedMemory(): Promise<void> {
     const { files, nvidiaModprobe: program = 'nvidia-modprobe' } = this.#deps;
-    const isThere = this.#hasLoadedMemory || (await files.exists('dev/nvidia-uvm'));
-    if (isThere || !(await files.exists('proc/driver/nvidia/version'))) return;
+    const isLoaded = this.#hasLoadedMemory || (await files.exists('dev/nvidia-uvm'));
+    if (isLoaded || !(await files.exists('proc/driver/nvidia/version'))) return;
     this.#hasLoadedMemory = true;
     await run(program, ['-u', '-c=0'], { timeout: firstSeenMsMax }).catch(() => undefined);
   }
 
-  /** In containers and in WSL the driver is there without the bus. */
+  /** In containers and WSL, the driver can be present although the PCI bus shows no GPU. */
   async #hasNvidia(): Promise<boolean> {
     if (this.#isJetson) return false;
     if (this.#plugged.some(({ vendor }) => vendor === 'nvidia')) return true;
@@ -213,11 +226,11 @@ export class MachineGpus implements GpuProbe {
   }
 
   async #devicesOf({ bus, vendor }: PciGpu): Promise<DeviceFiles> {
-    const about =
+    const information =
       vendor === 'nvidia'
         ? await this.#deps.files.read(`proc/driver/nvidia/gpus/${bus}/information`)
         : undefined;
-    const minor = /^Device Minor:\s*(\d{1,3})\s*$/m.exec(about ?? '')?.[1];
+    const minor = /^Device Minor:\s*(\d{1,3})\s*$/m.exec(information ?? '')?.[1];
     const renderNode = await this.#pci.renderNode(bus);
     return {
       ...(minor === undefined ? {} : { nvidiaMinor: Number(minor) }),
@@ -229,19 +242,19 @@ export class MachineGpus implements GpuProbe {
 const directory = 'sys/class/kfd/kfd';
 
 /**
- * Who computes on AMD's GPUs, and with how much of their memory, by the compute driver's sysfs: a folder
- * for each process, in it a file `vram_ID` for each GPU. Programs that only draw are not there.
+ * Lists compute processes and their memory on AMD GPUs. KFD's sysfs has a directory per process,
+ * with a `vram_ID` file per GPU. Graphics-only processes are not listed.
  */
 class KfdProcesses {
   readonly #files: KernelFiles;
-  /** The driver's number of each GPU, by PCI address. */
+  /** KFD GPU ids by PCI address. */
   #ids: ReadonlyMap<string, string> = new Map();
 
   constructor(files: KernelFiles) {
     this.#files = files;
   }
 
-  /** Looks which GPUs there are. */
+  /** Discovers the GPUs in the KFD topology. */
   async find(): Promise<void> {
     const nodes = await this.#files.list(`${directory}/topology/nodes`);
     const found = await Promise.all(
@@ -255,7 +268,7 @@ class KfdProcesses {
     this.#ids = new Map(found.flat());
   }
 
-  /** The processes on the GPU at this PCI address. */
+  /** Lists the processes on the GPU at this PCI address. */
   async on(bus: string): Promise<GpuProcess[]> {
     const id = this.#ids.get(bus);
     if (id === undefined) return [];
@@ -274,44 +287,49 @@ class KfdProcesses {
 
 const tegraDirectory = 'sys/class/devfreq';
 
-/** Where the GPU of a Jetson is. */
-interface Place {
+/** Sysfs location of a Jetson GPU. */
+interface TegraLocation {
   readonly device: string;
   readonly board: string;
-  /** Its thermometer. */
+  /** Path of its thermal zone. */
   readonly zone: string | undefined;
 }
 
-/** The GPU of a Jetson. */
+/** Discovers and samples the GPU of a Jetson. */
 class TegraGpu {
   readonly #files: KernelFiles;
-  #place: Place | null = null;
+  #location: TegraLocation | null = null;
 
   constructor(files: KernelFiles) {
     this.#files = files;
   }
 
-  /** Is this a Jetson? */
+  /** Returns true if this is a Jetson with a GPU. */
   async find(): Promise<boolean> {
     const board = nameOf(await this.#files.read('proc/device-tree/model'));
     const chips = (await this.#files.read('proc/device-tree/compatible')) ?? '';
-    // Boards of others around NVIDIA's module have names of their own.
+    // Third-party carrier boards have their own model names, so also check the compatible string.
     if (board === undefined || !/jetson|nvidia,tegra/i.test(`${board} ${chips}`)) return false;
     const device = (await this.#files.list(tegraDirectory)).find((name) => tegraDevice.test(name));
-    this.#place = device === undefined ? null : { device, board, zone: await this.#zone() };
-    return this.#place !== null;
+    this.#location = device === undefined ? null : { device, board, zone: await this.#zone() };
+    return this.#location !== null;
   }
 
   async measure(): Promise<Gpu | undefined> {
-    if (!this.#place) return undefined;
-    const { device, board, zone } = this.#place;
+    if (!this.#location) return undefined;
+    const { device, board, zone } = this.#location;
     const read = (file: string) => this.#files.read(`${tegraDirectory}/${device}/${file}`);
-    const [load, current, most] = await Promise.all(
+    const [load, current, maxFrequency] = await Promise.all(
       ['device/load', 'cur_freq', 'max_freq'].map(read),
     );
     const temp = zone === undefined ? undefined : await this.#files.read(`${zone}/temp`);
     const memory = memoryNow(this.#files);
-    return parseTegraGpu(device, board, memory, { load, cur_freq: current, max_freq: most, temp });
+    return parseTegraGpu(device, board, memory, {
+      load,
+      cur_freq: current,
+      max_freq: maxFrequency,
+      temp,
+    });
   }
 
   async #zone(): Promise<string | undefined> {
@@ -323,7 +341,7 @@ class TegraGpu {
   }
 }
 
-/** Where a GPU stands in `/dev`. */
+/** A GPU's device files under `/dev`. */
 interface DeviceFiles {
   /** N of `/dev/nvidiaN`. */
   readonly nvidiaMinor?: number;
@@ -331,10 +349,12 @@ interface DeviceFiles {
   readonly renderNode?: string;
 }
 
-/** What every user of an NVIDIA GPU needs besides the GPU's own file; in WSL there is only the last. */
+/**
+ * Device files that every NVIDIA process needs besides the GPU's own. WSL has only the last one.
+ */
 const nvidiaShared = ['/dev/nvidiactl', '/dev/nvidia-uvm', '/dev/nvidia-uvm-tools', '/dev/dxg'];
 
-/** What CUDA opens on a Jetson: those that its release has. */
+/** Device files that CUDA opens on a Jetson. Each release has a subset. */
 const tegraDevices = [
   '/dev/nvmap',
   '/dev/nvhost-ctrl',
@@ -347,10 +367,9 @@ const tegraDevices = [
 ];
 
 /**
- * What a process is told and shown of the GPUs reserved for it. On a machine with GPUs a process with none
- * reserved is told that there are none: an empty list hides all of a vendor's.
- *
- * @param seesAll can it open the files of all GPUs, and not only of its own?
+ * Returns the device files and environment variables for a process's reserved GPUs. Without a
+ * reservation, the variables are set to an empty list, which hides all GPUs of that vendor.
+ * @param seesAll Whether the process can open the device files of all GPUs, not only its own.
  */
 export function gpuAccess(
   all: readonly Gpu[],
@@ -361,7 +380,9 @@ export function gpuAccess(
   const reserved = uuids.map((uuid) => usableGpu(all, uuid));
   const nvidia = reserved.filter(({ vendor }) => vendor === 'nvidia');
   const names = nvidia.map(cudaName).join(',');
-  const places = seesAll ? cudaPlaces(all, nvidia) : nvidia.map((_, place) => place).join(',');
+  const indices = seesAll
+    ? cudaIndices(all, nvidia)
+    : nvidia.map((_, position) => position).join(',');
   const has = (vendor: Gpu['vendor']) => all.some((gpu) => gpu.vendor === vendor);
   const devices = reserved.flatMap((gpu) => devicesOf(gpu, filesOf(gpu.bus ?? '')));
   return {
@@ -370,7 +391,7 @@ export function gpuAccess(
       ...(has('nvidia')
         ? {
             CUDA_DEVICE_ORDER: 'PCI_BUS_ID',
-            CUDA_VISIBLE_DEVICES: places ?? names,
+            CUDA_VISIBLE_DEVICES: indices ?? names,
             NVIDIA_VISIBLE_DEVICES: names || 'void',
           }
         : {}),
@@ -379,26 +400,28 @@ export function gpuAccess(
   };
 }
 
-/** Throws UNAVAILABLE: a task must not run without what it asked for. */
+/**
+ * Throws UNAVAILABLE if the GPU is unusable, because a task must not run without its reserved GPU.
+ */
 function usableGpu(all: readonly Gpu[], uuid: string): Gpu {
   const gpu = all.find((each) => each.uuid === uuid);
   if (gpu && (gpu.state ?? 'ok') === 'ok') return gpu;
-  throw new MusterError('UNAVAILABLE', 'a GPU that was reserved for it is not there any more', {
+  throw new MusterError('UNAVAILABLE', 'a GPU reserved for the task is no longer available', {
     details: gpu?.problem ?? uuid.slice(0, 96),
   });
 }
 
-/** CUDA's name: the UUID, or on a Jetson the number. */
+/** Returns CUDA's identifier: the UUID, or the index on a Jetson. */
 function cudaName({ uuid = '' }: Gpu): string {
   return uuid.replace(/^TEGRA-/, '');
 }
 
 /**
- * The places of these GPUs in the order of the bus: CUDA takes UUIDs too, but programs on top of it read
- * numbers. Undefined while a GPU is in trouble: CUDA may or may not count it, and a wrong number would be
- * somebody else's GPU.
+ * Returns the GPUs' indices in PCI bus order. CUDA also accepts UUIDs, but many programs built on
+ * it parse indices. Returns undefined if any GPU is faulty: CUDA may or may not count that one, and
+ * a wrong index would select another task's GPU.
  */
-function cudaPlaces(all: readonly Gpu[], reserved: readonly Gpu[]): string | undefined {
+function cudaIndices(all: readonly Gpu[], reserved: readonly Gpu[]): string | undefined {
   const cards = all.filter(({ vendor }) => vendor === 'nvidia');
   if (cards.some(({ state = 'ok' }) => state !== 'ok')) return undefined;
   const inOrder = cards.toSorted(byBus);
@@ -411,7 +434,9 @@ function byBus(a: Gpu, b: Gpu): number {
   return one === other ? a.id - b.id : one < other ? -1 : 1;
 }
 
-/** ROCm's names: the card's own number where it has one, else its place in the order of the bus. */
+/**
+ * Returns ROCm's identifiers: the UUID if the GPU has one, and otherwise its index in bus order.
+ */
 function rocmList(all: readonly Gpu[], reserved: readonly Gpu[]): string {
   const cards = all.filter(({ vendor }) => vendor === 'amd');
   return cards
@@ -424,7 +449,8 @@ function rocmList(all: readonly Gpu[], reserved: readonly Gpu[]): string {
 function devicesOf(gpu: Gpu, files: DeviceFiles | undefined): readonly string[] {
   const { vendor, id, uuid } = gpu;
   if (uuid?.startsWith('TEGRA-') === true) return tegraDevices;
-  // In a container /proc may not tell the minor; it is the number, but for rare machines.
+  // In a container, /proc may not show the minor number. It equals the index on almost all
+  // machines.
   const { nvidiaMinor = id, renderNode } = files ?? {};
   const rendering = renderNode === undefined ? [] : [`/dev/dri/${renderNode}`];
   if (vendor === 'amd') return ['/dev/kfd', ...rendering];

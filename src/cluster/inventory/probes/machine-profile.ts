@@ -1,3 +1,7 @@
+/**
+ * Reads the host's static hardware and software profile, and detects whether it runs in a
+ * container.
+ */
 import { constants } from 'node:fs';
 import { access } from 'node:fs/promises';
 import { cpus, release, totalmem } from 'node:os';
@@ -12,7 +16,9 @@ import { bytesOf, nameOf } from '../model/text-fields.ts';
 import { readInterfaces } from './interfaces.ts';
 import { memoryNow } from './live-metrics.ts';
 
-/** What this machine is. Read once: a few dozen small files, and `ethtool` where it is installed. */
+/**
+ * Reads the machine profile from a few dozen small files, and from `ethtool` if it is installed.
+ */
 export async function readMachineProfile(
   files: KernelFiles,
   path: string,
@@ -52,7 +58,7 @@ function unnamedSystem(): MachineProfile['os'] {
   return { id: process.platform, name: process.platform, version: release() };
 }
 
-/** `/proc/cpuinfo`, or what Node knows where there is none. */
+/** Parses `/proc/cpuinfo`, and falls back to `os.cpus()`. */
 function cpuOf(cpuInfo: string | undefined): MachineProfile['cpu'] {
   const parsed = parseCpuInfo(cpuInfo ?? '');
   if (parsed.threads > 0) return parsed;
@@ -63,12 +69,12 @@ function cpuOf(cpuInfo: string | undefined): MachineProfile['cpu'] {
 
 type Disk = MachineProfile['disks'][number];
 
-/** Sectors are 512 bytes in sysfs, whatever the disk uses. */
+/** Sysfs always counts 512-byte sectors, regardless of the disk's sector size. */
 const sectorBytes = 512;
-/** Drives for other media, boot areas of memory cards, and single paths to an NVMe disk. */
+/** Optical, floppy, network and raw flash devices, MMC boot areas, and individual NVMe paths. */
 const notADisk = /^(sr|fd|nbd|mtdblock|mmcblk\d+(boot|rpmb|gp)|nvme\d+c\d+n)/;
 
-/** The disks of this machine. */
+/** Lists the physical disks. */
 async function readDisks(files: KernelFiles): Promise<Disk[]> {
   const names = (await files.list('sys/block')).filter((name) => !notADisk.test(name));
   const paths = await Promise.all(names.map((name) => multipathOf(files, name)));
@@ -80,7 +86,9 @@ async function readDisks(files: KernelFiles): Promise<Disk[]> {
   return disks.filter((disk) => disk !== undefined).slice(0, limits.devicesPerNodeMax);
 }
 
-/** A disk that is reached over several cables is there once for each: the name of what unites them. */
+/**
+ * Returns the multipath device that a disk belongs to, if any. Such a disk is listed once per path.
+ */
 async function multipathOf(files: KernelFiles, name: string): Promise<string | undefined> {
   for (const holder of await files.list(`sys/block/${name}/holders`)) {
     if ((await files.read(`sys/block/${holder}/dm/uuid`))?.startsWith('mpath-')) return holder;
@@ -89,7 +97,7 @@ async function multipathOf(files: KernelFiles, name: string): Promise<string | u
 }
 
 async function readDisk(files: KernelFiles, name: string): Promise<Disk | undefined> {
-  // Volumes that are made of others (LVM, RAID, ZFS, loops), or of memory, have no device.
+  // Composite and memory-backed volumes (LVM, RAID, ZFS, loop) have no `device` entry.
   if (!(await files.exists(`sys/block/${name}/device`))) return undefined;
   const read = (file: string) => files.read(`sys/block/${name}/${file}`);
   const [size, model, boardName, rotational] = await Promise.all(
@@ -113,8 +121,8 @@ function diskKind(name: string, rotational: string | undefined): string {
   return rotational?.trim() === '1' ? 'hdd' : 'ssd';
 }
 
-/** Runtimes and tools that tasks ask for by name; each that is found becomes a tag of the node. */
-const wanted = [
+/** Runtimes and tools that tasks can require by name. Each installed one becomes a node tag. */
+const knownTools = [
   'bash',
   'blender',
   'bwrap',
@@ -142,47 +150,48 @@ const wanted = [
   'uv',
 ] as const;
 
-/** Which of them stand in the folders of `path` and may be executed. Nothing is started. */
+/** Returns the known tools that are executable in the directories of `path`. Runs none of them. */
 async function findTools(path: string): Promise<string[]> {
   const directories = [...new Set(path.split(':'))].filter((directory) =>
     directory.startsWith('/'),
   );
-  const found = await Promise.all(wanted.map((tool) => isIn(directories, tool)));
-  return wanted.filter((_, index) => found[index]);
+  const found = await Promise.all(knownTools.map((tool) => isIn(directories, tool)));
+  return knownTools.filter((_, index) => found[index]);
 }
 
 async function isIn(directories: readonly string[], tool: string): Promise<boolean> {
   for (const directory of directories) {
-    const isThere = await succeeds(access(join(directory, tool), constants.X_OK));
-    if (isThere) return true;
+    const isExecutable = await succeeds(access(join(directory, tool), constants.X_OK));
+    if (isExecutable) return true;
   }
   return false;
 }
 
-/** What made the container that this is, such as `docker`; undefined: it is none, or hides it. */
+/** Returns the container runtime, such as `docker`, or undefined if no container is detected. */
 export async function containerOf(files: KernelFiles): Promise<string | undefined> {
-  const told = await files.read('run/systemd/container');
-  if (told !== undefined) return told;
+  const runtime = await files.read('run/systemd/container');
+  if (runtime !== undefined) return runtime;
   if (await files.exists('.dockerenv')) return 'docker';
   return (await files.exists('run/.containerenv')) ? 'podman' : undefined;
 }
 
 /**
- * Is this a container of Docker or Podman on one of their own networks? Then every interface is the end of a
- * cable (veth) that leads out of it; with the machine's network, there are cards or the engine's bridges.
+ * Returns true in a Docker or Podman container on an engine network, where every interface is one
+ * end of a veth pair. With the host network, physical interfaces or the engine's bridges are
+ * visible.
  */
 export async function hasContainerNetwork(files: KernelFiles): Promise<boolean> {
   if (!['docker', 'podman'].includes((await containerOf(files)) ?? '')) return false;
   const names = (await files.list('sys/class/net')).filter((name) => name !== 'lo');
-  const areCables = await Promise.all(names.map((name) => isCable(files, name)));
-  return names.length > 0 && !areCables.includes(false);
+  const areVeths = await Promise.all(names.map((name) => isVeth(files, name)));
+  return names.length > 0 && !areVeths.includes(false);
 }
 
-async function isCable(files: KernelFiles, name: string): Promise<boolean> {
+async function isVeth(files: KernelFiles, name: string): Promise<boolean> {
   const read = (file: string) => files.read(`sys/class/net/${name}/${file}`);
   const [index, otherEnd, uevent = ''] = await Promise.all(
     ['ifindex', 'iflink', 'uevent'].map(read),
   );
-  // A macvlan has another interface at its other end, too, and an address in the real network.
+  // A macvlan also links to another interface, but it has an address on the real network.
   return index !== otherEnd && !uevent.includes('DEVTYPE=');
 }

@@ -1,3 +1,4 @@
+/** Supervises the long-running `nvidia-smi` processes and keeps their latest output. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { limits } from '../../../lib/limits.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
@@ -15,35 +16,38 @@ import {
 import type { Gpu, GpuProcess } from '../model/schemas.ts';
 
 const lineBytesMax = 16 << 10;
-/** First and longest wait before a program that ended is started again; doubled each time. */
+/** Initial and maximum delay of the exponential backoff before restarting `nvidia-smi`. */
 const restartMsMin = 1000;
 const restartMsMax = 60_000;
-/** What was not printed for this many intervals, and so long in any case, is not there any more. */
+/**
+ * A GPU or process is stale after this many intervals without output, and at least `missedMsMin`.
+ */
 const missedIntervals = 3;
 const missedMsMin = 3000;
-/** Processes that are remembered, of all GPUs together. */
+/** Maximum number of tracked processes across all GPUs. */
 const processesMax = 4 * limits.processesPerGpuMax;
 
-interface Seen<Thing> {
-  readonly thing: Thing;
+interface Seen<Value> {
+  readonly thing: Value;
   readonly atMs: number;
 }
 
-/** What one GPU's process uses of it. */
+/** A process's usage of one GPU. */
 interface NvidiaProcess {
   readonly gpuUuid: string;
   readonly process: Omit<GpuProcess, 'name'>;
 }
 
-/** Lines of a complaint that are kept. */
-const saidLinesMax = 2;
-/** In place of a card's name: all of them. */
+/** Number of error output lines to retain. */
+const errorLinesMax = 2;
+/** Key for a query that covers all GPUs. */
 const allCards = '';
 
 /**
- * NVIDIA's GPUs, by two long-lived `nvidia-smi`: one prints the GPUs, one their processes, every interval.
- * A driver that hangs or crashes takes only them with it. When one card is broken they end without a word
- * about the others, which do answer when they are asked by name: then each card has two of its own.
+ * Monitors NVIDIA GPUs with two long-running `nvidia-smi` processes, one for GPUs and one for their
+ * processes. A driver hang or crash then affects only those subprocesses. One broken GPU makes
+ * `nvidia-smi` exit without reporting the others, so after a failure each GPU is queried by its own
+ * pair of processes.
  */
 export class NvidiaSmi {
   readonly #program: string;
@@ -51,12 +55,12 @@ export class NvidiaSmi {
   readonly #gpus = new Map<string, Seen<Gpu>>();
   readonly #processes = new Map<string, Seen<NvidiaProcess>>();
   readonly #first = Promise.withResolvers<void>();
-  /** By the card that they ask for. */
+  /** Running processes, keyed by the GPU that they query. */
   readonly #running = new Map<string, readonly LineProcess[]>();
-  /** Cards on the bus, by PCI address. */
+  /** PCI addresses of the GPUs on the bus. */
   #plugged: readonly string[] = [];
-  /** Those that were asked for and of which nothing comes any more. */
-  readonly #silent = new Set<string>();
+  /** GPUs whose query process has exited. */
+  readonly #exited = new Set<string>();
   #isOneByOne = false;
   #hasFailed = false;
   #fields: readonly GpuQueryField[] = gpuQueryFields;
@@ -64,8 +68,8 @@ export class NvidiaSmi {
   #restartMs = restartMsMin;
   #cancelRestart: (() => void) | null = null;
   #isStopped = true;
-  /** What was said last that was no measurement, by the card that was asked for. */
-  readonly #complaints = new Map<string, string>();
+  /** The latest error output, keyed by the queried GPU. */
+  readonly #errors = new Map<string, string>();
 
   constructor(deps: { program: string; clock: Clock; intervalMs: number }) {
     this.#program = deps.program;
@@ -74,8 +78,8 @@ export class NvidiaSmi {
   }
 
   /**
-   * Starts it, or starts it anew: so it sees GPUs that came since.
-   * @param plugged PCI addresses of NVIDIA's cards, where the bus is seen
+   * Starts or restarts the queries, so that they pick up newly added GPUs.
+   * @param plugged PCI addresses of the NVIDIA GPUs, if the bus is visible.
    */
   restart(plugged: readonly string[]): void {
     this.#isStopped = false;
@@ -84,7 +88,7 @@ export class NvidiaSmi {
     this.#launch();
   }
 
-  /** Resolves when the first GPU was printed, or the program has ended. */
+  /** Resolves when the first GPU is reported or `nvidia-smi` exits. */
   get firstSeen(): Promise<void> {
     return this.#first.promise;
   }
@@ -105,7 +109,10 @@ export class NvidiaSmi {
     if (!this.#isStopped) this.#launch();
   }
 
-  /** Every GPU that was ever seen, by number; those that are not printed any more are lost. */
+  /**
+   * Returns every GPU seen so far, sorted by index. GPUs that are no longer reported are marked
+   * lost.
+   */
   gpus(): readonly Gpu[] {
     const sinceMs = this.#presentSince();
     return [...this.#gpus.values()]
@@ -121,25 +128,25 @@ export class NvidiaSmi {
     return [...this.#processes.values()].map(({ thing }) => thing);
   }
 
-  /** What it said last that was no measurement, of the card at this PCI address or of all. */
+  /** Returns the latest error output for the GPU at this PCI address, or for the all-GPU query. */
   complaint(bus?: string): string | undefined {
-    return this.#complaints.get(bus ?? allCards) ?? this.#complaints.get(allCards);
+    return this.#errors.get(bus ?? allCards) ?? this.#errors.get(allCards);
   }
 
   #presentSince(): number {
     return this.#clock.now() - Math.max(missedMsMin, missedIntervals * this.#intervalMs);
   }
 
-  /** Of what was measured nothing is true any more. */
+  /** Marks a GPU as lost and drops its stale measurements. */
   #lost({ id, model, uuid, vendor, bus, memory_total_bytes }: Gpu): Gpu {
     return {
       id,
       model,
       state: 'lost',
       problem:
-        this.#complaints.get(uuid ?? allCards) ??
+        this.#errors.get(uuid ?? allCards) ??
         this.complaint(bus) ??
-        'nvidia-smi does not show it any more',
+        'no longer listed by nvidia-smi',
       ...(uuid === undefined ? {} : { uuid }),
       ...(vendor === undefined ? {} : { vendor }),
       ...(bus === undefined ? {} : { bus }),
@@ -152,23 +159,23 @@ export class NvidiaSmi {
     this.#cancelRestart = null;
     for (const replaced of [...this.#running.values()].flat()) void replaced.stop();
     this.#running.clear();
-    this.#silent.clear();
+    this.#exited.clear();
     const cards = this.#cards();
     this.#isOneByOne = this.#hasFailed && !this.#isOneByOne && cards.length > 1;
     this.#hasFailed = false;
-    for (const card of this.#isOneByOne ? cards : [allCards]) this.#ask(card);
+    for (const card of this.#isOneByOne ? cards : [allCards]) this.#startQueries(card);
   }
 
-  /** Names of all cards that there are or were. */
+  /** Returns the identifiers of all current and previously seen GPUs. */
   #cards(): readonly string[] {
     const seen = [...this.#gpus.values()].map(({ thing }) => thing);
     const others = this.#plugged.filter((bus) => !seen.some((gpu) => gpu.bus === bus));
     return [...this.#gpus.keys(), ...others].slice(0, limits.devicesPerNodeMax);
   }
 
-  #ask(card: string): void {
+  #startQueries(card: string): void {
     const name = card === allCards ? undefined : card;
-    const said: string[] = [];
+    const errorLines: string[] = [];
     const start = (args: readonly string[], line: (text: string) => void, gone: () => void) => {
       const isCurrent = () => this.#running.get(card) === pair;
       return new LineProcess(this.#program, args, {
@@ -184,7 +191,7 @@ export class NvidiaSmi {
     const pair = [
       start(
         gpuQueryArguments(this.#fields, this.#intervalMs, name),
-        (text) => this.#gpuLine(card, text, said),
+        (text) => this.#gpuLine(card, text, errorLines),
         () => this.#failed(card),
       ),
       start(
@@ -196,25 +203,25 @@ export class NvidiaSmi {
     this.#running.set(card, pair);
   }
 
-  /** @param said what this run said before that was no measurement */
-  #gpuLine(card: string, line: string, said: string[]): void {
+  /** @param errorLines Error output of this run so far. */
+  #gpuLine(card: string, line: string, errorLines: string[]): void {
     const gpu = parseGpuLine(line, this.#fields);
-    if (gpu?.uuid === undefined) return this.#heard(card, line, said);
+    if (gpu?.uuid === undefined) return this.#otherLine(card, line, errorLines);
     if (!this.#gpus.has(gpu.uuid) && this.#gpus.size >= limits.devicesPerNodeMax) return;
     this.#gpus.set(gpu.uuid, { thing: gpu, atMs: this.#clock.now() });
-    this.#complaints.delete(card);
-    said.length = 0;
+    this.#errors.delete(card);
+    errorLines.length = 0;
     this.#restartMs = restartMsMin;
     this.#first.resolve();
   }
 
-  #heard(card: string, line: string, said: string[]): void {
+  #otherLine(card: string, line: string, errorLines: string[]): void {
     const unknown = invalidField(line);
     if (unknown === undefined) {
-      // The first lines say what is wrong; some have a second one, or an empty one, after it.
-      if (line.trim() === '' || said.length >= saidLinesMax) return;
-      said.push(line.trim());
-      this.#complaints.set(card, printable(said.join('; ')).slice(0, 256));
+      // The first lines describe the error. Some errors add a second line or an empty one.
+      if (line.trim() === '' || errorLines.length >= errorLinesMax) return;
+      errorLines.push(line.trim());
+      this.#errors.set(card, printable(errorLines.join('; ')).slice(0, 256));
       return;
     }
     this.#fields = this.#fields.filter((field) => field !== unknown);
@@ -232,7 +239,7 @@ export class NvidiaSmi {
     this.#processes.set(key, { thing, atMs: this.#clock.now() });
   }
 
-  /** What measures has ended: the driver, or a card, is in trouble. */
+  /** Handles the exit of a GPU query, which indicates a faulty driver or GPU. */
   #failed(card: string): void {
     if (this.#restartMs > 0) {
       this.#hasFailed = true;
@@ -241,12 +248,14 @@ export class NvidiaSmi {
     this.#ended(card);
   }
 
-  /** None of them ends by itself. While some go on, they are left alone. */
+  /**
+   * Schedules a restart after an unexpected exit. Queries that are still running are not disturbed.
+   */
   #ended(card: string): void {
-    if (this.#silent.has(card)) return;
-    this.#silent.add(card);
-    if (this.#silent.size < this.#running.size) {
-      this.#cancelRestart ??= this.#clock.after(restartMsMax, () => this.#askSilent());
+    if (this.#exited.has(card)) return;
+    this.#exited.add(card);
+    if (this.#exited.size < this.#running.size) {
+      this.#cancelRestart ??= this.#clock.after(restartMsMax, () => this.#restartExited());
       return;
     }
     this.#cancelRestart?.();
@@ -255,23 +264,21 @@ export class NvidiaSmi {
     this.#cancelRestart = this.#clock.after(delayMs, () => this.#launch());
   }
 
-  #askSilent(): void {
+  #restartExited(): void {
     this.#cancelRestart = null;
-    for (const card of [...this.#silent]) {
-      this.#silent.delete(card);
-      this.#ask(card);
+    for (const card of [...this.#exited]) {
+      this.#exited.delete(card);
+      this.#startQueries(card);
     }
   }
 }
 
-/** A process that prints lines until it is ended: stdout and stderr alike. */
+/** A subprocess that prints lines until it is killed. Stdout and stderr are treated alike. */
 class LineProcess {
   readonly #child: ChildProcess;
   readonly #gone: Promise<void>;
 
-  /**
-   * @param handlers `gone` comes once, also when the program cannot be started
-   */
+  /** @param handlers `gone` is called when the process exits or cannot be started. */
   constructor(
     program: string,
     args: readonly string[],
@@ -294,11 +301,11 @@ class LineProcess {
     };
     this.#child.once('error', end);
     this.#child.once('close', end);
-    // It must not keep a daemon alive that ends.
+    // Do not keep the daemon alive when it wants to exit.
     this.#child.unref();
   }
 
-  /** Resolves when it is gone. */
+  /** Kills the process and resolves when it has exited. */
   async stop(): Promise<void> {
     this.#child.kill('SIGKILL');
     await this.#gone;

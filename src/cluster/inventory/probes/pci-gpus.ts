@@ -1,3 +1,4 @@
+/** Discovers GPUs on the PCI bus and reads their driver files and PCIe links from sysfs. */
 import { readFile } from 'node:fs/promises';
 import type { KernelFiles } from '../../../lib/linux/kernel-files.ts';
 import { type DrmFiles, gpuVendor, parseDrmGpu } from '../model/drm-gpu.ts';
@@ -12,22 +13,24 @@ import { pciName } from '../model/procfs.ts';
 import type { Gpu } from '../model/schemas.ts';
 
 const busDirectory = 'sys/bus/pci/devices';
-/** Display controllers, and processing accelerators. */
+/** PCI classes of display controllers and processing accelerators. */
 const gpuClass = /^0x(03|12)/;
-/** Where distributions put the names of devices. */
+/** Locations of the PCI id list in common distributions. */
 const pciLists = ['/usr/share/hwdata/pci.ids', '/usr/share/misc/pci.ids'];
 
-/** A GPU as the bus shows it, whatever its driver does. */
+/** A GPU on the PCI bus, whether or not its driver works. */
 export interface PciGpu {
-  /** `0000:af:00.0` */
+  /** PCI address, such as `0000:af:00.0`. */
   readonly bus: string;
   readonly vendor: NonNullable<Gpu['vendor']>;
 }
 
-/** GPUs and their bridges, in sysfs. */
+/** Reads GPUs and their PCI bridges from sysfs. */
 export class PciGpus {
   readonly #files: KernelFiles;
-  /** Devices that were looked at: null is no GPU. They never become another. */
+  /**
+   * Cache of inspected devices, whose type never changes. Null means that the device is not a GPU.
+   */
   readonly #known = new Map<string, PciGpu | null>();
   readonly #names = new Map<string, string | undefined>();
 
@@ -35,24 +38,24 @@ export class PciGpus {
     this.#files = files;
   }
 
-  /** Which are plugged in now. Costs one listing when nothing has changed. */
+  /** Lists the GPUs that are present. Costs one directory listing if nothing has changed. */
   async find(): Promise<readonly PciGpu[]> {
     const present = await this.#files.list(busDirectory);
     for (const bus of this.#known.keys()) if (!present.includes(bus)) this.#known.delete(bus);
     for (const bus of present) {
-      if (!this.#known.has(bus)) this.#known.set(bus, await this.#look(bus));
+      if (!this.#known.has(bus)) this.#known.set(bus, await this.#inspect(bus));
     }
     return [...this.#known.values()].filter((gpu) => gpu !== null);
   }
 
-  async #look(bus: string): Promise<PciGpu | null> {
+  async #inspect(bus: string): Promise<PciGpu | null> {
     const read = (file: string) => this.#files.read(`${busDirectory}/${bus}/${file}`);
     const [kind, vendorId] = await Promise.all([read('class'), read('vendor')]);
     const vendor = gpuVendor(vendorId);
     return gpuClass.test(kind ?? '') && vendor !== undefined ? { bus, vendor } : null;
   }
 
-  /** What its kernel driver tells of it. */
+  /** Samples a GPU from the sysfs files of its kernel driver. */
   async measure(id: number, bus: string): Promise<Gpu | undefined> {
     const gpu = parseDrmGpu(id, bus, await this.#driverFiles(bus));
     if (!gpu || gpu.model.indexOf(':') < 0) return gpu;
@@ -60,7 +63,7 @@ export class PciGpus {
     return name === undefined ? gpu : { ...gpu, model: name };
   }
 
-  /** The PCIe links from the GPU up to the root, and the worst of them. */
+  /** Summarises the PCIe links from the GPU to the root, including the bottleneck. */
   async pcie(bus: string): Promise<PcieSummary | undefined> {
     const path = await this.#files.realPath(`${busDirectory}/${bus}`);
     const hops = hopsOf(path ?? '');
@@ -69,7 +72,9 @@ export class PciGpus {
     return isKnown ? pcieSummary(found) : undefined;
   }
 
-  /** `renderD128`: the file in `/dev/dri` through which programs use it; undefined without a driver. */
+  /**
+   * Returns the GPU's render node in `/dev/dri`, such as `renderD128`. Undefined without a driver.
+   */
   async renderNode(bus: string): Promise<string | undefined> {
     const names = await this.#files.list(`${busDirectory}/${bus}/drm`);
     return names.find((name) => /^renderD\d{1,4}$/.test(name));
@@ -117,12 +122,12 @@ export class PciGpus {
   }
 }
 
-/** Where each of the files stands, below the folder of the device. */
+/** Returns the path of each `DrmFiles` entry, relative to the device directory. */
 function driverFiles(
   hwmon: string | undefined,
   card: string | undefined,
 ): (readonly [keyof DrmFiles, string])[] {
-  const own = [
+  const deviceFiles = [
     'vendor',
     'device',
     'uevent',
@@ -137,14 +142,14 @@ function driverFiles(
     'pp_dpm_sclk',
     'pp_dpm_mclk',
   ] as const;
-  const monitored = ['temp1_input', 'power1_average', 'power1_input', 'power1_cap'] as const;
-  const drawn = ['gt_act_freq_mhz', 'gt_max_freq_mhz', 'lmem_total_bytes'] as const;
+  const hwmonFiles = ['temp1_input', 'power1_average', 'power1_input', 'power1_cap'] as const;
+  const drmFiles = ['gt_act_freq_mhz', 'gt_max_freq_mhz', 'lmem_total_bytes'] as const;
   return [
-    ...own.map((name) => [name, name] as const),
+    ...deviceFiles.map((name) => [name, name] as const),
     ['physical_vram_size_bytes', 'tile0/physical_vram_size_bytes'],
     ...(hwmon === undefined
       ? []
-      : monitored.map((name) => [name, `hwmon/${hwmon}/${name}`] as const)),
-    ...(card === undefined ? [] : drawn.map((name) => [name, `drm/${card}/${name}`] as const)),
+      : hwmonFiles.map((name) => [name, `hwmon/${hwmon}/${name}`] as const)),
+    ...(card === undefined ? [] : drmFiles.map((name) => [name, `drm/${card}/${name}`] as const)),
   ];
 }

@@ -1,3 +1,4 @@
+/** Reads temperature sensors and power supplies from sysfs, or the battery status from Termux. */
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import type { KernelFiles } from '../../../lib/linux/kernel-files.ts';
@@ -11,15 +12,15 @@ import {
 } from '../model/sensors.ts';
 
 const run = promisify(execFile);
-const termuxMs = 5000;
+const termuxTimeoutMs = 5000;
 
-/** Where the temperatures are, and what each of them measures. */
+/** The name and sysfs path of a temperature sensor. */
 interface SensorFile {
   readonly name: string;
   readonly path: string;
 }
 
-/** Thermometers, battery and mains of this machine. */
+/** The host's temperature sensors, batteries and mains adapters. */
 export class SensorFiles {
   readonly #files: KernelFiles;
   readonly #isTermux: boolean;
@@ -31,13 +32,13 @@ export class SensorFiles {
     this.#isTermux = isTermux;
   }
 
-  /** Finds the sensors there are. */
+  /** Discovers the available sensors. */
   async start(): Promise<void> {
     this.#temperatures = [...(await this.#thermalZones()), ...(await this.#hwmons())];
     this.#supplies = await this.#files.list('sys/class/power_supply');
   }
 
-  /** °C; undefined without a thermometer. */
+  /** Returns the temperature in °C, or undefined if there is no sensor. */
   async temperature(): Promise<number | undefined> {
     const sensors = await Promise.all(
       this.#temperatures.map(async ({ name, path }): Promise<TemperatureSensor> => {
@@ -47,7 +48,9 @@ export class SensorFiles {
     return hottestOf(sensors);
   }
 
-  /** How long what `power` says is good: asking a battery takes time, and on a phone a process. */
+  /**
+   * Polling interval for `power`. Reading a battery is slow, and on a phone it spawns a process.
+   */
   get powerMs(): number {
     return this.#supplies.length > 0 ? 9500 : 55_000;
   }
@@ -61,7 +64,7 @@ export class SensorFiles {
 
   async #termuxBattery(): Promise<PowerState> {
     try {
-      const { stdout } = await run('termux-battery-status', [], { timeout: termuxMs });
+      const { stdout } = await run('termux-battery-status', [], { timeout: termuxTimeoutMs });
       return parseTermuxBattery(stdout);
     } catch {
       return {};
@@ -116,11 +119,11 @@ export class SensorFiles {
           ),
         );
         const is = (index: number, label: string) => labels[index]?.trim() === label;
-        // For the sake of its fan, AMD adds up to 27 °C to what some processors really have (Tdie).
-        const isAdded = (index: number) =>
+        // On some AMD CPUs, Tctl is up to 27 °C above the real temperature (Tdie), for fan control.
+        const isOffsetTctl = (index: number) =>
           is(index, 'Tctl') && labels.some((_, other) => is(other, 'Tdie'));
         return inputs
-          .filter((_, index) => !isAdded(index))
+          .filter((_, index) => !isOffsetTctl(index))
           .map((input) => ({ name, path: `${directory}/${chip}/${input}` }));
       }),
     );

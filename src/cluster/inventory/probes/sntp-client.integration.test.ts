@@ -1,3 +1,4 @@
+/** Tests the SNTP client against a local UDP server. */
 import assert from 'node:assert/strict';
 import { createSocket, type Socket } from 'node:dgram';
 import { once } from 'node:events';
@@ -29,11 +30,11 @@ function timestamp(ms: number): Buffer {
   return bytes;
 }
 
-test('the clock of a server that is ahead is measured', async () => {
-  server.once('message', (question, from) => {
+test('measures the offset of a server whose clock is ahead', async () => {
+  server.once('message', (request, from) => {
     const time = timestamp(Date.now() + aheadMs);
-    const head = Buffer.concat([Buffer.from([0x24, 2]), Buffer.alloc(22)]);
-    const reply = Buffer.concat([head, question.subarray(40), time, time]);
+    const header = Buffer.concat([Buffer.from([0x24, 2]), Buffer.alloc(22)]);
+    const reply = Buffer.concat([header, request.subarray(40), time, time]);
     server.send(reply, from.port, from.address);
   });
   const { offsetMs, roundTripMs } = await askTimeServer(
@@ -44,7 +45,7 @@ test('the clock of a server that is ahead is measured', async () => {
   assert.ok(Math.abs(offsetMs - aheadMs) <= roundTripMs / 2 + 1, `${offsetMs} ms`);
 });
 
-test('a server that answers nonsense, or nothing, is an error with a code', async () => {
+test('an invalid reply fails with UNAVAILABLE, and no reply with TIMEOUT', async () => {
   server.once('message', (_, from) => server.send('hello', from.port, from.address));
   await assert.rejects(askTimeServer({ host, port }, { ...tools, timeoutMs: 60_000 }), {
     code: 'UNAVAILABLE',
@@ -54,13 +55,13 @@ test('a server that answers nonsense, or nothing, is an error with a code', asyn
   });
 });
 
-test('a question that nobody waits for any more ends at once', async () => {
+test('an aborted query rejects immediately', async () => {
   const stopping = new AbortController();
-  // 192.0.2.0/24 is for documentation: nobody answers there.
-  const asked = askTimeServer(
+  // 192.0.2.0/24 is reserved for documentation, so no server responds.
+  const query = askTimeServer(
     { host: '192.0.2.1' },
     { ...tools, timeoutMs: 60_000, signal: stopping.signal },
   );
   stopping.abort();
-  await assert.rejects(asked, { code: 'UNAVAILABLE' });
+  await assert.rejects(query, { code: 'UNAVAILABLE' });
 });

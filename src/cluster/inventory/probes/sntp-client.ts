@@ -1,3 +1,4 @@
+/** An SNTP client that measures the local clock's offset from one server. */
 import { createSocket, type Socket } from 'node:dgram';
 import { lookup, Resolver } from 'node:dns/promises';
 import { isIP } from 'node:net';
@@ -12,7 +13,7 @@ import {
   ntpPort,
 } from '../model/ntp.ts';
 
-/** How far a server's clock is ahead of ours, with the way there and back taken out. */
+/** How far a server's clock is ahead of the local clock, corrected for network delay. */
 export interface ClockComparison {
   readonly offsetMs: number;
   readonly roundTripMs: number;
@@ -21,15 +22,15 @@ export interface ClockComparison {
 interface NtpTools {
   readonly clock: Clock;
   readonly random: RandomSource;
-  /** Ends the question early; it rejects then. */
+  /** Aborts the query, which then rejects. */
   readonly signal?: AbortSignal;
-  /** What the server may take to answer. */
+  /** Timeout for the server's reply. */
   readonly timeoutMs?: number;
 }
 
 /**
- * Asks one time server once. Rejects with TIMEOUT, UNAVAILABLE.
- * @param host name or IP address
+ * Sends one query to an NTP server. Rejects with TIMEOUT or UNAVAILABLE.
+ * @param host Host name or IP address.
  */
 export async function askTimeServer(
   { host, port = ntpPort }: { readonly host: string; readonly port?: number },
@@ -37,10 +38,10 @@ export async function askTimeServer(
 ): Promise<ClockComparison> {
   const { promise, resolve, reject } = Promise.withResolvers<ClockComparison>();
   const cancel = clock.after(timeoutMs, () => {
-    const suggestion = 'name servers that this machine reaches: ntp.servers';
-    reject(new MusterError('TIMEOUT', 'the time server does not answer', { suggestion }));
+    const suggestion = 'set ntp.servers to servers that this machine can reach';
+    reject(new MusterError('TIMEOUT', 'the NTP server did not respond', { suggestion }));
   });
-  const abort = () => reject(new MusterError('UNAVAILABLE', 'nobody waits for the time any more'));
+  const abort = () => reject(new MusterError('UNAVAILABLE', 'the NTP query was cancelled'));
   signal?.addEventListener('abort', abort);
   const resolver = new Resolver();
   let socket: Socket | undefined;
@@ -50,12 +51,12 @@ export async function askTimeServer(
       socket = createSocket(isIP(address) === 6 ? 'udp6' : 'udp4');
       socket.on('error', (error) => reject(toMusterError(error)));
       const nonce = random.bytes(ntpNonceBytes);
-      const askedAtMs = clock.wallNow();
+      const requestAtMs = clock.wallNow();
       const begunAtMs = clock.now();
       socket.on('message', (packet) => {
         const tookMs = clock.now() - begunAtMs;
         const decoded = decodeNtpReply(packet, nonce);
-        if (decoded.problem === undefined) resolve(clockOffset(askedAtMs, tookMs, decoded.reply));
+        if (decoded.problem === undefined) resolve(clockOffset(requestAtMs, tookMs, decoded.reply));
         else reject(new MusterError('UNAVAILABLE', decoded.problem));
       });
       socket.send(encodeNtpRequest(nonce), port, address);
@@ -72,8 +73,9 @@ export async function askTimeServer(
 }
 
 /**
- * The system's own lookup cannot be cancelled, and a process does not end before it: where no name server
- * answers, every stop of a node would take ten seconds. So it is asked only for names that are not in DNS.
+ * Resolves a host name, using the system resolver only for names that are not in DNS. A system
+ * lookup cannot be cancelled and delays process exit, so with unreachable name servers every
+ * shutdown would take ten seconds.
  */
 async function addressOf(host: string, resolver: Resolver): Promise<string | undefined> {
   if (isIP(host) !== 0) return host;
@@ -81,11 +83,11 @@ async function addressOf(host: string, resolver: Resolver): Promise<string | und
     const [address] = await resolver.resolve4(host);
     return address;
   } catch (error) {
-    const isAnswer =
+    const isNotInDns =
       error instanceof Error &&
       'code' in error &&
       (error.code === 'ENOTFOUND' || error.code === 'ENODATA');
-    if (!isAnswer) throw error;
+    if (!isNotInDns) throw error;
     return (await lookup(host)).address;
   }
 }

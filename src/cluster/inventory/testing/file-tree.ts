@@ -1,8 +1,11 @@
+/** Test helper that builds a fake procfs or sysfs tree. */
 import { mkdir, mkdtemp, symlink, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 
-/** Writes copies of the kernel's files below a new folder. A value that begins with `->` is a link. */
+/**
+ * Writes the files into a new temporary directory. A value that starts with `->` creates a symlink.
+ */
 export async function testTree(files: Readonly<Record<string, string>>): Promise<string> {
   const root = await mkdtemp(join(tmpdir(), 'muster-tree-'));
   for (const [path, text] of Object.entries(files)) {

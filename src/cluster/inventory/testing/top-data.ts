@@ -1,3 +1,4 @@
+/** Fixtures for tests of `muster top`: nodes, GPUs, tasks and cluster status. */
 import type { TaskView } from '../../../tasks/api/tasks.ts';
 import type { StatusView } from '../../api.ts';
 import type { GpuView, NodeView } from '../../nodes/api.ts';
@@ -5,12 +6,12 @@ import type { TopData } from '../cli/top-frame.ts';
 
 const hostile = '\u001b[31m<b>\u202e漢字';
 
-export function testNode(name: string, use: number): NodeView {
+export function testNode(name: string, usage: number): NodeView {
   return {
     id: `id-${name}`,
     name,
     state: 'online',
-    cause: 'its link is open',
+    cause: 'control link is open',
     draining: false,
     lending: null,
     roles: ['worker'],
@@ -27,11 +28,11 @@ export function testNode(name: string, use: number): NodeView {
     memory_reserved_bytes: 0,
     gpu_count: 1,
     gpus_reserved: 0,
-    cpu_usage: use,
-    memory_usage: 100 - use,
+    cpu_usage: usage,
+    memory_usage: 100 - usage,
     disk_usage: null,
     temperature: null,
-    tasks_running: use % 7,
+    tasks_running: usage % 7,
     tags: [],
     drivers: [],
     isolation_levels: [],
@@ -45,14 +46,14 @@ export function testNode(name: string, use: number): NodeView {
   };
 }
 
-function testGpu(node: string, use: number): GpuView {
+function testGpu(node: string, usage: number): GpuView {
   return {
     id: 0,
     model: `RTX ${hostile}`,
-    utilization: use,
+    utilization: usage,
     memory_total_bytes: 2 ** 33,
-    memory_used_bytes: use * 2 ** 26,
-    temperature: use,
+    memory_used_bytes: usage * 2 ** 26,
+    temperature: usage,
     node,
     node_id: `id-${node}`,
     node_state: 'online',
@@ -64,7 +65,7 @@ function testGpu(node: string, use: number): GpuView {
   };
 }
 
-/** One that runs. */
+/** Returns a running task. */
 export function testTask(number: number): TaskView {
   return {
     id: `01hf3k${String(number).padStart(14, '0')}`,
@@ -125,7 +126,10 @@ const status: StatusView = {
   store: { healthy: true, message: null },
 };
 
-/** A cluster of so many nodes with a GPU each, and so many tasks; its names are hostile. */
+/**
+ * Returns a cluster with one GPU per node. Its names contain escape sequences and other hostile
+ * text.
+ */
 export function testTopData(nodes: number, tasks: number): TopData {
   const names = Array.from({ length: nodes }, (_, at) => `n${at}`);
   return {

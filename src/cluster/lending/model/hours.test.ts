@@ -1,3 +1,4 @@
+/** Tests parsing and evaluation of lending hours. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
@@ -5,13 +6,13 @@ import { Hours, momentText, type ZoneOffset } from './hours.ts';
 
 const minuteMs = 60_000;
 const utc: ZoneOffset = () => 0;
-/** Monday, 5 January 2026. */
+/** Parses a day and time in January 2026. The 5th is a Monday. */
 const at = (text: string) => Date.parse(`2026-01-${text}Z`);
 /** Central Europe, whose clocks went forward on 29 March 2026 and back on 25 October, at 01:00 UTC. */
 const berlin: ZoneOffset = (wallMs) =>
   wallMs >= Date.parse('2026-03-29T01:00Z') && wallMs < Date.parse('2026-10-25T01:00Z') ? 120 : 60;
 
-test('a night begins on the days that are named and ends the next morning', () => {
+test('an overnight range starts on the listed days and ends the next morning', () => {
   const hours = Hours.parse('mon-fri 19:00-07:00, sat-sun');
   const allowed = (text: string) => hours.allow(at(text), utc);
   assert.deepEqual(
@@ -22,20 +23,20 @@ test('a night begins on the days that are named and ends the next morning', () =
   );
 });
 
-test('the last night of the week goes on into the next', () => {
+test('a range that starts on Sunday wraps into the next week', () => {
   const hours = Hours.parse('sun 22-6');
   assert.equal(hours.allow(at('12T05:59'), utc), true);
   assert.equal(hours.allow(at('12T06:00'), utc), false);
 });
 
-test('the next change is when the hours begin or end', () => {
+test('the next change is the start or end of a range', () => {
   const hours = Hours.parse('19:00-07:00');
   assert.equal(hours.nextChange(at('05T12:00:30'), utc), at('05T19:00'));
   assert.equal(hours.nextChange(at('05T19:00'), utc), at('06T07:00'));
   assert.equal(Hours.parse('mon-sun').nextChange(at('05T12:00'), utc), null);
 });
 
-test('the hours are those of the clock on the wall, also in the night when it is changed', () => {
+test('hours follow local time across a daylight saving transition', () => {
   const hours = Hours.parse('01:30-07:00');
   const evening = Date.parse('2026-03-28T20:00Z');
   const begins = hours.nextChange(evening, berlin) ?? 0;
@@ -43,16 +44,16 @@ test('the hours are those of the clock on the wall, also in the night when it is
   assert.equal(hours.nextChange(begins, berlin), Date.parse('2026-03-29T05:00Z'));
 });
 
-test('what is no time is refused, and the error says what of it', () => {
+test('invalid hours are rejected with details', () => {
   const refused: readonly [string, RegExp][] = [
     ['', /empty/],
     ['mon,,tue', /empty/],
-    ['montag', /no day/],
-    ['25:00-07:00', /no time/],
-    ['19:60-07:00', /no time/],
-    ['07:00-07:00', /leave it out/],
-    ['mon 19:00', /unclear/],
-    ['-fri', /unclear/],
+    ['montag', /not one of mon/],
+    ['25:00-07:00', /not a time/],
+    ['19:60-07:00', /not a time/],
+    ['07:00-07:00', /omit the times/],
+    ['mon 19:00', /cannot parse/],
+    ['-fri', /cannot parse/],
     [`${'mon,'.repeat(100)}tue`, /longer/],
   ];
   for (const [text, details] of refused) {
@@ -60,7 +61,7 @@ test('what is no time is refused, and the error says what of it', () => {
   }
 });
 
-test('a moment is told as briefly as it is clear', () => {
+test('a future time is formatted in the shortest unambiguous form', () => {
   const now = at('05T12:00');
   const texts = ['05T19:05', '07T07:00', '31T07:00'].map((text) => momentText(at(text), now, utc));
   assert.deepEqual(texts, ['19:05', 'wed 07:00', '2026-01-31']);
@@ -75,7 +76,7 @@ const part = fc
   .filter(([, , from, to]) => from !== to)
   .map(([first, last, from, to]) => `${first}-${last} ${from}-${to}`);
 
-test('nothing changes before the next change, and everything does at it', () => {
+test('allow is constant until nextChange and flips at that time', () => {
   const moment = fc.integer({ min: at('05T00:00'), max: Date.parse('2026-12-31T00:00Z') });
   fc.assert(
     fc.property(fc.array(part, { minLength: 1, maxLength: 4 }), moment, (parts, wallMs) => {

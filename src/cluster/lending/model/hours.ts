@@ -1,3 +1,4 @@
+/** Parses and evaluates weekly lending hours, such as `mon-fri 19:00-07:00, sat-sun`. */
 import { MusterError } from '../../../lib/errors.ts';
 import { limits } from '../../../lib/limits.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
@@ -5,20 +6,20 @@ import { isoTime } from '../../../lib/wall-time.ts';
 const dayMinutes = 24 * 60;
 const weekMinutes = 7 * dayMinutes;
 const minuteMs = 60_000;
-/** Every change of any time zone so far fell on a quarter of an hour. */
+/** Time zone transitions fall on quarter-hour boundaries. */
 const quarterMs = 15 * minuteMs;
 const dayNames = ['mon', 'tue', 'wed', 'thu', 'fri', 'sat', 'sun'] as const;
 
-/** Minutes by which local time is ahead of UTC at that moment (ms since 1970). */
+/** Returns the local UTC offset in minutes at a given time (Unix ms). */
 export type ZoneOffset = (wallMs: number) => number;
 
-/** Minutes of a week that begins on Monday at 00:00. `end` may lie in the next week. */
+/** An interval in minutes from Monday 00:00. `end` may fall in the following week. */
 interface Span {
   readonly start: number;
   readonly end: number;
 }
 
-/** Times of the week in which something is allowed, in the local time of a machine. */
+/** A weekly schedule in the machine's local time. */
 export class Hours {
   readonly #spans: readonly Span[];
 
@@ -27,8 +28,8 @@ export class Hours {
   }
 
   /**
-   * Reads `mon-fri 19:00-07:00, sat-sun`: days, times or both; a time that ends before it begins ends on
-   * the next day. Throws INVALID_ARGUMENT.
+   * Parses text such as `mon-fri 19:00-07:00, sat-sun`. Each part has days, a time range or both. A
+   * range whose end is before its start ends on the next day. Throws INVALID_ARGUMENT.
    */
   static parse(text: string): Hours {
     if (text.length > limits.lendingHoursLengthMax) {
@@ -40,24 +41,24 @@ export class Hours {
   allow(wallMs: number, zone: ZoneOffset): boolean {
     const minute = minuteOfWeek(wallMs, zone);
     return this.#spans.some(({ start, end }) => {
-      // A span that goes on into the next week covers its beginning too.
+      // A span that wraps into the next week also covers the start of this week.
       return (minute >= start && minute < end) || minute + weekMinutes < end;
     });
   }
 
-  /** When `allow` changes next; null: it is always the same. */
+  /** Returns the time at which `allow` next changes, or null if it never does. */
   nextChange(wallMs: number, zone: ZoneOffset): number | null {
     const isAllowed = this.allow(wallMs, zone);
     const endMs = wallMs + (weekMinutes + dayMinutes) * minuteMs;
     for (let atMs = wallMs; atMs < endMs; ) {
-      // Never over a change of the clocks in one step.
+      // Stop at each quarter hour, so that a step never skips a daylight saving transition.
       atMs = Math.min(this.#nextEdge(atMs, zone), (Math.floor(atMs / quarterMs) + 1) * quarterMs);
       if (this.allow(atMs, zone) !== isAllowed) return atMs;
     }
     return null;
   }
 
-  /** When a span begins or ends next, if nobody changes the clocks until then. */
+  /** Returns the next start or end of a span, assuming that the UTC offset does not change. */
   #nextEdge(wallMs: number, zone: ZoneOffset): number {
     const minute = minuteOfWeek(wallMs, zone);
     const waits = this.#spans.flatMap(({ start, end }) =>
@@ -73,7 +74,9 @@ function minuteOfWeek(wallMs: number, zone: ZoneOffset): number {
   return (((minutes + 3 * dayMinutes) % weekMinutes) + weekMinutes) % weekMinutes;
 }
 
-/** A moment to come, in the local time of the machine: `19:00` within a day, `mon 19:00` within a week. */
+/**
+ * Formats a future local time: `19:00` within a day, `mon 19:00` within a week, otherwise the date.
+ */
 export function momentText(wallMs: number, nowMs: number, zone: ZoneOffset): string {
   const waitMinutes = (wallMs - nowMs) / minuteMs;
   if (waitMinutes >= weekMinutes) return isoTime(wallMs).slice(0, 10);
@@ -89,13 +92,13 @@ function spansOf(part: string, text: string): Span[] {
   if (part === '' || match === null || (firstDay === undefined && lastDay !== undefined)) {
     throw invalid(
       text,
-      part === '' ? 'a part of it is empty' : `'${part.slice(0, 40)}' is unclear`,
+      part === '' ? 'one of its parts is empty' : `cannot parse '${part.slice(0, 40)}'`,
     );
   }
   const start = from === undefined ? 0 : minuteOfDay(from, text);
   const end = to === undefined ? dayMinutes : minuteOfDay(to, text);
   if (start === end)
-    throw invalid(text, `${from}-${to} is no time at all; for all day leave it out`);
+    throw invalid(text, `${from}-${to} is an empty range; omit the times for the whole day`);
   return daysOf(firstDay, lastDay, text).map((day) => ({
     start: day * dayMinutes + start,
     end: day * dayMinutes + end + (end < start ? dayMinutes : 0),
@@ -111,7 +114,7 @@ function daysOf(first: string | undefined, last: string | undefined, text: strin
 
 function dayNumber(name: string, text: string): number {
   const day = dayNames.findIndex((known) => known === name);
-  if (day < 0) throw invalid(text, `'${name.slice(0, 40)}' is no day: ${dayNames.join(', ')}`);
+  if (day < 0) throw invalid(text, `'${name.slice(0, 40)}' is not one of ${dayNames.join(', ')}`);
   return day;
 }
 
@@ -119,14 +122,13 @@ function minuteOfDay(time: string, text: string): number {
   const [, hours = '', minutes = '0'] = /^(\d{1,2})(?::(\d{2}))?$/.exec(time) ?? [];
   const minute = Number(hours) * 60 + Number(minutes);
   const isTime = hours !== '' && Number(minutes) < 60 && minute <= dayMinutes;
-  if (!isTime) throw invalid(text, `'${time.slice(0, 40)}' is no time between 00:00 and 24:00`);
+  if (!isTime) throw invalid(text, `'${time.slice(0, 40)}' is not a time from 00:00 to 24:00`);
   return minute;
 }
 
 function invalid(text: string, details: string): MusterError {
-  return new MusterError(
-    'INVALID_ARGUMENT',
-    `'${text.slice(0, 64)}' does not say when the machine is lent`,
-    { details, suggestion: "write e.g. '19:00-07:00' or 'mon-fri 19:00-07:00, sat-sun'" },
-  );
+  return new MusterError('INVALID_ARGUMENT', `invalid lending hours '${text.slice(0, 64)}'`, {
+    details,
+    suggestion: "use a value such as '19:00-07:00' or 'mon-fri 19:00-07:00, sat-sun'",
+  });
 }

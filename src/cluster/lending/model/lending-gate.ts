@@ -1,12 +1,16 @@
+/**
+ * Evaluates the lending rules against the clock and the sensors, to decide whether a node accepts
+ * tasks.
+ */
 import { formatDuration } from '../../../lib/duration.ts';
 import type { Resources } from '../../../tasks/model/placement/demand.ts';
 import { Hours, momentText, type ZoneOffset } from './hours.ts';
 import type { LendingRules, LendingState } from './rules.ts';
 
-/** So long all that is measured must be well before a machine is lent again. */
+/** How long the measured rules must hold before lending resumes. */
 export const quietMs = 60_000;
 
-/** A moment on both clocks, and how the second is told in the place of the machine. */
+/** The current monotonic and wall-clock time, and the machine's time zone. */
 interface LocalMoment {
   readonly nowMs: number;
   readonly wallMs: number;
@@ -14,34 +18,38 @@ interface LocalMoment {
 }
 
 /**
- * Is a machine lent? It closes at once, and opens after what closed it was over for a quiet minute, so
- * that it does not flap; for what the clock or the owner say it does not wait.
+ * Decides whether the machine is lent. The gate is open or closed. It closes as soon as a rule is
+ * violated. After a battery or temperature violation it reopens only after `quietMs`, to prevent
+ * flapping. Schedule changes and owner commands take effect immediately.
  */
 export class LendingGate {
   readonly #machine: Resources;
-  /** When each measured rule was broken last. */
+  /** When each measured rule was last violated. */
   readonly #brokenAtMs = measuredRules.map(() => Number.NEGATIVE_INFINITY);
   #wasBroken = measuredRules.map(() => false);
 
-  /** @param machine what there is to lend */
+  /** @param machine The machine's total resources. */
   constructor(machine: Resources) {
     this.#machine = machine;
   }
 
-  /** @param heldBytes memory that tasks cannot have, as programs have it already */
-  look(at: LocalMoment, wanted: LendingRules, now: Surroundings, heldBytes = 0): LendingState {
-    const rules = endedBreak(wanted, at.wallMs);
+  /**
+   * Evaluates the rules.
+   * @param heldBytes Memory that is already allocated and unavailable to tasks.
+   */
+  look(at: LocalMoment, required: LendingRules, now: Surroundings, heldBytes = 0): LendingState {
+    const rules = withExpiredPause(required, at.wallMs);
     const clock = byClock(at, rules);
     const reasons = [...clock.reasons, ...this.#measured(at.nowMs, rules, now)];
     const isOpen = reasons.length === 0;
-    // What is measured may change at any time: no clock knows when.
+    // The next change is unpredictable if only sensor readings keep the gate closed.
     const nextChangeAt = isOpen || clock.reasons.length > 0 ? clock.nextChangeAt : null;
     return {
       is_open: isOpen,
       reasons,
       next_change_at: nextChangeAt,
       cpus: rules.cpus ?? this.#machine.milliCpus / 1000,
-      // CPUs can be shared by more than there are of them; memory that is not there ends tasks.
+      // CPUs can be overcommitted, but overcommitted memory gets tasks killed.
       memory_bytes: Math.max(
         0,
         Math.min(rules.memory_bytes ?? Infinity, this.#machine.memoryBytes - heldBytes),
@@ -50,7 +58,7 @@ export class LendingGate {
     };
   }
 
-  /** The owner has changed the rules: what was wrong under the old ones does not count. */
+  /** Clears past violations. Called when the owner changes the rules. */
   forget(): void {
     this.#brokenAtMs.fill(Number.NEGATIVE_INFINITY);
     this.#wasBroken.fill(false);
@@ -66,7 +74,7 @@ export class LendingGate {
       if (reason !== null) this.#brokenAtMs[index] = nowMs;
       const sinceMs = nowMs - (this.#brokenAtMs[index] ?? 0);
       if (reason !== null) return [reason];
-      return over !== null && sinceMs < quietMs ? [`${over} until a minute ago`] : [];
+      return over !== null && sinceMs < quietMs ? [`${over} within the last minute`] : [];
     });
   }
 }
@@ -76,90 +84,94 @@ interface ByClock {
   readonly nextChangeAt: number | null;
 }
 
-/** What the owner says of now, and when the clock alone changes that. */
+/** Evaluates the on/off switch and the hours, and computes when their result next changes. */
 function byClock({ wallMs, zone }: LocalMoment, rules: LendingRules): ByClock {
   const { is_on: isOn, off_until: untilMs } = rules;
-  if (!isOn && untilMs === null) return { reasons: [notNow], nextChangeAt: null };
+  if (!isOn && untilMs === null) return { reasons: [turnedOffReason], nextChangeAt: null };
   const hours = rules.hours === null ? null : Hours.parse(rules.hours);
-  // When the owner's break is over only the hours count.
+  // If lending is paused, evaluate the hours from the end of the pause.
   const fromMs = isOn ? wallMs : (untilMs ?? wallMs);
   const isWithin = hours === null || hours.allow(fromMs, zone);
   const changeMs = !isOn && isWithin ? fromMs : (hours?.nextChange(fromMs, zone) ?? null);
   if (isOn && isWithin) return { reasons: [], nextChangeAt: changeMs };
   const next = changeMs === null ? '' : `, next at ${momentText(changeMs, wallMs, zone)}`;
-  const reason = isOn ? `its owner lends it ${rules.hours}` : notNow;
+  const reason = isOn ? `outside lending hours (${rules.hours})` : turnedOffReason;
   return { reasons: [`${reason}${next}`], nextChangeAt: changeMs };
 }
 
-const notNow = 'its owner does not lend it now';
+const turnedOffReason = 'lending is turned off';
 
-/** A break that the owner set an end to is over by itself. */
-function endedBreak(rules: LendingRules, wallMs: number): LendingRules {
+/** Turns lending back on if a timed pause has expired. */
+function withExpiredPause(rules: LendingRules, wallMs: number): LendingRules {
   const isOver = !rules.is_on && rules.off_until !== null && rules.off_until <= wallMs;
   return isOver ? { ...rules, is_on: true, off_until: null } : rules;
 }
 
-/** What the rules look at beside the clock. What is absent the machine cannot tell. */
+/** Sensor readings for the rules. A value is absent if the machine cannot measure it. */
 export interface Surroundings {
-  /** Charge, percent. */
+  /** Battery charge in percent. */
   readonly battery?: number | undefined;
   readonly mains?: boolean | undefined;
-  /** It has a battery even when it tells nothing of it. */
+  /** A phone has a battery even if it reports no battery state. */
   readonly isPhone: boolean;
   /** °C */
   readonly temperature?: number | undefined;
-  /** How long nobody has used the machine. */
+  /** Time since the last user activity. */
   readonly idleMs?: number | undefined;
 }
 
-/** A rule about what is measured. One that the machine cannot check counts as broken. */
+/** A rule based on a sensor reading. It counts as violated if the reading is unavailable. */
 interface MeasuredRule {
-  /** What it says while it is broken; null: it is kept, or not wanted. */
+  /** Returns the reason if the rule is violated, or null if it holds or is not configured. */
   broken(rules: LendingRules, now: Surroundings, wasBroken: boolean): string | null;
-  /** What has ended when it is kept again; null: it needs no quiet time. */
+  /** Describes the past violation during the quiet period. Null if the rule has no quiet period. */
   readonly over: string | null;
 }
 
-/** A machine that was too hot must be cooler than its limit by so many degrees. */
-const coolerBy = 5;
+/** Hysteresis in °C: an overheated machine must cool to this far below its limit. */
+const hysteresis = 5;
 
-/** In the order in which people are told of them. */
+/** Listed in the order in which their reasons are shown. */
 const measuredRules: readonly MeasuredRule[] = [
   {
-    // It asks for a quiet time itself.
+    // The idle time is already a quiet period.
     over: null,
-    broken({ idle_ms: wantedMs }, { idleMs }) {
-      if (wantedMs === null) return null;
-      if (idleMs === undefined) return 'it cannot tell whether somebody uses it';
-      const wanted = formatDuration(wantedMs);
-      return idleMs < wantedMs ? `somebody uses it; it is lent after ${wanted} without use` : null;
+    broken({ idle_ms: requiredMs }, { idleMs }) {
+      if (requiredMs === null) return null;
+      if (idleMs === undefined) return 'user activity cannot be detected';
+      const required = formatDuration(requiredMs);
+      return idleMs < requiredMs
+        ? `the machine is in use; lending resumes after ${required} idle`
+        : null;
     },
   },
   {
-    over: 'it ran on its battery',
-    broken({ mains_only: isWanted }, now) {
-      if (!isWanted || now.mains === true || hasNoBattery(now)) return null;
+    over: 'on battery power',
+    broken({ mains_only: isMainsOnly }, now) {
+      if (!isMainsOnly || now.mains === true || hasNoBattery(now)) return null;
       return now.mains === false
-        ? 'it runs on its battery, and is lent on mains only'
-        : 'it cannot tell whether it runs on mains';
+        ? 'on battery power, and lending requires mains power'
+        : 'the power source cannot be detected';
     },
   },
   {
-    over: 'its battery was low',
-    broken({ battery_min: least }, now) {
-      if (least === null || hasNoBattery(now)) return null;
-      if (now.battery === undefined) return 'it cannot tell how full its battery is';
-      return now.battery < least ? `its battery has less than ${least} %` : null;
+    over: 'battery was low',
+    broken({ battery_min: min }, now) {
+      if (min === null || hasNoBattery(now)) return null;
+      if (now.battery === undefined) return 'the battery level cannot be read';
+      return now.battery < min ? `battery is below ${min} %` : null;
     },
   },
   {
-    over: 'it was hot',
-    broken({ temperature_max: most }, { temperature }, wasBroken) {
-      if (most === null) return null;
-      if (temperature === undefined) return 'it cannot tell how hot it is';
-      if (temperature > most) return `it is hotter than ${most} °C`;
-      const isCool = !wasBroken || temperature <= most - coolerBy;
-      return isCool ? null : `it was hotter than ${most} °C and must cool to ${most - coolerBy} °C`;
+    over: 'overheated',
+    broken({ temperature_max: max }, { temperature }, wasBroken) {
+      if (max === null) return null;
+      if (temperature === undefined) return 'the temperature cannot be read';
+      if (temperature > max) return `temperature is above ${max} °C`;
+      const isCool = !wasBroken || temperature <= max - hysteresis;
+      return isCool
+        ? null
+        : `temperature exceeded ${max} °C and must fall to ${max - hysteresis} °C`;
     },
   },
 ];

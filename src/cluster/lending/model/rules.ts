@@ -1,3 +1,4 @@
+/** Schemas of the lending rules and state, and validation of rule changes. */
 import { formatDuration } from '../../../lib/duration.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { limits } from '../../../lib/limits.ts';
@@ -7,39 +8,40 @@ import { WallMs } from '../../../lib/wall-time.ts';
 import type { Resources } from '../../../tasks/model/placement/demand.ts';
 import { Hours } from './hours.ts';
 
-/** What happens to the tasks that run on a machine when it is not lent any more. */
+/** What happens to running tasks when lending stops. */
 export const closingWays = ['finish', 'pause', 'return'] as const;
 export type ClosingWay = (typeof closingWays)[number];
 
-/** Null: there is no such rule. */
+/** Makes a rule nullable. Null means that the rule is not set. */
 function orNull<Schema extends TSchema & { readonly type: string }>(schema: Schema) {
   return Type.Unsafe<Static<Schema> | null>({ ...schema, type: [schema.type, 'null'] });
 }
 
-/** What can be lent at all, of any machine. */
+/** Bounds on the resources that any machine can lend. */
 export const lendable = { cpusMin: 0.1, cpusMax: 65_536, memoryBytesMin: 1 << 20 } as const;
 
 const fields = {
-  is_on: Type.Boolean({ description: 'false: not now, whatever else is said' }),
+  is_on: Type.Boolean({ description: 'false turns lending off, regardless of the other rules' }),
   hours: orNull(
     Type.String({
       minLength: 1,
       maxLength: limits.lendingHoursLengthMax,
-      description: 'in its local time: `mon-fri 19:00-07:00, sat-sun`; null: at any time',
+      description:
+        'weekly hours in local time, such as `mon-fri 19:00-07:00, sat-sun`; null: always',
     }),
   ),
-  mains_only: Type.Boolean({ description: 'not while it runs on its battery' }),
+  mains_only: Type.Boolean({ description: 'lend only on mains power' }),
   battery_min: orNull(
-    Type.Integer({ minimum: 1, maximum: 100, description: 'least charge, percent' }),
+    Type.Integer({ minimum: 1, maximum: 100, description: 'minimum battery charge in percent' }),
   ),
   temperature_max: orNull(
-    Type.Integer({ minimum: 30, maximum: 120, description: 'of its processor, °C' }),
+    Type.Integer({ minimum: 30, maximum: 120, description: 'maximum CPU temperature in °C' }),
   ),
   idle_ms: orNull(
     Type.Integer({
       minimum: 60_000,
       maximum: 24 * 3_600_000,
-      description: 'only when nobody has used the machine for so long',
+      description: 'lend only after this long without user activity',
     }),
   ),
   cpus: orNull(
@@ -58,33 +60,37 @@ const fields = {
   ),
   when_closed: Type.Enum([...closingWays], {
     description:
-      'of running tasks: `finish` lets them end, `pause` stops them meanwhile, `return` has them started elsewhere',
+      'running tasks either complete (`finish`), are suspended (`pause`) or are rescheduled (`return`)',
   }),
   directories: Type.Unsafe<readonly string[]>(
     Type.Array(
       Type.String({ minLength: 1, maxLength: limits.pathLengthMax, pattern: '^/[^\\u0000]*$' }),
       {
         maxItems: limits.sharedDirectoriesMax,
-        description: 'folders that tasks may read; only the owner changes this',
+        description: 'directories that tasks may read; only the owner can change this',
       },
     ),
   ),
   admins: Type.Boolean({
-    description: 'may admins of the cluster change these rules, too? Only its owner changes this',
+    description:
+      'whether cluster admins may also change these rules; only the owner can change this',
   }),
 };
 
-/** The rules of who lends a machine: when, and how much of it. Wire data, and the owner's file. */
+/**
+ * The owner's rules for when and how much of a machine is lent. Sent on the wire and stored on
+ * disk.
+ */
 export const LendingRules = Type.Object({
   ...fields,
-  /** Earlier versions share none. */
+  /** Absent in older versions, which share no directories. */
   directories: Type.Optional(fields.directories),
-  /** When `is_on: false` ends by itself; null: it does not. */
+  /** When `is_on: false` expires, or null if it does not. */
   off_until: orNull(WallMs),
 });
 export type LendingRules = Static<typeof LendingRules>;
 
-/** What of the rules is to be different. */
+/** A partial update of the rules. */
 export const LendingChange = Type.Object(
   {
     is_on: Type.Optional(fields.is_on),
@@ -92,7 +98,7 @@ export const LendingChange = Type.Object(
       Type.Integer({
         minimum: 60_000,
         maximum: limits.timeoutMsMax,
-        description: 'with `is_on: false`: lent again after so long',
+        description: 'with `is_on: false`, resume lending after this duration',
       }),
     ),
     hours: Type.Optional(fields.hours),
@@ -110,7 +116,7 @@ export const LendingChange = Type.Object(
 );
 export type LendingChange = Static<typeof LendingChange>;
 
-/** Lent at any time, as a whole. */
+/** Rules that lend the whole machine at all times. */
 export const freelyLent: LendingRules = {
   is_on: true,
   off_until: null,
@@ -125,19 +131,19 @@ export const freelyLent: LendingRules = {
   admins: false,
 };
 
-/** How a machine is lent now, as it says itself: travels in `register` and `lending`. */
+/** The lending state that a node reports in its `register` and `lending` messages. */
 export const LendingState = Type.Object({
-  is_open: Type.Boolean({ description: 'does it take new tasks?' }),
+  is_open: Type.Boolean({ description: 'whether the node accepts new tasks' }),
   reasons: Type.Array(Type.String({ maxLength: 512 }), {
     maxItems: 16,
-    description: 'why not, in the words of the machine; empty while it does',
+    description: 'why the node does not accept tasks; empty if it does',
   }),
-  /** When the clock changes that next; null: nobody can say. */
+  /** Time of the next scheduled change to `is_open`, or null if unknown. */
   next_change_at: orNull(WallMs),
   cpus: Type.Number({
     minimum: 0,
     maximum: lendable.cpusMax,
-    description: 'CPUs lent while it does',
+    description: 'CPUs lent while the node accepts tasks',
   }),
   memory_bytes: Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER }),
   rules: LendingRules,
@@ -145,8 +151,8 @@ export const LendingState = Type.Object({
 export type LendingState = Static<typeof LendingState>;
 
 /**
- * The rules with what is to be different. Throws INVALID_ARGUMENT for what makes no sense.
- * @param machine what there is to lend
+ * Applies a change to the rules. Throws INVALID_ARGUMENT if the change is invalid.
+ * @param machine The machine's total resources.
  */
 export function changedRules(
   rules: LendingRules,
@@ -155,10 +161,10 @@ export function changedRules(
   machine: Resources,
 ): LendingRules {
   if (typeof change.hours === 'string') Hours.parse(change.hours);
-  refuseTooMuch(change, machine);
+  checkCapacity(change, machine);
   if (offForMs !== undefined && change.is_on !== false) {
-    throw new MusterError('INVALID_ARGUMENT', 'only what is switched off comes back by itself', {
-      details: `off_for_ms (${formatDuration(offForMs)}) goes with is_on: false`,
+    throw new MusterError('INVALID_ARGUMENT', 'a duration applies only when turning lending off', {
+      details: `off_for_ms (${formatDuration(offForMs)}) requires is_on: false`,
     });
   }
   const next = { ...rules, ...change };
@@ -166,20 +172,20 @@ export function changedRules(
   return { ...next, off_until: offForMs === undefined ? null : wallMs + offForMs };
 }
 
-function refuseTooMuch({ cpus, memory_bytes: memoryBytes }: LendingChange, machine: Resources) {
+function checkCapacity({ cpus, memory_bytes: memoryBytes }: LendingChange, machine: Resources) {
   const cpusMax = machine.milliCpus / 1000;
   const memoryMax = machine.memoryBytes;
   if (typeof cpus === 'number' && cpus > cpusMax) {
-    throw tooMuch(`${cpus} CPUs`, `it has ${cpusMax}`);
+    throw capacityError(`${cpus} CPUs`, `it has ${cpusMax}`);
   }
   if (typeof memoryBytes === 'number' && memoryBytes > memoryMax) {
-    throw tooMuch(`${formatSize(memoryBytes)} of memory`, `it has ${formatSize(memoryMax)}`);
+    throw capacityError(`${formatSize(memoryBytes)} of memory`, `it has ${formatSize(memoryMax)}`);
   }
 }
 
-function tooMuch(what: string, details: string): MusterError {
-  return new MusterError('INVALID_ARGUMENT', `the machine has no ${what} to lend`, {
+function capacityError(what: string, details: string): MusterError {
+  return new MusterError('INVALID_ARGUMENT', `the machine does not have ${what} to lend`, {
     details,
-    suggestion: 'lend less, or all of it',
+    suggestion: 'lend a smaller amount, or all of it',
   });
 }

@@ -1,3 +1,4 @@
+/** Tests the mapping from gossip member status to node verdicts. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Member, MemberStatus } from '../../gossip/model/serf/serf-types.ts';
@@ -20,7 +21,7 @@ function member(name: string, status: MemberStatus, id?: string): Member {
 const verdicts = (...members: readonly Member[]) =>
   Object.fromEntries(gossipVerdicts(members, 'self', nameOf));
 
-test('what gossip says of members is said of the nodes that they are', () => {
+test('member status is mapped to the node id in its tags', () => {
   const self = member('self', 'alive');
   const agent = member('serf', 'alive');
   assert.deepEqual(verdicts(self, agent, member('nas', 'leaving', idOf('a'))), {
@@ -32,14 +33,14 @@ test('what gossip says of members is said of the nodes that they are', () => {
   );
 });
 
-test('an observer that hears nobody else is unsure of those it calls failed', () => {
+test('an observer that sees no other live member reports unsure instead of failed', () => {
   const self = member('self', 'alive');
   const failed = member('nas', 'failed', idOf('a'));
   assert.deepEqual(verdicts(self, failed), { [idOf('a')]: 'unsure' });
   assert.deepEqual(verdicts(self, failed, member('serf', 'alive')), { [idOf('a')]: 'failed' });
 });
 
-test('a member that claims the id of a node under another name says nothing about it', () => {
+test('a member that claims a node id under another name is ignored', () => {
   const other = member('serf', 'alive');
   assert.deepEqual(verdicts(other, member('liar', 'failed', idOf('a'))), {});
 });

@@ -1,3 +1,4 @@
+/** Tests the node state machine. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
@@ -9,7 +10,7 @@ import { type GossipVerdict, gossipLossMs, livenessOf, nodeTransitions } from '.
 const { leaseMs, silentMs, reconnectMs } = defaultTiming;
 const member = { id: 'a', name: 'nas', draining: false };
 
-/** A worker that was heard at 1000. */
+/** Returns a worker with an open link, last seen at time 1000. */
 function connected(): FleetNode {
   const node = new FleetNode(member, 1000, defaultTiming, true);
   node.session = 1;
@@ -26,29 +27,32 @@ function state(node: FleetNode, nowMs: number): string {
   return `${now}: ${cause}`;
 }
 
-test('a machine that joined is joining until its link opens, and given up after 45 s', () => {
+test('a new node is joining until its link opens, and offline after 45 s', () => {
   const node = new FleetNode(member, 1000, defaultTiming, true);
-  assert.equal(state(node, 1000), 'joining: it has not opened its link yet');
-  assert.equal(state(node, 1000 + reconnectMs), 'offline: nothing was heard of it in time');
+  assert.equal(state(node, 1000), 'joining: control link not opened yet');
+  assert.equal(state(node, 1000 + reconnectMs), 'offline: no contact before the lease expired');
 });
 
-test('a closed link makes a node suspect at once, and gossip makes it offline before its lease', () => {
+test('a closed link makes a node suspect, and gossip makes it offline before its lease expires', () => {
   const node = closed();
-  assert.equal(state(node, 1001), 'suspect: its link closed');
+  assert.equal(state(node, 1001), 'suspect: control link closed');
   node.gossipSays('failed');
-  assert.equal(state(node, 7700), 'offline: gossip calls it failed 6.7 s after its link closed');
+  assert.equal(
+    state(node, 7700),
+    'offline: gossip reports failure 6.7 s after the control link closed',
+  );
   assert.equal(gossipLossMs(node), Number.NEGATIVE_INFINITY);
 });
 
-test('gossip alone does not give up a node whose link speaks', () => {
+test('gossip alone does not mark a node offline while its link is active', () => {
   const node = connected();
   node.gossipSays('failed');
   assert.match(state(node, 1000 + silentMs), /^online/);
-  assert.match(state(node, 1001 + silentMs), /^offline: .* silent for 15\.0 s, and gossip calls/);
+  assert.match(state(node, 1001 + silentMs), /^offline: .* silent for 15\.0 s, and gossip reports/);
   assert.equal(gossipLossMs(node), 1001 + silentMs);
 });
 
-test('an observer that hears nobody gives up no node whose link is open, before the lease', () => {
+test('an isolated observer does not mark a linked node offline before its lease expires', () => {
   const node = connected();
   node.gossipSays('unsure');
   assert.match(state(node, 1001 + silentMs), /^suspect/);
@@ -56,30 +60,30 @@ test('an observer that hears nobody gives up no node whose link is open, before 
   assert.match(state(node, 1000 + leaseMs), /^offline/);
 });
 
-test('a machine that others hear is suspect, not offline, when its lease is over', () => {
+test('a node seen by gossip or beacon is suspect, not offline, when its lease expires', () => {
   const node = closed();
   node.gossipSays('alive');
-  assert.equal(state(node, 1000 + leaseMs), 'suspect: gossip hears it, but not its link');
+  assert.equal(state(node, 1000 + leaseMs), 'suspect: alive in gossip, but control link is down');
   node.gossipSays('unknown');
   node.beaconHeard = true;
-  assert.equal(state(node, 1000 + leaseMs), 'suspect: its beacon is heard, but not its link');
+  assert.equal(state(node, 1000 + leaseMs), 'suspect: beacon received, but control link is down');
 });
 
-test('a node that went on purpose has left, whatever gossip forgets', () => {
+test('a node that left stays left after gossip drops it', () => {
   const node = closed();
   node.gossipSays('left');
   node.gossipSays('unknown');
-  assert.equal(state(node, 1000 + leaseMs), 'left: it left on purpose');
+  assert.equal(state(node, 1000 + leaseMs), 'left: shut down gracefully');
 });
 
-test('a node that opens no link is online while gossip hears it', () => {
+test('a non-worker node is online while it is alive in gossip', () => {
   const gateway = { ...member, roles: ['gateway'] };
   const node = new FleetNode(gateway, 1000, defaultTiming, true);
   node.gossipSays('alive');
-  assert.equal(state(node, 1000 + reconnectMs), 'online: gossip hears it');
+  assert.equal(state(node, 1000 + reconnectMs), 'online: alive in gossip');
 });
 
-test('the times of a node that speaks seldom are longer', () => {
+test('timeouts scale with the heartbeat interval of the node', () => {
   const node = connected();
   node.register({ ...registration(), heartbeat_ms: 60_000 }, defaultTiming);
   node.heard(1000, 0);
@@ -88,7 +92,7 @@ test('the times of a node that speaks seldom are longer', () => {
   assert.match(state(node, 1000 + 12 * leaseMs), /^offline/);
 });
 
-test('time in which the observer stood still is no silence of others', () => {
+test('a controller stall does not count as node silence', () => {
   const node = connected();
   node.forgive(60_000);
   assert.match(state(node, 61_000 + silentMs), /^online/);
@@ -102,26 +106,26 @@ const step = fc.oneof(
   fc.record({ type: fc.constantFrom('open', 'heard', 'stop', 'close', 'remove') }),
 );
 
-test('whatever happens to a node, every step it makes is in the table', () => {
+test('every reachable transition is in the transition table', () => {
   fc.assert(
     fc.property(fc.boolean(), fc.array(step, { maxLength: 40 }), (isWorker, steps) => {
       const roles = isWorker ? ['worker'] : ['gateway'];
       const node = new FleetNode({ ...member, roles }, 0, defaultTiming, true);
       let nowMs = 0;
-      for (const what of steps) {
-        if (what.type === 'wait') nowMs += 'ms' in what ? what.ms : 0;
-        if ('verdict' in what) node.gossipSays(what.verdict);
-        if ('heard' in what) node.beaconHeard = what.heard;
-        if (what.type === 'open') {
+      for (const event of steps) {
+        if (event.type === 'wait') nowMs += 'ms' in event ? event.ms : 0;
+        if ('verdict' in event) node.gossipSays(event.verdict);
+        if ('heard' in event) node.beaconHeard = event.heard;
+        if (event.type === 'open') {
           Object.assign(node, { session: 1, stopping: false });
           node.heard(nowMs, 0);
         }
-        if (what.type === 'heard' && node.session !== null) node.heard(nowMs, 0);
-        if (what.type === 'stop' && node.session !== null) node.stopping = true;
-        if (what.type === 'close' && node.session !== null) {
+        if (event.type === 'heard' && node.session !== null) node.heard(nowMs, 0);
+        if (event.type === 'stop' && node.session !== null) node.stopping = true;
+        if (event.type === 'close' && node.session !== null) {
           Object.assign(node, { session: null, disconnectedMs: nowMs });
         }
-        if (what.type === 'remove') node.removed = true;
+        if (event.type === 'remove') node.removed = true;
         const liveness = livenessOf(node, nowMs);
         const next = liveness.state;
         const isKnown = next === node.shown || nodeTransitions[node.shown][next] !== undefined;

@@ -1,42 +1,54 @@
+/**
+ * The node state machine, derived from the control link, gossip and beacons.
+ *
+ * The states are `joining`, `online`, `suspect`, `offline`, `left` and `removed` (see `NodeState`).
+ * Invariants: every transition is listed in `nodeTransitions`; `removed` is final; gossip alone
+ * never marks a node offline while its control link is active.
+ */
 import { formatDuration } from '../../../lib/duration.ts';
 
 /**
- * What gossip says of a node. `failed` needs an observer that hears others; one that hears nobody may be
- * the one that is cut off, and is `unsure`.
+ * A node's status according to gossip. `failed` requires that the observer can reach other members.
+ * An observer that reaches none may itself be partitioned, and reports `unsure`.
  */
 export type GossipVerdict = 'unknown' | 'alive' | 'failed' | 'unsure' | 'left';
 
-/** What is known of a node; times are monotonic ms. */
+/** The inputs to `livenessOf`. Times are monotonic ms. */
 export interface LivenessFacts {
   readonly removed: boolean;
-  /** It is a worker, and workers open a link. */
+  /** True for workers, which are expected to open a control link. */
   readonly expectsLink: boolean;
-  /** The open link; null: none. */
+  /** Session number of the open control link, or null if there is none. */
   readonly session: number | null;
-  /** When its last link closed; Infinity: it had none since this controller started. */
+  /**
+   * When the last control link closed. Infinity if there was none since this controller started.
+   */
   readonly disconnectedMs: number;
-  /** It joined in the life of this controller. */
+  /** True if the node joined after this controller started. */
   readonly isNew: boolean;
-  /** It said that it stops on purpose and will be back. */
+  /** True if the node announced a graceful shutdown. */
   readonly stopping: boolean;
   readonly lastHeardMs: number;
   readonly leaseUntilMs: number;
-  /** Silent for this long on an open link: suspect. */
+  /** A node becomes suspect after this long without a message on an open link. */
   readonly silentMs: number;
   readonly gossip: GossipVerdict;
-  /** Does a beacon of it arrive? */
+  /** Whether the node's beacon is being received. */
   readonly beaconHeard: boolean;
 }
 
 export interface Liveness {
   readonly state: NodeState;
-  /** Why, for people. */
+  /** Human-readable reason for the state. */
   readonly cause: string;
 }
 
-/** How it stands with a node now: the one place where link, gossip and beacon are weighed. */
+/**
+ * Returns a node's current state. This is the only place that combines link, gossip and beacon
+ * signals.
+ */
 export function livenessOf(facts: LivenessFacts, nowMs: number): Liveness {
-  if (facts.removed) return { state: 'removed', cause: 'it is no member any more' };
+  if (facts.removed) return { state: 'removed', cause: 'removed from the cluster' };
   return facts.session === null ? withoutLink(facts, nowMs) : withLink(facts, nowMs);
 }
 
@@ -44,39 +56,44 @@ function withLink(facts: LivenessFacts, nowMs: number): Liveness {
   const { lastHeardMs, silentMs, leaseUntilMs, gossip } = facts;
   const isLeaseOver = nowMs >= leaseUntilMs;
   if (!isLeaseOver && nowMs - lastHeardMs <= silentMs) {
-    return { state: 'online', cause: 'its link is open' };
+    return { state: 'online', cause: 'control link is open' };
   }
-  const silence = `its link is silent for ${seconds(nowMs - lastHeardMs)}`;
+  const silence = `control link silent for ${seconds(nowMs - lastHeardMs)}`;
   if (gossip === 'failed') {
-    return { state: 'offline', cause: `${silence}, and gossip calls it failed` };
+    return { state: 'offline', cause: `${silence}, and gossip reports failure` };
   }
   if (!isLeaseOver) return { state: 'suspect', cause: silence };
-  return givenUp(facts, silence);
+  return afterLeaseExpiry(facts, silence);
 }
 
 function withoutLink(facts: LivenessFacts, nowMs: number): Liveness {
   const { stopping, gossip, disconnectedMs, leaseUntilMs, expectsLink, isNew } = facts;
-  if (stopping || gossip === 'left') return { state: 'left', cause: 'it left on purpose' };
+  if (stopping || gossip === 'left') return { state: 'left', cause: 'shut down gracefully' };
   const wasConnected = Number.isFinite(disconnectedMs);
   if (gossip === 'failed' || gossip === 'unsure') {
-    const after = wasConnected ? ` ${seconds(nowMs - disconnectedMs)} after its link closed` : '';
-    return { state: 'offline', cause: `gossip calls it failed${after}` };
+    const after = wasConnected
+      ? ` ${seconds(nowMs - disconnectedMs)} after the control link closed`
+      : '';
+    return { state: 'offline', cause: `gossip reports failure${after}` };
   }
-  if (!expectsLink && gossip === 'alive') return { state: 'online', cause: 'gossip hears it' };
-  if (nowMs >= leaseUntilMs) return givenUp(facts, 'nothing was heard of it in time');
-  if (wasConnected) return { state: 'suspect', cause: 'its link closed' };
-  if (isNew) return { state: 'joining', cause: 'it has not opened its link yet' };
-  return { state: 'suspect', cause: 'no link since the controller started' };
+  if (!expectsLink && gossip === 'alive') return { state: 'online', cause: 'alive in gossip' };
+  if (nowMs >= leaseUntilMs) return afterLeaseExpiry(facts, 'no contact before the lease expired');
+  if (wasConnected) return { state: 'suspect', cause: 'control link closed' };
+  if (isNew) return { state: 'joining', cause: 'control link not opened yet' };
+  return { state: 'suspect', cause: 'no control link since the controller started' };
 }
 
-/** Its lease is over. A machine that others still hear has another trouble than one that is off. */
-function givenUp({ gossip, beaconHeard }: LivenessFacts, cause: string): Liveness {
-  if (gossip === 'alive') return { state: 'suspect', cause: 'gossip hears it, but not its link' };
-  if (beaconHeard) return { state: 'suspect', cause: 'its beacon is heard, but not its link' };
+/**
+ * State after the lease expires. A node that is still seen on the network is suspect, not offline.
+ */
+function afterLeaseExpiry({ gossip, beaconHeard }: LivenessFacts, cause: string): Liveness {
+  if (gossip === 'alive')
+    return { state: 'suspect', cause: 'alive in gossip, but control link is down' };
+  if (beaconHeard) return { state: 'suspect', cause: 'beacon received, but control link is down' };
   return { state: 'offline', cause };
 }
 
-/** When `livenessOf` changes next if nothing is heard; Infinity: never. */
+/** Returns when `livenessOf` next changes if no message arrives, or Infinity if it never does. */
 export function nextChangeMs(facts: LivenessFacts, nowMs: number): number {
   const { session, lastHeardMs, silentMs, leaseUntilMs, removed } = facts;
   if (removed || nowMs >= leaseUntilMs) return Number.POSITIVE_INFINITY;
@@ -84,10 +101,13 @@ export function nextChangeMs(facts: LivenessFacts, nowMs: number): number {
   return session !== null && nowMs < silentAt ? Math.min(silentAt, leaseUntilMs) : leaseUntilMs;
 }
 
-/** When gossip alone has a node given up before its lease; Infinity: it does not. See architecture §5. */
+/**
+ * Returns when gossip marks the node lost ahead of its lease expiry, or Infinity if it does not.
+ */
 export function gossipLossMs(facts: LivenessFacts): number {
   const { gossip, session, lastHeardMs, silentMs } = facts;
-  // A link that closed was closed by somebody; one that is silent may be silent for the observer's sake.
+  // A closed link is firm evidence. A silent link may be the observer's fault, so it needs
+  // `failed`.
   if (session === null) {
     const isFailed = gossip === 'failed' || gossip === 'unsure';
     return isFailed ? Number.NEGATIVE_INFINITY : Number.POSITIVE_INFINITY;
@@ -101,28 +121,30 @@ function seconds(ms: number): string {
     : formatDuration(Math.round(ms / 1000) * 1000);
 }
 
-/** A node went from one state to another, or its owner began or ceased to lend it. */
+/** A node changed state, or started or stopped lending. */
 export interface NodeChange {
   readonly nodeId: string;
   readonly name: string;
   readonly from: NodeState;
   readonly to: NodeState | 'lent' | 'withheld';
-  /** Why, for people. */
+  /** Human-readable reason. */
   readonly cause: string;
-  /** Wall-clock ms. */
+  /** Wall-clock time in ms. */
   readonly at: number;
 }
 
 /**
- * How it stands with a node, and every legal step between, as data: `docs/reference/states.md` is generated from
- * here and the property tests walk it.
+ * Node states and their legal transitions, as data. `docs/reference/states.md` is generated from
+ * them, and property tests check them.
  */
 export const nodeStates = ['joining', 'online', 'suspect', 'offline', 'left', 'removed'] as const;
 
 /**
- * `joining`: a member that has not opened its link yet. `suspect`: its link is cut or silent; running work
- * waits for it, it gets no new work. `offline`: it is given up until it is heard again. `left`: it went on
- * purpose, and is waited for. `removed`: no member any more.
+ * `joining`: a member that has not opened its control link yet.
+ * `suspect`: the link is closed or silent. Running tasks stay assigned, but no new ones are placed.
+ * `offline`: considered lost until it makes contact again.
+ * `left`: shut down gracefully, and expected to return.
+ * `removed`: no longer a member.
  */
 export type NodeState = (typeof nodeStates)[number];
 
@@ -130,35 +152,35 @@ export const nodeTransitions: Readonly<
   Record<NodeState, Readonly<Partial<Record<NodeState, string>>>>
 > = {
   joining: {
-    online: 'its link opened; without the role worker: gossip hears it',
-    suspect: 'gossip hears it, but for 45 s it opened no link',
-    offline: 'for 45 s nothing was heard of it, or gossip calls it failed',
-    left: 'it said goodbye',
-    removed: 'a person removed it, or it left for good',
+    online: 'the control link opened, or gossip reports a non-worker node alive',
+    suspect: 'alive in gossip, but no control link opened within 45 s',
+    offline: 'no contact for 45 s, or gossip reports failure',
+    left: 'the node shut down gracefully',
+    removed: 'an operator removed the node, or it left the cluster',
   },
   online: {
-    suspect: 'its link closed, or was silent for three heartbeats',
-    offline: 'its link was silent for three heartbeats, and gossip calls it failed',
-    left: 'it said goodbye',
-    removed: 'a person removed it, or it left for good',
+    suspect: 'the control link closed, or was silent for three heartbeats',
+    offline: 'the control link was silent for three heartbeats, and gossip reports failure',
+    left: 'the node shut down gracefully',
+    removed: 'an operator removed the node, or it left the cluster',
   },
   suspect: {
-    online: 'its link opened, or speaks again',
-    offline: 'its lease is over, or gossip calls it failed',
-    left: 'it said goodbye',
-    removed: 'a person removed it, or it left for good',
+    online: 'the control link opened or became active again',
+    offline: 'the lease expired, or gossip reports failure',
+    left: 'the node shut down gracefully',
+    removed: 'an operator removed the node, or it left the cluster',
   },
   offline: {
-    online: 'its link opened, or speaks again',
-    suspect: 'gossip hears it, but it has no link',
-    left: 'it said goodbye',
-    removed: 'a person removed it, or it left for good',
+    online: 'the control link opened or became active again',
+    suspect: 'alive in gossip, but there is no control link',
+    left: 'the node shut down gracefully',
+    removed: 'an operator removed the node, or it left the cluster',
   },
   left: {
-    online: 'its link opened',
-    suspect: 'gossip hears it again, but it has no link yet',
-    offline: 'gossip heard it again, and then calls it failed',
-    removed: 'a person removed it, or it left for good',
+    online: 'the control link opened',
+    suspect: 'alive in gossip again, but there is no control link yet',
+    offline: 'the node rejoined gossip, which then reported failure',
+    removed: 'an operator removed the node, or it left the cluster',
   },
   removed: {},
 };

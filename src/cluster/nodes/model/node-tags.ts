@@ -1,10 +1,13 @@
+/**
+ * Encodes a node's identity and ports as gossip tags, and maps gossip member status to node ids.
+ */
 import { printable } from '../../../lib/printable.ts';
 import type { Member, Tags } from '../../gossip/model/serf/serf-types.ts';
 import type { GossipVerdict } from './liveness.ts';
 
-/** What a node of Muster says of itself in its tags (protocols §1). Ports are null where nothing listens. */
+/** The information that a node publishes in its gossip tags. A port is null if nothing listens. */
 export interface NodeTags {
-  /** Its identity; its name is only a label. */
+  /** The node id. This is its identity; the name is only a label. */
   readonly id: string;
   readonly roles: readonly string[];
   readonly version: string;
@@ -13,13 +16,13 @@ export interface NodeTags {
   readonly memoryPort: number | null;
 }
 
-/** Names of these tags; whoever else sets tags uses others. */
+/** Tag names that Muster reserves. Custom tags must use other names. */
 export const nodeTagNames: readonly string[] = ['id', 'roles', 'ver', 'link', 'http', 'mem'];
 
 const rolesMax = 8;
 const textLengthMax = 64;
 
-/** The tags of a node. */
+/** Encodes a node's information as gossip tags. */
 export function encodeNodeTags(node: NodeTags): Tags {
   const { id, roles, version, linkPort, httpsPort, memoryPort } = node;
   const ports = { link: linkPort, http: httpsPort, mem: memoryPort };
@@ -32,7 +35,10 @@ export function encodeNodeTags(node: NodeTags): Tags {
   ]);
 }
 
-/** What a member says of itself; undefined when it is no node of Muster, such as an agent of Serf. */
+/**
+ * Decodes a member's tags. Returns undefined if it is not a Muster node, such as a plain Serf
+ * agent.
+ */
 export function decodeNodeTags(tags: Tags): NodeTags | undefined {
   const id = tags.get('id') ?? '';
   if (!/^[0-9a-f]{32}$/.test(id)) return undefined;
@@ -53,21 +59,22 @@ function portOf(text: string | undefined): number | null {
 }
 
 /**
- * What gossip says of the nodes of the cluster, by node id.
- * @param ownName the observer; @param nameOf the name by which the cluster knows a node: another one that
- * claims its id says nothing about it
+ * Returns the gossip status of each cluster node, by node id.
+ * @param ownName Name of the observing node.
+ * @param nameOf Returns a node's registered name. Members that claim its id under another name are
+ *   ignored.
  */
 export function gossipVerdicts(
   members: readonly Member[],
   ownName: string,
   nameOf: (nodeId: string) => string | undefined,
 ): ReadonlyMap<string, GossipVerdict> {
-  const hearsOthers = members.some(({ name, status }) => status === 'alive' && name !== ownName);
+  const seesOthers = members.some(({ name, status }) => status === 'alive' && name !== ownName);
   const verdicts = new Map<string, GossipVerdict>();
   for (const { name, tags, status } of members) {
     const id = decodeNodeTags(tags)?.id;
     if (id === undefined || nameOf(id) !== name) continue;
-    if (status === 'failed') verdicts.set(id, hearsOthers ? 'failed' : 'unsure');
+    if (status === 'failed') verdicts.set(id, seesOthers ? 'failed' : 'unsure');
     else verdicts.set(id, status === 'leaving' ? 'alive' : status);
   }
   return verdicts;

@@ -1,3 +1,4 @@
+/** Tests a node's local view of the fleet. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { DiscoveredNodeView } from '../../discovery/api.ts';
@@ -17,7 +18,7 @@ const member = (name: string, id: string | null, status: MemberView['status']): 
   protocol: 4,
 });
 
-const heard = (
+const discovered = (
   id: string,
   name: string,
   card: DiscoveredNodeView['descriptor'],
@@ -68,7 +69,7 @@ function fleet(deps: Partial<KnownFleetDeps>, nodes: readonly DiscoveredNodeView
   });
 }
 
-test('gossip says who is there, and agents of Serf are no machines of the cluster', () => {
+test('lists gossip members, except plain Serf agents', () => {
   const members = () => [
     member('b', 'b1', 'alive'),
     member('a', 'a1', 'failed'),
@@ -84,7 +85,7 @@ test('gossip says who is there, and agents of Serf are no machines of the cluste
   );
 });
 
-test('a card says what a machine is, and a beacon when it was heard', () => {
+test('takes hardware from the node descriptor and the last seen time from the beacon', () => {
   const gpus = [
     {
       id: 0,
@@ -94,7 +95,7 @@ test('a card says what a machine is, and a beacon when it was heard', () => {
     },
   ];
   const members = () => [member('a', 'a1', 'alive')];
-  const [device] = fleet({ members }, [heard('a1', 'a', { machine, gpus })]).devices();
+  const [device] = fleet({ members }, [discovered('a1', 'a', { machine, gpus })]).devices();
   assert.deepEqual(
     [device?.cpus, device?.memory_bytes, device?.nic_mbps, device?.state, device?.last_seen_at],
     [8, 2 ** 34, 1000, 'online', '2026-01-01T00:00:58.000Z'],
@@ -106,19 +107,19 @@ test('a card says what a machine is, and a beacon when it was heard', () => {
   );
 });
 
-test('a card that lies costs only what is wrong in it', () => {
+test('invalid fields in a node descriptor are ignored', () => {
   const card = {
     machine: { cpu: 'fast', memory_bytes: -1, interfaces: 'none' },
     gpus: [{ id: 'x' }],
   };
-  const [device] = fleet({}, [heard('a1', 'a', card, 'stale')]).devices();
+  const [device] = fleet({}, [discovered('a1', 'a', card, 'stale')]).devices();
   assert.deepEqual(
     [device?.name, device?.state, device?.cpus, device?.gpus],
     ['a', 'suspect', 0, []],
   );
 });
 
-test('of itself a node knows how it is doing', () => {
+test('the local node includes its own metrics', () => {
   const measured = () => ({ machine, gpus: [], metrics: { cpu_usage: 12, clock_drift_s: 0.1 } });
   const [device] = fleet({ measured }).devices();
   assert.deepEqual(

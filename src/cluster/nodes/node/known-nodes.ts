@@ -1,3 +1,4 @@
+/** Builds a node's local view of the fleet, which it serves while no controller is reachable. */
 import { compareNames } from '../../../lib/compare-names.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
@@ -25,13 +26,13 @@ import type { NodeState } from '../model/liveness.ts';
 
 export interface KnownFleetDeps {
   readonly clock: Clock;
-  /** This node. */
+  /** Returns this node's id and name. */
   self(): { readonly id: string; readonly name: string };
-  /** Who takes part in gossip. */
+  /** Returns the gossip members. */
   members(): readonly MemberView[];
-  /** Who is heard on the local networks. */
+  /** Returns the nodes discovered by beacon on the local networks. */
   network(): NetworkView;
-  /** This machine; null: nobody measures it. */
+  /** Returns this machine's profile and metrics, or null if they are not collected. */
   measured(): MeasuredMachine | null;
 }
 
@@ -42,7 +43,7 @@ const stateOf: Readonly<Record<MemberView['status'], NodeState>> = {
   failed: 'offline',
 };
 
-/** The fleet as one node knows it without a controller: by gossip, by beacons and their cards, by itself. */
+/** The fleet as known from gossip, beacons with their node descriptors, and local metrics. */
 export class KnownFleet {
   readonly #deps: KnownFleetDeps;
 
@@ -50,7 +51,7 @@ export class KnownFleet {
     this.#deps = deps;
   }
 
-  /** What a follower of the devices is shown while no controller can be reached. */
+  /** Returns the snapshot for device stream subscribers while no controller is reachable. */
   snapshot(): LiveListEvent<TableSnapshot> {
     const { clock, self } = this.#deps;
     const nodes = new LiveTable<NodeView>(nodeColumns, ({ id }) => id);
@@ -65,34 +66,38 @@ export class KnownFleet {
     };
   }
 
-  /** By name. */
+  /** Lists the known devices, sorted by name. */
   devices(): readonly DeviceView[] {
     const found = new Map<string, DeviceView>();
     for (const member of this.#deps.members()) {
       if (member.node_id !== null) found.set(member.node_id, memberView(member, member.node_id));
     }
     const nowMs = this.#deps.clock.wallNow();
-    for (const heard of this.#deps.network().nodes) {
-      const known = found.get(heard.id) ?? { ...unknown, id: heard.id, joined_at: isoTime(nowMs) };
-      const { id, name, roles, version, address } = heard;
-      const seen = { last_seen_at: isoTime(nowMs - heard.age_ms), state: known.state };
-      if (!found.has(id)) seen.state = heard.state === 'online' ? 'online' : 'suspect';
-      const card = cardView(readCard(heard.descriptor));
-      found.set(id, { ...known, ...card, ...seen, name, roles, version, address });
+    for (const discovered of this.#deps.network().nodes) {
+      const known = found.get(discovered.id) ?? {
+        ...unknown,
+        id: discovered.id,
+        joined_at: isoTime(nowMs),
+      };
+      const { id, name, roles, version, address } = discovered;
+      const seen = { last_seen_at: isoTime(nowMs - discovered.age_ms), state: known.state };
+      if (!found.has(id)) seen.state = discovered.state === 'online' ? 'online' : 'suspect';
+      const descriptor = descriptorView(readCard(discovered.descriptor));
+      found.set(id, { ...known, ...descriptor, ...seen, name, roles, version, address });
     }
-    const own = this.#own(found.get(this.#deps.self().id));
-    if (own !== null) found.set(own.id, own);
+    const localDevice = this.#localDevice(found.get(this.#deps.self().id));
+    if (localDevice !== null) found.set(localDevice.id, localDevice);
     return [...found.values()].toSorted((a, b) => compareNames(a.name, b.name));
   }
 
-  #own(known: DeviceView = { ...unknown, ...this.#deps.self() }): DeviceView | null {
+  #localDevice(known: DeviceView = { ...unknown, ...this.#deps.self() }): DeviceView | null {
     const measured = this.#deps.measured();
     if (measured === null) return null;
     const { machine, gpus, metrics } = measured;
     return {
       ...known,
-      ...cardView({ machine, gpus }),
-      cause: 'it is this node',
+      ...descriptorView({ machine, gpus }),
+      cause: 'this node',
       cpu_usage: metrics.cpu_usage ?? null,
       memory_usage: metrics.memory_usage ?? null,
       disk_usage: metrics.disk_usage ?? null,
@@ -104,12 +109,12 @@ export class KnownFleet {
   }
 }
 
-/** A node of which nothing is known but that it is there. */
+/** Defaults for a node that is known only to exist. */
 const unknown: DeviceView = {
   id: '',
   name: '',
   state: 'online',
-  cause: 'its beacon is heard',
+  cause: 'beacon received',
   draining: false,
   lending: null,
   roles: [],
@@ -150,14 +155,14 @@ function memberView({ name, status, address, tags }: MemberView, id: string): De
     id,
     name,
     state: stateOf[status],
-    cause: `gossip says that it is ${status}`,
+    cause: `gossip status: ${status}`,
     roles: (tags['roles'] ?? '').split(',').filter(Boolean),
     address,
     version: tags['ver'] ?? null,
   };
 }
 
-function cardView({ machine, gpus }: CardFacts): Partial<DeviceView> {
+function descriptorView({ machine, gpus }: CardFacts): Partial<DeviceView> {
   const nic = machine?.interfaces.find((each) => each.is_default);
   return {
     ...(machine !== null && { cpus: machine.cpu.threads, memory_bytes: machine.memory_bytes }),

@@ -1,8 +1,9 @@
+/** Tests the isolation levels that a node offers, and its warning about unsandboxed tasks. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { allowedLevels, exposureOf } from './registration.ts';
 
-test('a node without uids to give away offers the sandbox alone, unless its owner wants more', () => {
+test('a node without separate uids offers only the sandbox, unless configured otherwise', () => {
   const asRoot = { ownUid: true, isolationLevels: [0, 1, 2] };
   const asUser = { ownUid: false, isolationLevels: [0, 1, 2] };
   const onPhone = { ownUid: false, isolationLevels: [0, 1] };
@@ -14,7 +15,7 @@ test('a node without uids to give away offers the sandbox alone, unless its owne
   assert.deepEqual(allowedLevels(onPhone, 'sandbox'), []);
 });
 
-test('an owner is told when tasks are the node itself, unless that was chosen', () => {
+test('warns when tasks run with the privileges of the daemon, unless the owner opted in', () => {
   const notes = ['sandbox: bubblewrap is not installed; apt install bubblewrap'];
   const machine = { driver: 'exec', limits: 'rlimit', notes } as const;
   const exposed = { ...machine, ownUid: false, isolationLevels: [0, 1] };

@@ -1,3 +1,6 @@
+/**
+ * Builds a worker's `register` message, including its allowed isolation levels and automatic tags.
+ */
 import type { NodeContext, NodeWorkerDeps } from '../../../daemon/node/context.ts';
 import type { DriverCapabilities } from '../../../drivers/ports.ts';
 import { version } from '../../../lib/executable.ts';
@@ -8,25 +11,25 @@ import { isolationLevels } from '../../../tasks/model/spec.ts';
 import type { Gpu, MachineProfile } from '../../inventory/model/schemas.ts';
 import type { LendingState } from '../../lending/model/rules.ts';
 
-interface WorkerNow {
-  /** Do attempts have a network of their own? */
+interface WorkerState {
+  /** Whether attempts get their own network namespace. */
   readonly hasOwnNetworks: boolean;
   readonly lending: LendingState;
   readonly measured: DataOf<'metrics'>;
-  /** Free at the start, for while it is not measured. */
+  /** Free disk space at startup, used when there is no current measurement. */
   readonly diskBytes: number;
   readonly driver: string;
   readonly isolationLevels: readonly number[];
   readonly attempts: DataOf<'register'>['attempts'];
-  /** 0: it has no gateway. */
+  /** 0 if the node runs no gateway. */
   readonly gatewayPort: number;
 }
 
-/** What a node says of itself when its link opens. */
+/** Builds the message that a node sends when its control link opens. */
 export function registration(
   { boot, config, ports, place, membership }: NodeContext,
   { probe, capacity, isTermux }: Pick<NodeWorkerDeps, 'probe' | 'capacity' | 'isTermux'>,
-  { lending, measured, diskBytes, ...runs }: WorkerNow,
+  { lending, measured, diskBytes, ...runs }: WorkerState,
 ): DataOf<'register'> {
   const { system_metrics: metrics, gpus = [] } = measured;
   const { roles } = membership().node;
@@ -57,7 +60,7 @@ export function registration(
     },
     lending,
     machine,
-    // The owner's come first: the link's schema bounds them all together.
+    // Put configured tags first, because the link schema limits the total number.
     capabilities: [...new Set([...listOf(config, 'worker.tags'), ...tags])].slice(0, tagsMax),
     drivers: [runs.driver],
     features: features.filter((name) => name !== 'links' || runs.hasOwnNetworks),
@@ -71,45 +74,47 @@ export function registration(
 }
 
 /**
- * The isolation levels that tasks may have here. Below the sandbox, a task of a node without uids to give
- * away is the node's own user: it reads the node's keys and commands it. So the owner has to want that.
- *
- * @param wanted lowest level by the settings: `none`, `limits` or `sandbox`; null: they do not say
+ * Returns the isolation levels that tasks may use on this node. If the node cannot assign separate
+ * uids, an unsandboxed task runs as the daemon's user, and can read its keys and control it. The
+ * owner must therefore opt in to levels below the sandbox.
+ * @param configuredMin The configured minimum (`none`, `limits` or `sandbox`), or null if unset.
  */
 export function allowedLevels(
   { isolationLevels: levels, ownUid }: Pick<DriverCapabilities, 'isolationLevels' | 'ownUid'>,
-  wanted: string | null,
+  configuredMin: string | null,
 ): readonly number[] {
-  const usual = ownUid || !levels.includes(isolationLevels.sandbox) ? 'none' : 'sandbox';
+  const defaultMin = ownUid || !levels.includes(isolationLevels.sandbox) ? 'none' : 'sandbox';
   const min =
-    Object.entries(isolationLevels).find(([name]) => name === (wanted ?? usual))?.[1] ?? 0;
+    Object.entries(isolationLevels).find(([name]) => name === (configuredMin ?? defaultMin))?.[1] ??
+    0;
   return levels.filter((level) => level >= min);
 }
 
 /**
- * What the owner of a node has to know whose tasks can do whatever it can, and did not choose that; null:
- * nothing.
+ * Returns a warning if tasks have the daemon's privileges and the owner did not opt in, otherwise
+ * null.
  */
 export function exposureOf(
   { isolationLevels: levels, ownUid, notes }: DriverCapabilities,
-  wanted: string | null,
+  configuredMin: string | null,
 ): string | null {
   const isExposed = !ownUid && levels.length > 0 && !levels.includes(isolationLevels.sandbox);
-  if (!isExposed || wanted !== null) return null;
+  if (!isExposed || configuredMin !== null) return null;
   const why = notes.find((note) => note.startsWith('sandbox: '))?.slice('sandbox: '.length);
   const reason = why === undefined ? '' : ` (${why})`;
-  return `tasks can read the keys of this node, as it has no sandbox${reason}; to take none: worker.isolation_min = "sandbox"`;
+  const fix = 'to refuse tasks, set worker.isolation_min = "sandbox"';
+  return `tasks can read the keys of this node because it has no sandbox${reason}; ${fix}`;
 }
 
-/** The highest isolation level that is tried. */
+/** Returns the highest isolation level that the node tries to use. */
 export function highestLevel(config: Config): number {
   const text = textOf(config, 'worker.isolation_max');
   return Object.entries(isolationLevels).find(([name]) => name === text)?.[1] ?? 0;
 }
 
-/** What the tags of a node follow from. */
+/** The inputs from which a node's tags are derived. */
 export interface TagFacts {
-  /** Node's names: `linux`, `android`, `darwin`; `x64`, `arm64`, `riscv64` … */
+  /** Node.js names, such as `linux`, `android` or `darwin`, and `x64`, `arm64` or `riscv64`. */
   readonly platform: string;
   readonly architecture: string;
   readonly cpuCount: number;
@@ -124,7 +129,7 @@ export interface TagFacts {
 
 const gibibyte = 2 ** 30;
 
-/** Tags, and when a node has them: those of Retire-Cluster, and what people ask for by name. */
+/** Each tag with its condition. Includes the tags of Retire-Cluster and commonly requested ones. */
 const rules: readonly (readonly [string, (facts: TagFacts) => boolean])[] = [
   ['arm', ({ architecture }) => architecture.startsWith('arm')],
   ['x86', ({ architecture }) => architecture === 'x64' || architecture === 'ia32'],
@@ -154,15 +159,18 @@ const rules: readonly (readonly [string, (facts: TagFacts) => boolean])[] = [
   ['script_execution', ({ machine }) => machine.tools.some((tool) => tool.startsWith('python'))],
 ];
 
-/** Inside of them there is no tool of that name, which is what their names ask for as tags. */
+/**
+ * As tags, these names mean that the tool is installed. A node inside one gets `container` instead.
+ */
 const containerEngines = ['docker', 'podman'];
 
-/** The most tags one node tells of; bounded by the link's schema. */
+/** Maximum number of tags per node, set by the link schema. */
 const tagsMax = 64;
 
 /**
- * What a task can demand with `requirements.tags`: platform, architecture, size, kind of machine, GPUs, its
- * roles, what it runs in (`kvm`, `wsl`, `container` …), and every tool that was found (`docker`, `ffmpeg` …).
+ * Returns the tags that tasks can require with `requirements.tags`: platform, architecture, size,
+ * machine type, GPUs, roles, virtualisation (such as `kvm`, `wsl` or `container`) and installed
+ * tools (such as `docker` or `ffmpeg`).
  */
 export function nodeTags(facts: TagFacts): readonly string[] {
   const { platform, architecture, roles, machine } = facts;
@@ -170,19 +178,19 @@ export function nodeTags(facts: TagFacts): readonly string[] {
     platform,
     architecture,
     ...rules.filter(([, applies]) => applies(facts)).map(([tag]) => tag),
-    ...surroundingTags(machine),
+    ...virtualizationTags(machine),
     ...roles,
     ...machine.tools,
   ];
   return [...new Set(found)].filter((tag) => isTag.test(tag)).slice(0, tagsMax);
 }
 
-function surroundingTags({ virtualization }: MachineProfile): readonly string[] {
+function virtualizationTags({ virtualization }: MachineProfile): readonly string[] {
   if (virtualization === undefined) return [];
   return [containerEngines.includes(virtualization) ? 'container' : virtualization];
 }
 
-/** As a task can name it: see `requirements.tags` in spec.ts. */
+/** The tag syntax that tasks can use (see `requirements.tags` in spec.ts). */
 const isTag = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 
 function isPhone({ isTermux, platform }: TagFacts): boolean {

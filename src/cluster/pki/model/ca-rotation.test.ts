@@ -1,3 +1,4 @@
+/** Property tests for the CA rotation state machine. */
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
@@ -35,22 +36,25 @@ const step: fc.Arbitrary<Step> = fc.oneof(
 
 const numberOf = (fingerprint: string) => Number(fingerprint.slice(2));
 
-/** By clocks that agree, and begin with the phase. */
+/** Evaluates `isCaChangeOver` with identical monotonic and wall clocks. */
 function isOver(state: CaState, now: number, hasEveryoneMoved = false): boolean {
   const since = state.caSince ?? 0;
   const endMs = caEndMs(state, { nowMs: since, wallMs: since });
   return isCaChangeOver(state, hasEveryoneMoved, now, endMs);
 }
 
-/** Takes the step if it is allowed. A certificate is the name of its CA; a link says from where to where. */
-function take(state: CaState, wanted: Step, now: number): CaState {
-  if (wanted.kind === 'wait') {
-    return isOver(state, now, wanted.hasEveryoneMoved) ? settleCa(state) : state;
+/**
+ * Applies a step if it is allowed. Certificates are modelled as CA names, cross-certificates as
+ * `a>b`.
+ */
+function applyStep(state: CaState, action: Step, now: number): CaState {
+  if (action.kind === 'wait') {
+    return isOver(state, now, action.hasEveryoneMoved) ? settleCa(state) : state;
   }
-  if (!mayReplaceCa(state, wanted.isStolen)) return state;
+  if (!mayReplaceCa(state, action.isStolen)) return state;
   const fingerprint = `ca${numberOf(state.caFingerprint) + 1}`;
-  const linkPem = wanted.isStolen ? null : `${state.caFingerprint}>${fingerprint}`;
-  const { overlapMs } = wanted;
+  const linkPem = action.isStolen ? null : `${state.caFingerprint}>${fingerprint}`;
+  const { overlapMs } = action;
   return replaceCa(
     state,
     { fingerprint, certificatePem: state.caFingerprint, linkPem, overlapMs },
@@ -58,30 +62,30 @@ function take(state: CaState, wanted: Step, now: number): CaState {
   );
 }
 
-/** Every state that a life of a cluster leads through, with the step before it. */
+/** Runs the steps, and calls back with the state before and after each one. */
 function walk(
   steps: readonly Step[],
-  look: (before: CaState, wanted: Step, after: CaState) => void,
+  check: (before: CaState, action: Step, after: CaState) => void,
 ) {
   let now = 0;
   let state = firstCa('ca0');
-  for (const wanted of steps) {
-    if (wanted.kind === 'wait') now += wanted.ms;
-    const after = take(state, wanted, now);
-    look(state, wanted, after);
+  for (const action of steps) {
+    if (action.kind === 'wait') now += action.ms;
+    const after = applyStep(state, action, now);
+    check(state, action, after);
     state = after;
   }
 }
 
-const life = fc.array(step, { maxLength: 40 });
+const history = fc.array(step, { maxLength: 40 });
 
-test('whoever knows an earlier CA is led to the one that signs, unless a key was stolen since', () => {
+test('each previous CA chains to the signing CA, unless a key was compromised since', () => {
   fc.assert(
-    fc.property(life, (steps) => {
+    fc.property(history, (steps) => {
       let stolen = 0;
-      walk(steps, (before, wanted, after) => {
+      walk(steps, (before, action, after) => {
         const { formerCas, caFingerprint } = after;
-        const isStolen = after !== before && wanted.kind === 'replace' && wanted.isStolen;
+        const isStolen = after !== before && action.kind === 'replace' && action.isStolen;
         if (isStolen) stolen = numberOf(before.caFingerprint);
         for (const [index, former] of formerCas.entries()) {
           const next = formerCas[index - 1]?.fingerprint ?? caFingerprint;
@@ -93,11 +97,11 @@ test('whoever knows an earlier CA is led to the one that signs, unless a key was
   );
 });
 
-test('a CA whose key was stolen vouches for nothing, nor does any before it', () => {
+test('a compromise drops the cross-certificates of that CA and all earlier ones', () => {
   fc.assert(
-    fc.property(life, (steps) => {
-      walk(steps, (before, wanted, after) => {
-        if (wanted.kind !== 'replace' || !wanted.isStolen || after === before) return;
+    fc.property(history, (steps) => {
+      walk(steps, (before, action, after) => {
+        if (action.kind !== 'replace' || !action.isStolen || after === before) return;
         assert.ok(after.formerCas.every(({ linkPem }) => linkPem === null));
         assert.equal(after.formerCas[0]?.fingerprint, before.caFingerprint);
         assert.ok(settleCa(after).formerCas.every((ca) => ca.linkPem === null && !ca.isTrusted));
@@ -106,11 +110,11 @@ test('a CA whose key was stolen vouches for nothing, nor does any before it', ()
   );
 });
 
-test('no planned change cuts off what was trusted, and none begins while another is under way', () => {
+test('a planned rotation keeps the old CA trusted, and cannot start during another rotation', () => {
   fc.assert(
-    fc.property(life, (steps) => {
-      walk(steps, (before, wanted, after) => {
-        if (wanted.kind !== 'replace' || wanted.isStolen) return;
+    fc.property(history, (steps) => {
+      walk(steps, (before, action, after) => {
+        if (action.kind !== 'replace' || action.isStolen) return;
         if (before.caPhase !== 'settled') return assert.equal(after, before);
         const trusted = after.formerCas.filter(({ isTrusted }) => isTrusted);
         assert.deepEqual(
@@ -122,9 +126,9 @@ test('no planned change cuts off what was trusted, and none begins while another
   );
 });
 
-test('when it is settled only the CA that signs is trusted, and the list of former ones is bounded', () => {
+test('only the signing CA is trusted when settled, and the list of previous CAs is bounded', () => {
   fc.assert(
-    fc.property(life, (steps) => {
+    fc.property(history, (steps) => {
       walk(steps, (_before, _wanted, after) => {
         const isSettled = after.caPhase === 'settled';
         assert.equal(
@@ -138,7 +142,7 @@ test('when it is settled only the CA that signs is trusted, and the list of form
   );
 });
 
-test('a change does not end before those had time who come back together with the controller', () => {
+test('nodes get a grace period to migrate after a controller restart', () => {
   const change = { fingerprint: 'ca1', certificatePem: 'ca0', overlapMs: dayMs };
   for (const linkPem of ['ca0>ca1', null]) {
     const state = replaceCa(firstCa('ca0'), { ...change, linkPem }, 0);
@@ -151,7 +155,7 @@ test('a change does not end before those had time who come back together with th
   }
 });
 
-test('an overlap lasts to its end, a handover until all have moved on or two minutes have passed', () => {
+test('an overlap lasts until its deadline, a handover until all nodes migrate or two minutes pass', () => {
   const change = { fingerprint: 'ca1', certificatePem: 'ca0', overlapMs: dayMs };
   const overlap = replaceCa(firstCa('ca0'), { ...change, linkPem: 'ca0>ca1' }, 0);
   assert.equal(isOver(overlap, dayMs - 1, true), false);

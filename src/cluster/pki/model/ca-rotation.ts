@@ -1,71 +1,86 @@
+/**
+ * The state machine for rotating the cluster CA without downtime.
+ *
+ * States: `settled` (only the current CA is trusted), `overlap` (after a planned rotation) and
+ * `handover` (after a key compromise). In the last two, previous CAs are also trusted until a
+ * deadline.
+ *
+ * Invariants: exactly one CA signs; `caUntil` is null exactly when settled; no cross-certificate
+ * from a compromised CA, or from any CA before it, is retained.
+ */
 import { limits } from '../../../lib/limits.ts';
 import type { ClusterFacts } from '../../enrolment/model/join-messages.ts';
 import type { NodeState } from '../../nodes/model/liveness.ts';
 
-/**
- * The CA of a cluster can be replaced while the cluster runs. One CA signs at any moment; those before
- * it are trusted for a while beside it.
- */
+/** The phase of a CA rotation. */
 export type CaPhase = 'settled' | 'overlap' | 'handover';
 
-/** From each phase, the phases that may follow, with what makes it happen. */
+/** The allowed transitions from each phase, with the cause of each. */
 export const caTransitions: Readonly<Record<CaPhase, Readonly<Partial<Record<CaPhase, string>>>>> =
   {
     settled: {
-      overlap: '`muster ca regen`: nodes and clients that know the old CA only keep working',
-      handover: '`muster ca regen --compromised`: the old CA vouches for nothing any more',
+      overlap: '`muster ca regen`: nodes and clients that know only the old CA keep working',
+      handover: '`muster ca regen --compromised`: the old CA does not cross-sign the new one',
     },
     overlap: {
-      settled: 'its end has come: the old CA is no longer trusted',
-      handover: '`muster ca regen --compromised`: it cannot wait',
+      settled: 'the overlap ended, and the old CA is no longer trusted',
+      handover: '`muster ca regen --compromised`: a compromise does not wait for the overlap',
     },
     handover: {
-      settled: 'every node that is connected has moved on, or two minutes have passed',
+      settled: 'every connected node has migrated, or two minutes have passed',
     },
   };
 
-/** How long nodes and clients have to move on, unless told otherwise: machines may be off for weeks. */
+/**
+ * Default time for nodes and clients to migrate. It is long because machines may be off for weeks.
+ */
 export const caOverlapMsDefault = 30 * 24 * 3600 * 1000;
-/** What is connected moves on within minutes; less would only lock out what is busy or asleep. */
+/**
+ * Connected nodes migrate within minutes, but a shorter overlap would lock out busy or sleeping
+ * ones.
+ */
 export const caOverlapMsMin = 3600 * 1000;
-/** Certificates of nodes live no longer, so that nobody could still move on after it. */
+/** Equals the lifetime of node certificates, after which no node could migrate anyway. */
 export const caOverlapMsMax = 90 * 24 * 3600 * 1000;
-/** How long nodes that are connected have to move on after the key was stolen. */
+/** Time for connected nodes to migrate after a key compromise. */
 export const caHandoverMs = 2 * 60 * 1000;
 
-/** Whoever comes back together with the controller has this long to move on, however late it is. */
+/** Minimum time to migrate after a controller restart, even if the overlap has already expired. */
 const caReturnMs = 3600 * 1000;
 
-/** A CA that signed before. */
-interface FormerCa {
+/** A previous CA. */
+interface PreviousCa {
   /** SHA-256 of its certificate (DER), lower-case hex. */
   readonly fingerprint: string;
   readonly certificatePem: string;
   /**
-   * The key of the CA after it in a certificate that it signed: proves that one to who knows only this
-   * one. Null: its key was stolen, so nothing that it signed proves anything.
+   * The cross-certificate that this CA signed for its successor, for peers that know only this CA.
+   * Null if its key was compromised, which makes its signatures worthless.
    */
   readonly linkPem: string | null;
-  /** What it signed opens the doors of the cluster. */
+  /** Whether the cluster still accepts certificates from this CA. */
   readonly isTrusted: boolean;
 }
 
-/** Which CA signs, which others count, and until when. Times are wall-clock ms. */
+/** The signing CA, the other trusted CAs and the rotation deadline. Times are wall-clock ms. */
 export interface CaState {
-  /** Of the CA that signs. */
+  /** Fingerprint of the signing CA. */
   readonly caFingerprint: string;
   readonly caPhase: CaPhase;
-  /** When it began to sign; null: with the cluster. */
+  /** When the signing CA took over, or null if it is the cluster's first CA. */
   readonly caSince: number | null;
-  /** When the phase ends at last; null: never. */
+  /** Deadline of the current phase, or null if it has none. */
   readonly caUntil: number | null;
-  /** API keys made before name a CA whose key was stolen, and find their cluster no more; null: none. */
+  /**
+   * API keys created before this time pin a compromised CA and no longer work. Null if there are
+   * none.
+   */
   readonly keysVoidBefore: number | null;
   /** Newest first. */
-  readonly formerCas: readonly FormerCa[];
+  readonly formerCas: readonly PreviousCa[];
 }
 
-/** The state of a cluster whose CA was never replaced. */
+/** Returns the state of a cluster whose CA was never rotated. */
 export function firstCa(caFingerprint: string): CaState {
   return {
     caFingerprint,
@@ -78,26 +93,26 @@ export function firstCa(caFingerprint: string): CaState {
 }
 
 interface CaReplacement {
-  /** Of the new CA. */
+  /** Fingerprint of the new CA. */
   readonly fingerprint: string;
-  /** Of the one that signs until now. */
+  /** Certificate of the outgoing CA. */
   readonly certificatePem: string;
-  /** Its certificate for the new one; null: its key was stolen. */
+  /** The outgoing CA's cross-certificate for the new one, or null if its key is compromised. */
   readonly linkPem: string | null;
   readonly overlapMs: number;
 }
 
-/** May the CA be replaced now? */
+/** Returns whether a rotation may start now. */
 export function mayReplaceCa({ caPhase }: CaState, isStolen: boolean): boolean {
   return caTransitions[caPhase][isStolen ? 'handover' : 'overlap'] !== undefined;
 }
 
-/** The new CA signs from now on. The caller has asked `mayReplaceCa`. */
+/** Makes the new CA the signing CA. The caller must check `mayReplaceCa` first. */
 export function replaceCa(state: CaState, next: CaReplacement, wallNow: number): CaState {
   const { certificatePem, linkPem } = next;
   const isStolen = linkPem === null;
   const replaced = { fingerprint: state.caFingerprint, certificatePem, linkPem, isTrusted: true };
-  // Who has the stolen key also has a proof for any CA of his own that leads through it.
+  // An attacker could extend any chain through the compromised key to a CA of their own.
   const others = isStolen
     ? state.formerCas.map((former) => ({ ...former, linkPem: null }))
     : state.formerCas;
@@ -111,32 +126,33 @@ export function replaceCa(state: CaState, next: CaReplacement, wallNow: number):
   };
 }
 
-/** Now by the clock that only goes on, and by the one that people and time servers set. */
+/** The current time on the monotonic clock and on the wall clock. */
 interface Moment {
   readonly nowMs: number;
   readonly wallMs: number;
 }
 
 /**
- * When the phase ends at last, by the clock that only goes on. The other one may be wrong for a while: an end
- * that it brings all at once is put off, as if the controller came back.
- * @param knownMs what this said last; undefined: the phase begins, or the controller has started
+ * Returns the deadline of the phase on the monotonic clock. The wall clock may be temporarily
+ * wrong, so if it jumps past the deadline, the phase gets the same grace period as after a
+ * controller restart.
+ * @param knownMs The previous result. Undefined when the phase begins or the controller starts.
  */
 export function caEndMs(
   { caPhase, caUntil }: CaState,
   { nowMs, wallMs }: Moment,
   knownMs?: number,
 ): number {
-  // Whoever has the stolen key gets no more time by it either.
+  // Ignore the wall clock, so that a clock change cannot give an attacker more time.
   if (caPhase === 'handover') return knownMs ?? nowMs + caHandoverMs;
   const leftMs = (caUntil ?? 0) - wallMs;
   return leftMs > 0 ? nowMs + leftMs : Math.min(knownMs ?? Infinity, nowMs + caReturnMs);
 }
 
 /**
- * Is it time for `settleCa`?
- * @param hasEveryoneMoved every node that is there shows a new certificate
- * @param endMs as `caEndMs` says it
+ * Returns true when `settleCa` is due.
+ * @param hasEveryoneMoved Whether every connected node uses a certificate from the new CA.
+ * @param endMs The result of `caEndMs`.
  */
 export function isCaChangeOver(
   { caPhase }: CaState,
@@ -148,14 +164,19 @@ export function isCaChangeOver(
   return (caPhase === 'handover' && hasEveryoneMoved) || nowMs >= endMs;
 }
 
-/** The state after a restart of the controller: while it was away, nobody could move on. */
+/**
+ * Extends the deadline after a controller restart, because no node could migrate during the
+ * downtime.
+ */
 export function resumeCa(state: CaState, wallNow: number): CaState {
   if (state.caUntil === null) return state;
   const graceMs = state.caPhase === 'handover' ? caHandoverMs : caReturnMs;
   return { ...state, caUntil: Math.max(state.caUntil, wallNow + graceMs) };
 }
 
-/** Only the CA that signs is trusted from now on. Those before stay known, to lead to it or be forgotten. */
+/**
+ * Trusts only the signing CA from now on. Previous CAs stay recorded for their cross-certificates.
+ */
 export function settleCa(state: CaState): CaState {
   return {
     ...state,
@@ -167,7 +188,7 @@ export function settleCa(state: CaState): CaState {
 
 const namesMax = 10;
 
-/** How it stands with replacing a CA, in the words of the API. */
+/** The rotation state in its API representation. */
 interface CaFacts {
   readonly phase: CaPhase;
   readonly since: string | null;
@@ -176,7 +197,7 @@ interface CaFacts {
   readonly invalid_api_keys: number;
 }
 
-/** What people still have to do after the CA was replaced. */
+/** Lists the steps that operators still have to take after a rotation. */
 export function caTodo(ca: CaFacts): readonly string[] {
   const { phase, since, until, nodes_pending: behind, invalid_api_keys: keys } = ca;
   if (since === null) return [];
@@ -186,30 +207,34 @@ export function caTodo(ca: CaFacts): readonly string[] {
   const names = away.length > namesMax ? `${shown} and ${away.length - namesMax} more` : shown;
   return [
     ...(away.length > 0 && phase === 'overlap'
-      ? [`start these before ${end} UTC, or they have to join again: ${names}`]
+      ? [`start these nodes before ${end} UTC, or they must join again: ${names}`]
       : []),
     ...(away.length > 0 && phase === 'settled'
-      ? [`join these again (there: muster leave --force, then muster join): ${names}`]
+      ? [`join these nodes again (on each: muster leave --force, then muster join): ${names}`]
       : []),
     ...(phase === 'overlap'
       ? [
-          `have browsers and programs trust the new certificate before ${end} UTC: /trust on any node, or muster ca trust`,
-          `make a new backup: those of before are of no use after ${end} UTC`,
+          `install the new CA in clients before ${end} UTC: /trust on any node, or muster ca trust`,
+          `create a new backup: earlier backups are unusable after ${end} UTC`,
         ]
       : []),
     ...(keys > 0
-      ? [`make API keys of before the theft anew (muster keys list), they are of no use: ${keys}`]
+      ? [
+          `replace the API keys created before the compromise (muster keys list); invalid keys: ${keys}`,
+        ]
       : []),
   ];
 }
 
-type ToldCas = Pick<ClusterFacts, 'ca_pem' | 'former_cas'>;
+type ClusterCas = Pick<ClusterFacts, 'ca_pem' | 'former_cas'>;
 
-/** What every member is told of the CAs. `caPem`: certificate of the one that signs. */
-export function caFacts({ formerCas }: CaState, caPem: string): Required<ToldCas> {
+/**
+ * Returns the CA information that is sent to every member. `caPem` is the signing CA's certificate.
+ */
+export function caFacts({ formerCas }: CaState, caPem: string): Required<ClusterCas> {
   return {
     ca_pem: caPem,
-    // What neither opens a door nor leads to another is nothing to a node.
+    // Nodes do not need a CA that is neither trusted nor part of a chain to the current one.
     former_cas: formerCas
       .filter((ca) => ca.isTrusted || ca.linkPem !== null)
       .map(({ certificatePem, linkPem, isTrusted }) => ({
@@ -220,8 +245,11 @@ export function caFacts({ formerCas }: CaState, caPem: string): Required<ToldCas
   };
 }
 
-/** The CAs whose certificates open doors, the one that signs first. */
-export function trustedCas({ ca_pem: caPem, former_cas: former = [] }: ToldCas): readonly string[] {
+/** Returns the certificates of the trusted CAs, starting with the signing CA. */
+export function trustedCas({
+  ca_pem: caPem,
+  former_cas: former = [],
+}: ClusterCas): readonly string[] {
   const others = former.filter((ca) => ca.is_trusted).map((ca) => ca.ca_pem);
   return [...(caPem === undefined ? [] : [caPem]), ...others];
 }

@@ -1,3 +1,4 @@
+/** Tests the extraction of node identities from certificates, and the renewal policy. */
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
@@ -16,11 +17,11 @@ const good = {
   serialNumber: '00AB12',
 };
 
-test('a node certificate tells the node id and the serial number', () => {
+test('extracts the node id and serial number from a node certificate', () => {
   assert.deepEqual(readPeerCertificate(good), { ok: true, value: { nodeId: id, serial: 'ab12' } });
 });
 
-test('a certificate that does not name exactly one node names none', () => {
+test('a certificate must identify exactly one node', () => {
   const bad = [
     null,
     undefined,
@@ -65,21 +66,21 @@ test('a node is accepted by its id at any address, and no other node is', () => 
   assert.equal(check('10.0.0.1', {})?.code, 'UNAUTHENTICATED');
 });
 
-test('serial numbers have one spelling', () => {
+test('serial numbers are normalised', () => {
   assert.equal(normalSerial('00aB'), 'ab');
   assert.equal(normalSerial('0'), '0');
 });
 
 const dayMs = 86_400_000;
 
-test('a certificate is due for renewal from thirty days before its end', () => {
+test('a certificate is due for renewal thirty days before it expires', () => {
   const certificate = { notBefore: 0, notAfter: 90 * dayMs };
   assert.equal(renewalDue(certificate, 60 * dayMs - 1), false);
   assert.equal(renewalDue(certificate, 60 * dayMs), true);
   assert.equal(renewalDue(certificate, 91 * dayMs), true);
 });
 
-test('a certificate that was made while a clock was ahead is due at once', () => {
+test('a certificate that is not yet valid is due for renewal immediately', () => {
   const certificate = { notBefore: 70 * dayMs, notAfter: 160 * dayMs };
   assert.equal(renewalDue(certificate, dayMs), true);
   assert.equal(renewalDue(certificate, 70 * dayMs), false);

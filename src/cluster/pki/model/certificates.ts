@@ -1,11 +1,15 @@
+/**
+ * Certificate policy: node identity in certificates, revocation, lifetimes and permitted DNS names.
+ */
 import { MusterError, type Parsed, wrong } from '../../../lib/errors.ts';
 import { limits } from '../../../lib/limits.ts';
 import { printable } from '../../../lib/printable.ts';
 import { nodeIdOfUri } from '../../identity/model/node-id.ts';
 
 /**
- * A certificate as `TLSSocket.getPeerCertificate()` and `X509Certificate.toLegacyObject()` show it; an
- * empty object or nothing when the peer has none.
+ * A certificate as returned by `TLSSocket.getPeerCertificate()` or
+ * `X509Certificate.toLegacyObject()`. They return an empty object or nothing if the peer has no
+ * certificate.
  */
 export interface PeerCertificate {
   readonly subject?: { readonly CN?: unknown };
@@ -15,40 +19,41 @@ export interface PeerCertificate {
 
 export interface PeerIdentity {
   readonly nodeId: string;
-  /** Serial number of the certificate, as `normalSerial` writes it. */
+  /** Serial number of the certificate, normalised by `normalSerial`. */
   readonly serial: string;
 }
 
-/** Serial numbers are written in lower-case hex without leading zeros, so that they can be compared. */
+/** Normalises a serial number to lower-case hex without leading zeros, for comparison. */
 export function normalSerial(serial: string): string {
   return serial.toLowerCase().replace(/^0+(?=.)/, '');
 }
 
 /**
- * Whom a certificate names. Says nothing about who signed it: the chain must have been verified, which
- * `TLSSocket.authorized` tells, and the doors also ask the revocation list. Never throws.
+ * Extracts the node identity from a certificate. Never throws. It does not check the signature: the
+ * caller must verify the chain (`TLSSocket.authorized`) and consult the revocation list.
  */
 export function readPeerCertificate(
   certificate: PeerCertificate | null | undefined,
 ): Parsed<PeerIdentity> {
-  if (!certificate?.subject) return wrong('the peer showed no certificate');
+  if (!certificate?.subject) return wrong('the peer presented no certificate');
   const { subjectaltname = '', serialNumber = '' } = certificate;
-  // Node quotes a name that holds a comma or a quote; no name that the cluster CA writes does.
-  if (subjectaltname.includes('"')) return wrong('the certificate has names of an unknown form');
+  // Node.js quotes names that contain a comma or quote. The cluster CA never issues such names.
+  if (subjectaltname.includes('"')) return wrong('the certificate has malformed names');
   const ids = subjectaltname
     .split(', ')
     .filter((name) => name.startsWith('URI:'))
     .map((name) => nodeIdOfUri(name.slice('URI:'.length)));
   const [nodeId] = ids;
-  if (nodeId === undefined || ids.length > 1) return wrong('the certificate names no node');
-  if (certificate.subject.CN !== nodeId) return wrong('the certificate names two different nodes');
+  if (nodeId === undefined || ids.length > 1) return wrong('the certificate has no node id');
+  if (certificate.subject.CN !== nodeId) return wrong('the certificate has conflicting node ids');
   if (!/^[0-9A-Fa-f]+$/.test(serialNumber)) return wrong('the certificate has no serial number');
   return { ok: true, value: { nodeId, serial: normalSerial(serialNumber) } };
 }
 
 /**
- * For `tls.connect({ checkServerIdentity })`: a node is known by its id, whatever address it is reached
- * at. Answers the error that ends the handshake, or undefined when it is the node expected.
+ * Returns a `checkServerIdentity` function for `tls.connect` that verifies the node id instead of
+ * the address. It returns undefined for the expected node, and otherwise an error that ends the
+ * handshake.
  */
 export function checkNodeIdentity(
   expectedNodeId: string,
@@ -56,26 +61,26 @@ export function checkNodeIdentity(
   return (host, certificate) => {
     const peer = readPeerCertificate(certificate);
     if (peer.ok && peer.value.nodeId === expectedNodeId) return undefined;
-    return new MusterError('UNAUTHENTICATED', `another machine answers at ${printable(host)}`, {
+    return new MusterError('UNAUTHENTICATED', `unexpected node at ${printable(host)}`, {
       details: peer.ok
         ? `expected node ${expectedNodeId}, found node ${peer.value.nodeId}`
         : `expected node ${expectedNodeId}: ${peer.problem}`,
-      suggestion: 'check the address; has it been given to another machine?',
+      suggestion: 'check the address; it may have been assigned to another machine',
     });
   };
 }
 
-/** Why a node's certificates are void (collection `revocations`, by node id). Times are wall-clock ms. */
+/** A stored revocation (collection `revocations`, keyed by node id). Times are wall-clock ms. */
 export interface RevocationRecord {
   readonly nodeId: string;
-  /** Of its last certificate, as `normalSerial` writes it. */
+  /** Serial number of the node's last certificate, normalised by `normalSerial`. */
   readonly serial: string;
   readonly revokedAt: number;
-  /** When its last certificate ends by itself; the record is needed until then. */
+  /** Expiry of the node's last certificate. The record is needed until then. */
   readonly notAfter: number;
 }
 
-/** The removed nodes. Every door asks it about every peer, after the chain has been verified. */
+/** The removed nodes. Every server checks each peer against this list after verifying its chain. */
 export class RevocationList {
   readonly #records = new Map<string, RevocationRecord>();
   readonly #serials = new Set<string>();
@@ -103,7 +108,7 @@ export class RevocationList {
     return [...this.#records.values()];
   }
 
-  /** What another node needs to check its own doors: ids, the last one removed first. */
+  /** Returns the node ids to distribute to other nodes, most recently removed first. */
   told(): string[] {
     return this.all()
       .toSorted((a, b) => b.revokedAt - a.revokedAt)
@@ -115,19 +120,19 @@ export class RevocationList {
 const hourMs = 3600 * 1000;
 const dayMs = 24 * hourMs;
 
-/** How long the certificate of a node lives (architecture, section 8). */
+/** Lifetime of a node certificate. */
 export const nodeCertificateMs = 90 * dayMs;
-/** How long the cluster CA lives: ten years. */
+/** Lifetime of the cluster CA: ten years. */
 export const caCertificateMs = 3653 * dayMs;
-/** Certificates begin this long before they are made, for machines whose clock is behind. */
+/** Certificates are backdated by this much, for machines whose clock is behind. */
 export const backdateMs = hourMs;
-/** A certificate with less than this left is renewed. */
+/** A certificate is renewed when its remaining lifetime falls below this. */
 const renewBeforeMs = 30 * dayMs;
 
-/** So long before its end people are warned of a certificate that they have to renew themselves. */
+/** How long before expiry users are warned about a certificate that they must renew themselves. */
 const warnBeforeMs = 14 * dayMs;
 
-/** Wall-clock milliseconds since 1970. */
+/** Validity period in Unix ms. */
 export interface Validity {
   readonly notBefore: number;
   readonly notAfter: number;
@@ -137,29 +142,31 @@ export function isValidAt({ notBefore, notAfter }: Validity, wallMs: number): bo
   return wallMs >= notBefore && wallMs <= notAfter;
 }
 
-/** Should a node ask for its next certificate now? Also for one that begins later: a clock was ahead. */
+/** Returns true if a certificate expires soon, or is not yet valid because a clock was ahead. */
 export function renewalDue({ notBefore, notAfter }: Validity, wallNow: number): boolean {
   return wallNow < notBefore || wallNow >= notAfter - renewBeforeMs;
 }
 
-/** Has whoever renews it missed that? Some certificates live for a few days only. */
+/** Returns true if renewal is overdue. The threshold scales down for short-lived certificates. */
 export function endsSoon({ notBefore, notAfter }: Validity, wallNow: number): boolean {
   return wallNow >= notAfter - Math.min(warnBeforeMs, (notAfter - notBefore) / 4);
 }
 
 /**
- * Domains that stand for the local network everywhere, and for nobody on the internet: mDNS (RFC 6762), homes
- * (RFC 8375), and what most routers call theirs. A cluster that moves with its people keeps its CA.
+ * Domains that always refer to the local network: mDNS (RFC 6762), home networks (RFC 8375) and the
+ * common router default. Permitting all of them lets a cluster move to another network with its CA.
  */
 export const homeDomains: readonly string[] = ['local', 'home.arpa', 'lan'];
 
-/** Also what companies and clouds have for themselves: a CA may vouch only for the part that it is in. */
+/**
+ * Adds `internal`, which companies and clouds use. A CA may sign only for its own subdomain of it.
+ */
 const privateDomains = [...homeDomains, 'internal'];
 
 const domainPattern =
   /^(?=.{1,189}$)[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?(\.[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?)*$/;
 
-/** Is it a domain that a network may have for itself, without meaning anything on the internet? */
+/** Returns true for a private-use domain, which has no meaning on the internet. */
 export function isPrivateDomain(domain: string): boolean {
   return domainPattern.test(domain) && privateDomains.some((end) => isWithin(domain, end));
 }
@@ -169,8 +176,9 @@ export function isWithin(name: string, domain: string): boolean {
 }
 
 /**
- * May this CA (PEM, made by Muster) vouch for the name? One name that it may not vouch for makes a whole
- * certificate worthless. The names that it may are written in it as tag, length and text.
+ * Returns true if the name constraints of a Muster CA (PEM) permit the name. A single excluded name
+ * invalidates a whole certificate. This searches the DER for each parent domain as tag, length and
+ * value.
  */
 export function mayVouchFor(caPem: string, name: string): boolean {
   const body = caPem.replace(/-----[^-]+-----|\s/g, '');
@@ -182,7 +190,9 @@ export function mayVouchFor(caPem: string, name: string): boolean {
   });
 }
 
-/** What others around a node call it: by mDNS, and in the domain of the network if it has one. */
+/**
+ * Returns a node's LAN names: its mDNS name, and its name in the network's domain if there is one.
+ */
 export function lanNames(nodeName: string, networkDomain: string | null): readonly string[] {
   const domains = new Set(['local', networkDomain ?? 'local']);
   return [...domains].map((domain) => `${nodeName}.${domain}`);

@@ -1,10 +1,11 @@
+/** Tests the revocation list. */
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import { RevocationList } from './certificates.ts';
 
 const record = { nodeId: 'ab'.repeat(16), serial: '1F', revokedAt: 1, notAfter: 2 };
 
-test('a removed node is refused by its id and by its serial number, others are not', () => {
+test('a removed node is rejected by its id and by its serial number', () => {
   const list = new RevocationList();
   list.add(record);
   assert.ok(list.isRevoked({ nodeId: record.nodeId, serial: '77' }), 'an older certificate');
@@ -14,7 +15,7 @@ test('a removed node is refused by its id and by its serial number, others are n
   assert.deepEqual(list.all(), [record]);
 });
 
-test('a forgotten revocation is gone with its serial number', () => {
+test('forgetting a revocation also removes its serial number', () => {
   const list = new RevocationList();
   list.add(record);
   list.forget(record.nodeId);

@@ -1,9 +1,10 @@
+/** Test fixtures for the cluster CA. */
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { AuthorityKeys, SigningAuthority } from '../../identity/ports.ts';
 import { ClusterCa, type ClusterCaDeps } from '../controller.ts';
 import { createAuthority, openAuthority } from '../x509/authority.ts';
 
-/** The keys of CAs in memory, by fingerprint: as files are, they are there after a restart. */
+/** In-memory CA keys by fingerprint. Like files, they survive a simulated restart. */
 export class MemoryAuthorityKeys implements AuthorityKeys {
   readonly kept = new Map<string, SigningAuthority>();
   readonly #clock: Clock;
@@ -29,7 +30,7 @@ export class MemoryAuthorityKeys implements AuthorityKeys {
 
 const silent = { debug() {}, info() {}, warn() {}, error() {} };
 
-/** The CA of a cluster whose nodes hear nothing of it, unless the parts say otherwise. */
+/** Creates a `ClusterCa` whose callbacks do nothing unless `deps` overrides them. */
 export function testClusterCa(
   deps: Pick<ClusterCaDeps, 'store' | 'clock' | 'cluster' | 'signing' | 'replaceAuthority'> &
     Partial<ClusterCaDeps>,

@@ -1,3 +1,4 @@
+/** Test fixtures that create real CAs and node certificates. */
 import { generateKeyPairSync, randomBytes } from 'node:crypto';
 import type {
   Authority,
@@ -10,7 +11,7 @@ import { createCertificateRequest } from '../x509/certificate-request.ts';
 
 const domain = 'muster.internal';
 
-/** A CA whose clock is off by this much. */
+/** Creates a CA whose clock is ahead by the given amount. */
 export async function testAuthority(
   clockAheadMs = 0,
 ): Promise<{ readonly files: AuthorityFiles; readonly authority: SigningAuthority }> {

@@ -1,3 +1,4 @@
+/** Loads, creates and deletes the CA files in the data directory. */
 import { createHash, X509Certificate } from 'node:crypto';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import {
@@ -9,29 +10,29 @@ import type { ClusterRecord } from '../../identity/model/node-record.ts';
 import type { AuthorityFiles, AuthorityKeys, SigningAuthority } from '../../identity/ports.ts';
 import { createAuthority, openAuthority } from './authority.ts';
 
-/** Enough of a fingerprint to tell the files of a few CAs apart. */
+/** Number of fingerprint characters in a file name, which is enough to distinguish a few CAs. */
 const nameLength = 16;
 
-/** The CAs below MUSTER_HOME, as files. */
+/** The CAs stored as files under MUSTER_HOME. */
 export class KeptAuthorities {
   readonly #home: string;
   readonly #clock: Clock;
   readonly #networkDomain: () => string | null;
 
-  /** @param networkDomain what the network around calls itself */
+  /** @param networkDomain Returns the DNS domain of the local network. */
   constructor(home: string, clock: Clock, networkDomain: () => string | null) {
     this.#home = home;
     this.#clock = clock;
     this.#networkDomain = networkDomain;
   }
 
-  /** That of a new cluster. A start that was cut short may have left one. */
+  /** Returns the CA for a new cluster, reusing one that an interrupted start left behind. */
   async first(clusterName: string, domain: string): Promise<SigningAuthority> {
     const [existing] = await readAuthorityFiles(this.#home);
     return existing ? this.#open(existing, domain) : this.#create(clusterName, domain, 'ca');
   }
 
-  /** The one that the cluster's record names, and the keys of all; null when its files are not there. */
+  /** Returns the signing CA of a cluster and the key store. Null if the CA's files are missing. */
   async of({
     name: clusterName,
     domain,
@@ -51,13 +52,13 @@ export class KeptAuthorities {
     return openAuthority({ ...files, domain, wallNow: () => this.#clock.wallNow() });
   }
 
-  /** @param name of its files; null: made of its fingerprint */
+  /** @param name Base name of the files, or null to derive it from the fingerprint. */
   async #create(clusterName: string, domain: string, name: string | null) {
     const networkDomain = this.#networkDomain();
     const wallNow = this.#clock.wallNow();
     const files = await createAuthority({ clusterName, domain, networkDomain, wallNow });
-    const ownName = `ca-${fingerprintOf(files.certificatePem).slice(0, nameLength)}`;
-    await writeAuthorityFiles(this.#home, { name: name ?? ownName, ...files });
+    const derivedName = `ca-${fingerprintOf(files.certificatePem).slice(0, nameLength)}`;
+    await writeAuthorityFiles(this.#home, { name: name ?? derivedName, ...files });
     return this.#open(files, domain);
   }
 
@@ -69,7 +70,7 @@ export class KeptAuthorities {
   }
 }
 
-/** Empty for what is no certificate. */
+/** Returns an empty string for an invalid certificate. */
 function fingerprintOf(certificatePem: string): string {
   try {
     return createHash('sha256').update(new X509Certificate(certificatePem).raw).digest('hex');

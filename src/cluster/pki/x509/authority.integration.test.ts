@@ -1,3 +1,4 @@
+/** Tests the CA and its certificates, using OpenSSL as an independent verifier. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { generateKeyPairSync, X509Certificate } from 'node:crypto';
@@ -26,7 +27,9 @@ before(async () => {
 });
 after(() => rm(directory, { recursive: true, force: true }));
 
-/** What `openssl verify` says of a certificate, for a purpose. `link`: what leads to the CA. */
+/**
+ * Returns the result of `openssl verify` for a purpose. `link` is an optional cross-certificate.
+ */
 async function opensslVerify(pem: string, purpose: string, link = ''): Promise<string> {
   const path = join(directory, 'certificate.pem');
   await writeFile(path, pem);
@@ -41,7 +44,7 @@ async function opensslVerify(pem: string, purpose: string, link = ''): Promise<s
   );
 }
 
-/** A certificate that a thief of the CA key makes. */
+/** Forges a certificate, as an attacker with the CA key could. */
 async function stolenKeyCertificate(
   name: { readonly type: 'dns' | 'ip'; readonly value: string },
   stolen = files,
@@ -72,7 +75,7 @@ test('openssl accepts a node certificate for both ends of a connection', async (
   assert.equal(await opensslVerify(node.certificate.pem, 'sslclient'), 'OK');
 });
 
-test('a node certificate names the node, its addresses and nothing public', async () => {
+test('a node certificate lists the node id and its private addresses, but no public ones', async () => {
   const addresses = ['192.168.1.10', '8.8.8.8', '2001:db8::1', '::ffff:10.0.0.1', 'fe80::2', 'x'];
   const { nodeId, certificate } = await testNode(authority, addresses);
   const x509 = new X509Certificate(certificate.pem);
@@ -89,7 +92,7 @@ test('a node certificate names the node, its addresses and nothing public', asyn
   assert.equal(await opensslVerify(certificate.pem, 'sslserver'), 'OK');
 });
 
-test('a node certificate is back-dated an hour and lives ninety days', async () => {
+test('a node certificate is backdated by an hour and valid for ninety days', async () => {
   const startMs = Date.now();
   const { certificate } = await testNode(authority);
   const age = startMs - certificate.notBefore - 3_600_000;
@@ -106,7 +109,7 @@ test('no node certificate outlives the CA', async () => {
   assert.equal(certificate.notAfter, end);
 });
 
-test('the CA lives ten years, is back-dated an hour, and is known by its fingerprint', () => {
+test('the CA is valid for ten years, backdated by an hour, and identified by its fingerprint', () => {
   const ca = new X509Certificate(files.certificatePem);
   const lifeMs = ca.validToDate.getTime() - ca.validFromDate.getTime();
   assert.equal(lifeMs, 3653 * dayMs + 3_600_000);
@@ -114,7 +117,7 @@ test('the CA lives ten years, is back-dated an hour, and is known by its fingerp
   assert.equal(authority.fingerprint, ca.fingerprint256.replaceAll(':', '').toLowerCase());
 });
 
-test('whoever steals the CA key cannot pass for a site on the internet', async () => {
+test('a stolen CA key cannot impersonate an internet site', async () => {
   const violation = /permitted subtree violation/;
   const foreign = ['example.com', 'muster.internal.example.com', 'nas', 'xmuster.internal'];
   for (const value of [...foreign, 'vault.corp.internal', 'local.example.com', 'nas.home']) {
@@ -135,15 +138,15 @@ test('whoever steals the CA key cannot pass for a site on the internet', async (
   }
 });
 
-test('a certificate has the further names that its CA may vouch for, and stays good', async () => {
+test('a certificate includes only the extra names that the CA permits, and verifies', async () => {
   const names = ['nas.local', 'nas.lan', 'nas.corp.internal', 'nas.example.com'];
   const home = { clusterName: 'test', domain: 'muster.internal', wallNow: Date.now() };
   for (const [networkDomain, last] of [
     [null, 'nas.lan'],
     ['corp.internal', 'nas.corp.internal'],
   ] as const) {
-    const made = await createAuthority({ ...home, networkDomain });
-    const issuer = openAuthority({ ...made, domain: home.domain, wallNow: () => Date.now() });
+    const created = await createAuthority({ ...home, networkDomain });
+    const issuer = openAuthority({ ...created, domain: home.domain, wallNow: () => Date.now() });
     const { requestPem } = await testNode(authority);
     const { pem } = await issuer.issue(requestPem, {
       nodeId: 'a'.repeat(32),
@@ -151,7 +154,7 @@ test('a certificate has the further names that its CA may vouch for, and stays g
       addresses: [],
       names,
     });
-    await writeFile(join(directory, 'other.pem'), made.certificatePem);
+    await writeFile(join(directory, 'other.pem'), created.certificatePem);
     await writeFile(join(directory, 'node.pem'), pem);
     const check = ['verify', '-x509_strict', '-CAfile', join(directory, 'other.pem')];
     await run('openssl', [...check, '-verify_hostname', last, join(directory, 'node.pem')]);
@@ -160,7 +163,7 @@ test('a certificate has the further names that its CA may vouch for, and stays g
   }
 });
 
-test('a CA leads to the one after it, for the same names only', async () => {
+test('a cross-certificate chains to the next CA and keeps the name constraints', async () => {
   const next = await testAuthority();
   const link = await authority.vouchFor(next.files.certificatePem);
   const node = await testNode(next.authority);
@@ -175,7 +178,7 @@ test('a node certificate cannot sign certificates', async () => {
   assert.equal(node.ca, false);
 });
 
-test('a request is refused unless it is signed by its own P-256 key', async () => {
+test('a request is rejected unless it is signed by its own P-256 key', async () => {
   const { requestPem } = await testNode(authority);
   const x509 = await x509Library();
   const rsa = generateKeyPairSync('rsa', { modulusLength: 2048 }).privateKey;
@@ -203,7 +206,7 @@ test('a request is refused unless it is signed by its own P-256 key', async () =
   assert.equal((await authority.checkRequest(requestPem)).length, 32);
 });
 
-test('requests with any byte changed are refused, never a crash', async () => {
+test('a request with any corrupted byte is rejected without a crash', async () => {
   const { requestPem } = await testNode(authority);
   const x509 = await x509Library();
   const der = Buffer.from(new x509.Pkcs10CertificateRequest(requestPem).rawData);
@@ -215,7 +218,7 @@ test('requests with any byte changed are refused, never a crash', async () => {
   }
 });
 
-test('a CA key that does not fit its certificate is named', async () => {
+test('a CA key that does not match its certificate is reported', async () => {
   const other = await createAuthority({ clusterName: 'x', domain: 'x', wallNow: 0 });
   const rest = { domain: 'x', wallNow: () => 0 };
   for (const pair of [
@@ -227,7 +230,7 @@ test('a CA key that does not fit its certificate is named', async () => {
   }
 });
 
-test('the X.509 library stays out of the process that asks for its work', async () => {
+test('the X.509 library is not loaded in the calling process', async () => {
   const program = `
     import { createRequire } from 'node:module';
     import { readFileSync } from 'node:fs';

@@ -1,3 +1,4 @@
+/** Creates and opens a cluster CA. Signing runs in the helper process. */
 import { createHash, createPrivateKey, generateKeyPairSync, X509Certificate } from 'node:crypto';
 import { MusterError } from '../../../lib/errors.ts';
 import type { AuthorityFiles, SigningAuthority } from '../../identity/ports.ts';
@@ -7,13 +8,15 @@ import { importKeyPair, newSerial, signatureAlgorithm, x509Library } from './lib
 import { nameConstraints } from './name-constraints.ts';
 
 export interface AuthorityOptions extends AuthorityFiles {
-  /** The domain that the CA was made for. */
+  /** The cluster domain that the CA was created for. */
   readonly domain: string;
-  /** Wall-clock ms. */
+  /** Returns the wall-clock time in ms. */
   wallNow(): number;
 }
 
-/** Throws INVALID_CONFIG when key and certificate do not belong together, or are damaged. */
+/**
+ * Opens a CA. Throws INVALID_CONFIG if the key or certificate is corrupt, or if they do not match.
+ */
 export function openAuthority(options: AuthorityOptions): SigningAuthority {
   const certificate = readPair(options);
   return {
@@ -28,8 +31,8 @@ export function openAuthority(options: AuthorityOptions): SigningAuthority {
     },
     vouchFor: (certificatePem) => {
       const { keyPem } = options;
-      const by = { keyPem, certificatePem: options.certificatePem };
-      return inHelper('linkAuthorities', by, certificatePem);
+      const signer = { keyPem, certificatePem: options.certificatePem };
+      return inHelper('linkAuthorities', signer, certificatePem);
     },
   };
 }
@@ -41,33 +44,34 @@ function readPair(files: AuthorityFiles): X509Certificate {
   } catch (cause) {
     throw damaged('a file cannot be read', cause);
   }
-  throw damaged('the key does not fit the certificate');
+  throw damaged('the key does not match the certificate');
 }
 
 function damaged(details: string, cause?: unknown): MusterError {
   return new MusterError('INVALID_CONFIG', 'the key or certificate of the cluster CA is damaged', {
     details,
-    suggestion: 'bring back the folder `ca` of MUSTER_HOME from a backup: muster restore',
+    suggestion: 'restore the `ca` directory in MUSTER_HOME from a backup: muster restore',
     cause,
   });
 }
 
-/** Longest common name that X.509 allows. */
+/** Maximum length of an X.509 common name. */
 const commonNameMax = 64;
 
 export interface NewAuthority {
   readonly clusterName: string;
-  /** DNS domain of the cluster's names, e.g. `muster.internal` */
+  /** DNS domain of the cluster, such as `muster.internal`. */
   readonly domain: string;
-  /** What the network around calls itself, such as `corp.internal`; null: nothing. */
+  /** DNS domain of the local network, such as `corp.internal`, or null if it has none. */
   readonly networkDomain?: string | null;
-  /** Wall-clock ms. */
+  /** Wall-clock time in ms. */
   readonly wallNow: number;
 }
 
 /**
- * Makes a CA for a cluster: ECDSA P-256, 10 years, name-constrained. It may sign one CA below it, which is
- * the one that replaces it: some clients count that even though both have the same name.
+ * Creates a name-constrained ECDSA P-256 CA that is valid for ten years. Its path length is 1, so
+ * that it can cross-sign its successor: some clients count that link even though both have the same
+ * name.
  */
 export function createAuthority(options: NewAuthority): Promise<AuthorityFiles> {
   return inHelper('makeAuthority', options);

@@ -1,13 +1,17 @@
+/** Creates and validates PKCS#10 certificate signing requests. */
 import { createHash, createPublicKey } from 'node:crypto';
 import { MusterError } from '../../../lib/errors.ts';
 import type { CertificateRequest } from '../../identity/ports.ts';
 import { inHelper } from './helper-client.ts';
 import { importKeyPair, signatureAlgorithm, x509Library } from './library.ts';
 
-/** Longest request looked at; one of ours has some 350 bytes. */
+/** Maximum accepted length. A request from Muster is about 350 bytes. */
 const requestLengthMax = 8192;
 
-/** A request for the key and nothing else: names and addresses are what the controller says they are. */
+/**
+ * Creates a request that contains only the public key. The controller decides the names and
+ * addresses.
+ */
 export function createCertificateRequest(tlsKeyPem: string): Promise<CertificateRequest> {
   return inHelper('createRequest', tlsKeyPem);
 }
@@ -21,7 +25,9 @@ export async function createRequest(tlsKeyPem: string): Promise<CertificateReque
   return { pem: request.toString('pem'), digest: sha256(request.rawData) };
 }
 
-/** Resolves once form, key type and self-signature are found good; rejects with INVALID_ARGUMENT. */
+/**
+ * Validates the format, key type and self-signature of a request. Rejects with INVALID_ARGUMENT.
+ */
 export async function readCertificateRequest(pem: string) {
   const x509 = await x509Library();
   const request = parse(x509, pem);
@@ -31,7 +37,7 @@ export async function readCertificateRequest(pem: string) {
   return { publicKey: request.publicKey, digest: sha256(request.rawData) };
 }
 
-/** As `Authority.checkRequest`. */
+/** Implements `Authority.checkRequest`. */
 export async function checkRequest(pem: string): Promise<Uint8Array> {
   return (await readCertificateRequest(pem)).digest;
 }
@@ -58,9 +64,9 @@ function isP256(subjectPublicKeyInfo: ArrayBuffer): boolean {
 }
 
 function invalidRequest(details: string, cause?: unknown): MusterError {
-  return new MusterError('INVALID_ARGUMENT', 'the certificate request cannot be used', {
+  return new MusterError('INVALID_ARGUMENT', 'invalid certificate request', {
     details,
-    suggestion: 'make it with `muster join` of the same version',
+    suggestion: 'run `muster join` with the same version as the controller',
     cause,
   });
 }

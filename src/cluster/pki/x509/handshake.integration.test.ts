@@ -1,3 +1,4 @@
+/** Tests real TLS handshakes between nodes with certificates from the cluster CA. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
@@ -9,7 +10,9 @@ import { type TestNode, testAuthority, testNode } from '../testing/certificates.
 
 const hourMs = 3_600_000;
 
-/** Connects to a server that wants a client certificate; both ends' view of the other. */
+/**
+ * Connects to a server that requests a client certificate, and returns the result on both sides.
+ */
 async function handshake(
   server: TestNode,
   caPem: string,
@@ -44,7 +47,7 @@ function identityOf(node: TestNode): ConnectionOptions {
   return { key: node.keyPem, cert: node.certificate.pem };
 }
 
-test('two nodes know each other by their ids, whatever the address', async () => {
+test('two nodes authenticate each other by id, regardless of address', async () => {
   const { authority } = await testAuthority();
   const server = await testNode(authority);
   const client = await testNode(authority);
@@ -72,29 +75,29 @@ test('a client that trusts the CA accepts a node at its address and by its name'
   assert.match(tlsError(clientError)?.message ?? '', /for another address/);
 });
 
-test('another node at the expected address is refused by its id', async () => {
+test('a different node at the expected address is rejected by its id', async () => {
   const { authority } = await testAuthority();
   const server = await testNode(authority);
   const expected = await testNode(authority);
   const { clientError } = await handshake(server, authority.certificatePem, {
     checkServerIdentity: checkNodeIdentity(expected.nodeId),
   });
-  assert.match(tlsError(clientError)?.message ?? '', /another machine answers/);
+  assert.match(tlsError(clientError)?.message ?? '', /unexpected node at/);
 });
 
-test('a node of another cluster is not authorized, on either end', async () => {
+test('a node of another cluster is rejected in both directions', async () => {
   const home = await testAuthority();
   const foreign = await testAuthority();
   const server = await testNode(home.authority);
-  const stranger = await testNode(foreign.authority);
-  const trusting = { ...identityOf(stranger), checkServerIdentity: () => undefined };
+  const foreignNode = await testNode(foreign.authority);
+  const trusting = { ...identityOf(foreignNode), checkServerIdentity: () => undefined };
   const result = await handshake(server, home.authority.certificatePem, trusting);
   assert.equal(result.authorized, false);
   const other = await handshake(server, foreign.authority.certificatePem, {});
   assert.match(tlsError(other.clientError)?.message ?? '', /does not belong to this cluster/);
 });
 
-test('a removed node is authorized by TLS and refused by the revocation list', async () => {
+test('a removed node passes TLS verification but is on the revocation list', async () => {
   const { authority } = await testAuthority();
   const server = await testNode(authority);
   const removed = await testNode(authority);
@@ -108,7 +111,7 @@ test('a removed node is authorized by TLS and refused by the revocation list', a
   assert.equal(list.isRevoked({ nodeId: removed.nodeId, serial }), true);
 });
 
-test('a clock less than an hour behind does no harm, one further behind is named', async () => {
+test('a clock less than an hour behind is tolerated, and larger offsets give a clear error', async () => {
   const cases: [number, string | null][] = [
     [hourMs - 60_000, null],
     [hourMs + 60_000, 'not valid yet'],
@@ -121,14 +124,14 @@ test('a clock less than an hour behind does no harm, one further behind is named
     const { clientError } = await handshake(node, authority.certificatePem, options);
     if (message === null) assert.equal(clientError, null);
     else assert.match(tlsError(clientError)?.message ?? '', new RegExp(message));
-    // The server's view of the client's certificate, which the doors read from `authorizationError`.
+    // The server's verdict on the client certificate, which servers read from `authorizationError`.
     const trusting = { ...options, rejectUnauthorized: false };
     const { problem } = await handshake(node, authority.certificatePem, trusting);
     if (message !== null) assert.match(tlsError(problem)?.message ?? '', new RegExp(message));
   }
 });
 
-test('who knows only the CA before or only the one of now is content with a node of either', async () => {
+test('peers that trust only the old or only the new CA accept a cross-signed certificate', async () => {
   const before = await testAuthority();
   const now = await testAuthority();
   const link = await before.authority.vouchFor(now.authority.certificatePem);

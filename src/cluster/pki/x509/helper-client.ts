@@ -1,13 +1,18 @@
+/** Starts the certificate helper process on demand and sends it requests. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { type ErrorData, fromErrorData, MusterError } from '../../../lib/errors.ts';
 import { subprocessArguments } from '../../../lib/executable.ts';
 import type { Work, WorkRequest } from './helper.ts';
 
-/** A helper with nothing to do for this long ends: many machines may join one after the other. */
+/**
+ * The helper exits after this idle time. It lingers because many machines may join in succession.
+ */
 const idleMs = 5000;
-/** Small boards take half a minute. One that says nothing for longer would hold up all who want to join. */
-const answerMs = 120_000;
+/**
+ * Timeout per request. Small boards need half a minute, and a hung helper would block all joins.
+ */
+const requestTimeoutMs = 120_000;
 
 interface Helper {
   readonly child: ChildProcess;
@@ -23,9 +28,9 @@ let helper: Helper | undefined;
 let lastId = 0;
 
 /**
- * Does work on certificates in a process that ends soon after: the X.509 library takes 20 MB and a tenth
- * of a second of a core, for something that a node does once in three months. A thread would leave a
- * third of that memory behind.
+ * Runs a certificate operation in a short-lived subprocess. The X.509 library costs 20 MB of memory
+ * and 0.1 s of CPU time, and a node needs it about once in three months. A worker thread would
+ * leave a third of that memory allocated.
  */
 export async function inHelper<Name extends keyof Work>(
   name: Name,
@@ -39,31 +44,31 @@ export async function inHelper<Name extends keyof Work>(
   pending.set(request.id, settled);
   hold(child, true);
   child.send(request);
-  const late = setTimeout(() => child.kill('SIGKILL'), answerMs).unref();
-  const result = await settled.promise.finally(() => clearTimeout(late));
-  // The helper has done just this work.
+  const timeout = setTimeout(() => child.kill('SIGKILL'), requestTimeoutMs).unref();
+  const result = await settled.promise.finally(() => clearTimeout(timeout));
+  // The helper returned the result of the operation called `name`.
   return result as Awaited<ReturnType<Work[Name]>>;
 }
 
 function startHelper(): Helper {
   const child = spawn(process.execPath, subprocessArguments('__certificates', import.meta.url), {
     cwd: '/',
-    // Nothing that the daemon was told by its environment is its business.
+    // The helper needs none of the daemon's environment variables.
     env: {},
     serialization: 'advanced',
     stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
-    // Signals for the daemon's group are not for it.
+    // Signals to the daemon's process group must not reach the helper.
     detached: true,
   });
   const started: Helper = { child, pending: new Map(), idleTimer: undefined };
-  // Our own helper wrote it.
+  // The message comes from our own helper, so its shape is known.
   child.on('message', (reply) => settle(started, reply as Reply));
   child.on('error', (error) => end(started, error));
   child.on('exit', () => end(started, undefined));
   return started;
 }
 
-/** Whether it keeps this process alive. */
+/** Sets whether the helper keeps this process alive. */
 function hold(child: ChildProcess, isHeld: boolean): void {
   if (isHeld) child.ref();
   else child.unref();
@@ -85,7 +90,7 @@ function settle(from: Helper, reply: Reply): void {
 function end(from: Helper, cause: unknown): void {
   if (helper === from) helper = undefined;
   clearTimeout(from.idleTimer);
-  const error = new MusterError('INTERNAL', 'the process for certificates has died', {
+  const error = new MusterError('INTERNAL', 'the certificate helper process exited unexpectedly', {
     ...(cause instanceof Error ? { details: cause.message } : {}),
     suggestion: 'report this with the log of this node',
     cause,

@@ -1,3 +1,6 @@
+/**
+ * Entry point of the certificate helper process, which does all work that needs the X.509 library.
+ */
 import { toErrorData, toMusterError } from '../../../lib/errors.ts';
 import { nodeUri } from '../../identity/model/node-id.ts';
 import type {
@@ -11,7 +14,7 @@ import { checkRequest, createRequest, readCertificateRequest } from './certifica
 import { importKeyPair, newSerial, signatureAlgorithm, x509Library } from './library.ts';
 import { isPermittedAddress } from './name-constraints.ts';
 
-/** What is done in the helper. Arguments and results are plain data. */
+/** The helper's operations. Arguments and results are plain data. */
 export const work = {
   makeAuthority,
   linkAuthorities,
@@ -28,21 +31,21 @@ export interface WorkRequest {
   readonly args: readonly unknown[];
 }
 
-/** What a CA says of itself, and the certificate that another gives it must say, too. */
-const keptExtensions = ['2.5.29.15', '2.5.29.30', '2.5.29.14'];
+/** Extensions copied into a cross-certificate: key usage, name constraints and subject key id. */
+const copiedExtensions = ['2.5.29.15', '2.5.29.30', '2.5.29.14'];
 
 /**
- * The certificate by which one CA vouches for another (PEM): its name, key and constraints, signed by the
- * first. Both have the same name, as RFC 4210 has it for a CA that changes its key, so that it does not
- * count where the first allows no CA below it.
+ * Returns a cross-certificate (PEM) with the new CA's name, key and constraints, signed by the old
+ * CA. Both CAs have the same name, as in RFC 4210's CA key update, so the link is self-issued and
+ * does not count against a path length constraint.
  */
-async function linkAuthorities(by: AuthorityFiles, certificatePem: string): Promise<string> {
+async function linkAuthorities(signer: AuthorityFiles, certificatePem: string): Promise<string> {
   const x509 = await x509Library();
-  const [issuer, subject] = [by.certificatePem, certificatePem].map(
+  const [issuer, subject] = [signer.certificatePem, certificatePem].map(
     (pem) => new x509.X509Certificate(pem),
   );
-  if (!issuer || !subject) throw new Error('two certificates were read');
-  const keys = await importKeyPair(by.keyPem);
+  if (!issuer || !subject) throw new Error('expected two certificates');
+  const keys = await importKeyPair(signer.keyPem);
   const link = await x509.X509CertificateGenerator.create({
     serialNumber: newSerial(),
     subject: subject.subjectName,
@@ -54,7 +57,7 @@ async function linkAuthorities(by: AuthorityFiles, certificatePem: string): Prom
     signingAlgorithm: signatureAlgorithm,
     extensions: [
       new x509.BasicConstraintsExtension(true, 0, true),
-      ...subject.extensions.filter(({ type }) => keptExtensions.includes(type)),
+      ...subject.extensions.filter(({ type }) => copiedExtensions.includes(type)),
       await x509.AuthorityKeyIdentifierExtension.create(keys.publicKey),
     ],
   });
@@ -62,13 +65,13 @@ async function linkAuthorities(by: AuthorityFiles, certificatePem: string): Prom
 }
 
 interface Issuer extends AuthorityFiles {
-  /** The domain that the CA was made for. */
+  /** The cluster domain that the CA was created for. */
   readonly domain: string;
-  /** Wall-clock ms. */
+  /** Wall-clock time in ms. */
   readonly now: number;
 }
 
-/** As `Authority.issue`. */
+/** Implements `Authority.issue`. */
 async function issueCertificate(
   { keyPem, certificatePem, domain, now }: Issuer,
   requestPem: string,
@@ -111,8 +114,8 @@ async function issueCertificate(
 }
 
 /**
- * The name without the domain is not among them: name constraints can permit no single-label names but
- * listed ones.
+ * Builds the subject alternative names. The bare node name is omitted, because name constraints can
+ * permit single-label names only by listing each one.
  */
 function alternativeNames(subject: CertificateSubject, domain: string, caPem: string) {
   const names = (subject.names ?? []).filter((name) => mayVouchFor(caPem, name));
@@ -132,13 +135,13 @@ function dnsName(value: string) {
   return { type: 'dns' as const, value };
 }
 
-// The process that `in-helper.ts` starts.
+// Serve requests from `helper-client.ts`, which starts this process.
 process.on('message', (request: WorkRequest) => void serve(request));
 
 /** Never rejects. */
 async function serve({ id, name, args }: WorkRequest): Promise<void> {
   try {
-    // The arguments fit the work: `inHelper` has checked them.
+    // The signature of `inHelper` ensures that the arguments match the operation.
     const result: unknown = await Reflect.apply(work[name], work, args);
     process.send?.({ id, result });
   } catch (error) {

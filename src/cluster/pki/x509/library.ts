@@ -1,11 +1,12 @@
+/** Lazy loading of the X.509 library, and helpers for keys and serial numbers. */
 import { createPrivateKey, createPublicKey, randomBytes } from 'node:crypto';
 
 /**
- * Loads the X.509 library on first use: it costs a tenth of a second and some megabytes, and only a
- * node that issues or requests a certificate needs it.
+ * Loads the X.509 library on first use. It costs 0.1 s and several megabytes, and is needed only to
+ * issue or request a certificate.
  */
 export async function x509Library() {
-  // Its dependency injection needs this to be there first.
+  // The library's dependency injection requires this import first.
   await import('reflect-metadata');
   return import('@peculiar/x509');
 }
@@ -13,7 +14,7 @@ export async function x509Library() {
 export const signatureAlgorithm = { name: 'ECDSA', hash: 'SHA-256' } as const;
 const keyAlgorithm = { name: 'ECDSA', namedCurve: 'P-256' } as const;
 
-/** The key pair of a PKCS#8 PEM (P-256), as WebCrypto wants it. Rejects when it is no such key. */
+/** Imports a P-256 PKCS#8 PEM as a WebCrypto key pair. Rejects for any other key. */
 export async function importKeyPair(keyPem: string) {
   const key = createPrivateKey(keyPem);
   const { subtle } = globalThis.crypto;
@@ -32,7 +33,10 @@ export async function importKeyPair(keyPem: string) {
   return { privateKey, publicKey };
 }
 
-/** A random serial number: 16 bytes, positive and without leading zeros, so that it has one form only. */
+/**
+ * Returns a random 16-byte serial number. It is positive without leading zeros, so its form is
+ * unique.
+ */
 export function newSerial(): string {
   const bytes = randomBytes(16);
   bytes[0] = 0x10 | (bytes.readUInt8(0) & 0x6f);

@@ -3,13 +3,16 @@ import { homeDomains, isWithin } from '../model/certificates.ts';
 import type { x509Library } from './library.ts';
 
 /**
- * What the cluster CA may vouch for: names in the cluster's domain, `localhost`, names that mean something
- * only within one network, and addresses that are not routed on the internet. Whoever trusts this CA in a
- * browser does not thereby trust it, or a thief of its key, with any site on the internet.
+ * Name constraints of the cluster CA. It may sign only for the cluster domain, `localhost`, local
+ * network names and non-routable addresses. A browser that trusts the CA therefore cannot be
+ * deceived about any internet site, even if the CA key is stolen.
  */
 const nameConstraintsOid = '2.5.29.30';
 
-/** Loopback, RFC 1918, RFC 6598 (carrier and overlay networks), link-local; the same for IPv6. */
+/**
+ * Loopback, RFC 1918, RFC 6598 (carrier and overlay networks) and link-local, with IPv6
+ * equivalents.
+ */
 const permittedIPv4 = [
   ['127.0.0.0', 8],
   ['10.0.0.0', 8],
@@ -29,14 +32,17 @@ for (const [network, prefix] of permittedIPv4) listIPv4.addSubnet(network, prefi
 const listIPv6 = new BlockList();
 for (const [network, prefix] of permittedIPv6) listIPv6.addSubnet(network, prefix, 'ipv6');
 
-/** May a certificate of the cluster CA name this IP address? */
+/** Returns true if the cluster CA may include this IP address in a certificate. */
 export function isPermittedAddress(address: string): boolean {
-  // One list per family: an IPv4 address in IPv6 form has 16 bytes, which no IPv4 constraint permits.
+  // Use one list per family: an IPv4-mapped IPv6 address has 16 bytes and matches no IPv4
+  // constraint.
   if (isIPv4(address)) return listIPv4.check(address, 'ipv4');
   return isIPv6(address) && listIPv6.check(address, 'ipv6');
 }
 
-/** The critical extension that says so (RFC 5280, 4.2.1.10), which the library does not write. */
+/**
+ * Encodes the critical name constraints extension (RFC 5280, 4.2.1.10), which the library lacks.
+ */
 export function nameConstraints(
   x509: Awaited<ReturnType<typeof x509Library>>,
   domains: readonly string[],
@@ -46,7 +52,7 @@ export function nameConstraints(
     der(tags.dnsName, Buffer.from(name, 'ascii')),
   );
   const networks = [...permittedIPv4, ...permittedIPv6].map(([network, prefix]) => {
-    // A general name is tag, length (both one byte), value.
+    // Skip the one-byte tag and one-byte length of the GeneralName.
     const address = Buffer.from(new x509.GeneralName('ip', network).rawData).subarray(2);
     return der(tags.ipAddress, address, mask(address.length, prefix));
   });
@@ -57,7 +63,7 @@ export function nameConstraints(
 
 const tags = { sequence: 0x30, permittedSubtrees: 0xa0, dnsName: 0x82, ipAddress: 0x87 } as const;
 
-/** Tag, length, value (X.690). */
+/** Encodes a DER tag, length and value (X.690). */
 function der(tag: number, ...contents: readonly Uint8Array[]): Buffer {
   const body = Buffer.concat(contents);
   const size = body.length;
@@ -66,7 +72,7 @@ function der(tag: number, ...contents: readonly Uint8Array[]): Buffer {
   return Buffer.concat([Buffer.from([tag, ...header]), body]);
 }
 
-/** `prefix` one bits, then zeros. */
+/** Returns a network mask of `prefix` one bits followed by zeros. */
 function mask(sizeBytes: number, prefix: number): Uint8Array {
   return Uint8Array.from({ length: sizeBytes }, (_, i) => {
     const ones = Math.min(8, Math.max(0, prefix - 8 * i));

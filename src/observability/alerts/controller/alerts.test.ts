@@ -24,7 +24,7 @@ function machine(name: string): NodeStatus {
     id: `id-${name}`,
     name,
     state: 'online',
-    cause: 'its link is open',
+    cause: 'control link is open',
     draining: false,
     lending: null,
     roles: ['worker'],

@@ -269,8 +269,8 @@ test('each node state change emits one event with its cause', () => {
     return `${name}: ${from} to ${to}: ${cause}`;
   });
   assert.deepEqual(events, [
-    'name-a: online to suspect: its link closed',
-    'name-a: suspect to offline: nothing was heard of it in time',
+    'name-a: online to suspect: control link closed',
+    'name-a: suspect to offline: no contact before the lease expired',
   ]);
 });
 
