@@ -199,7 +199,10 @@ function Trial({ onDone }: { readonly onDone: () => void }) {
       </div>
       <p role="status">
         {(trials.value ?? [])
-          .map(({ channel, ok, error }) => `${channel}: ${ok ? 'sent' : visible(error ?? '')}`)
+          .map(
+            ({ channel, ok, error: reason }) =>
+              `${channel}: ${ok ? 'sent' : visible(reason ?? '')}`,
+          )
           .join('; ')}
       </p>
       <Problem error={error} />
