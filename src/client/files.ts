@@ -7,7 +7,7 @@ import { pipeline } from 'node:stream/promises';
 import { localPath, textOfName } from '../lib/byte-names.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
 import { limits } from '../lib/limits.ts';
-import { paddedBytes, parseTarHeader, tarBlockBytes } from '../lib/tar.ts';
+import { readTar } from '../lib/tar-reader.ts';
 import type { FileRef } from '../tasks/model/spec.ts';
 import { fileError, networkFailure, noFile } from './errors.ts';
 import { HttpFailure } from './http-connections.ts';
@@ -269,67 +269,27 @@ export interface PackedFile {
   readonly mode: number;
 }
 
-/** Takes an archive of output files apart. `save` has to read the content to its end, or not at all. */
+/** Unpacks an archive of output files. `save` must read either all of the content or none of it. */
 export async function unpack(
   archive: AsyncIterable<Buffer>,
   save: (file: PackedFile, content: Readable) => Promise<void>,
 ): Promise<void> {
-  const source = new ByteSource(archive);
-  let longName: Uint8Array | undefined;
-  for (;;) {
-    const found = parseTarHeader(await source.take(tarBlockBytes));
-    if (found === null) break;
-    const { sizeBytes, mode, isLongName } = found;
-    if (isLongName) {
-      longName = (await source.take(paddedBytes(sizeBytes))).subarray(0, sizeBytes - 1);
-      continue;
+  const parts = readTar(archive, { requiresEnd: true });
+  async function* contentOf(sizeBytes: number): AsyncGenerator<Uint8Array> {
+    for (let missing = sizeBytes; missing > 0; ) {
+      const { value } = await parts.next();
+      if (!(value instanceof Uint8Array)) throw new Error('the archive is truncated');
+      missing -= value.length;
+      yield value;
     }
-    const path = textOfName(longName ?? found.name);
-    longName = undefined;
-    const content = source.pass(sizeBytes);
-    await save(
-      { path, size_bytes: sizeBytes, mode },
-      Readable.from(content, { objectMode: false }),
-    );
-    for await (const _ of content);
-    await source.take(paddedBytes(sizeBytes) - sizeBytes);
   }
-  // Whoever checks the whole of it wants to see its end.
-  for await (const _ of source.pass(Number.POSITIVE_INFINITY));
-}
-
-/** Pieces of any length, taken in pieces of the length that is needed. */
-class ByteSource {
-  readonly #pieces: AsyncIterator<Buffer>;
-  #rest: Buffer = Buffer.alloc(0);
-
-  constructor(pieces: AsyncIterable<Buffer>) {
-    this.#pieces = pieces[Symbol.asyncIterator]();
-  }
-
-  async take(length: number): Promise<Buffer> {
-    const taken: Buffer[] = [];
-    let missing = length;
-    for await (const piece of this.pass(length)) {
-      taken.push(piece);
-      missing -= piece.length;
-    }
-    if (missing > 0) throw new Error('the archive of the output files is cut off');
-    return Buffer.concat(taken);
-  }
-
-  async *pass(length: number): AsyncGenerator<Buffer> {
-    let missing = length;
-    while (missing > 0) {
-      if (this.#rest.length === 0) {
-        const next = await this.#pieces.next();
-        if (next.done) return;
-        this.#rest = next.value;
-      }
-      const piece = this.#rest.subarray(0, missing);
-      this.#rest = this.#rest.subarray(piece.length);
-      missing -= piece.length;
-      yield piece;
-    }
+  for await (const part of parts) {
+    // Skip content that `save` did not read.
+    if (part instanceof Uint8Array) continue;
+    const { name, type, sizeBytes, mode } = part;
+    if (type !== '0')
+      throw new Error('the archive is damaged: it contains an entry that is not a regular file');
+    const file = { path: textOfName(Buffer.from(name, 'latin1')), size_bytes: sizeBytes, mode };
+    await save(file, Readable.from(contentOf(sizeBytes), { objectMode: false }));
   }
 }

@@ -1,76 +1,53 @@
+/** Decodes server-sent events (`text/event-stream`, WHATWG HTML §9.2.6) with a bound on their size. */
+import { createParser } from 'eventsource-parser';
 import { MusterError } from '../lib/errors.ts';
 
-/** One server-sent event. */
 export interface SseEvent {
-  /** Its type; `message` when the server named none. */
+  /** The event type, or `message` if the server sent none. */
   readonly event: string;
   readonly data: string;
-  /** The last id the server gave, here or with an earlier event; empty when none. */
+  /** The ID of this event or of the latest event that had one. Empty if there was none. */
   readonly id: string;
 }
 
-/** An event larger than this ends the stream with an error; the largest log event is far below. */
+/** A larger event ends the stream with an error. The largest log event is far smaller. */
 const eventLengthMax = 16 << 20;
 
-/** Reads `text/event-stream` (WHATWG HTML, 9.2.6) from chunks cut anywhere. */
+/** Decodes a stream whose chunks may be split at any byte. */
 export class SseDecoder {
   readonly #decoder = new TextDecoder();
-  /** The line that is not complete yet. */
-  #rest = '';
-  /** The last line ended in CR at the end of a chunk: an LF that follows belongs to it. */
-  #afterReturn = false;
-  #event = '';
-  #data: string[] = [];
-  #dataLength = 0;
+  readonly #events: SseEvent[] = [];
   #id = '';
+  #endedWithCr = false;
+  readonly #parser = createParser({
+    maxBufferSize: eventLengthMax,
+    onEvent: ({ event = 'message', data, id = this.#id }) => {
+      this.#id = id;
+      this.#events.push({ event, data, id });
+    },
+    onError: ({ type }) => {
+      // The standard requires clients to ignore unknown and invalid fields.
+      if (type !== 'max-buffer-size-exceeded') return;
+      throw new MusterError('INTERNAL', 'the server sent an event that is too large', {
+        details: `the limit is ${eventLengthMax} characters per event`,
+      });
+    },
+  });
 
-  /** The events completed by this chunk. Throws INTERNAL when an event grows past the bound. */
+  /** Returns the events that this chunk completes. Throws INTERNAL if an event exceeds the limit. */
   push(chunk: Uint8Array): SseEvent[] {
     let text = this.#decoder.decode(chunk, { stream: true });
     if (text === '') return [];
-    if (this.#afterReturn && text.startsWith('\n')) text = text.slice(1);
-    this.#afterReturn = text.endsWith('\r');
-    const lines = text.split(/\r\n|\n|\r/);
-    lines[0] = this.#rest + (lines[0] ?? '');
-    this.#rest = lines.pop() ?? '';
-    const events: SseEvent[] = [];
-    for (const line of lines) {
-      const event = this.#take(line);
-      if (event) events.push(event);
-    }
-    if (this.#rest.length + this.#dataLength > eventLengthMax) {
-      throw new MusterError('INTERNAL', 'the server sent an event that is too large', {
-        details: `an event may have ${eventLengthMax} characters`,
-      });
-    }
-    return events;
-  }
-
-  #take(line: string): SseEvent | undefined {
-    if (line === '') return this.#dispatch();
-    const colon = line.indexOf(':');
-    const field = colon < 0 ? line : line.slice(0, colon);
-    const raw = colon < 0 ? '' : line.slice(colon + 1);
-    const value = raw.startsWith(' ') ? raw.slice(1) : raw;
-    if (field === 'data') {
-      this.#data.push(value);
-      this.#dataLength += value.length;
-    } else if (field === 'event') this.#event = value;
-    else if (field === 'id' && !value.includes('\0')) this.#id = value;
-    return undefined;
-  }
-
-  #dispatch(): SseEvent | undefined {
-    const data = this.#data;
-    const event = this.#event || 'message';
-    this.#data = [];
-    this.#dataLength = 0;
-    this.#event = '';
-    return data.length === 0 ? undefined : { event, data: data.join('\n'), id: this.#id };
+    // The parser holds back a trailing CR until more input arrives, which would delay or lose the last
+    // event. Complete it to CRLF now, and drop the real LF if one follows.
+    if (this.#endedWithCr && text.startsWith('\n')) text = text.slice(1);
+    this.#endedWithCr = text.endsWith('\r');
+    this.#parser.feed(this.#endedWithCr ? `${text}\n` : text);
+    return this.#events.splice(0);
   }
 }
 
-/** The events of a response body, as they come. */
+/** Yields the events of a response body as they arrive. */
 export async function* readSse(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<SseEvent> {
   const decoder = new SseDecoder();
   for await (const chunk of chunks) yield* decoder.push(chunk);

@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { test } from 'node:test';
-import { paddedBytes, parseTarHeader, tarBlockBytes, tarEnd, tarHeader } from './tar.ts';
+import { paddedBytes, tarEnd, tarHeader } from './tar.ts';
+import { readTar } from './tar-reader.ts';
 
 const file = (name: string, sizeBytes = 0, mode = 0o644) => ({
   name: Buffer.from(name, 'latin1'),
@@ -18,20 +19,12 @@ test('any tar reads it, with names of any length and sizes of any size', () => {
   assert.match(listed, /^-rwxr-xr-x .* 3 .* a b\n-rw-r--r-- .* 0 .* frames\/x{300}\n$/);
 });
 
-test('a header is read as it was written', () => {
-  for (const one of [file('caf\xe9', 12, 0o700), file('x'.repeat(100), 2 ** 40)]) {
-    const { isLongName, ...read } = parseTarHeader(tarHeader(one)) ?? assert.fail('it has an end');
-    assert.deepEqual([isLongName, { ...read, name: Buffer.from(read.name) }], [false, one]);
+test('a header round-trips through the reader', async () => {
+  for (const written of [file('caf\xe9', 12, 0o700), file('\xe9'.repeat(101), 2 ** 40)]) {
+    const parts = readTar([tarHeader(written)]);
+    const { value } = await parts.next();
+    await parts.return();
+    assert.ok(value && !(value instanceof Uint8Array));
+    assert.deepEqual(file(value.name, value.sizeBytes, value.mode), written);
   }
-  assert.equal(parseTarHeader(tarEnd.subarray(0, tarBlockBytes)), null);
-  const long = tarHeader(file('x'.repeat(101))).subarray(0, tarBlockBytes);
-  assert.equal(parseTarHeader(long)?.isLongName, true);
-});
-
-test('what is no header, or a link, is refused', () => {
-  const block = tarHeader(file('a'));
-  block[0] = 66;
-  assert.throws(() => parseTarHeader(block), /damaged/);
-  const link = execFileSync('sh', ['-c', 'cd $(mktemp -d) && ln -s /etc l && tar -c l']);
-  assert.throws(() => parseTarHeader(link.subarray(0, tarBlockBytes)), /damaged/);
 });

@@ -409,8 +409,8 @@ describe('an image in a sandbox', () => {
     await writeFile(cut, readFileSync(path).subarray(0, 100_000));
     const other = await makeImage(t, { architecture: 's390x' });
     const cases: readonly (readonly [string, RegExp])[] = [
-      [text, /damaged|cut off/],
-      [cut, /cut off/],
+      [text, /damaged|truncated/],
+      [cut, /truncated/],
       [other, /is for linux\/s390x/],
     ];
     for (const [archive, details] of cases) {

@@ -21,7 +21,7 @@ for (let count = 0; count < inputCount; count++) {
   Atomics.store(progress, 0, count);
   const input = new Mutator(new Random(seed + count), target.samples).next();
   try {
-    if (target.check(input)) accepted += 1;
+    if (await target.check(input)) accepted += 1;
   } catch (error) {
     const shown = Buffer.from(input).toString('base64').slice(0, 4000);
     throw new Error(`MUSTER_TEST_SEED=${seed + count} begins with it: ${shown}`, { cause: error });

@@ -20,8 +20,9 @@ interface Outcome {
 const encode = (text: string) => Uint8Array.from(Buffer.from(text));
 
 for (const target of targets) {
-  test(`samples of ${target.name} are accepted`, () => {
-    for (const sample of target.samples) assert.equal(target.check(encode(sample)), true, sample);
+  test(`samples of ${target.name} are accepted`, async () => {
+    for (const sample of target.samples)
+      assert.equal(await target.check(encode(sample)), true, sample);
   });
 
   test(`hostile input never breaks the parser of ${target.name}`, async (context) => {
@@ -50,9 +51,9 @@ for (const target of targets) {
   });
 }
 
-test('inputs that once broke something are refused', () => {
+test('inputs that once broke something are refused', async () => {
   for (const [name, input] of found) {
     const target = targets.find((each) => each.name === name);
-    assert.equal(target?.check(encode(input)), false, name);
+    assert.equal(await target?.check(encode(input)), false, name);
   }
 });

@@ -10,7 +10,6 @@ import {
 } from '../../src/cluster/inventory/model/nvidia-smi.ts';
 import { Gpu } from '../../src/cluster/inventory/model/schemas.ts';
 import { readPeerCertificate } from '../../src/cluster/pki/model/certificates.ts';
-import { TarReader } from '../../src/drivers/images/model/tar-reader.ts';
 import { parseRunnerClaim, parseRunnerReport } from '../../src/drivers/process/runner.ts';
 import { BodyReader } from '../../src/gateway/model/body-reader.ts';
 import { ClientHelloReader } from '../../src/gateway/model/client-hello.ts';
@@ -22,6 +21,7 @@ import { MusterError } from '../../src/lib/errors.ts';
 import { limits } from '../../src/lib/limits.ts';
 import { printable } from '../../src/lib/printable.ts';
 import { parseSize } from '../../src/lib/size.ts';
+import { readTar } from '../../src/lib/tar-reader.ts';
 import { matches } from '../../src/lib/validate.ts';
 import { loadConfig } from '../../src/platform/config/model/config.ts';
 import { decodeLine, encodeLine, LineSplitter } from '../../src/platform/link/model/line-codec.ts';
@@ -38,7 +38,7 @@ export interface Target {
   /** Inputs that it accepts. */
   readonly samples: readonly string[];
   /** Gives it these bytes. True when it accepts them; throws when it does what it must never do. */
-  check(input: Uint8Array): boolean;
+  check(input: Uint8Array): boolean | Promise<boolean>;
 }
 
 const text = (input: Uint8Array) => new TextDecoder().decode(input);
@@ -258,31 +258,25 @@ function checkMdns(input: Uint8Array): boolean {
   return (message?.questions.length ?? 0) > 0;
 }
 
-/** Whatever pieces it comes in; content is as long as it was said to be. */
-function checkTar(input: Uint8Array): boolean {
-  const read = (parts: readonly Uint8Array[]) => {
-    const reader = new TarReader();
+/** The result must not depend on how the input is split into chunks. */
+async function checkTar(input: Uint8Array): Promise<boolean> {
+  const attempt = async (chunks: readonly Uint8Array[]) => {
     const found: { name: string; type: string; length: number }[] = [];
-    for (const part of parts) {
-      for (const one of reader.push(part)) {
-        const last = found.at(-1);
-        if (!(one instanceof Uint8Array)) found.push({ name: one.name, type: one.type, length: 0 });
-        else if (last) last.length += one.length;
-      }
-    }
-    reader.end();
-    return found;
-  };
-  const attempt = (parts: readonly Uint8Array[]) => {
     try {
-      return read(parts);
+      for await (const part of readTar(chunks)) {
+        const last = found.at(-1);
+        if (!(part instanceof Uint8Array))
+          found.push({ name: part.name, type: part.type, length: 0 });
+        else if (last) last.length += part.length;
+      }
+      return found;
     } catch (error) {
       assert.match(String(error), /^Error: /);
       return null;
     }
   };
-  const whole = attempt([input]);
-  assert.deepEqual(attempt(pieces(input)), whole);
+  const whole = await attempt([input]);
+  assert.deepEqual(await attempt(pieces(input)), whole);
   return (whole?.length ?? 0) > 0;
 }
 

@@ -73,7 +73,8 @@ const allowedLayers: Readonly<Record<Layer, readonly Layer[]>> = {
 };
 
 /** The only packages that the model layer may import. None of them performs I/O. */
-const purePackages = /^(ajv|typebox(\/.*)?|smol-toml|croner)$/;
+const purePackages =
+  /^(ajv|typebox(\/.*)?|smol-toml|croner|dns-packet|re2js|tar-stream|node:zlib)$/;
 
 /** Finds imports that break the layer rules. Tests may import anything. */
 export function importRules(files: readonly SourceFile[]): readonly Finding[] {
@@ -102,6 +103,8 @@ export function layerOf(path: string): Layer | undefined {
 function checkImport(path: string, layer: Layer, specifier: string): string | undefined {
   // Embedded assets contain no code.
   if (/^\..*\.(?:css|json|proto|sh|sql|txt)$/.test(specifier)) return undefined;
+  // This file loads a pure package lazily and synchronously.
+  if (specifier === 'node:module' && path.endsWith('/serf/expression.ts')) return undefined;
   if (!specifier.startsWith('.')) {
     if (layer !== 'model' || purePackages.test(specifier)) return undefined;
     return `model code does no I/O and may not import ${specifier}: pass in the values that it needs`;

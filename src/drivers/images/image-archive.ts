@@ -6,9 +6,9 @@ import type { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
+import { readTar, type TarEntry } from '../../lib/tar-reader.ts';
 import { ArchiveManifests, ImageConfig, parseDocument } from './model/documents.ts';
 import { redactHostPaths } from './model/redact-host-paths.ts';
-import { type TarEntry, TarReader } from './model/tar-reader.ts';
 import {
   findManifest,
   type ImageBounds,
@@ -67,17 +67,12 @@ export async function unpacked(
 
 async function entriesOf(path: string): Promise<ReadonlyMap<string, TarEntry>> {
   const entries = new Map<string, TarEntry>();
-  const reader = new TarReader();
   // Read the raw bytes. Decompressing again would let nested compression expand without limit.
-  for await (const chunk of createReadStream(path, { highWaterMark: 256 << 10 })) {
-    // A stream without an encoding yields buffers.
-    for (const part of reader.push(chunk as Buffer)) {
-      if (part instanceof Uint8Array) continue;
-      entries.set(posix.normalize(part.name), part);
-      if (entries.size > entriesMax) throw new Error('not an image archive: too many entries');
-    }
+  for await (const part of readTar(createReadStream(path, { highWaterMark: 256 << 10 }))) {
+    if (part instanceof Uint8Array) continue;
+    entries.set(posix.normalize(part.name), part);
+    if (entries.size > entriesMax) throw new Error('not an image archive: too many entries');
   }
-  reader.end();
   return entries;
 }
 

@@ -82,7 +82,7 @@ test('path traversal and symbolic link loops are rejected', async (t) => {
     /symbolic link loop/,
   );
   const deep = 'touch f; exec tar -cP --transform "s,f,$(printf a/%.0s $(seq 3000))f," f';
-  await assert.rejects(apply(packed(deep)), /too long a name/);
+  await assert.rejects(apply(packed(deep)), /is too long/);
   // A hard link to a file outside the root would expose that file.
   const named = packed(
     'ln "$1/file" here; ln here there; tar -cP --transform "flags=h;s,here,$1/file," here there',
@@ -137,6 +137,6 @@ test('NUL bytes in PAX names and link targets are rejected', async (t) => {
     const script = `cd $(mktemp -d) && ln -s a b && tar -c --format=pax --pax-option ${key}:=..NUL b`;
     const archive = execFileSync('sh', ['-c', script]);
     archive[archive.indexOf('..NUL') + 2] = 0;
-    await assert.rejects(new ImageRoot(path, unlimited).apply(chunks([archive])), /NUL byte/, key);
+    await assert.rejects(new ImageRoot(path, unlimited).apply(chunks([archive])), /null byte/, key);
   }
 });

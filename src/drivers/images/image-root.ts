@@ -18,8 +18,8 @@ import {
 } from 'node:fs';
 import { readdir } from 'node:fs/promises';
 import { removeTree } from '../../lib/system/remove-tree.ts';
+import { readTar, type TarEntry } from '../../lib/tar-reader.ts';
 import { checkPathBytes, ImagePath, isAbsolutePath, isDotDot, splitPath } from './image-path.ts';
-import { type TarEntry, TarReader } from './model/tar-reader.ts';
 import type { ImageBounds } from './packed-image.ts';
 
 /**
@@ -64,7 +64,6 @@ export class ImageRoot {
 
   /** Adds a layer on top. */
   async apply(layer: AsyncIterable<Uint8Array>): Promise<void> {
-    const reader = new TarReader();
     const ofThisLayer = new Set<string>();
     let file: { readonly fd: number; readonly changedAt: number } | null = null;
     const finish = () => {
@@ -75,21 +74,18 @@ export class ImageRoot {
       file = null;
     };
     try {
-      for await (const chunk of layer) {
-        for (const part of reader.push(chunk)) {
-          if (part instanceof Uint8Array) {
-            this.#bounds.count(0, part.length);
-            // Discard the content of entries that are not regular files.
-            if (file) writeAll(file.fd, part);
-          } else {
-            finish();
-            this.#bounds.count(1, 0);
-            const fd = await this.#add(part, ofThisLayer);
-            if (fd !== null) file = { fd, changedAt: part.changedAt };
-          }
+      for await (const part of readTar(layer)) {
+        if (part instanceof Uint8Array) {
+          this.#bounds.count(0, part.length);
+          // Discard the content of entries that are not regular files.
+          if (file) writeAll(file.fd, part);
+        } else {
+          finish();
+          this.#bounds.count(1, 0);
+          const fd = await this.#add(part, ofThisLayer);
+          if (fd !== null) file = { fd, changedAt: part.changedAt };
         }
       }
-      reader.end();
     } finally {
       finish();
       await this.settle();

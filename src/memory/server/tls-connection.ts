@@ -79,8 +79,10 @@ export class TlsConnection {
   }
 
   get #hasCapacity(): boolean {
- return !this.#isClosed && this.#unsent.length === 0 && this.#socket.writableLength < writeBytesMax;
-}
+    return (
+      !this.#isClosed && this.#unsent.length === 0 && this.#socket.writableLength < writeBytesMax
+    );
+  }
 
   /** Decrypts bytes that arrived on the socket. */
   receive(bytes: Uint8Array): void {

@@ -1,9 +1,10 @@
 /** The text format of join codes, their stored record, and the rules for redeeming them. */
+// A default import, because the client library loads this file on Node 18, which lacks `crc32`.
+import zlib from 'node:zlib';
 import type { Creator } from '../../../accounts/model/roles.ts';
 import {
   concatBytes,
   copyOf,
-  crc32,
   decodeBase32,
   encodeBase32,
   equalBytes,
@@ -116,7 +117,7 @@ function decodeBody(body: Uint8Array): Parsed<JoinCode> {
 
 /** Detects typing mistakes. It provides no security. */
 function checksumOf(bytes: Uint8Array): Uint8Array {
-  return uint32Bytes(crc32(bytes));
+  return uint32Bytes(zlib.crc32(bytes));
 }
 
 /** Default lifetime of a join code. */

@@ -42,7 +42,7 @@ test('knows the flags and escapes of RE2', () => {
   assert.ok(matchesExpression('', 'anything'));
 });
 
-test('an expression that is malformed, or only JavaScript knows, matches nothing', () => {
+test('a malformed, oversized or JavaScript-only expression matches nothing', () => {
   for (const expr of [
     '(',
     ')',
@@ -50,6 +50,7 @@ test('an expression that is malformed, or only JavaScript knows, matches nothing
     'a**',
     '*a',
     '(?=a)',
+    'a|b{1000}c{1000}d{1000}',
     '(a)\\1',
     '(?<!b)a',
     'a{3,1}',

@@ -1,8 +1,8 @@
 /** Tests the LZW codec against vectors from Go and with random input. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { crc32 } from 'node:zlib';
 import * as fc from '../../../../../tests/support/properties.ts';
-import { crc32 } from '../../../../lib/bytes.ts';
 import { compressLzw, decompressLzw } from './compression.ts';
 
 /** Output of Go 1.19's compress/lzw (LSB, 8) for `sample(length, mask)`. */

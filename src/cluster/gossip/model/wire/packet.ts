@@ -2,13 +2,8 @@
  * Framing of memberlist's UDP packets: label, encryption, checksum, compression and compound
  * messages.
  */
-import {
-  allocateBytes,
-  concatBytes,
-  crc32,
-  equalBytes,
-  readUint32,
-} from '../../../../lib/bytes.ts';
+import { crc32 } from 'node:zlib';
+import { allocateBytes, concatBytes, equalBytes, readUint32 } from '../../../../lib/bytes.ts';
 import { compressMessage, decompressBody } from './compression.ts';
 import { type KeyRing, type SealVersion, seal, unseal } from './key-ring.ts';
 import { wireLimits } from './limits.ts';

@@ -1,0 +1,27 @@
+/** Tests the mDNS codec against literal packets. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { mdnsAnswer, mdnsQuery, readMdns } from './mdns.ts';
+
+const name = Buffer.from('\x03web\x05local\0').toString('hex');
+const hex = (bytes: Uint8Array) => Buffer.from(bytes).toString('hex');
+
+test('a query is decoded with and without the unicast-response bit', () => {
+  const query = Buffer.from(mdnsQuery('web.local'));
+  assert.equal(hex(query), `000000000001000000000000${name}00ff0001`);
+  assert.deepEqual(readMdns(query)?.questions, [{ name: 'web.local', type: 'ANY', isUnicast: false }]);
+  query[query.length - 2] = 0x80;
+  assert.equal(readMdns(query)?.questions[0]?.isUnicast, true);
+});
+
+test('a response has an A record, the gateway marker and an NSEC record', () => {
+  const response = mdnsAnswer('web.local', '10.0.0.7');
+  const expected = [
+    '000084000000000100000002',
+    `${name}000100010000003c00040a000007`,
+    `${name}001000010000003c0007066d7573746572`,
+    `${name}002f00010000003c000e${name}000140`,
+  ];
+  assert.equal(hex(response), expected.join(''));
+  assert.deepEqual(readMdns(response)?.answers, [{ name: 'web.local', isGateway: true }]);
+});

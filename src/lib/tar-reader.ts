@@ -1,0 +1,197 @@
+/**
+ * Reads untrusted tar archives with tar-stream, and adds size limits and byte-exact names. This module does
+ * not touch the file system: callers are responsible for extracting entries safely.
+ */
+import type { Extract, Header } from 'tar-stream';
+import { paddedBytes, tarBlockBytes } from './tar.ts';
+
+export interface TarEntry {
+  /** Names need not be UTF-8, so this string has one character per byte (Latin-1). */
+  readonly name: string;
+  /** The type flag: `0` file, `1` hard link, `2` symbolic link, `5` directory, and so on. */
+  readonly type: string;
+  /** The link target, encoded like `name`. */
+  readonly link: string;
+  readonly sizeBytes: number;
+  /** Permission bits. */
+  readonly mode: number;
+  /** Modification time, in seconds since 1970. */
+  readonly changedAt: number;
+  /** Offset of the content in the archive. */
+  readonly offsetBytes: number;
+}
+
+/** Limit for the long-name and PAX headers of one entry, including the parser's read-ahead. */
+const metadataBytesMax = 2 << 20;
+/** Linux's PATH_MAX. */
+const pathBytesMax = 4096;
+/** Input reaches the parser in chunks of at most this size, which bounds its read-ahead. */
+const chunkBytesMax = 64 << 10;
+const typeFlagOffset = 156;
+
+/**
+ * Yields each entry, followed by the chunks of its content. Reads the source to its end, so that the source
+ * can verify a digest. Throws if the archive is damaged or truncated, or contains sparse files.
+ *
+ * @param options.requiresEnd also throw if the end-of-archive block is missing, as it is in some image layers
+ */
+export async function* readTar(
+  source: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
+  { requiresEnd = false } = {},
+): AsyncGenerator<TarEntry | Uint8Array, void> {
+  const { extract } = await import('tar-stream');
+  // These options are documented, but missing from the type declarations.
+  const options: object = { filenameEncoding: 'latin1', allowUnknownFormat: true };
+  const parser = extract(options);
+  const entries = parser[Symbol.asyncIterator]();
+  const input = new RawInput();
+  const feeding = feed(source, parser, input);
+  // The failure is rethrown below, when the parser stops.
+  feeding.catch(() => parser.destroy(new Error('the input failed')));
+  let parseError: Error | undefined;
+  const orStop = async <T>(step: Promise<IteratorResult<T>>): Promise<T | undefined> => {
+    const result = await step.catch((error: unknown) => {
+      // Truncation is detected below, where missing padding is tolerated.
+      const reason = error instanceof Error ? error.message : String(error);
+      if (reason !== 'Unexpected end of data')
+        parseError ??= new Error(`the archive is damaged: ${reason}`);
+      return undefined;
+    });
+    return result?.done === false ? result.value : undefined;
+  };
+  try {
+    for (let stream = await orStop(entries.next()); stream; stream = await orStop(entries.next())) {
+      if (input.hasEnded) break;
+      const entry = toEntry(stream.header, stream.offset + tarBlockBytes, input);
+      input.skipTo(entry.offsetBytes + entry.sizeBytes);
+      yield entry;
+      if (entry.sizeBytes === 0) continue;
+      const chunks = stream[Symbol.asyncIterator]();
+      // A tar-stream entry yields buffers.
+      const next = () => orStop(chunks.next() as Promise<IteratorResult<Uint8Array>>);
+      let missing = entry.sizeBytes;
+      for (let chunk = await next(); chunk; chunk = await next()) {
+        missing -= chunk.length;
+        yield chunk;
+      }
+      if (missing === 0) continue;
+      parser.destroy();
+      await feeding;
+      throw truncated();
+    }
+    if (parseError && !input.hasEnded && !input.hasFailed) throw parseError;
+    parser.destroy();
+    await feeding;
+    if (!input.hasEnded && (requiresEnd || input.hasUnparsedBytes)) throw truncated();
+  } finally {
+    input.isAbandoned = true;
+    parser.destroy();
+  }
+}
+
+/** Copies the source to the parser with backpressure, and discards everything after the end of the archive. */
+async function feed(
+  source: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
+  parser: Extract,
+  input: RawInput,
+): Promise<void> {
+  let resume = () => {};
+  parser.on('drain', () => resume());
+  parser.on('close', () => resume());
+  try {
+    for await (const bytes of source) {
+      for (let at = 0; at < bytes.length && !input.hasEnded && !parser.destroying; at += chunkBytesMax) {
+        const chunk = bytes.subarray(at, at + chunkBytesMax);
+        input.add(chunk);
+        if (!parser.write(chunk)) await new Promise<void>((resolve) => (resume = resolve));
+      }
+      if (input.isAbandoned) return;
+    }
+  } catch (error) {
+    input.hasFailed = true;
+    throw error;
+  }
+  parser.end(undefined);
+}
+
+/**
+ * Retains the input that follows the content of the latest entry. tar-stream does not report unknown type
+ * flags, does not stop at the end-of-archive block, and decodes PAX names as UTF-8 even when they are not.
+ */
+class RawInput {
+  hasFailed = false;
+  isAbandoned = false;
+  readonly #chunks: { readonly offset: number; readonly bytes: Uint8Array }[] = [];
+  /** Offset of the first header after the latest entry. */
+  #start = 0;
+  #length = 0;
+
+  get hasEnded(): boolean {
+    if (this.#length < this.#start + tarBlockBytes) return false;
+    return this.headersUpTo(this.#start + tarBlockBytes).every((byte) => byte === 0);
+  }
+
+  get hasUnparsedBytes(): boolean {
+    return this.#length > this.#start;
+  }
+
+  add(bytes: Uint8Array): void {
+    if (this.#length - this.#start > metadataBytesMax) throw nameTooLong();
+    if (this.#length + bytes.length > this.#start)
+      this.#chunks.push({ offset: this.#length, bytes });
+    this.#length += bytes.length;
+  }
+
+  skipTo(contentEnd: number): void {
+    this.#start = paddedBytes(contentEnd);
+    const first = this.#chunks.findIndex(
+      ({ offset, bytes }) => offset + bytes.length > this.#start,
+    );
+    this.#chunks.splice(0, first < 0 ? this.#chunks.length : first);
+  }
+
+  headersUpTo(end: number): Buffer {
+    const parts: Uint8Array[] = [];
+    for (const { offset, bytes } of this.#chunks) {
+      if (offset >= end) break;
+      parts.push(bytes.subarray(Math.max(0, this.#start - offset), end - offset));
+    }
+    return Buffer.concat(parts);
+  }
+}
+
+function toEntry(header: Header, offsetBytes: number, input: RawInput): TarEntry {
+  const raw = input.headersUpTo(offsetBytes).toString('latin1');
+  const type = raw.at(typeFlagOffset - tarBlockBytes) ?? '';
+  const pax = new Map<string, unknown>(Object.entries(header.pax ?? {}));
+  if (type === 'S' || [...pax.keys()].some((key) => key.startsWith('GNU.sparse.')))
+    throw new Error(
+      'the archive contains sparse files (files with holes), which are not supported',
+    );
+  const sizeBytes = type === '5' ? 0 : header.size;
+  // Tar implementations disagree on whether content follows a link or device that declares a size.
+  const isAmbiguous = /^[1-4]$/.test(type) && sizeBytes !== 0;
+  if (type === '' || isAmbiguous || !Number.isSafeInteger(sizeBytes)) throw damaged();
+  const name = pax.get('path') ? paxBytes(raw, 'path', header.name) : header.name;
+  const link = pax.get('linkpath')
+    ? paxBytes(raw, 'linkpath', header.linkname)
+    : header.linkname || '';
+  if (Math.max(name.length, link.length) > pathBytesMax) throw nameTooLong();
+  const changedAt = header.mtime.getTime() / 1000 || 0;
+  return { name, type, link, sizeBytes, mode: header.mode & 0o777, changedAt, offsetBytes };
+}
+
+/** Recovers the original bytes of a PAX value that tar-stream has decoded as UTF-8. */
+function paxBytes(raw: string, key: string, decoded: string): string {
+  if (!decoded.includes('\ufffd')) return Buffer.from(decoded).toString('latin1');
+  // A record has the form "LENGTH key=value\n", where LENGTH covers the whole record. The last one applies.
+  const record = [...raw.matchAll(new RegExp(`(?<=[\\n\\0])(\\d{1,7}) ${key}=`, 'g'))].at(-1);
+  const value =
+    record && raw.slice(record.index + record[0].length, record.index + Number(record[1]) - 1);
+  if (value === undefined || Buffer.from(value, 'latin1').toString() !== decoded) throw damaged();
+  return value;
+}
+
+const damaged = () => new Error('the archive is damaged');
+const truncated = () => new Error('the archive is truncated');
+const nameTooLong = () => new Error('a name or extended header in the archive is too long');
