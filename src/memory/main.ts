@@ -20,7 +20,7 @@ import {
   type BackupWire,
   Replication,
 } from './model/replication.ts';
-import type { GuideAnswer } from './model/session.ts';
+import type { GuideAnswer } from './model/session-state.ts';
 import { RegionStore } from './persistence/region-store.ts';
 import {
   type FromMemory,

@@ -28,7 +28,8 @@ import {
 } from './frames.ts';
 import { Answers } from './outgoing.ts';
 import { Regions } from './regions.ts';
-import { type MemoryGuide, MemorySession } from './session.ts';
+import { MemorySession } from './session.ts';
+import type { MemoryGuide } from './session-state.ts';
 
 const { NOTFOUND, DENIED, OVERFLOW, INVALID, TIMEOUT } = memoryErrors;
 const usual = { size: 1024, lease: 0, seconds: 0, label: '' };
@@ -45,8 +46,6 @@ class Client {
   readonly #room: () => number;
   isEnded = false;
   isPaused = false;
-  /** What has come, and was not told yet. */
-  untold = Buffer.alloc(0);
 
   constructor(node: Node, name: string | null, isOpenToAll = true, room = () => Infinity) {
     this.#room = room;
@@ -55,11 +54,6 @@ class Client {
         const taken = Math.min(length, this.#room());
         this.#said.push(copyOf(bytes, 0, taken));
         return taken;
-      },
-      read: (into: Uint8Array) => {
-        const count = this.untold.copy(into);
-        this.untold = this.untold.subarray(count);
-        return count;
       },
       pause: () => void (this.isPaused = true),
       resume: () => void (this.isPaused = false),
@@ -85,8 +79,8 @@ class Client {
 
   send(...frames: readonly Uint8Array[]): Answer[] {
     const came = Buffer.concat(frames);
-    // Behind it there is what came before, as in memory that all connections share.
-    this.conversation.received(Buffer.concat([came, came]), 0, came.length);
+    // The chunk is part of a larger buffer, whose other bytes the session must not read.
+    this.conversation.received(Buffer.concat([came, came]).subarray(0, came.length), 0);
     return this.answers();
   }
 
@@ -388,15 +382,12 @@ test('however bytes come and go, the answers are the same', () => {
       for (let [at, piece] = [0, 0]; at < requests.length; piece++) {
         const wanted = 1 + (comes[piece % comes.length] ?? 0) + (piece > 100 ? 50_000 : 0);
         const length = Math.min(wanted, requests.length - at);
-        const untold = comes[0] ?? 0;
-        client.untold = requests.subarray(at + length, at + length + untold);
-        const { length: before } = client.untold;
-        client.conversation.received(requests.subarray(at), 0, length);
+        client.conversation.received(requests.subarray(at, at + length), 0);
         for (let tries = 0; client.isPaused && tries < 200_000; tries++) {
           if (tries > 1000) turn = goes.push(100_000) - 1;
           client.conversation.drained(0);
         }
-        at += length + before - client.untold.length;
+        at += length;
       }
       assert.ok(!client.conversation.isBusy && client.conversation.keptBytes === 0);
       assert.deepEqual(client.answers(), whole);

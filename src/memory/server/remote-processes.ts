@@ -15,7 +15,7 @@ import {
   memoryErrors,
   processStates,
 } from '../model/frames.ts';
-import type { GuideAnswer } from '../model/session.ts';
+import type { GuideAnswer } from '../model/session-state.ts';
 
 /** Of people who start processes over one node, at the same time. */
 const clientsMax = 64;

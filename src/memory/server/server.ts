@@ -9,7 +9,8 @@ import { tlsServerOptions } from '../../lib/tls-options.ts';
 import { memoryErrors } from '../model/frames.ts';
 import { Answers, gatheredBytesMax } from '../model/outgoing.ts';
 import type { Regions } from '../model/regions.ts';
-import { type MemoryGuide, MemorySession } from '../model/session.ts';
+import { MemorySession } from '../model/session.ts';
+import type { MemoryGuide } from '../model/session-state.ts';
 import { type MemoryQuestion, ticketMark } from '../ports.ts';
 import { TlsConnection } from './tls-connection.ts';
 

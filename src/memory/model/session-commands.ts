@@ -1,0 +1,358 @@
+/** The command table of a memory session, and the handlers for commands that do not access region content. */
+import { copyOf } from '../../lib/bytes.ts';
+import { limits } from '../../lib/limits.ts';
+import {
+  notBoth,
+  notFar,
+  notLetIn,
+  notLong,
+  notOnGpu,
+  notWhom,
+  problemOf,
+  processTexts,
+  tooFar,
+  usualTexts,
+} from './errors.ts';
+import {
+  allocationBytes,
+  commands,
+  decodeAllocation,
+  decodeGrant,
+  decodeText,
+  encodeFacts,
+  encodeMemoryFacts,
+  gpuKeyMin,
+  type Header,
+  handleText,
+  leases,
+  memoryErrors,
+  payloadBytesMax,
+  readUint64,
+  rights,
+  viewOf,
+} from './frames.ts';
+import { replicaMark } from './replica-record.ts';
+import { empty, forwardedBytesMax, offsetBytes, splitBatch } from './session-framing.ts';
+import type { GuideAnswer, SessionState } from './session-state.ts';
+import { read, sendRange, storeRange, updateAtomically, write } from './session-transfers.ts';
+
+const labelBytesMax = 64;
+/** Limit for the payload of AUTH and GRANT. */
+const namesBytesMax = 256;
+/** Entries in one LIST response. */
+const listedMax = 500;
+
+interface Handler {
+  /** The required payload size. If absent, the handler validates the payload. */
+  readonly size?: number;
+  readonly allowsUnauthenticated?: true;
+  /** The command may wait, so it is not allowed in a batch. */
+  readonly isUnbatchable?: true;
+  readonly run: (session: SessionState, head: Header) => void;
+}
+
+/** The commands of protocol version 2. */
+const handlers: Readonly<Partial<Record<number, Handler>>> = {
+  [commands.PING]: {
+    size: 0,
+    allowsUnauthenticated: true,
+    run: (session, head) => session.output.answer(head, empty, commands.PONG),
+  },
+  [commands.AUTH]: { allowsUnauthenticated: true, isUnbatchable: true, run: authenticate },
+  [commands.ALLOC]: { run: allocate },
+  [commands.FREE]: { size: 0, run: free },
+  [commands.REALLOC]: { run: allocate },
+  [commands.GRANT]: { run: grantRights },
+  [commands.LIST]: { size: 4, isUnbatchable: true, run: list },
+  [commands.WRITE]: { run: write },
+  [commands.READ]: { size: 12, run: read },
+  [commands.CAS]: { size: 24, run: updateAtomically },
+  [commands.ADD]: { size: 16, run: updateAtomically },
+  [commands.STAT]: { size: 0, run: stat },
+  [commands.BATCH]: { isUnbatchable: true, run: batch },
+  [commands.COPY]: { allowsUnauthenticated: true, isUnbatchable: true, run: applyCopy },
+  [commands.ROUTE_REQUEST]: { isUnbatchable: true, run: route },
+  [commands.SPAWN]: clusterCommand(),
+  [commands.PROC_STATUS]: clusterCommand(0),
+  [commands.PROC_KILL]: clusterCommand(0),
+  [commands.PROC_STDOUT]: clusterCommand(12),
+  [commands.PROC_STDERR]: clusterCommand(12),
+  [commands.PROC_WAIT]: clusterCommand(4),
+  [commands.GPU_COUNT]: clusterCommand(0),
+  [commands.GPU_INFO]: clusterCommand(4),
+};
+
+/** Returns a handler that forwards a process or GPU command to the cluster. */
+function clusterCommand(size?: number): Handler {
+  const run: Handler['run'] = (session, head) => forward(session, head, processTexts);
+  return { isUnbatchable: true, run, ...(size !== undefined && { size }) };
+}
+
+/** Executes a request whose payload has arrived, or forwards it if its region is on another node. */
+export function execute(session: SessionState, head: Header): void {
+  if (head.version === 1) {
+    executeV1(session, head);
+    return;
+  }
+  if (session.isRemote) {
+    const isRead = head.command === commands.READ && head.size === 12;
+    const length = isRead ? session.input.view.getUint32(session.input.start + offsetBytes) : 0;
+    if (length > forwardedBytesMax) session.output.refuse(head, memoryErrors.INVALID, tooFar);
+    else forward(session, head, usualTexts, length);
+    return;
+  }
+  executeV2(session, head);
+}
+
+function executeV2(session: SessionState, head: Header): void {
+  const request = handlers[head.command];
+  if (request?.allowsUnauthenticated !== true && !session.requireClient(head)) return;
+  if (request === undefined)
+    return session.output.refuse(head, memoryErrors.INVALID, 'unknown command');
+  const { size } = request;
+  if (size === undefined || head.size === size) request.run(session, head);
+  else session.output.refuse(head, memoryErrors.INVALID, sizeText(size));
+}
+
+/** Executes a request of version 1, the protocol of Ether's client. */
+export function executeV1(session: SessionState, head: Header): void {
+  const { command, size } = head;
+  const regions = session.regions;
+  if (command === commands.PING) session.output.answer(head, empty, commands.PONG);
+  else if (!session.requireClient(head)) return;
+  else if (command === commands.ALLOC) allocateV1(session, head);
+  else if (command === commands.FREE) free(session, head);
+  else if (command === commands.READ) {
+    const slot = session.findRegion(head, rights.read);
+    if (slot >= 0)
+      sendRange(session, head, slot, 0, Math.min(size, regions.sizeOf(slot), payloadBytesMax));
+  } else if (command === commands.WRITE) {
+    const slot = session.findRegion(head, rights.write);
+    if (slot >= 0 && session.requireRange(head, slot, 0, size))
+      storeRange(session, head, slot, 0, session.input.start, size);
+  } else session.output.refuse(head, memoryErrors.INVALID);
+}
+
+function free(session: SessionState, head: Header): void {
+  const slot = session.findRegion(head, rights.own);
+  if (slot < 0) return;
+  session.regions.free(slot);
+  session.output.answer(head, empty);
+}
+
+function allocateV1(session: SessionState, head: Header): void {
+  const regions = session.regions;
+  const wait = regions.later(-1, head.size);
+  if (wait !== null) return session.waitFor<void>(wait, () => allocateV1(session, head));
+  const wanted = { size: head.size, lease: leases.connection, seconds: 0 };
+  const slot = regions.allocate(session.user, wanted, '', session.now);
+  if (slot < 0) session.output.refuse(head, slot);
+  else session.output.answer({ ...head, handle: regions.handleOf(slot) }, empty);
+}
+
+/** Handles COPY, which a region's primary sends to its backup. */
+function applyCopy(session: SessionState, head: Header): void {
+  const { replicas } = session.regions;
+  const from = session.primary;
+  if (replicas === null || from === null || session.scope?.has(handleText(head.handle)) !== true) {
+    session.output.refuse(head, memoryErrors.DENIED);
+    return;
+  }
+  session.backedUp = head.handle;
+  const code = replicas.received(from, head.handle, session.payload(head), session.copyGrant);
+  if (code < 0) session.output.refuse(head, code);
+  else session.output.answer(head, empty);
+}
+
+/** Handles ALLOC and REALLOC. */
+function allocate(session: SessionState, head: Header): void {
+  const isNew = head.command === commands.ALLOC;
+  const wanted = decodeAllocation(session.payload(head));
+  const labelBytes = head.size - allocationBytes;
+  const { isPersistent = false, replicas = 1, isOnGpu = false } = wanted ?? {};
+  const hasMore = labelBytes > 0 || isPersistent || replicas > 1 || isOnGpu;
+  if (wanted === null || (hasMore && !isNew)) {
+    session.output.refuse(head, memoryErrors.INVALID, 'invalid ALLOC or REALLOC payload');
+    return;
+  }
+  if (labelBytes > labelBytesMax) {
+    session.output.refuse(
+      head,
+      memoryErrors.INVALID,
+      `a label may have at most ${labelBytesMax} bytes`,
+    );
+    return;
+  }
+  const isReplicated = replicas > 1;
+  if (isReplicated && isPersistent)
+    return session.output.refuse(head, memoryErrors.INVALID, notBoth);
+  const regions = session.regions;
+  if (isOnGpu && !session.memory.areFar) {
+    const canAsk =
+      session.guide.canAsk && !session.output.isInBatch && wanted.lease !== leases.connection;
+    if (canAsk) forward(session, head, usualTexts);
+    else session.output.refuse(head, memoryErrors.INVALID, notOnGpu);
+    return;
+  }
+  // A ticket-scoped session remembers every handle that it allocates, so bound their number.
+  if (isNew && (session.scope?.size ?? 0) > limits.memoryFilesPerTaskMax)
+    return session.output.refuse(head, memoryErrors.QUOTA);
+  const found = isNew ? 0 : session.findRegion(head, rights.own);
+  if (found < 0) return;
+  const size = regions.sizeOf(found);
+  if (!isNew && session.output.isInBatch && session.memory.isLong(found, size, wanted.size))
+    return session.output.refuse(head, memoryErrors.INVALID, notLong);
+  if (session.memory.areFar && (isPersistent || isReplicated))
+    return session.output.refuse(head, memoryErrors.INVALID, notFar);
+  const slot = isNew
+    ? regions.allocate(session.user, wanted, wanted.label, session.now)
+    : regions.reallocate(found, session.user, wanted, session.now);
+  if (slot < 0) session.output.refuse(head, slot, problemOf(slot, wanted, session.user.owner.name));
+  else {
+    const handle = regions.handleOf(slot);
+    if (isReplicated) {
+      session.replicated.push(handle);
+      session.isNewReplicated = true;
+    }
+    session.scope?.set(handleText(handle), rights.read | rights.write | rights.own);
+    session.output.answer({ ...head, handle }, empty);
+  }
+}
+
+function grantRights(session: SessionState, head: Header): void {
+  const grant = decodeGrant(session.payload(head));
+  const most = rights.read | rights.write;
+  const isName = grant !== null && /^(?:local$|[a-z]+:.)/.test(grant.whom);
+  if (!isName || grant.rights > most || head.size > namesBytesMax) {
+    session.output.refuse(head, memoryErrors.INVALID, notWhom);
+    return;
+  }
+  const slot = session.findRegion(head, rights.own);
+  const done = slot < 0 ? 0 : session.regions.grant(slot, grant.whom, grant.rights);
+  if (done < 0) session.output.refuse(head, done);
+  else if (slot >= 0) session.output.answer(head, empty);
+}
+
+/** Describes a region, or the memory of the node if the request has no handle. */
+function stat(session: SessionState, head: Header): void {
+  const regions = session.regions;
+  if (head.handle.key !== 0) {
+    const slot = session.findRegion(head, 0);
+    if (slot < 0) return;
+    const facts = regions.factsOf(slot, session.user, session.now);
+    // A client without rights gets the same error as for a READ.
+    if (facts.rights === 0) session.output.refuse(head, memoryErrors.DENIED);
+    else session.output.answer(head, encodeFacts(facts));
+    return;
+  }
+  const { lentBytes, usedBytes, count, ownBytesMax } = regions;
+  const ownBytes = session.user.owner.account.bytes;
+  session.output.answer(
+    head,
+    encodeMemoryFacts({ lentBytes, usedBytes, regions: count, ownBytes, ownBytesMax }),
+  );
+}
+
+function list(session: SessionState, head: Header): void {
+  if (session.scope !== null) return session.output.refuse(head, memoryErrors.DENIED);
+  const cursor = session.input.view.getUint32(session.input.start);
+  const { slots, next } = session.regions.list(cursor, session.user, listedMax);
+  const facts = slots.map((slot) =>
+    encodeFacts(session.regions.factsOf(slot, session.user, session.now)),
+  );
+  const payload = new Uint8Array(facts.reduce((sum, { length }) => sum + length, 4));
+  viewOf(payload).setUint32(0, next);
+  let at = 4;
+  for (const each of facts) {
+    payload.set(each, at);
+    at += each.length;
+  }
+  session.output.answer(head, payload);
+}
+
+function authenticate(session: SessionState, head: Header): void {
+  if (session.user.keys.length > 0 || head.size > namesBytesMax) {
+    session.output.refuse(
+      head,
+      memoryErrors.INVALID,
+      'AUTH must precede any allocation and contain an API key',
+    );
+    return;
+  }
+  const key = decodeText(session.payload(head));
+  session.waitFor<string | number>(
+    (done) => session.guide.identify(key, done),
+    (answer) => {
+      // See `Memory.accessFor` of the controller.
+      const answered = typeof answer === 'string' ? answer.split('\n') : [];
+      const [name = '', only, since = 0, owner = ''] = answered;
+      session.copyGrant = { since: Number(since), owner };
+      session.scope = only === undefined ? null : new Map([[only, rights.read]]);
+      session.primary = name.startsWith(replicaMark) ? name.slice(replicaMark.length) : null;
+      if (typeof answer === 'string') session.regions.owners.rename(session.user, name);
+      if (answer === memoryErrors.DENIED) session.output.refuse(head, answer, notLetIn);
+      else respondWithText(session, head, typeof answer === 'string' ? name : answer);
+    },
+  );
+}
+
+function route(session: SessionState, head: Header): void {
+  const { node, key } = head.handle;
+  const due = key === 0 ? 8 : 0;
+  if (head.size !== due) return session.output.refuse(head, memoryErrors.INVALID, sizeText(due));
+  const size = key === 0 ? readUint64(session.input.view, session.input.start) : 0;
+  const handle = key === 0 ? '' : handleText(head.handle);
+  session.waitFor<string | number>(
+    (done) => session.guide.route({ node, size, handle, isGpu: key >= gpuKeyMin }, done),
+    (place) => respondWithText(session, head, place),
+  );
+}
+
+/** Forwards a request to the cluster. `answerBytes` is the expected size of the response. */
+function forward(
+  session: SessionState,
+  head: Header,
+  texts: typeof usualTexts,
+  answerBytes = 0,
+): void {
+  const payload = copyOf(session.payload(head));
+  session.forwardedBytes = payload.length + answerBytes;
+  session.waitFor<GuideAnswer>(
+    (done) => session.guide.askOthers(head, payload, done),
+    (answer) => {
+      session.forwardedBytes = 0;
+      if (typeof answer === 'number') session.output.refuse(head, answer, texts[answer]);
+      else if ('code' in answer) session.output.refuse(head, answer.code, answer.text);
+      else session.output.answer({ ...head, handle: answer.handle }, answer.payload);
+    },
+  );
+}
+
+/** A number is an error code. */
+function respondWithText(session: SessionState, head: Header, answer: string | number): void {
+  if (typeof answer === 'number') session.output.refuse(head, answer);
+  else session.output.answer(head, new TextEncoder().encode(answer));
+}
+
+/** Executes the frames of a BATCH without interleaving other clients, and responds with one frame. */
+function batch(session: SessionState, head: Header): void {
+  const { input, output } = session;
+  const { bytes, view, start } = input;
+  const frames = splitBatch(view, start, start + head.size);
+  if (frames === null || frames.some((frame) => handlers[frame.head.command]?.isUnbatchable)) {
+    output.refuse(
+      head,
+      memoryErrors.INVALID,
+      'a batch must consist of complete frames of commands that do not wait',
+    );
+    return;
+  }
+  output.batch(head, () => {
+    for (const frame of frames) {
+      [input.bytes, input.view, input.start] = [bytes, view, frame.payloadAt];
+      executeV2(session, frame.head);
+    }
+  });
+}
+
+const sizeText = (size: number) => `the payload must have ${size} bytes`;

@@ -1,0 +1,212 @@
+/**
+ * The state that a memory session shares with its command handlers, and the access checks on that state.
+ * `session.ts` lists the states and invariants.
+ */
+import { gone, notBack } from './errors.ts';
+import {
+  commands,
+  type Handle,
+  type Header,
+  handleText,
+  memoryErrors,
+  type Refusal,
+} from './frames.ts';
+import { Incoming } from './incoming.ts';
+import { type Answers, Outgoing } from './outgoing.ts';
+import type { RegionMemory } from './region-memory.ts';
+import type { RegionUser } from './region-owners.ts';
+import type { Regions } from './regions.ts';
+import type { CopyGrant } from './replica-record.ts';
+
+/** The connection to the client. */
+export interface MemoryWire {
+  /**
+   * Writes the first `length` bytes and returns the number accepted. After a short write, the owner must call
+   * `MemorySession.drained` when the socket is writable.
+   */
+  write(bytes: Uint8Array, length: number): number;
+  /** Stops reading until `resume`. */
+  pause(): void;
+  resume(): void;
+  /** Closes the connection after the bytes written so far. */
+  end(): void;
+}
+
+/** Requests to the cluster. Each calls back once, possibly synchronously. A number is a `memoryErrors` code. */
+export interface MemoryGuide {
+  /** Resolves an API key or ticket to the identity of the client. */
+  identify(key: string, done: (name: string | number) => void): void;
+  /** Returns the `host:port` of the node that has a region, or that has capacity for a new one. */
+  route(wanted: Route, done: (place: string | number) => void): void;
+  /** True if the client has sent an API key, so that requests can be forwarded on its behalf. */
+  readonly canAsk: boolean;
+  /** Forwards a process or GPU request, or a request for a region on another node. */
+  askOthers(head: Header, payload: Uint8Array, done: (answer: GuideAnswer) => void): void;
+}
+
+export type GuideAnswer =
+  | number
+  | Refusal
+  | { readonly handle: Handle; readonly payload: Uint8Array };
+
+export interface Route {
+  /** The first 16 bits of the handle, or 0 without a handle. */
+  readonly node: number;
+  readonly size: number;
+  /** Sixteen hexadecimal digits, or empty without a handle. */
+  readonly handle: string;
+  readonly isGpu: boolean;
+}
+
+export interface SessionDeps {
+  readonly regions: Regions;
+  readonly guide: MemoryGuide;
+  readonly answers: Answers;
+  readonly wire: MemoryWire;
+}
+
+/** The progress of a streamed read or write. */
+export interface Transfer {
+  readonly head: Header;
+  /** Offset of the next byte in the region. */
+  offset: number;
+  /** Bytes that remain. */
+  left: number;
+}
+
+export class SessionState {
+  readonly regions: Regions;
+  readonly memory: RegionMemory;
+  readonly guide: MemoryGuide;
+  readonly wire: MemoryWire;
+  readonly user: RegionUser;
+  readonly input = new Incoming();
+  readonly output: Outgoing;
+  readonly allowsAnonymous: boolean;
+  readonly #resume: () => void;
+  /** Time of the latest socket event, in seconds. */
+  now = 0;
+  /** The current request addresses a region on another node. */
+  isRemote = false;
+  /** Size of the forwarded request and of its expected response. */
+  forwardedBytes = 0;
+  streamedWrite: Transfer | null = null;
+  streamedRead: Transfer | null = null;
+  isWaiting = false;
+  isEnded = false;
+  /** Rights by handle for a ticket-scoped session. Null allows all regions of the owner. */
+  scope: Map<string, number> | null = null;
+  /** Replicated regions that requests have used since the last wait for the backup. */
+  readonly replicated: Handle[] = [];
+  /** The last entry of `replicated` has just been allocated. */
+  isNewReplicated = false;
+  /** The peer's node ID, if the peer is a primary that replicates a region to this node. */
+  primary: string | null = null;
+  copyGrant: CopyGrant = { since: 0, owner: '' };
+  /** The region that `primary` replicates. */
+  backedUp: Handle | null = null;
+
+  /** @param resume continues request processing after an asynchronous wait */
+  constructor(
+    deps: SessionDeps,
+    name: string | null,
+    allowsAnonymous: boolean,
+    resume: () => void,
+  ) {
+    this.regions = deps.regions;
+    this.memory = deps.regions.memory;
+    this.guide = deps.guide;
+    this.wire = deps.wire;
+    this.output = new Outgoing(deps.answers, deps.wire);
+    this.allowsAnonymous = allowsAnonymous;
+    this.user = deps.regions.owners.newUser(name);
+    this.#resume = resume;
+  }
+
+  /** True while a response is only partly sent. */
+  get isBlocked(): boolean {
+    return this.output.isStuck || this.streamedRead !== null;
+  }
+
+  /** True if the session may consume more input. */
+  get isReady(): boolean {
+    return !this.isBlocked && !this.isWaiting && !this.isEnded;
+  }
+
+  /** Flushes the responses and closes the connection. */
+  end(): void {
+    this.output.flush();
+    this.isEnded = true;
+    this.wire.end();
+  }
+
+  /** Suspends request processing until `start` calls back, which it may do synchronously. */
+  waitFor<Answer>(
+    start: (done: (answer: Answer) => void) => void,
+    take: (answer: Answer) => void,
+  ): void {
+    let isSynchronous = true;
+    this.isWaiting = true;
+    start((answer) => {
+      if (this.isEnded || !this.isWaiting) return;
+      this.isWaiting = false;
+      take(answer);
+      if (!isSynchronous) this.#resume();
+    });
+    isSynchronous = false;
+  }
+
+  /** Returns a wait for a region that is being loaded from disk or resized. */
+  untilLoaded(handle: Handle): (done: () => void) => void {
+    return (done) => this.regions.whenBack(handle, done);
+  }
+
+  /** Returns the payload of the current request, without copying it. */
+  payload({ size }: Header): Uint8Array {
+    return this.input.bytes.subarray(this.input.start, this.input.start + size);
+  }
+
+  /** Returns true if the peer may send client requests. Otherwise sends an error response. */
+  requireClient(head: Header): boolean {
+    if (this.primary !== null) {
+      this.output.refuse(head, memoryErrors.DENIED);
+      return false;
+    }
+    if (this.allowsAnonymous || this.user.owner.name !== null) return true;
+    this.output.refuse(
+      head,
+      memoryErrors.DENIED,
+      'not authenticated: send AUTH with an API key first',
+    );
+    return false;
+  }
+
+  /** Returns the region's slot if the client has the rights. Otherwise sends an error and returns its code. */
+  findRegion(head: Header, wanted: number): number {
+    const allowed = this.scope?.get(handleText(head.handle)) ?? 0;
+    if (this.scope !== null && (allowed === 0 || (allowed & wanted) !== wanted)) {
+      this.output.refuse(head, memoryErrors.DENIED);
+      return memoryErrors.DENIED;
+    }
+    const slot = this.regions.find(head.handle, this.user, wanted);
+    if (slot === memoryErrors.NOTFOUND && this.regions.wasFreed(head.handle))
+      this.output.refuse(head, slot, 'this region was freed, or its lease has expired');
+    else if (slot === memoryErrors.BUSY) this.output.refuse(head, slot, notBack);
+    else if (slot === memoryErrors.CORRUPT && this.regions.slotOf(head.handle) < 0) {
+      // Freeing a lost region is harmless, and a client that retries treats NOTFOUND as success.
+      const isFree = head.command === commands.FREE;
+      this.output.refuse(head, isFree ? memoryErrors.NOTFOUND : slot, gone);
+    } else if (slot < 0) this.output.refuse(head, slot);
+    const isElsewhere = slot < 0 && this.regions.replicas?.isElsewhere(head.handle) === true;
+    if (isElsewhere || this.regions.isReplicated(slot)) this.replicated.push(head.handle);
+    return slot;
+  }
+
+  /** Returns true if the range is inside the region. Otherwise sends an error response. */
+  requireRange(head: Header, slot: number, offset: number, length: number): boolean {
+    const size = this.regions.sizeOf(slot);
+    if (offset + length <= size) return true;
+    this.output.refuse(head, memoryErrors.OVERFLOW, `the region ends at ${size} bytes`);
+    return false;
+  }
+}

@@ -1,0 +1,283 @@
+/** Handlers for the commands that access the content of a region: READ, WRITE, CAS and ADD. */
+import { copyOf } from '../../lib/bytes.ts';
+import { lost, notKnown } from './errors.ts';
+import {
+  commands,
+  type Header,
+  headerBytes,
+  memoryErrors,
+  payloadBytesMax,
+  readUint64,
+  rights,
+  viewOf,
+} from './frames.ts';
+import { copyBytes } from './incoming.ts';
+import { gatheredBytesMax } from './outgoing.ts';
+import { elsewhere } from './replication.ts';
+import { bufferedBytesMax, empty } from './session-framing.ts';
+import type { SessionState, Transfer } from './session-state.ts';
+
+/** Handles READ. */
+export function read(session: SessionState, head: Header): void {
+  const slot = session.findRegion(head, rights.read);
+  if (slot < 0) return;
+  const offset = readUint64(session.input.view, session.input.start);
+  const length = session.input.view.getUint32(session.input.start + 8);
+  if (length > payloadBytesMax)
+    session.output.refuse(head, memoryErrors.INVALID, 'a READ may request at most 16 MiB');
+  else if (session.requireRange(head, slot, offset, length))
+    sendRange(session, head, slot, offset, length);
+}
+
+/** Responds with a range of a region. A large range is streamed. */
+export function sendRange(
+  session: SessionState,
+  head: Header,
+  slot: number,
+  offset: number,
+  length: number,
+): void {
+  const regions = session.regions;
+  const far = session.memory.farOf(slot);
+  const isSmall = length <= bufferedBytesMax || session.output.isInBatch;
+  if (far !== null) {
+    if (isSmall && !session.output.canAnswer(head, length)) return;
+    // Detect a lost device before the response starts.
+    const first = new Uint8Array(isSmall ? length : 1);
+    if (!far.read(offset, first)) return session.output.refuse(head, memoryErrors.CORRUPT, lost);
+    if (isSmall) return session.output.answer(head, first);
+  } else if (isSmall) {
+    const start = session.memory.startOf(slot) + offset;
+    session.output.answer(head, session.memory.bytesOf(slot), commands.OK, start, length);
+    return;
+  }
+  // Send data with the header, so that the client does not wake up for the header alone.
+  const isHere = far === null && !regions.isReplicated(slot);
+  const first = isHere ? bufferedBytesMax : 0;
+  session.output.reserve(headerBytes + first);
+  session.output.answers.putHeader(head, commands.OK, length);
+  if (isHere)
+    session.output.answers.put(
+      session.memory.bytesOf(slot),
+      session.memory.startOf(slot) + offset,
+      first,
+    );
+  session.output.flush();
+  session.replicated.length = 0;
+  const transfer = { head, offset: offset + first, left: length - first };
+  session.streamedRead = transfer;
+  if (!session.output.isStuck) continueRead(session, transfer);
+}
+
+/** Streams a large response until the socket is full. The region may move, so each chunk looks it up. */
+export function continueRead(session: SessionState, transfer: Transfer): void {
+  while (transfer.left > 0 && !session.output.isStuck) {
+    const { handle } = transfer.head;
+    const slot = session.regions.find(handle, session.user, rights.read);
+    if (slot === memoryErrors.BUSY)
+      return session.waitFor<void>(session.untilLoaded(handle), () =>
+        continueRead(session, transfer),
+      );
+    const end = transfer.offset + transfer.left;
+    if (slot < 0 || end > session.regions.sizeOf(slot)) {
+      // The region was freed mid-response. Closing the connection is the only way to report that.
+      session.end();
+      return;
+    }
+    const count = Math.min(transfer.left, gatheredBytesMax);
+    const chunk = chunkOf(session, slot, transfer.offset, count);
+    if (chunk === null) return session.end();
+    if (session.regions.isReplicated(slot))
+      return sendWhenReplicated(session, transfer, copyOf(chunk));
+    const taken = session.wire.write(chunk, chunk.length);
+    transfer.offset += taken;
+    transfer.left -= taken;
+    if (taken < count) return;
+  }
+  if (transfer.left === 0) session.streamedRead = null;
+}
+
+/** Holds a chunk until the backup has it, so that no client sees data that a failover could lose. */
+function sendWhenReplicated(session: SessionState, transfer: Transfer, bytes: Uint8Array): void {
+  session.waitFor<number>(
+    (done) => session.regions.replicas?.whenSafe(transfer.head.handle, done),
+    (code) => {
+      transfer.offset += bytes.length;
+      transfer.left -= bytes.length;
+      if (code < 0) session.end();
+      else {
+        session.output.send(bytes);
+        continueRead(session, transfer);
+      }
+    },
+  );
+}
+
+/** Returns null if the device that held the region is lost. */
+function chunkOf(
+  session: SessionState,
+  slot: number,
+  offset: number,
+  length: number,
+): Uint8Array | null {
+  const far = session.memory.farOf(slot);
+  if (far === null) {
+    const start = session.memory.startOf(slot) + offset;
+    return session.memory.bytesOf(slot).subarray(start, start + length);
+  }
+  const chunk = new Uint8Array(length);
+  return far.read(offset, chunk) ? chunk : null;
+}
+
+/** Handles a WRITE whose payload is fully buffered. */
+export function write(session: SessionState, head: Header): void {
+  const slot = session.findRegion(head, rights.write);
+  if (slot < 0) return;
+  if (head.size < 8) {
+    session.output.refuse(
+      head,
+      memoryErrors.INVALID,
+      'a WRITE payload must start with an 8-byte offset',
+    );
+    return;
+  }
+  const offset = readUint64(session.input.view, session.input.start);
+  const length = head.size - 8;
+  if (session.requireRange(head, slot, offset, length))
+    storeRange(session, head, slot, offset, session.input.start + 8, length);
+}
+
+/** Copies bytes of the current request into a region and responds. */
+export function storeRange(
+  session: SessionState,
+  head: Header,
+  slot: number,
+  offset: number,
+  from: number,
+  length: number,
+): void {
+  const isStored = copyIntoRegion(session, slot, offset, session.input.bytes, from, length);
+  if (!isStored) return session.output.refuse(head, memoryErrors.CORRUPT, lost);
+  session.regions.changed(slot, offset, length);
+  session.output.answer(head, empty);
+}
+
+/** Returns false if the device that held the region is lost. */
+function copyIntoRegion(
+  session: SessionState,
+  slot: number,
+  offset: number,
+  bytes: Uint8Array,
+  from: number,
+  length: number,
+): boolean {
+  const far = session.memory.farOf(slot);
+  if (far !== null) return far.write(offset, bytes.subarray(from, from + length));
+  const to = session.memory.startOf(slot) + offset;
+  copyBytes(bytes, from, length, session.memory.bytesOf(slot), to);
+  return true;
+}
+
+/** Starts a large WRITE, whose data is copied into the region as it arrives. */
+export function beginWrite(session: SessionState, head: Header): void {
+  const isFirst = head.version === 1;
+  const offset = isFirst ? 0 : readUint64(session.input.view, session.input.start);
+  const length = isFirst ? head.size : head.size - 8;
+  const slot = session.requireClient(head) ? session.findRegion(head, rights.write) : -1;
+  if (slot >= 0 && session.requireRange(head, slot, offset, length))
+    session.streamedWrite = { head, offset, left: length };
+  else session.input.skipped = length;
+  // An error response may be held for the backup. An accepted write waits chunk by chunk.
+  if (session.streamedWrite !== null) session.replicated.length = 0;
+}
+
+/** Consumes the available data of a large WRITE. Returns false if more input is needed. */
+export function continueWrite(
+  session: SessionState,
+  transfer: Transfer,
+  available: number,
+): boolean {
+  const slot = session.regions.find(transfer.head.handle, session.user, rights.write);
+  if (slot === memoryErrors.BUSY) {
+    session.waitFor<void>(session.untilLoaded(transfer.head.handle), () => {});
+    return true;
+  }
+  if (slot < 0 || transfer.offset + transfer.left > session.regions.sizeOf(slot)) {
+    session.streamedWrite = null;
+    session.input.skipped = transfer.left;
+    session.output.refuse(
+      transfer.head,
+      memoryErrors.NOTFOUND,
+      'the region was freed during the write',
+    );
+    return true;
+  }
+  const count = Math.min(available, transfer.left);
+  if (count === 0) return false;
+  const bytes = session.input.rest(count);
+  if (!copyIntoRegion(session, slot, transfer.offset, bytes, 0, bytes.length)) {
+    session.streamedWrite = null;
+    session.input.skipped = transfer.left;
+    session.output.refuse(transfer.head, memoryErrors.CORRUPT, lost);
+    return true;
+  }
+  session.input.pass(bytes.length);
+  transfer.offset += count;
+  transfer.left -= count;
+  const { size, version, handle } = transfer.head;
+  const isReplicated = session.regions.isReplicated(slot);
+  // Forward each chunk to the backup as it arrives.
+  if (isReplicated) session.regions.changed(slot, transfer.offset - count, count);
+  if (transfer.left > 0) {
+    if (isReplicated) awaitBackup(session, transfer);
+    return true;
+  }
+  session.streamedWrite = null;
+  const length = version === 1 ? size : size - 8;
+  if (isReplicated) session.replicated.push(handle);
+  else session.regions.changed(slot, transfer.offset - length, length);
+  session.output.answer(transfer.head, empty);
+  return true;
+}
+
+/** Suspends a large WRITE until the backup has the data so far. */
+function awaitBackup(session: SessionState, transfer: Transfer): void {
+  session.waitFor<number>(
+    (done) => session.regions.replicas?.whenSafe(transfer.head.handle, done),
+    (code) => {
+      if (code === elsewhere) session.end();
+      else if (code < 0) {
+        session.streamedWrite = null;
+        session.input.skipped = transfer.left;
+        session.output.refuse(transfer.head, code, notKnown);
+      }
+    },
+  );
+}
+
+/** Handles CAS and ADD. */
+export function updateAtomically(session: SessionState, head: Header): void {
+  const isCas = head.command === commands.CAS;
+  const slot = session.findRegion(head, rights.read | rights.write);
+  const { view, start: at } = session.input;
+  const offset = slot < 0 ? 0 : readUint64(view, at);
+  if (slot < 0 || !session.requireRange(head, slot, offset, 8)) return;
+  const far = session.memory.farOf(slot);
+  const copy = far === null ? empty : new Uint8Array(8);
+  if (far?.read(offset, copy) === false)
+    return session.output.refuse(head, memoryErrors.CORRUPT, lost);
+  const region = viewOf(far === null ? session.memory.bytesOf(slot) : copy);
+  const start = far === null ? session.memory.startOf(slot) + offset : 0;
+  const before = region.getBigUint64(start);
+  const first = view.getBigUint64(at + 8);
+  const sum = BigInt.asUintN(64, before + first);
+  if (!isCas) region.setBigUint64(start, sum);
+  else if (before === first) region.setBigUint64(start, view.getBigUint64(at + 16));
+  if (far?.write(offset, copy) === false)
+    return session.output.refuse(head, memoryErrors.CORRUPT, lost);
+  session.regions.changed(slot, offset, 8);
+  session.output.reserve(headerBytes + 8);
+  session.output.answers.putHeader(head, commands.OK, 8);
+  session.output.answers.view.setBigUint64(session.output.answers.length, isCas ? before : sum);
+  session.output.answers.length += 8;
+}
