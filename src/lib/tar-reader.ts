@@ -89,7 +89,7 @@ export async function* readTar(
   }
 }
 
-/** Copies the source to the parser with backpressure, and discards everything after the end of the archive. */
+/** Copies the source to the parser with backpressure, and discards data after the end of the archive. */
 async function feed(
   source: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
   parser: Extract,

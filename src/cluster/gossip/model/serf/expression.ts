@@ -1,5 +1,5 @@
 /**
- * Matches Serf's tag filters, which use Go's regular expression syntax (RE2). Filters arrive from the network,
+ * Matches Serf's tag filters, which use Go's regular expression syntax (RE2). Filters are untrusted input,
  * so they must not run on JavaScript's backtracking engine.
  */
 import { createRequire } from 'node:module';
