@@ -32,7 +32,7 @@ export interface MemoryWire {
   end(): void;
 }
 
-/** Requests to the cluster. Each calls back once, possibly synchronously. A number is a `memoryErrors` code. */
+/** Requests to the cluster. Each calls back once, possibly synchronously. A number is an error code. */
 export interface MemoryGuide {
   /** Resolves an API key or ticket to the identity of the client. */
   identify(key: string, done: (name: string | number) => void): void;
@@ -181,7 +181,7 @@ export class SessionState {
     return false;
   }
 
-  /** Returns the region's slot if the client has the rights. Otherwise sends an error and returns its code. */
+  /** Returns the region's slot if the client has the rights. Otherwise sends and returns an error code. */
   findRegion(head: Header, wanted: number): number {
     const allowed = this.scope?.get(handleText(head.handle)) ?? 0;
     if (this.scope !== null && (allowed === 0 || (allowed & wanted) !== wanted)) {

@@ -178,7 +178,7 @@ export class MemorySession {
     else state.wire.resume();
   }
 
-  /** Returns true if the next request is buffered, small and for the same region, so that one wait covers both. */
+  /** Returns true if the next request is buffered and for the same region, so one wait covers both. */
   #canShareWait(from: number): boolean {
     const state = this.#state;
     const incoming = state.input;

@@ -2,7 +2,7 @@
  * The server side of TLS for a socket that the memory server has already accepted.
  *
  * Plain and TLS clients share one loopback port, so the server reads the first bytes of a connection before
- * it chooses the protocol. A `TLSSocket` then runs on a `Duplex` that relays ciphertext to and from the socket.
+ * it chooses the protocol. A `TLSSocket` then runs on a `Duplex` that carries the ciphertext.
  */
 import { Duplex } from 'node:stream';
 import { type PeerCertificate, type SecureContext, TLSSocket } from 'node:tls';
