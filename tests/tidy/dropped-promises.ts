@@ -2,7 +2,7 @@ import { type Expression, type PropertyKey, parseSync, Visitor } from 'oxc-parse
 import { type Finding, isTest, lineAt, type SourceFile } from './source.ts';
 
 /** What a doc comment says of a function whose promise may be thrown away. */
-const promise = /\b[Nn]ever rejects\b/;
+const promise = /\b[Nn]ever[\s*]+rejects\b/;
 
 /**
  * Finds `void f()` where `f` is an async function of the same file that may reject. Nobody hears of it then:
