@@ -1,3 +1,4 @@
+/** Tests output formats, global flags, usage errors and exit codes against a fake node. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { type TestContext, test } from 'node:test';
@@ -86,7 +87,7 @@ test('nodes list prints a table, and the same data as JSON, CSV and TSV', async 
   assert.equal(quiet.stdout.split('\n')[0], 'nas');
 });
 
-test('global flags work before the noun, at it, and after the command', async (t) => {
+test('global flags are accepted before the group, after the group and after the command', async (t) => {
   const { home } = await setup(t, (_, response) => sendData(response, [nas]));
   const lines = [
     '--format json nodes list',
@@ -101,19 +102,19 @@ test('global flags work before the noun, at it, and after the command', async (t
   assert.deepEqual(JSON.parse(nearest.stdout), [nas]);
 });
 
-test('a flag that takes one value does not drop one of two without a word', async (t) => {
+test('a single-value flag rejects two different values', async (t) => {
   const { home } = await setup(t, (_, response) => sendData(response, []));
   for (const line of ['tasks list --on a --node b', 'run --timeout 1s --timeout=2s true']) {
     const { code, stderr } = await runCli(line.split(' '), { home });
     assert.equal(code, 2, line);
-    assert.match(stderr, /this flag takes one value.*it was given '\w+' and '\w+'/s, line);
+    assert.match(stderr, /this flag takes one value.*got '\w+' and '\w+'/s, line);
   }
   for (const line of ['tasks list --on a --on a', 'tasks list --state queued --state failed']) {
     assert.equal((await runCli(line.split(' '), { home })).code, 0, line);
   }
 });
 
-test('a wrong command line ends with 2, and says what was meant', async () => {
+test('an invalid command line exits with 2 and suggests a correction', async () => {
   const cases: readonly (readonly [string, RegExp])[] = [
     ['ndoes list', /did you mean nodes/],
     ['nodes lst', /did you mean list/],
@@ -128,25 +129,25 @@ test('a wrong command line ends with 2, and says what was meant', async () => {
     ['nodes show', /missing required argument 'node'/],
     ['tasks list --state sleeping', /pending, queued/],
     ['tasks list --since yesterday', /--since: 'yesterday' is not a duration/],
-    ['tasks list --limit -1', /--limit: '-1' is not possible/],
+    ['tasks list --limit -1', /--limit: invalid value '-1'/],
     ['tasks cancel', /--all/],
     ['tasks cancel 01hf3k --all', /both were given/],
     ['tasks logs x -n 1k', /whole number/],
     ['run', /missing required argument 'command'/],
-    ['run --cpus 0 -- x', /--cpus: '0'/],
+    ['run --cpus 0 -- x', /--cpus: invalid value '0'/],
     ['run --memory lots -- x', /--memory: 'lots' is not a size/],
     ['run --timeout 5 -- x', /the unit is missing/],
-    ['run --env 1A=1 -- x', /'1A' is not the name of a variable/],
-    ['run --env SURELY_NOT_SET -- x', /no variable SURELY_NOT_SET/],
-    ['run --env-from /nowhere -- x', /--env-from: the file cannot be read/],
-    ['run --input /etc/hostname:../x -- x', /must lie in the work folder/],
+    ['run --env 1A=1 -- x', /invalid environment variable name '1A'/],
+    ['run --env SURELY_NOT_SET -- x', /variable SURELY_NOT_SET is not set/],
+    ['run --env-from /nowhere -- x', /cannot read the --env-from file/],
+    ['run --input /etc/hostname:../x -- x', /must be inside the work directory/],
     ['run --priority top -- x', /low, normal, high, urgent/],
-    ['top --interval 0', /--interval: '0' is not possible[^]*250ms to 1h/],
+    ['top --interval 0', /--interval: invalid value '0'[^]*250ms to 1h/],
     ['top --interval 30d', /250ms to 1h/],
     ['keys create --name x', /--role/],
     ['keys create --name x --role king', /viewer, submitter, operator, admin/],
     ['completion tcsh', /bash, zsh, fish/],
-    ['tasks submit /nowhere.json', /cannot be read/],
+    ['tasks submit /nowhere.json', /cannot read the task file/],
   ];
   for (const [line, pattern] of cases) {
     const { code, stderr, stdout } = await askCli(line.split(' '));
@@ -157,7 +158,7 @@ test('a wrong command line ends with 2, and says what was meant', async () => {
   }
 });
 
-test('every error is four lines, or JSON when JSON was asked for', async (t) => {
+test('errors print as four lines, or as JSON with --format json', async (t) => {
   const { home } = await setup(t, (_, response) => sendError(response, 403, 'PERMISSION_DENIED'));
   const text = await runCli(['keys', 'list'], { home });
   assert.equal(text.code, 7);
@@ -177,7 +178,7 @@ test('every error is four lines, or JSON when JSON was asked for', async (t) => 
   assert.equal(JSON.parse(usage.stderr).error_code, 'INVALID_ARGUMENT');
 });
 
-test('exit codes follow the table of errors', async (t) => {
+test('exit codes match the error code table', async (t) => {
   const codes = [
     'NOT_FOUND',
     'UNAUTHENTICATED',
@@ -186,14 +187,14 @@ test('exit codes follow the table of errors', async (t) => {
     'INVALID_CONFIG',
     'INTERNAL',
   ];
-  let wanted = '';
-  const { home } = await setup(t, (_, response) => sendError(response, 500, wanted));
+  let errorCode = '';
+  const { home } = await setup(t, (_, response) => sendError(response, 500, errorCode));
   const seen: (number | null)[] = [];
-  for (wanted of codes) seen.push((await askCli(['status'], { home })).code);
+  for (errorCode of codes) seen.push((await askCli(['status'], { home })).code);
   assert.deepEqual(seen, [6, 5, 8, 1, 3, 1]);
 });
 
-test('where no node runs, every command that needs one says how to start it', async () => {
+test('commands that need a node explain how to start one', async () => {
   const lines = [
     'status',
     'nodes list',
@@ -213,7 +214,7 @@ test('where no node runs, every command that needs one says how to start it', as
   }
 });
 
-test('a server without a key, and a key that is none, are sign-in errors', async () => {
+test('a missing or malformed API key is an authentication error', async () => {
   const env = { MUSTER_SERVER: 'https://127.0.0.1:1' };
   const without = await runCli(['status'], { env });
   assert.equal(without.code, 5);
@@ -223,7 +224,7 @@ test('a server without a key, and a key that is none, are sign-in errors', async
   assert.doesNotMatch(wrong.stderr, /secret-thing/);
 });
 
-test('the quiet form of keys create is the key alone', async (t) => {
+test('keys create --quiet prints only the key', async (t) => {
   const key = {
     id: 'k1',
     name: 'ci',
@@ -244,7 +245,7 @@ test('the quiet form of keys create is the key alone', async (t) => {
   });
 });
 
-test('a reader that goes away is not an error', async (t) => {
+test('a closed pipe is not an error', async (t) => {
   const many = Array.from({ length: 5000 }, (_, index) => ({ ...nas, id: `n${index}` }));
   const { home } = await setup(t, (_, response) => sendData(response, many));
   const line = `"${musterProgram.join('" "')}" nodes list`;
@@ -255,7 +256,7 @@ test('a reader that goes away is not an error', async (t) => {
   assert.equal(stderr, '');
 });
 
-test('colours are for terminals only', async (t) => {
+test('colour is used only on terminals', async (t) => {
   const { home } = await setup(t, (_, response) => sendData(response, [nas]));
   const { stdout } = await runCli(['nodes', 'list'], { home, env: { FORCE_COLOR: '1' } });
   assert.ok(!stdout.includes('\x1b'));

@@ -1,3 +1,4 @@
+/** The `Cli` object that every command handler receives. */
 import { join, resolve } from 'node:path';
 import type { OutputOf, Route } from '../api.ts';
 import type { ConnectOptions } from '../client/connect.ts';
@@ -13,16 +14,16 @@ import type { View } from './render/column.ts';
 export const formats = ['table', 'json', 'csv', 'tsv'] as const;
 export type Format = (typeof formats)[number];
 
-/** The flags that every command has. */
+/** Flags that every command accepts. */
 export interface GlobalOptions {
   readonly format: Format;
   readonly quiet: boolean;
   readonly color: boolean;
-  /** Name of a cluster that the person is signed in to; absent: the usual one. */
+  /** Name of a saved cluster (see `muster login`). Absent selects the default. */
   readonly cluster?: string;
 }
 
-/** What a command works with: its surroundings, the node it talks to, and how it shows things. */
+/** A command's environment, API client and output helpers. */
 export class Cli {
   readonly env: Environment;
   readonly format: Format;
@@ -31,7 +32,7 @@ export class Cli {
   readonly err: Output;
   readonly paint: Paint;
   readonly cluster: string | undefined;
-  /** Null: a person's own process. */
+  /** The remote caller, or null if the command runs in the user's own process. */
   readonly guest: Guest | null;
   readonly #daemonCode: DaemonCode | null;
   #remote: MusterClient | undefined;
@@ -44,53 +45,50 @@ export class Cli {
     this.format = options.format;
     this.quiet = options.quiet;
     this.cluster = options.cluster;
-    // https://no-color.org: any value but the empty one.
+    // https://no-color.org: any non-empty value disables colour.
     const color = options.color && !env['NO_COLOR'] && env['TERM'] !== 'dumb';
     this.out = new Output(stdout, color);
     this.err = new Output(stderr, color);
     this.paint = painter(this.out);
   }
 
-  /** The folder with the state of the node here, absolute. */
+  /** Absolute path of the local node's data directory. */
   get home(): string {
     return resolve(musterHome(this.env, process.getuid?.()));
   }
 
-  /** Throws where this process belongs to nobody at the machine. */
+  /** Throws PERMISSION_DENIED for a remote caller. */
   get daemonCode(): DaemonCode {
     if (this.#daemonCode !== null) return this.#daemonCode;
-    throw new MusterError('PERMISSION_DENIED', 'this command is for people at the machine itself');
+    throw new MusterError('PERMISSION_DENIED', 'this command can only be run locally on the node');
   }
 
   get socketPath(): string {
     return nodeSocketPath(this.home);
   }
 
-  /** Do commands go to the node of this machine? */
+  /** Whether commands are sent to the local node. */
   async isLocal(): Promise<boolean> {
-    return this.guest === null && 'socketPath' in (await this.#usualOptions());
+    return this.guest === null && 'socketPath' in (await this.#defaultOptions());
   }
 
-  async #usualOptions(): Promise<ConnectOptions> {
+  async #defaultOptions(): Promise<ConnectOptions> {
     const { usualOptions } = await import('../client/connect.ts');
     return usualOptions(this.env, process.getuid?.(), this.cluster);
   }
 
-  /** Where the person wants to go: see `usualOptions`. The same client at every call. */
+  /** Returns the cached client for the target cluster, which `usualOptions` selects. */
   async client(): Promise<MusterClient> {
     if (this.guest !== null) return this.#guestClient(this.guest);
-    const options = await this.#usualOptions();
+    const options = await this.#defaultOptions();
     const { connect } = await import('../client/connect.ts');
     this.#remote ??= await connect(options);
     return this.#remote;
   }
 
-  /** One verb of the API: see `MusterClient.ask`. */
-  async request<Where extends Route>(
-    at: Where,
-    ...input: Arguments<Where>
-  ): Promise<OutputOf<Where>> {
-    return await (await this.client()).request(at, ...input);
+  /** Calls one API endpoint; see `MusterClient.request`. */
+  async request<R extends Route>(route: R, ...input: Arguments<R>): Promise<OutputOf<R>> {
+    return await (await this.client()).request(route, ...input);
   }
 
   async #guestClient({ connect: open }: Guest): Promise<MusterClient> {
@@ -99,11 +97,11 @@ export class Cli {
     return this.#remote;
   }
 
-  /** The node here, whatever `MUSTER_SERVER` says. */
+  /** Returns a client for the local node, ignoring `MUSTER_SERVER`. */
   async localClient(): Promise<MusterClient> {
     if (this.cluster !== undefined) {
-      throw new MusterError('INVALID_ARGUMENT', 'this command is about this machine alone', {
-        suggestion: `leave out --cluster ${this.cluster}`,
+      throw new MusterError('INVALID_ARGUMENT', 'this command applies only to the local node', {
+        suggestion: `omit --cluster ${this.cluster}`,
       });
     }
     const { connect } = await import('../client/connect.ts');
@@ -117,8 +115,8 @@ export class Cli {
   }
 
   /**
-   * Prints a list in the format asked for; with `--quiet` one id per line.
-   * @param empty what to tell people when there is nothing
+   * Prints a list in the selected format, or one ID per line with `--quiet`.
+   * @param empty Message shown instead of an empty table.
    */
   async showList<Row>(view: View<Row>, rows: readonly Row[], empty: string): Promise<void> {
     if (this.quiet) return this.out.write(rows.map((row) => `${view.id(row)}\n`).join(''));
@@ -126,7 +124,7 @@ export class Cli {
     await this.out.write(await this.#render(view, rows, rows));
   }
 
-  /** Prints one thing in the format asked for; with `--quiet` its id. */
+  /** Prints one item in the selected format, or its ID with `--quiet`. */
   async showOne<Row>(view: View<Row>, row: Row): Promise<void> {
     if (this.quiet) return this.out.write(`${view.id(row)}\n`);
     if (this.format !== 'table') return this.out.write(await this.#render(view, [row], row));
@@ -135,12 +133,12 @@ export class Cli {
     await this.out.write(renderFields(view.columns, row, { paint, width: this.out.columns }));
   }
 
-  /** A word to people, on stderr; not with `--quiet`. */
+  /** Prints a message to stderr, unless `--quiet` is set. */
   async note(text: string): Promise<void> {
     if (!this.quiet) await this.err.write(`${text}\n`);
   }
 
-  /** All of it, for programs. */
+  /** Prints `data` as JSON. */
   async writeJson(data: unknown): Promise<void> {
     await this.out.write((await import('./render/json.ts')).renderJson(data));
   }
@@ -156,7 +154,7 @@ export class Cli {
   }
 }
 
-/** A command that only reads a list, and prints it: see `Cli.showList`. */
+/** Creates a handler that fetches a list and prints it with `Cli.showList`. */
 export function listing<Row>(
   view: View<Row>,
   read: (cli: Cli) => Promise<readonly Row[]>,
@@ -165,14 +163,17 @@ export function listing<Row>(
   return async (cli: Cli): Promise<void> => cli.showList(view, await read(cli), empty);
 }
 
-/** A command that only asks for one thing, about what its argument names, and prints the answer. */
-export function showing<Row>(view: View<Row>, ask: (cli: Cli, argument: string) => Promise<Row>) {
+/** Creates a handler that makes one request with the command's argument and prints the response. */
+export function showing<Row>(
+  view: View<Row>,
+  fetchRow: (cli: Cli, argument: string) => Promise<Row>,
+) {
   return async (cli: Cli, [argument = '']: readonly string[]): Promise<void> =>
-    cli.showOne(view, await ask(cli, argument));
+    cli.showOne(view, await fetchRow(cli, argument));
 }
 
-/** How people type this command where they are: `./muster` in the folder of a clone. */
+/** The command as the user types it: `./muster` inside a source checkout, otherwise `muster`. */
 export function commandName(): string {
-  const ownLauncher = join(process.cwd(), 'tools', 'launch', 'muster.js');
-  return process.argv[1] === ownLauncher ? './muster' : 'muster';
+  const checkoutLauncher = join(process.cwd(), 'tools', 'launch', 'muster.js');
+  return process.argv[1] === checkoutLauncher ? './muster' : 'muster';
 }

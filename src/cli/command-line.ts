@@ -1,3 +1,4 @@
+/** Parses and runs one command line, and reports its errors. */
 import { type Command, CommanderError } from 'commander';
 import { toMusterError } from '../lib/errors.ts';
 import { Cli, type GlobalOptions } from './cli.ts';
@@ -7,14 +8,14 @@ import { OutputClosed, painter } from './output.ts';
 import { buildProgram } from './program.ts';
 
 /**
- * Runs one command line and resolves with its exit code. Everything it has to say is printed.
- * @param argv the arguments, without the program's name
+ * Runs one command line, prints its output and errors, and resolves with the exit code.
+ * @param argv The arguments, without the executable name.
  */
 export async function runCommandLine(
   argv: readonly string[],
-  surroundings: CliContext,
+  context: CliContext,
 ): Promise<number> {
-  let cli = new Cli(surroundings, guessOptions(argv));
+  let cli = new Cli(context, guessOptions(argv));
   let exitCode = 0;
   let help = '';
   const run: Run =
@@ -22,23 +23,24 @@ export async function runCommandLine(
     async (...received) => {
       // commander passes the command last.
       const command = received.at(-1) as Command;
-      cli = new Cli(surroundings, globalOptions(command));
+      cli = new Cli(context, globalOptions(command));
       const handler = await load();
-      // The flags of a command are what its handler declares; commander has no types for them.
+      // commander's options are untyped; each handler declares the type of its own flags.
       exitCode = (await handler(cli, command.args, command.opts<never>())) ?? 0;
     };
-  const asksVersion = /^(-V|--version)$/.test(argv[0] ?? '');
-  const isGuest = surroundings.guest !== null;
-  // For guests the whole tree: what they do not have must be an unknown command, not one without arguments.
-  const program = await buildProgram(run, asksVersion ? ['version'] : isGuest ? [] : argv);
+  const isVersionRequest = /^(-V|--version)$/.test(argv[0] ?? '');
+  const isGuest = context.guest !== null;
+  // Build the whole tree for remote callers, so that a command they may not use is reported as
+  // unknown.
+  const program = await buildProgram(run, isVersionRequest ? ['version'] : isGuest ? [] : argv);
   if (isGuest) keepGuestCommands(program);
   configureOutput(program, (text) => (help += text));
   try {
-    // Not in the tree, because it is for shells and not for people.
+    // `__complete` is called only by shell scripts, so it is not in the command tree.
     if (argv[0] === '__complete') await (await import('./completion.ts')).complete(cli, argv);
     else if (argv.length === 0) program.outputHelp();
-    else if (asksVersion) help = `muster ${await ownVersion()}\n`;
-    else await program.parseAsync(argv, { from: 'user' }).catch(unlessHelp);
+    else if (isVersionRequest) help = `muster ${await loadVersion()}\n`;
+    else await program.parseAsync(argv, { from: 'user' }).catch(rethrowUnlessHelp);
     await cli.out.write(help);
     return exitCode;
   } catch (error) {
@@ -49,16 +51,18 @@ export async function runCommandLine(
   }
 }
 
-/** commander throws where it would exit, also after it has shown a help that was asked for. */
-function unlessHelp(error: unknown): void {
+/** commander throws instead of exiting, even after printing requested help. Ignores that case. */
+function rethrowUnlessHelp(error: unknown): void {
   if (!(error instanceof CommanderError) || error.exitCode !== 0) throw error;
 }
 
-async function ownVersion(): Promise<string> {
+async function loadVersion(): Promise<string> {
   return (await import('../lib/executable.ts')).version;
 }
 
-/** The help of commander is collected; its complaints are printed by us. */
+/**
+ * Collects commander's help text and suppresses its error output, which `reportFailure` replaces.
+ */
 function configureOutput(program: Command, writeOut: (text: string) => void): void {
   const commands: Command[] = [program];
   for (const command of commands) {
@@ -83,7 +87,10 @@ async function reportFailure(
   return errorExitCode(known);
 }
 
-/** The global flags before anything is parsed: a command line that cannot be is an error in their form. */
+/**
+ * Guesses the global flags before parsing, so that a parse error is printed in the requested
+ * format.
+ */
 function guessOptions(argv: readonly string[]): GlobalOptions {
   const end = argv.indexOf('--');
   const flags = end < 0 ? argv : argv.slice(0, end);

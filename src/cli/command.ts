@@ -1,3 +1,4 @@
+/** Helpers for defining commands and typed flags on top of commander. */
 import { Command, Option } from 'commander';
 import { formatDuration, parseDuration } from '../lib/duration.ts';
 import { type ErrorExtras, MusterError, reworded } from '../lib/errors.ts';
@@ -5,8 +6,8 @@ import { parseSize } from '../lib/size.ts';
 import { type Cli, type Format, formats, type GlobalOptions } from './cli.ts';
 
 /**
- * Does the work of one command. Resolves with the exit code, nothing meaning 0; rejects with MusterError.
- * @param args what stands after the flags
+ * Runs one command. Resolves with the exit code (undefined means 0) or rejects with a MusterError.
+ * @param args The positional arguments.
  */
 type Handler<Options> = (
   cli: Cli,
@@ -14,35 +15,36 @@ type Handler<Options> = (
   options: Options,
 ) => Promise<number | void>;
 
-/** Makes what commander calls out of a handler that is loaded only when its command is run. */
+/** Wraps a lazily loaded handler as a commander action. */
 export type Run = <Options>(
   load: () => Promise<Handler<Options>>,
 ) => (...received: unknown[]) => Promise<void>;
 
-/** A command line, and what it does. */
+/** An example command line and its explanation. */
 export type Example = readonly [commandLine: string, meaning: string];
 
-const globalHeading = 'Flags of every command:';
+const globalHeading = 'Global flags:';
 
 /**
- * Gives every command of the tree the global flags, after its own: they may stand before the command,
- * at its noun, and after it. The help of a noun, which is a list of commands, does not repeat them.
+ * Adds the global flags to every command in the tree, after its own flags, so that they are
+ * accepted at any level. The help of a command group lists only its subcommands and omits these
+ * flags.
  */
 export function addGlobalOptions(program: Command): void {
-  // Flags of the program stand before the command, those of the command after it, and what follows the
-  // first argument of `run` belongs to the command that is run.
+  // Program flags precede the command and command flags follow it. Everything after the first
+  // argument of `run` belongs to the user's command.
   program.enablePositionalOptions();
   const commands: Command[] = [program];
   for (const command of commands) {
     const isResource = command !== program && command.commands.length > 0;
     const options = [
-      new Option('--format <format>', 'how to print data').choices(formats),
-      new Option('--cluster <name>', 'with a cluster that you are signed in to: muster login'),
-      new Option('-q, --quiet', 'print only ids and errors'),
-      new Option('--no-color', 'no colours; so does NO_COLOR, and any output that is no terminal'),
+      new Option('--format <format>', 'output format').choices(formats),
+      new Option('--cluster <name>', 'use this saved cluster (see: muster login)'),
+      new Option('-q, --quiet', 'print only IDs and errors'),
+      new Option('--no-color', 'disable colour (automatic with NO_COLOR or without a terminal)'),
     ];
     for (const option of options) {
-      // One of them prints no data.
+      // A command may define its own flag with the same name.
       if (command.options.some(({ long }) => long === option.long)) continue;
       command.addOption(option.helpGroup(globalHeading).hideHelp(isResource));
     }
@@ -53,7 +55,7 @@ export function addGlobalOptions(program: Command): void {
   }
 }
 
-/** A noun with commands of its own. */
+/** Defines a command group, such as `tasks`. */
 export function group(parent: MusterCommand, name: string, summary: string): MusterCommand {
   return parent.command(name).description(summary).enablePositionalOptions().helpCommand(false);
 }
@@ -70,13 +72,16 @@ export function findCommand(parent: Command, word: string): Command | undefined 
 }
 
 export interface LeafOptions {
-  /** It is what the noun alone does; a list always is. */
+  /** The command runs when its group is given without a subcommand. Defaults to true for `list`. */
   readonly isDefault?: boolean;
   /** The command works, but help and completion do not list it. Used for shortcuts such as `ps`. */
   readonly isHidden?: boolean;
 }
 
-/** @param usage name and arguments, e.g. `show <task>` */
+/**
+ * Defines a command without subcommands.
+ * @param usage Name and arguments, e.g. `show <task>`.
+ */
 export function leaf(
   parent: MusterCommand,
   usage: string,
@@ -90,7 +95,7 @@ export function leaf(
   return command.addHelpText('after', `\nExamples:\n${lines.join('\n')}`);
 }
 
-/** What was asked for nearest to the command counts: after it, at its noun, or at the program. */
+/** Resolves the global flags. The innermost level wins: command, then group, then program. */
 export function globalOptions(command: Command): GlobalOptions {
   const given = (name: string): unknown => {
     for (let at: Command | null = command; at; at = at.parent) {
@@ -101,42 +106,46 @@ export function globalOptions(command: Command): GlobalOptions {
   const cluster = given('cluster');
   return {
     ...(typeof cluster === 'string' && { cluster }),
-    // The flag's choices are the formats.
+    // commander has validated the value against `formats`.
     format: (given('format') as Format | undefined) ?? 'table',
     quiet: given('quiet') === true,
     color: given('color') !== false,
   };
 }
 
-/** A command with flags of the kinds that Muster's have. A wrong value is an error that names the flag. */
+/**
+ * A command with helpers for Muster's flag types. An invalid value is an error that names the flag.
+ */
 export class MusterCommand extends Command {
-  /** Flags that a guest does not have; null: the whole command does not exist for them. */
+  /** Flags hidden from remote callers. Null hides the whole command. */
   hiddenFromGuests: readonly string[] | null = null;
 
   override createCommand(name?: string): MusterCommand {
     return new MusterCommand(name);
   }
 
-  /** Of a flag that takes one value and is given two, commander would keep the last without a word. */
+  /**
+   * Rejects two different values for a single-value flag; commander would silently keep the last.
+   */
   override addOption(option: Option): this {
-    let earlier = '';
+    let previous = '';
     if (option.required && !(option instanceof ListOption)) {
       this.on(`option:${option.name()}`, (text: string) => {
         const isGiven = this.getOptionValueSource(option.attributeName()) === 'cli';
-        if (isGiven && text !== earlier) throw givenTwice(option, earlier, text);
-        earlier = text;
+        if (isGiven && text !== previous) throw givenTwice(option, previous, text);
+        previous = text;
       });
     }
     return super.addOption(option);
   }
 
   /**
-   * An action that guests may have, too, without these flags. What reads or writes files, asks at the
-   * keyboard, or concerns the machine that it runs on is not for them: so a new command has to be let in
-   * on purpose.
+   * Sets the action and makes the command available to remote callers, minus the flags in
+   * `without`. This is opt-in because commands that access files, prompt for input or manage the
+   * local machine must not be available remotely.
    */
-  guestAction(action: Parameters<Command['action']>[0], ...without: readonly string[]): this {
-    this.hiddenFromGuests = without;
+  guestAction(action: Parameters<Command['action']>[0], ...hiddenFlags: readonly string[]): this {
+    this.hiddenFromGuests = hiddenFlags;
     return this.action(action);
   }
 
@@ -171,15 +180,15 @@ export class MusterCommand extends Command {
 
 function givenTwice({ flags }: Option, ...values: readonly string[]): MusterError {
   return new MusterError('INVALID_ARGUMENT', `${flags}: this flag takes one value`, {
-    details: `it was given ${values.map((text) => `'${text.slice(0, 64)}'`).join(' and ')}`,
-    suggestion: 'give it once',
+    details: `got ${values.map((text) => `'${text.slice(0, 64)}'`).join(' and ')}`,
+    suggestion: 'specify the flag only once',
   });
 }
 
 /** A flag that may be given several times. */
 class ListOption extends Option {}
 
-function named<T>(flags: string, parse: (text: string) => T): (text: string) => T {
+function withFlagName<T>(flags: string, parse: (text: string) => T): (text: string) => T {
   const name = /--[a-z-]+/.exec(flags)?.[0] ?? flags;
   return (text) => {
     try {
@@ -191,30 +200,30 @@ function named<T>(flags: string, parse: (text: string) => T): (text: string) => 
   };
 }
 
-/** In milliseconds. */
+/** Inclusive bounds in milliseconds. */
 interface DurationRange {
   readonly minMs: number;
   readonly maxMs: number;
 }
 
 /**
- * `60s`, `5m`, `1h30m`; its value is in milliseconds.
+ * A duration flag such as `60s`, `5m` or `1h30m`, parsed to milliseconds.
  *
- * @param range absent: whoever gets it says what is possible
+ * @param range If absent, the consumer of the value validates it.
  */
 export function durationOption(flags: string, description: string, range?: DurationRange): Option {
   const parse = (text: string): number => {
     const value = parseDuration(text);
     if (range === undefined || (value >= range.minMs && value <= range.maxMs)) return value;
-    const details = `it takes ${formatDuration(range.minMs)} to ${formatDuration(range.maxMs)}`;
+    const details = `expected ${formatDuration(range.minMs)} to ${formatDuration(range.maxMs)}`;
     throw notPossible(null, text, { details });
   };
-  return new Option(flags, description).argParser(named(flags, parse));
+  return new Option(flags, description).argParser(withFlagName(flags, parse));
 }
 
-/** `512m`, `1g`; its value is in bytes. */
+/** A size flag such as `512m` or `1g`, parsed to bytes. */
 function sizeOption(flags: string, description: string): Option {
-  return new Option(flags, description).argParser(named(flags, parseSize));
+  return new Option(flags, description).argParser(withFlagName(flags, parseSize));
 }
 
 export function choiceOption(
@@ -228,84 +237,89 @@ export function choiceOption(
 interface NumberRange {
   readonly min: number;
   readonly max: number;
-  /** Are fractions allowed? */
+  /** Whether non-integer values are allowed. */
   readonly fractions?: boolean;
 }
 
 export function numberOption(flags: string, description: string, range: NumberRange): Option {
   const parse = (text: string) => parseNumber(text, range);
-  return new Option(flags, description).argParser(named(flags, parse));
+  return new Option(flags, description).argParser(withFlagName(flags, parse));
 }
 
-/** Throws INVALID_ARGUMENT. */
+/** Parses a number within `range`. Throws INVALID_ARGUMENT. */
 export function parseNumber(text: string, range: NumberRange): number {
   const pattern = range.fractions ? /^\d{1,15}(\.\d{1,9})?$/ : /^\d{1,15}$/;
   const value = pattern.test(text) ? Number(text) : Number.NaN;
   if (value >= range.min && value <= range.max) return value;
   const kind = range.fractions ? 'number' : 'whole number';
   throw notPossible(null, text, {
-    details: `it takes a ${kind} from ${range.min} to ${range.max}`,
+    details: `expected a ${kind} from ${range.min} to ${range.max}`,
   });
 }
 
-/** @param flag whose value it is; null: whoever parses it names it */
+/**
+ * Creates the error for an invalid flag value.
+ * @param flag The flag's name, or null if the caller adds it.
+ */
 export function notPossible(flag: string | null, text: string, extras: ErrorExtras): MusterError {
-  const what = `'${text.slice(0, 64)}' is not possible`;
+  const what = `invalid value '${text.slice(0, 64)}'`;
   return new MusterError('INVALID_ARGUMENT', flag === null ? what : `${flag}: ${what}`, extras);
 }
 
-/** A value, or a word that stands for none (`off`, `all`): its value is what `parse` gives, or the word. */
+/**
+ * A flag that takes either a value, which `parse` converts, or a keyword such as `off` or `all`.
+ */
 function valueOrWordOption<T>(
   flags: string,
   description: string,
   { word, parse }: { readonly word: string; readonly parse: (text: string) => T },
 ): Option {
   const either = (text: string) => (text === word ? word : parse(text));
-  return new Option(flags, description).argParser(named(flags, either));
+  return new Option(flags, description).argParser(withFlagName(flags, either));
 }
 
-/** May be given several times; its value is a list. */
+/** A repeatable flag whose value is a list. */
 function repeatedOption(flags: string, description: string): Option {
-  return new ListOption(flags, `${description} (may be repeated)`).argParser(
-    (text: string, earlier: readonly string[] | undefined) => [...(earlier ?? []), text],
+  return new ListOption(flags, `${description} (repeatable)`).argParser(
+    (text: string, previous: readonly string[] | undefined) => [...(previous ?? []), text],
   );
 }
 
-/** May be given several times, or with commas; its value is a list of the choices. */
+/** A flag that takes a list of choices, either repeated or comma-separated. */
 function repeatedChoiceOption(
   flags: string,
   description: string,
   choices: readonly string[],
 ): Option {
-  const option = new ListOption(flags, `${description} (several: with commas)`).choices(choices);
+  const option = new ListOption(flags, `${description} (comma-separated)`).choices(choices);
   const check = option.parseArg;
-  return option.argParser((text: string, earlier: readonly string[] | undefined) => [
-    ...(earlier ?? []),
+  return option.argParser((text: string, previous: readonly string[] | undefined) => [
+    ...(previous ?? []),
     ...text.split(',').map((part) => check?.(part, part) ?? part),
   ]);
 }
 
-/** Takes everything out of the program that is not for guests. */
+/** Removes all commands and flags that remote callers may not use. */
 export function keepGuestCommands(program: Command): void {
   prune(program);
 }
 
-/** Is anything left of it? */
+/** Prunes the subtree and returns whether any command in it remains. */
 function prune(command: Command): boolean {
-  const without = command instanceof MusterCommand ? command.hiddenFromGuests : null;
-  const left = command.commands.filter(prune);
-  replace(command.commands, left);
-  if (without !== null) {
-    // They are in a cluster already.
-    const others = ['--cluster', ...without];
-    const kept = command.options.filter(({ long }) => !others.includes(long ?? ''));
-    replace(command.options, kept);
+  const hiddenFlags = command instanceof MusterCommand ? command.hiddenFromGuests : null;
+  const remaining = command.commands.filter(prune);
+  replace(command.commands, remaining);
+  if (hiddenFlags !== null) {
+    // A remote caller is already connected to a cluster.
+    const others = ['--cluster', ...hiddenFlags];
+    const visibleOptions = command.options.filter(({ long }) => !others.includes(long ?? ''));
+    replace(command.options, visibleOptions);
   }
-  return without !== null || left.length > 0;
+  return hiddenFlags !== null || remaining.length > 0;
 }
 
-/** commander has no way to take back what was declared, and reads these lists whenever it needs them. */
+/** Replaces a list's contents in place: commander has no API to remove a command or option. */
 function replace<Item>(list: readonly Item[], items: readonly Item[]): void {
-  // It is an array of the command, which only its type makes read-only.
+  // The array is mutable at run time; only its type is read-only.
   (list as Item[]).splice(0, list.length, ...items);
 }

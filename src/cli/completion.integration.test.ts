@@ -1,3 +1,4 @@
+/** Tests completion candidates, and the scripts in real shells. */
 import assert from 'node:assert/strict';
 import { execFile, spawnSync } from 'node:child_process';
 import { chmod, mkdtemp, rm, writeFile } from 'node:fs/promises';
@@ -16,7 +17,7 @@ const program = await buildProgram(() => async () => {});
 const wordsFor = (line: string) =>
   candidatesFor(program, line.split(' ').slice(1)).words.map(([word]) => word);
 
-/** A PATH with a `muster` in it, and a node to ask. */
+/** Puts a `muster` executable on PATH and starts a fake node. */
 async function setup(t: TestContext) {
   const node = await startTestNode(({ url }, response) => {
     const id = url.pathname.endsWith('/nodes') ? { name: 'lab-1', state: 'online' } : undefined;
@@ -32,9 +33,9 @@ async function setup(t: TestContext) {
   });
   const PATH = bin + delimiter + (process.env['PATH'] ?? '');
   const env = { PATH, HOME: bin, MUSTER_HOME: node.home };
-  // Nobody waits for long behind a Tab key: on a busy machine names may come too late, and are missing then.
+  // Fetching names has a short timeout, which a busy machine can exceed, so retry.
   return (shell: string, args: readonly string[], awaited: string): Promise<string> =>
-    until(`${shell} has ${awaited}`, async () => {
+    until(`${shell} offers ${awaited}`, async () => {
       const { stdout } = await promisify(execFile)(shell, [...args], { env });
       return stdout.includes(awaited) && stdout;
     });
@@ -43,7 +44,7 @@ async function setup(t: TestContext) {
 const isMissing = (shell: string): string | false =>
   spawnSync(shell, ['--version']).error ? `${shell} is not installed` : false;
 
-test('candidates follow the tree: nouns, commands, flags, choices', () => {
+test('candidates follow the command tree: groups, commands, flags and choices', () => {
   assert.ok(wordsFor('muster ').includes('nodes'));
   assert.ok(!wordsFor('muster ').some((word) => word.startsWith('_')));
   assert.ok(wordsFor('muster --format json nodes ').includes('list'));
@@ -61,7 +62,7 @@ test('candidates follow the tree: nouns, commands, flags, choices', () => {
   assert.deepEqual(wordsFor('muster nodes list nas '), []);
 });
 
-test('live names and files are asked for where they belong', () => {
+test('node names, task IDs and files are completed in the right positions', () => {
   const at = (line: string) => candidatesFor(program, line.split(' ').slice(1));
   assert.equal(at('muster nodes show ').live, 'nodes');
   assert.equal(at('muster run --on ').live, 'nodes');
@@ -73,7 +74,7 @@ test('live names and files are asked for where they belong', () => {
   assert.equal(at('muster nodes show nas ').live, undefined);
 });
 
-test('in bash the Tab key finds commands, flags, values and nodes', async (t) => {
+test('bash completes commands, flags, values and nodes', async (t) => {
   const run = await setup(t);
   const script = [
     'source <(muster completion bash)',
@@ -82,11 +83,11 @@ test('in bash the Tab key finds commands, flags, values and nodes', async (t) =>
     'try muster nodes show l; try muster tasks show 0; try muster run --priority u; try muster nothing ""',
   ].join('\n');
   const out = await run('bash', ['--norc', '-c', script], 'lab-1\n01hf3k');
-  const wanted = ['nodes', 'list', '--format', 'json', 'lab-1', '01hf3k', 'urgent'];
-  assert.deepEqual(out.split('\n').slice(0, 7), wanted);
+  const expected = ['nodes', 'list', '--format', 'json', 'lab-1', '01hf3k', 'urgent'];
+  assert.deepEqual(out.split('\n').slice(0, 7), expected);
 });
 
-test('in zsh they come with their meaning', { skip: isMissing('zsh') }, async (t) => {
+test('zsh completes with descriptions', { skip: isMissing('zsh') }, async (t) => {
   const run = await setup(t);
   const script = [
     'compdef() { : }; _describe() { print -rl -- ${(P)2} }; _files() { print FILES }',
@@ -95,18 +96,18 @@ test('in zsh they come with their meaning', { skip: isMissing('zsh') }, async (t
     'try muster tasks show ""; try muster run --priority ""; try muster run --input ""',
   ].join('\n');
   const out = await run('zsh', ['-f', '-c', script], '01hf3k');
-  const wanted = ["01hf3k:running\\: 'a b'", 'low', 'normal', 'high', 'urgent', 'FILES', ''];
-  assert.deepEqual(out.split('\n'), wanted);
+  const expected = ["01hf3k:running\\: 'a b'", 'low', 'normal', 'high', 'urgent', 'FILES', ''];
+  assert.deepEqual(out.split('\n'), expected);
 });
 
-test('in fish they come with their meaning', { skip: isMissing('fish') }, async (t) => {
+test('fish completes with descriptions', { skip: isMissing('fish') }, async (t) => {
   const run = await setup(t);
   const complete = 'muster completion fish | source; complete -C';
   const line = (text: string, awaited: string) =>
     run('fish', ['-N', '-c', `${complete} '${text}'`], awaited);
   assert.equal(
     await line('muster nodes dr', 'drain'),
-    'drain\tgive a node no new work; what runs there goes on\n',
+    'drain\tstop scheduling new tasks on a node; running tasks continue\n',
   );
   assert.equal(await line('muster nodes show ', 'lab-1'), 'lab-1\tonline\n');
   assert.equal(await line('muster run --input /etc/hostn', 'hostname'), '/etc/hostname\n');

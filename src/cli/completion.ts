@@ -1,3 +1,4 @@
+/** Shell completion (scripts and candidate lookup) and the `version` handler. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Argument, Command, Option } from 'commander';
 import { shellWords } from '../lib/command-text.ts';
@@ -8,7 +9,9 @@ import { findCommand, keepGuestCommands, listedCommands } from './command.ts';
 import { buildProgram } from './program.ts';
 
 type Arguments = readonly string[];
-/** Somebody waits with a finger on the Tab key. */
+/**
+ * Timeout for fetching names from the cluster. Short, because the user is waiting at the prompt.
+ */
 const liveNamesMs = 2000;
 const liveTasksMax = 100;
 
@@ -39,7 +42,7 @@ export async function printVersion(
 }
 
 /**
- * Candidates for the last of the words, one per line; see `candidatesFor`.
+ * Prints the candidates for the last word, one per line; see `candidatesFor`.
  * @param argv `__complete -- WORD …`
  */
 export async function complete(cli: Cli, argv: Arguments): Promise<void> {
@@ -47,16 +50,18 @@ export async function complete(cli: Cli, argv: Arguments): Promise<void> {
   if (cli.guest !== null) keepGuestCommands(program);
   const { words: fixed, live, files } = candidatesFor(program, argv.slice(2));
   const all = [...fixed, ...(live ? await liveNames(cli, live) : [])];
-  const lines = all.map(([word, meaning]) => (meaning ? `${word}\t${printable(meaning)}` : word));
+  const lines = all.map(([word, description]) =>
+    description ? `${word}\t${printable(description)}` : word,
+  );
   if (files) lines.unshift(':files');
   await cli.out.write(lines.map((line) => `${line}\n`).join(''));
 }
 
-/** What the cluster knows; nothing when it does not answer at once. */
+/** Fetches names from the cluster. Returns an empty list on error or timeout. */
 async function liveNames(cli: Cli, kind: LiveNames): Promise<readonly [string, string][]> {
-  const asked = kind === 'nodes' ? nodeNames(cli) : taskIds(cli);
-  const late = delay(liveNamesMs, [], { ref: false });
-  return Promise.race([asked.catch(() => []), late]);
+  const names = kind === 'nodes' ? nodeNames(cli) : taskIds(cli);
+  const timeout = delay(liveNamesMs, [], { ref: false });
+  return Promise.race([names.catch(() => []), timeout]);
 }
 
 async function nodeNames(cli: Cli): Promise<[string, string][]> {
@@ -67,41 +72,41 @@ async function nodeNames(cli: Cli): Promise<[string, string][]> {
 async function taskIds(cli: Cli): Promise<[string, string][]> {
   const { items } = await (await cli.client()).first('GET /tasks', {}, liveTasksMax);
   return items.flatMap(({ id, name, state, command }): [string, string][] => {
-    const meaning = `${state}: ${shellWords(command)}`;
+    const description = `${state}: ${shellWords(command)}`;
     const words = name ? [name, id] : [id];
-    return words.map((word) => [printable(word), meaning]);
+    return words.map((word) => [printable(word), description]);
   });
 }
 
-/** Names that only the cluster knows. */
+/** Kinds of names that must be fetched from the cluster. */
 type LiveNames = 'nodes' | 'tasks';
 
-/** What may stand where the cursor is. */
+/** Completions for the word at the cursor. */
 interface Candidates {
-  /** With a short meaning; empty where there is none. */
+  /** Each word with a short description, which may be empty. */
   readonly words: readonly (readonly [word: string, meaning: string])[];
   readonly live?: LiveNames;
-  /** Does the shell complete names of files here? */
+  /** Whether the shell should also complete file names. */
   readonly files: boolean;
 }
 
-const nothing: Candidates = { words: [], files: false };
-const filesHere: Candidates = { words: [], files: true };
-const fileValues = /file|folder|local|dir/;
+const noCandidates: Candidates = { words: [], files: false };
+const fileCandidates: Candidates = { words: [], files: true };
+const fileValues = /file|local|dir/;
 
 /**
- * What may stand in place of the last word, which may be empty.
- * @param words the command line so far without the program's name, the last word included
+ * Returns the candidates for the last word, which may be empty.
+ * @param words The command line so far, without the executable name and including the last word.
  */
 export function candidatesFor(program: Command, words: readonly string[]): Candidates {
   const current = words.at(-1) ?? '';
   let command = program;
   let operands = 0;
-  // bash breaks words at `=`: `--format`, `=`, `json` is the flag and its value.
+  // bash splits words at `=`, so `--format=json` arrives as `--format`, `=`, `json`.
   const earlier = words.slice(0, -1).filter((word) => word !== '=');
   for (let at = 0; at < earlier.length; at++) {
     const word = earlier[at] ?? '';
-    if (word === '--') return filesHere;
+    if (word === '--') return fileCandidates;
     if (word.startsWith('-')) {
       const option = findOption(command, word);
       const takesNext = option && (option.required || option.optional) && !word.includes('=');
@@ -112,13 +117,13 @@ export function candidatesFor(program: Command, words: readonly string[]): Candi
     }
     const next = findCommand(command, word);
     if (next && operands === 0) command = next;
-    else if (isVerbatim(command)) return filesHere;
+    else if (isVerbatim(command)) return fileCandidates;
     else operands++;
   }
   return inCommand(command, current, operands);
 }
 
-/** `run`: what follows its first argument is another program's business. */
+/** Whether the arguments after the first belong to another program, as with `run`. */
 function isVerbatim(command: Command): boolean {
   return command.registeredArguments[0]?.name() === 'command';
 }
@@ -127,7 +132,7 @@ function inCommand(command: Command, current: string, operands: number): Candida
   const equals = current.indexOf('=');
   if (current.startsWith('--') && equals > 0) {
     const option = findOption(command, current.slice(0, equals));
-    return option ? optionValues(option, current.slice(0, equals + 1)) : nothing;
+    return option ? optionValues(option, current.slice(0, equals + 1)) : noCandidates;
   }
   if (current.startsWith('-')) return { words: flagWords(command), files: false };
   if (command.commands.length > 0) {
@@ -139,10 +144,10 @@ function inCommand(command: Command, current: string, operands: number): Candida
   const declared = command.registeredArguments;
   const argument = declared[Math.min(operands, declared.length - 1)];
   const isFull = operands >= declared.length && !declared.at(-1)?.variadic;
-  return argument && !isFull ? argumentValues(argument) : nothing;
+  return argument && !isFull ? argumentValues(argument) : noCandidates;
 }
 
-/** The flags of the command, those of every command last. */
+/** The command's visible flags, with the global flags last. */
 function flagWords(command: Command): readonly [string, string][] {
   const visible = command.createHelp().visibleOptions(command);
   return visible.map((option) => [option.long ?? option.short ?? '', option.description]);
@@ -157,8 +162,8 @@ function optionValues(option: Option, prefix: string): Candidates {
   if (option.argChoices) {
     return { words: option.argChoices.map((choice) => [prefix + choice, '']), files: false };
   }
-  if (/<(node|where)>/.test(option.flags)) return { words: [], live: 'nodes', files: false };
-  return fileValues.test(option.flags) ? filesHere : nothing;
+  if (/<(node|selector)>/.test(option.flags)) return { words: [], live: 'nodes', files: false };
+  return fileValues.test(option.flags) ? fileCandidates : noCandidates;
 }
 
 function argumentValues(argument: Argument): Candidates {
@@ -168,14 +173,14 @@ function argumentValues(argument: Argument): Candidates {
   const name = argument.name();
   if (name === 'node') return { words: [], live: 'nodes', files: false };
   if (name === 'task') return { words: [], live: 'tasks', files: false };
-  return fileValues.test(name) || name === 'command' ? filesHere : nothing;
+  return fileValues.test(name) || name === 'command' ? fileCandidates : noCandidates;
 }
 
 /**
- * Scripts that ask `muster __complete` for candidates. It prints one per line, a tab and its meaning
- * after it; a first line of `:files` tells the shell to complete names of files as well.
+ * The scripts call `muster __complete`, which prints one candidate per line, followed by a tab and
+ * its description. A first line of `:files` makes the shell complete file names as well.
  */
-const bash = `# Completion of muster for bash: source <(muster completion bash)
+const bash = `# bash completion for muster: source <(muster completion bash)
 _muster() {
   local line current="\${COMP_WORDS[COMP_CWORD]}" files=
   [ "$current" = = ] && current=
@@ -193,7 +198,7 @@ complete -F _muster muster ./muster
 `;
 
 const zsh = `#compdef muster
-# Completion of muster for zsh: source <(muster completion zsh)
+# zsh completion for muster: source <(muster completion zsh)
 _muster() {
   local line files=
   local -a candidates
@@ -207,7 +212,7 @@ _muster() {
 compdef _muster muster
 `;
 
-const fish = `# Completion of muster for fish
+const fish = `# fish completion for muster
 function __muster_complete
     set -l words (commandline -opc) (commandline -ct)
     for line in ($words[1] __complete -- $words[2..-1] 2>/dev/null)

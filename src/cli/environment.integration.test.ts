@@ -1,15 +1,16 @@
+/** Tests cleanup after Ctrl-C. */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 
-const surroundings = fileURLToPath(new URL('environment.ts', import.meta.url));
+const modulePath = fileURLToPath(new URL('environment.ts', import.meta.url));
 
-/** A program that tells when its work has begun, and has to clean up. */
+/** Runs a script, sends SIGINT once it has started working, and lets it run `cleanUp`. */
 async function interrupted(cleanUp: string): Promise<{ said: string; signal: string | null }> {
   const source = `
-    import { cleaningUp } from ${JSON.stringify(surroundings)};
+    import { cleaningUp } from ${JSON.stringify(modulePath)};
     await cleaningUp(null, async (signal) => {
       console.log('at work');
       const timer = setInterval(() => {}, 1000);
@@ -29,12 +30,12 @@ async function interrupted(cleanUp: string): Promise<{ said: string; signal: str
   return { said, signal };
 }
 
-test('Ctrl-C ends the command once its work has cleaned up', async () => {
+test('Ctrl-C ends the command after it has cleaned up', async () => {
   const { said, signal } = await interrupted(`console.log('cleaned up');`);
   assert.deepEqual({ said, signal }, { said: 'at work\ncleaned up\n', signal: 'SIGINT' });
 });
 
-test('Ctrl-C ends the command also when its work does not end', async () => {
+test('Ctrl-C ends the command even if its cleanup hangs', async () => {
   const { said, signal } = await interrupted('await new Promise(() => {});');
   assert.deepEqual({ said, signal }, { said: 'at work\n', signal: 'SIGINT' });
 });

@@ -1,3 +1,7 @@
+/**
+ * The context in which a command runs: environment variables, output streams and interrupt
+ * handling.
+ */
 import { write } from 'node:fs';
 import type { Duplex } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -7,55 +11,59 @@ import type { DaemonCode } from '../daemon/cli/launch.ts';
 
 export type Environment = Readonly<Record<string, string | undefined>>;
 
-/** Where output goes, and what is known of who reads it. */
+/** An output stream and its terminal properties. */
 export interface OutputStream {
   readonly isTTY?: boolean;
-  /** Of a terminal. */
+  /** Terminal width. */
   readonly columns?: number;
-  /** @param done when the bytes have left, or never will */
+  /** @param done Called when the bytes have been written or the write has failed. */
   write(data: string | Uint8Array, done: (error?: Error | null) => void): unknown;
 }
 
-/** Somebody elsewhere whose command line runs in this process: nothing of this machine is theirs. */
+/** A remote caller whose command runs in this process, without access to the local machine. */
 export interface Guest {
-  /** A new connection to the API, on which the guest is known. */
+  /** Opens an API connection that is authenticated as the caller. */
   connect(): Duplex;
-  /** Calls back when they press Ctrl-C, or are gone. Returns how to stop that. */
+  /**
+   * Calls `interrupt` when the caller presses Ctrl-C or disconnects. Returns an unsubscribe
+   * function.
+   */
   onInterrupt(interrupt: () => void): () => void;
 }
 
-/** What a command line runs in. */
+/** The context in which a command line runs. */
 export interface CliContext {
   readonly env: Environment;
   readonly stdout: OutputStream;
   readonly stderr: OutputStream;
-  /** Null: this process is that of the person who typed it. */
+  /** The remote caller, or null if the command runs in the user's own process. */
   readonly guest: Guest | null;
-  /** Null: no node can be started, restored or examined here. */
+  /** Null if commands may not start, restore or inspect a local node. */
   readonly daemonCode: DaemonCode | null;
 }
 
 const signals = ['SIGINT', 'SIGTERM'] as const;
 
-/** How long work may take to remove what it has half done. */
+/** Time allowed for cleaning up after an interrupt. */
 const cleanUpMsMax = 2000;
 
-/** The process that was started for one command line. */
+/** Returns the context of the current process. */
 export function ownProcess(daemonCode: DaemonCode): CliContext {
-  const stdout = ownOutput('stdout', 1);
-  const stderr = ownOutput('stderr', 2);
+  const stdout = directOutput('stdout', 1);
+  const stderr = directOutput('stderr', 2);
   return { env: process.env, stdout, stderr, guest: null, daemonCode };
 }
 
 const writeOnce = promisify(write);
-/** How long is waited for a reader whose pipe is full, and does not wait itself. */
-const fullMs = 10;
+/** Retry delay when a non-blocking pipe is full (EAGAIN). */
+const pipeFullRetryMs = 10;
 
 /**
- * Written by the system itself, and `done` when it has taken all. The runtime's own writer says so while a
- * piece still waits for a slow reader, who would lose it with the end of the command.
+ * Writes with write(2) and calls `done` once the kernel has accepted every byte. The runtime's
+ * stream calls back while data is still buffered for a slow reader, and that data would be lost on
+ * exit.
  */
-function ownOutput(name: 'stdout' | 'stderr', descriptor: number): OutputStream {
+function directOutput(name: 'stdout' | 'stderr', descriptor: number): OutputStream {
   let last = Promise.resolve();
   const writeAll = async (bytes: Uint8Array) => {
     for (let at = 0; at < bytes.length; ) {
@@ -63,7 +71,7 @@ function ownOutput(name: 'stdout' | 'stderr', descriptor: number): OutputStream 
         at += (await writeOnce(descriptor, bytes, at)).bytesWritten;
       } catch (error) {
         if (!(error instanceof Error && 'code' in error && error.code === 'EAGAIN')) throw error;
-        await delay(fullMs);
+        await delay(pipeFullRetryMs);
       }
     }
   };
@@ -80,10 +88,7 @@ function ownOutput(name: 'stdout' | 'stderr', descriptor: number): OutputStream 
   };
 }
 
-/**
- * From now on Ctrl-C does not end the command by itself, but calls back, each time.
- * Returns how to stop that.
- */
+/** Calls `interrupt` on every Ctrl-C instead of exiting. Returns an unsubscribe function. */
 export function onInterrupt(
   guest: Guest | null,
   interrupt: (signal: NodeJS.Signals) => void,
@@ -98,24 +103,24 @@ export function onInterrupt(
 }
 
 /**
- * Ctrl-C ends the command as ever, but first `work` is told, and removes what it has half done. Of a guest it
- * cuts the connections, which `work` notices by itself.
+ * Runs `work` and, on Ctrl-C, aborts its signal so that it can clean up before the process exits.
+ * For a remote caller, Ctrl-C closes the connections instead, which makes `work` fail.
  */
 export function cleaningUp<T>(
   guest: Guest | null,
   work: (signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
-  const ending = new AbortController();
-  if (guest !== null) return work(ending.signal);
+  const controller = new AbortController();
+  if (guest !== null) return work(controller.signal);
   const release = onInterrupt(null, (signal) => {
-    // A second one ends it at once.
+    // A second Ctrl-C exits immediately.
     release();
-    ending.abort();
+    controller.abort();
     const end = () => process.kill(process.pid, signal);
     setTimeout(end, cleanUpMsMax);
     done.then(end, end);
   });
-  const done = work(ending.signal);
-  const unlessEnding = () => (ending.signal.aborted ? new Promise<never>(() => {}) : done);
-  return done.then(unlessEnding, unlessEnding).finally(release);
+  const done = work(controller.signal);
+  const hangIfAborted = () => (controller.signal.aborted ? new Promise<never>(() => {}) : done);
+  return done.then(hangIfAborted, hangIfAborted).finally(release);
 }

@@ -1,8 +1,9 @@
+/** Resolves a command-line argument to a job array. */
 import type { MusterClient } from '../client/muster-client.ts';
 import { MusterError } from '../lib/errors.ts';
 import { elementOf, isGroupId, isTaskId } from '../lib/ids.ts';
 
-/** The group that a text means: by its id, the name of its tasks, or as the last of one's own; null: none. */
+/** Returns the ID of the job array that `text` refers to (by ID, task name or `@last`), or null. */
 export async function groupMeant(client: MusterClient, text: string): Promise<string | null> {
   if (isGroupId(text)) return text;
   if (isTaskId(text) || elementOf(text) !== null) return null;
@@ -10,7 +11,7 @@ export async function groupMeant(client: MusterClient, text: string): Promise<st
     const { group, name } = await client.request('GET /tasks/:id', { id: text });
     return text === '@last' || text === name ? group : null;
   } catch (error) {
-    // Whoever asks for the task says so better.
+    // The caller falls back to looking up a task, which reports a better error.
     if (error instanceof MusterError && error.code !== 'UNAVAILABLE') return null;
     throw error;
   }

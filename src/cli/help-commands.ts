@@ -1,29 +1,30 @@
+/** Command definitions for shell completion, the MCP server and version information. */
 import { Argument } from 'commander';
 import { leaf, type MusterCommand, type Run } from './command.ts';
 
-/** What helps at the prompt, and assistants: `completion`, `mcp` and `version`. */
+/** Defines `completion`, `mcp` and `version`. */
 export function define(program: MusterCommand, run: Run): void {
   const actions = () => import('./completion.ts');
 
-  leaf(program, 'completion', 'print a script that completes commands with the Tab key', [
+  leaf(program, 'completion', 'print a shell completion script', [
     ['source <(muster completion bash)', 'in ~/.bashrc'],
     ['source <(muster completion zsh)', 'in ~/.zshrc, after compinit'],
-    ['muster completion fish > ~/.config/fish/completions/muster.fish', 'once'],
+    ['muster completion fish > ~/.config/fish/completions/muster.fish', 'run once'],
   ])
     .addArgument(new Argument('<shell>').choices(['bash', 'zsh', 'fish']))
     .action(run(async () => (await actions()).printCompletion));
 
-  leaf(program, 'mcp', 'serve an AI assistant on stdin and stdout (Model Context Protocol)', [
-    ['claude mcp add muster -- muster mcp', 'in an assistant; see docs/guides/mcp.md for others'],
-    ['muster mcp --read-only', 'it sees everything and changes nothing'],
+  leaf(program, 'mcp', 'run a Model Context Protocol (MCP) server on stdin and stdout', [
+    ['claude mcp add muster -- muster mcp', 'see docs/guides/mcp.md for other assistants'],
+    ['muster mcp --read-only', 'do not let the assistant make changes'],
   ])
-    .option('--read-only', 'offer only what changes nothing')
+    .option('--read-only', 'offer only read-only tools')
     .action(run(async () => (await import('../mcp/cli.ts')).serveMcp));
 
   leaf(program, 'version', 'show the version', [
-    ['muster version', 'of Muster and of Bun, which runs it'],
-    ['muster version --licenses', 'of everything that is in it'],
+    ['muster version', 'the Muster and Bun versions'],
+    ['muster version --licenses', 'third-party licences'],
   ])
-    .option('--licenses', 'print the licences of what Muster is built of')
+    .option('--licenses', 'print the licences of bundled third-party software')
     .guestAction(run(async () => (await actions()).printVersion));
 }

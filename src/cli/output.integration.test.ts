@@ -1,9 +1,10 @@
+/** Tests that task output is sanitised for terminals only. */
 import assert from 'node:assert/strict';
 import { Writable } from 'node:stream';
 import { test } from 'node:test';
 import { Output } from './output.ts';
 
-async function shown(isTTY: boolean, pieces: readonly string[]): Promise<string> {
+async function shown(isTTY: boolean, chunks: readonly string[]): Promise<string> {
   let all = '';
   const stream = new Writable({
     write(data: Buffer, _encoding, done) {
@@ -12,16 +13,17 @@ async function shown(isTTY: boolean, pieces: readonly string[]): Promise<string>
     },
   });
   const output = new Output(Object.assign(stream, { isTTY }), true);
-  for (const piece of pieces) await output.writeOfTask(Buffer.from(piece, 'latin1'));
+  for (const chunk of chunks) await output.writeOfTask(Buffer.from(chunk, 'latin1'));
   return all;
 }
 
 const latin1 = (text: string) => Buffer.from(text).toString('latin1');
 
-test('a terminal gets text and colours of a task, and none of its orders', async () => {
+test('a terminal receives a task’s text and colours, but no other escape sequences', async () => {
   const harmless = latin1('50 %\r\x1b[31;1mröd\x1b[0m\tdone\x1b[K\n');
   assert.equal(await shown(true, [harmless]), harmless);
-  // The clipboard, the title, a question whose answer is typed into the shell, lines above, a short ESC [.
+  // Set clipboard, set title, query cursor position (the reply is typed into the shell), cursor up,
+  // 8-bit CSI.
   const hostile = [
     '\x1b]52;c;cm0=\x07',
     '\x1b]0;root\x1b\\',
@@ -29,7 +31,7 @@ test('a terminal gets text and colours of a task, and none of its orders', async
     '\x1b[2A',
     latin1('\x9b6n'),
   ];
-  const seen = [
+  const escaped = [
     '\\x1b]52;c;cm0=\\x07',
     '\\x1b]0;root\\x1b\\',
     '\\x1b[6n',
@@ -38,14 +40,14 @@ test('a terminal gets text and colours of a task, and none of its orders', async
     '\\x07[m',
   ];
   for (const [at, text] of hostile.entries()) {
-    assert.equal(await shown(true, [text, '.']), `${seen[at]}.`);
-    // However it is cut.
-    assert.equal(await shown(true, [...text.split(''), '.']), `${seen[at]}.`);
+    assert.equal(await shown(true, [text, '.']), `${escaped[at]}.`);
+    // The result does not depend on chunk boundaries.
+    assert.equal(await shown(true, [...text.split(''), '.']), `${escaped[at]}.`);
   }
   assert.equal(await shown(true, harmless.split('')), harmless);
 });
 
-test('files and pipes get every byte of a task', async () => {
+test('files and pipes receive a task’s output unchanged', async () => {
   const bytes = '\x1b]52;c;cm0=\x07\xff\x00\x9b';
   assert.equal(await shown(false, [bytes]), bytes);
 });

@@ -1,10 +1,13 @@
+/** Writing to stdout and stderr: backpressure, colours and sanitising of task output. */
 import { MusterError } from '../lib/errors.ts';
 import { printable } from '../lib/printable.ts';
 import type { OutputStream } from './environment.ts';
 
-/** Our output cannot be written any more, which ends the command. */
+/** Thrown when the output can no longer be written. It ends the command. */
 export class OutputClosed extends Error {
-  /** Undefined when its reader went away (`muster … | head`): that is no failure, and ends in silence. */
+  /**
+   * Undefined if the reader closed the pipe (`muster … | head`); the command then exits silently.
+   */
   readonly failure: MusterError | undefined;
 
   constructor(failure?: MusterError) {
@@ -14,24 +17,26 @@ export class OutputClosed extends Error {
   }
 }
 
-/** Any control character, and what stands behind it if it is ESC and begins a colour or "clear this line". */
+/**
+ * Matches a control character, plus the rest of a colour (SGR) or erase-line sequence after ESC.
+ */
 const controls = /\p{Cc}(\[[\d;:]{0,40}[mK])?/gu;
-/** What follows ESC while it may still become one of these. */
-const halfColour = /^(\[[\d;:]{0,40})?$/;
+/** Matches an incomplete colour or erase-line sequence after ESC. */
+const partialSequence = /^(\[[\d;:]{0,40})?$/;
 
-function harmless(found: string, colour = ''): string {
+function sanitise(found: string, colour = ''): string {
   const [control = ''] = found;
   if ('\b\t\n\r'.includes(control) || (control === '\x1b' && colour !== '')) return found;
   return printable(control) + colour;
 }
 
-/** stdout or stderr: waits for slow readers, and knows whether a person looks at it. */
+/** Wraps stdout or stderr, with backpressure and terminal detection. */
 export class Output {
   readonly #stream: OutputStream;
-  /** May it be coloured? */
+  /** Whether colour is enabled. */
   readonly color: boolean;
   readonly #decoder = new TextDecoder();
-  #cut = '';
+  #pendingEscape = '';
 
   constructor(stream: OutputStream, color: boolean) {
     this.#stream = stream;
@@ -42,12 +47,12 @@ export class Output {
     return this.#stream.isTTY ?? false;
   }
 
-  /** Columns of the terminal; undefined when it is none. */
+  /** Terminal width, or undefined if the stream is not a terminal. */
   get columns(): number | undefined {
     return this.isTty ? this.#stream.columns : undefined;
   }
 
-  /** Resolves when the bytes have left. Rejects with OutputClosed. */
+  /** Resolves when the bytes have been written. Rejects with OutputClosed. */
   async write(data: string | Uint8Array): Promise<void> {
     if (data.length === 0) return;
     await new Promise<void>((resolve, reject) => {
@@ -56,16 +61,19 @@ export class Output {
   }
 
   /**
-   * What a task has written. Files and pipes get every byte. A terminal would also obey it, and fill the
-   * clipboard, or type an answer into the shell: it gets text and colours, and sees the rest as `\x1b`.
+   * Writes a task's output. Files and pipes receive it unchanged. A terminal receives only text and
+   * colours; other escape sequences are shown as `\x1b`, because they could set the clipboard or
+   * inject input into the shell.
    */
   async writeOfTask(bytes: Uint8Array): Promise<void> {
     if (!this.isTty) return await this.write(bytes);
-    const text = this.#cut + this.#decoder.decode(bytes, { stream: true });
+    const text = this.#pendingEscape + this.#decoder.decode(bytes, { stream: true });
     const escape = text.lastIndexOf('\x1b');
-    const isCut = escape >= 0 && halfColour.test(text.slice(escape + 1));
-    this.#cut = isCut ? text.slice(escape) : '';
-    await this.write(text.slice(0, text.length - this.#cut.length).replace(controls, harmless));
+    const isPartial = escape >= 0 && partialSequence.test(text.slice(escape + 1));
+    this.#pendingEscape = isPartial ? text.slice(escape) : '';
+    await this.write(
+      text.slice(0, text.length - this.#pendingEscape.length).replace(controls, sanitise),
+    );
   }
 }
 
@@ -73,21 +81,17 @@ function closedBy(error: Error): OutputClosed {
   const code = 'code' in error ? error.code : '';
   if (code === 'EPIPE' || code === 'ERR_STREAM_DESTROYED') return new OutputClosed();
   return new OutputClosed(
-    new MusterError(
-      code === 'ENOSPC' ? 'STORAGE_FULL' : 'INTERNAL',
-      'the output cannot be written',
-      {
-        details: error.message,
-        suggestion: 'see where it is redirected to',
-      },
-    ),
+    new MusterError(code === 'ENOSPC' ? 'STORAGE_FULL' : 'INTERNAL', 'cannot write the output', {
+      details: error.message,
+      suggestion: 'check the file or device that the output is redirected to',
+    }),
   );
 }
 
-/** What a colour means; it never says anything that a word beside it does not. */
+/** The meaning of a colour. Colour is never the only indicator: the text conveys the same. */
 export type Tone = 'plain' | 'ok' | 'warning' | 'danger' | 'off' | 'strong';
 
-/** ECMA-48: what begins and ends green, yellow, red, grey and bold. */
+/** ECMA-48 codes that start and end green, yellow, red, grey and bold. */
 const colours: Readonly<Record<Exclude<Tone, 'plain'>, readonly [begin: number, end: number]>> = {
   ok: [32, 39],
   warning: [33, 39],
@@ -96,7 +100,7 @@ const colours: Readonly<Record<Exclude<Tone, 'plain'>, readonly [begin: number, 
   strong: [1, 22],
 };
 
-/** Gives a text the colour of its meaning, where there are colours. */
+/** Colours text by tone, if colour is enabled. */
 export type Paint = (tone: Tone, text: string) => string;
 
 export function painter({ color }: Pick<Output, 'color'>): Paint {

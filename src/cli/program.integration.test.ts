@@ -1,3 +1,4 @@
+/** Checks naming conventions and lazy loading across the whole command tree. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Command } from 'commander';
@@ -35,14 +36,14 @@ test('every listed command shows examples of itself', async () => {
   }
 });
 
-test('no flag of a command takes the place of a global one, and none is declared twice', async () => {
+test('no command shadows a global flag or declares a flag twice', async () => {
   for (const command of await allCommands()) {
     const names = command.options.flatMap(({ short, long }) => [short, long]).filter(Boolean);
     assert.equal(new Set(names).size, names.length, command.name());
   }
 });
 
-test('a command line loads the file of its command alone, any other line all of them', async () => {
+test('a known command loads only its own module; anything else loads all modules', async () => {
   const all = (await buildProgram(run)).commands.map((command) => command.name());
   assert.deepEqual(
     all,
@@ -63,7 +64,7 @@ test('a command line loads the file of its command alone, any other line all of 
   }
 });
 
-test('every noun uses the verbs create, list, show and remove', async () => {
+test('every command group uses the verbs create, list, show and remove', async () => {
   const synonyms = {
     create: ['add', 'new', 'make', 'alloc'],
     list: ['ls', 'ps'],

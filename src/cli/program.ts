@@ -1,27 +1,32 @@
+/** Builds the command tree from the features' command definitions, which are loaded on demand. */
 import { type Command, Help } from 'commander';
 import { addGlobalOptions, MusterCommand, type Run } from './command.ts';
 
-interface Described {
+interface CommandModule {
   define(program: MusterCommand, run: Run): void;
 }
 
-/** The files that describe commands: under which heading, which commands. */
+/** The modules that define commands, each with its help heading and its top-level command names. */
 export const files: readonly (readonly [
   heading: string,
   commands: string,
-  load: () => Promise<Described>,
+  load: () => Promise<CommandModule>,
 ])[] = [
-  ['Work:', 'run plan', () => import('../tasks/cli/run-commands.ts')],
-  ['Work:', 'map submit schedules groups', () => import('../tasks/arrays/cli/commands.ts')],
+  ['Workloads:', 'run plan', () => import('../tasks/cli/run-commands.ts')],
+  ['Workloads:', 'map submit schedules groups', () => import('../tasks/arrays/cli/commands.ts')],
   [
-    'Work:',
+    'Workloads:',
     'tasks ps show wait stop cancel retry why fetch prune',
     () => import('../tasks/cli/commands.ts'),
   ],
-  ['Work:', 'deploy forward services', () => import('../services/cli/commands.ts')],
-  ['Work:', 'secrets volumes certificates', () => import('../services/cli/storage-commands.ts')],
-  ['Work:', 'mem', () => import('../memory/cli/commands.ts')],
-  ['Work:', 'attach shell', () => import('../tasks/terminals/cli/commands.ts')],
+  ['Workloads:', 'deploy forward services', () => import('../services/cli/commands.ts')],
+  [
+    'Workloads:',
+    'secrets volumes certificates',
+    () => import('../services/cli/storage-commands.ts'),
+  ],
+  ['Workloads:', 'mem', () => import('../memory/cli/commands.ts')],
+  ['Workloads:', 'attach shell', () => import('../tasks/terminals/cli/commands.ts')],
   [
     'Cluster:',
     'status network members events logs doctor backup restore config',
@@ -50,51 +55,52 @@ export const files: readonly (readonly [
   ['Help:', 'completion mcp version', () => import('./help-commands.ts')],
 ];
 
-const after = `
-Start with:
-  muster up                    # this machine becomes a cluster of one
-  muster run -- uname -a       # run something on it
-  muster nodes invite          # let another machine join
-  muster lab                   # or try three nodes on this machine
+const helpFooter = `
+Getting started:
+  muster up                    # start a single-node cluster on this machine
+  muster run -- uname -a       # run a command on the cluster
+  muster nodes invite          # add another machine
+  muster lab                   # or try a three-node cluster on this machine
 
-'muster COMMAND --help' has examples for every command.
+Run 'muster COMMAND --help' for a command's flags and examples.
 
-Environment:
-  MUSTER_HOME      folder with the state of the node here
-  MUSTER_SERVER    address of a node elsewhere, e.g. https://192.168.1.10:7443
-  MUSTER_API_KEY   key for it, made there with: muster keys create
-  MUSTER_CA_FILE   CA to trust instead of the one that the key names
-  NO_COLOR         no colours
+Environment variables:
+  MUSTER_HOME      data directory of the local node
+  MUSTER_SERVER    address of a remote node, e.g. https://192.168.1.10:7443
+  MUSTER_API_KEY   API key for that node; create one with: muster keys create
+  MUSTER_CA_FILE   CA certificate to trust instead of the one pinned by the API key
+  NO_COLOR         disable colour
 
-Exit codes: 0 ok, 1 failed, 2 usage, 3 configuration, 4 network, 5 sign-in, 6 not found,
-7 not permitted, 8 timeout. 'muster run' ends with the exit code of the command.`;
+Exit codes: 0 ok, 1 failed, 2 usage, 3 configuration, 4 network, 5 authentication, 6 not found,
+7 permission denied, 8 timeout. 'muster run' exits with the exit code of the command.`;
 
 /**
- * The command tree, or as much of it as one command line needs. Handlers are loaded when they are run.
- * @param argv of a command line; where its first word is no command, and without one, the tree is whole
+ * Builds the part of the command tree that a command line needs. Handlers are loaded when they run.
+ * @param argv The command line. If it is empty or does not start with a command, the whole tree is
+ *   built.
  */
 export async function buildProgram(run: Run, argv: readonly string[] = []): Promise<Command> {
   const program = new MusterCommand('muster')
-    .description('One cluster out of the machines you already have.')
+    .description('Turn the machines you already have into one cluster.')
     .usage('[flags] <command> [arguments]')
-    .addHelpText('after', after)
+    .addHelpText('after', helpFooter)
     .configureHelp({ subcommandTerm: commandTerm, commandUsage })
     .enablePositionalOptions();
 
   const [word = ''] = argv;
-  const own = files.filter(([, commands]) => commands.split(' ').includes(word));
-  for (const [heading, , load] of own.length > 0 ? own : files) {
+  const matching = files.filter(([, commands]) => commands.split(' ').includes(word));
+  for (const [heading, , load] of matching.length > 0 ? matching : files) {
     const { define } = await load();
     define(program.commandsGroup(heading), run);
   }
   program.commandsGroup('Help:');
-  program.helpCommand('help [command]', 'show the help of a command');
+  program.helpCommand('help [command]', 'show help for a command');
   program.option('-V, --version', 'show the version');
   addGlobalOptions(program);
   return program;
 }
 
-/** A command in a list of commands: its name and arguments. */
+/** Formats a command's name and arguments for a command list. */
 function commandTerm(command: Command): string {
   const names = command.registeredArguments.map((argument) => {
     const name = argument.name() + (argument.variadic ? '...' : '');

@@ -1,3 +1,4 @@
+/** Progress bars on stderr. */
 import { formatDuration } from '../lib/duration.ts';
 import { formatSize } from '../lib/size.ts';
 import type { Cli } from './cli.ts';
@@ -6,7 +7,7 @@ import { truncateText } from './render/text-width.ts';
 const redrawMs = 100;
 const barWidth = 24;
 const clearLine = '\r\x1b[K';
-/** Transfers up to this size are over before anybody looks. */
+/** Transfers up to this size finish too quickly to need a progress bar. */
 const quietBytesMax = 1 << 20;
 
 export interface ProgressState {
@@ -14,7 +15,7 @@ export interface ProgressState {
   readonly done: number;
   readonly total: number;
   readonly elapsedMs: number;
-  /** How an amount is written. */
+  /** Formats an amount. */
   readonly unit: (amount: number) => string;
 }
 
@@ -32,13 +33,13 @@ export function progressLine(state: ProgressState, width: number): string {
 
 export interface Progress {
   add(amount: number): void;
-  /** Takes the bar away. */
+  /** Erases the bar. */
   end(): Promise<void>;
 }
 
 const silent: Progress = { add: () => {}, end: async () => {} };
 
-/** A bar on stderr, where a person looks at it. */
+/** Shows a progress bar if stderr is a terminal and `--quiet` is not set. */
 export function showProgress(
   cli: Cli,
   label: string,
@@ -58,14 +59,14 @@ export function showProgress(
       drawnAt = now;
       const state = { label, done, total, elapsedMs: now - startedAt, unit };
       const line = progressLine(state, (err.columns ?? 80) - 1);
-      // A terminal that is gone ends the command at its next output.
+      // If the terminal has closed, the command's next write reports it.
       err.write(clearLine + line).catch(() => {});
     },
     end: () => err.write(clearLine),
   };
 }
 
-/** A bar for bytes that are sent or fetched; none for small amounts. */
+/** Shows a progress bar for an upload or download, unless it is small. */
 export function showTransfer(cli: Cli, label: string, totalBytes: number): Progress {
   return totalBytes > quietBytesMax ? showProgress(cli, label, totalBytes, formatSize) : silent;
 }

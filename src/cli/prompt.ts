@@ -1,17 +1,18 @@
+/** Interactive prompts, and reading of passwords, secrets and files. */
 import { createReadStream } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { MusterError, toMusterError } from '../lib/errors.ts';
 import { limits } from '../lib/limits.ts';
 import type { Cli } from './cli.ts';
 
-/** Can a person be asked here? */
+/** Whether the command is interactive, so that it can prompt the user. */
 export function isAttended(cli: Cli): boolean {
   return cli.guest === null && process.stdin.isTTY && cli.err.isTty;
 }
 
-/** Asks a person, on stderr. Ctrl-C, the end of the input and `signal` are an empty answer. */
+/** Prompts on stderr. Returns an empty string on Ctrl-C, end of input or abort. */
 export async function ask(question: string, signal?: AbortSignal): Promise<string> {
-  // Most commands that could ask do not.
+  // Loaded lazily because most invocations never prompt.
   const { createInterface } = await import('node:readline/promises');
   const terminal = createInterface({ input: process.stdin, output: process.stderr });
   const closed = new Promise<string>((resolve) => terminal.once('close', () => resolve('')));
@@ -22,40 +23,45 @@ export async function ask(question: string, signal?: AbortSignal): Promise<strin
 }
 
 /**
- * Asks a person for a yes. Where nobody can be asked, the answer is `unattended`.
- * @param question without the `[y/N]`
+ * Prompts for confirmation. Returns `unattended` if the command is not interactive.
+ * @param question The prompt, without `[y/N]`.
  */
 export async function confirm(cli: Cli, question: string, unattended: boolean): Promise<boolean> {
   if (!isAttended(cli)) return unattended;
   if (/^(y|yes)$/i.test(await ask(`${question} [y/N] `))) return true;
-  await cli.note('nothing was done');
+  await cli.note('cancelled; no changes were made');
   return false;
 }
 
-/** Is what was said just now to be done? Rejects with INVALID_ARGUMENT where nobody can be asked. */
+/**
+ * Confirms the action that was just described. Rejects with INVALID_ARGUMENT if not interactive.
+ */
 export async function isWanted(cli: Cli, why: string): Promise<boolean> {
   if (!isAttended(cli)) {
     throw new MusterError('INVALID_ARGUMENT', why, {
-      details: 'nobody can be asked here',
-      suggestion: 'add --yes to do it without asking',
+      details: 'cannot prompt for confirmation without a terminal',
+      suggestion: 'pass --yes to skip the confirmation',
     });
   }
-  return await confirm(cli, 'Do that?', false);
+  return await confirm(cli, 'Continue?', false);
 }
 
 /**
- * A file that somebody has named.
- * @param what to call it where it cannot be read: then it rejects with INVALID_ARGUMENT
+ * Reads a file named on the command line. Rejects with INVALID_ARGUMENT if it cannot be read.
+ * @param what How the error refers to the file.
  */
 export async function readGiven(path: string, what = path): Promise<Buffer> {
   return await readFile(path).catch((error: unknown) => {
-    throw new MusterError('INVALID_ARGUMENT', `${what} cannot be read`, {
+    throw new MusterError('INVALID_ARGUMENT', `cannot read ${what}`, {
       details: toMusterError(error).details ?? path,
     });
   });
 }
 
-/** To its end. It stays open: else the next file would have its number, and be closed in its place. */
+/**
+ * Reads all of stdin. Leaves descriptor 0 open, or the next file would reuse it and be closed
+ * instead.
+ */
 export async function readStdin(): Promise<Buffer> {
   // A stream without an encoding yields buffers.
   const stdin = createReadStream('', { fd: 0, autoClose: false }) as AsyncIterable<Buffer>;
@@ -65,85 +71,84 @@ export async function readStdin(): Promise<Buffer> {
 const bytesMax = 4096;
 
 /**
- * A new password: typed twice where somebody sits at a terminal, else the first line of stdin. Never from the
- * command line, where every user of the machine could read it. Rejects with INVALID_ARGUMENT.
+ * Reads a new password: typed twice at a terminal, otherwise from the first line of stdin. It is
+ * never taken from the command line, which other users can see. Rejects with INVALID_ARGUMENT.
  */
 export async function readNewPassword(cli: Cli): Promise<string> {
   if (!isAttended(cli)) return (await readLines(1))[0];
-  const [password = '', again = ''] = await typeSecrets(['New password: ', 'The same again: ']);
-  return sameTwice(password, again);
+  const [password = '', again = ''] = await promptHidden(['New password: ', 'Confirm password: ']);
+  return requireMatch(password, again);
 }
 
-/** The same for one's own account, with what the password is now: asked for first, or on the first line. */
+/** Like `readNewPassword`, but first reads the current password (from the first line of stdin). */
 export async function readOwnPassword(cli: Cli): Promise<{ current: string; password: string }> {
   if (!isAttended(cli)) {
     const [current, password = ''] = await readLines(2);
     return { current, password };
   }
-  const questions = ['Current password: ', 'New password: ', 'The same again: '];
-  const [current = '', password = '', again = ''] = await typeSecrets(questions);
-  return { current, password: sameTwice(password, again) };
+  const questions = ['Current password: ', 'New password: ', 'Confirm password: '];
+  const [current = '', password = '', again = ''] = await promptHidden(questions);
+  return { current, password: requireMatch(password, again) };
 }
 
 /**
- * A secret: typed where somebody sits at a terminal, else all of stdin but its last line end.
- * @param command that asks for it
+ * Reads a secret: typed at a terminal, otherwise all of stdin without the final newline.
+ * @param command The command line to show in the error's suggestion.
  */
 export async function readSecret(cli: Cli, name: string, command: string): Promise<string> {
-  const [text = ''] = isAttended(cli) ? await typeSecrets([`${name}: `]) : [await readAll()];
+  const [text = ''] = isAttended(cli) ? await promptHidden([`${name}: `]) : [await readAll()];
   const value = text.replace(/\r?\n$/, '');
   if (value !== '') return value;
-  throw new MusterError('INVALID_ARGUMENT', 'there is no value on stdin', {
-    suggestion: `run it at a terminal, or send the value on stdin: ${command} < FILE`,
+  throw new MusterError('INVALID_ARGUMENT', 'no value on stdin', {
+    suggestion: `run the command in a terminal, or pass the value on stdin: ${command} < FILE`,
   });
 }
 
 async function readAll(): Promise<string> {
-  const pieces: Buffer[] = [];
+  const chunks: Buffer[] = [];
   let bytes = 0;
-  for await (const piece of process.stdin) {
+  for await (const chunk of process.stdin) {
     // A stream without an encoding yields buffers.
-    pieces.push(piece as Buffer);
-    bytes += pieces.at(-1)?.length ?? 0;
-    // The node says that it is too much.
+    chunks.push(chunk as Buffer);
+    bytes += chunks.at(-1)?.length ?? 0;
+    // Stop reading; the node rejects the oversized value.
     if (bytes > 2 * limits.secretBytesMax) break;
   }
-  return Buffer.concat(pieces).toString();
+  return Buffer.concat(chunks).toString();
 }
 
-function sameTwice(password: string, again: string): string {
+function requireMatch(password: string, again: string): string {
   if (password === again) return password;
-  throw new MusterError('INVALID_ARGUMENT', 'the two passwords are not the same');
+  throw new MusterError('INVALID_ARGUMENT', 'the passwords do not match');
 }
 
 async function readLines(count: 1 | 2): Promise<[string, ...string[]]> {
   let read = '';
   process.stdin.setEncoding('utf8');
-  for await (const piece of process.stdin) {
-    read += String(piece);
+  for await (const chunk of process.stdin) {
+    read += String(chunk);
     if (read.split('\n').length > count || read.length > bytesMax) break;
   }
   const [first = '', ...rest] = read.slice(0, bytesMax).split(/\r?\n/, count);
   if (![first, ...rest].includes('') && rest.length === count - 1) return [first, ...rest];
-  const what = count === 1 ? 'there is no password' : 'there are not two passwords';
-  const lines =
-    count === 1 ? 'the password' : 'the current password, and the new one on a line of its own,';
+  const what = count === 1 ? 'expected a password' : 'expected two passwords';
+  const lines = count === 1 ? 'the password' : 'the current and new passwords on separate lines';
   throw new MusterError('INVALID_ARGUMENT', `${what} on stdin`, {
-    suggestion: `run it at a terminal, or send ${lines} on stdin: < FILE`,
+    suggestion: `run the command in a terminal, or pass ${lines} on stdin: < FILE`,
   });
 }
 
-/** Asks on stderr, and shows nothing of what is typed. */
-async function typeSecrets(questions: readonly string[]): Promise<readonly string[]> {
+/** Prompts on stderr and reads the answers without echo. */
+async function promptHidden(questions: readonly string[]): Promise<readonly string[]> {
   const { stdin, stderr } = process;
-  // Before the first question is seen, so that the terminal shows nothing of a quick answer.
+  // Disable echo before the first prompt appears, so that fast typing is not shown.
   stdin.setRawMode(true);
   stdin.setEncoding('utf8');
   try {
     const typed: string[] = [];
     for (const question of questions) {
       stderr.write(question);
-      typed.push(await typeLine(stdin));
+      typed.push(await readRawLine(stdin));
       stderr.write('\n');
     }
     return typed;
@@ -153,8 +158,8 @@ async function typeSecrets(questions: readonly string[]): Promise<readonly strin
   }
 }
 
-/** The end of the input is an empty answer; Ctrl-C ends the command. */
-async function typeLine(stdin: NodeJS.ReadStream): Promise<string> {
+/** Reads one line in raw mode. Ctrl-D returns an empty string; Ctrl-C ends the command. */
+async function readRawLine(stdin: NodeJS.ReadStream): Promise<string> {
   let typed = '';
   for await (const characters of stdin.iterator({ destroyOnReturn: false })) {
     for (const character of String(characters)) {

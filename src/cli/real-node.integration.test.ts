@@ -1,3 +1,4 @@
+/** Tests the CLI against a real daemon, which the CLI itself starts and stops. */
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -26,16 +27,14 @@ import { attemptsElsewhere } from '../platform/store/data-directory.ts';
 import type { TaskView } from '../tasks/api/tasks.ts';
 import { askCli, type CliOptions, cliEnvironment, runCli, startCli } from './testing/run-cli.ts';
 
-/** The command line against a real daemon, started and stopped by the command line itself. */
-
 let directory = '';
 let home = '';
-/** An address of this machine that no other test uses, so that the ports can be the usual ones. */
+/** A loopback address unique to this test process, so that the default ports are free. */
 const bind = `127.21.${(process.pid >> 8) % 256}.${process.pid % 256}`;
 const upFlags = ['--detach', '--bind', bind, '--name', 'real'];
 const muster = (line: string, options: CliOptions = {}) => {
-  const isTypedAnywhere = options.cwd === undefined && options.stdin === undefined;
-  const run = isTypedAnywhere ? askCli : runCli;
+  const canRunInProcess = options.cwd === undefined && options.stdin === undefined;
+  const run = canRunInProcess ? askCli : runCli;
   return run(line.split(' '), { home, cwd: directory, ...options });
 };
 const command = (flags: string, script: string) => [
@@ -47,7 +46,7 @@ const command = (flags: string, script: string) => [
   script,
 ];
 
-/** Processes of the daemons started here. */
+/** PIDs of the daemons that these tests started. */
 const started: number[] = [];
 
 async function startNode(): Promise<string> {
@@ -73,14 +72,14 @@ after(async () => {
   await rm(directory, { recursive: true, force: true });
 });
 
-/** No test leaves a daemon behind, whatever went wrong in it. */
+/** Kills a daemon that is still running, for example after a failed test. */
 async function killLeftover(pid: number): Promise<void> {
   const isAlive = (): boolean => existsSync(`/proc/${pid}`);
   for (let tries = 0; isAlive() && tries < 40; tries++) await delay(50);
   if (isAlive()) process.kill(pid, 'SIGKILL');
 }
 
-test('a node whose disk takes no change any more is stopped all the same', {
+test('a node stops even if its disk has become read-only', {
   skip: whyNoSmallDisks,
 }, async (t) => {
   const lock = join(home, 'muster.pid');
@@ -91,13 +90,13 @@ test('a node whose disk takes no change any more is stopped all the same', {
   });
   const { code, stderr } = await muster('down --timeout 20s');
   assert.equal(code, 0, stderr);
-  assert.ok(existsSync(lock), 'it cannot be deleted');
+  assert.ok(existsSync(lock), 'the PID file could not be deleted');
 });
 
-test('a second node in the same home is refused, and who only wants one there is content', async () => {
+test('a second node in the same data directory is rejected, but up --detach is idempotent', async () => {
   const again = await runCli(['up', ...upFlags], { home });
   assert.equal(again.code, 0, again.stderr);
-  assert.match(again.stderr, /^node real is up already/);
+  assert.match(again.stderr, /^node real is already running/);
   const { code, stderr } = await runCli(['up', ...upFlags.slice(1)], { home });
   assert.equal(code, 1);
   assert.match(
@@ -106,11 +105,11 @@ test('a second node in the same home is refused, and who only wants one there is
   );
 });
 
-test('a node ends when it is told to, with hardly any file descriptors and strangers at every port', async () => {
+test('a node shuts down cleanly with a low file descriptor limit and idle connections on every port', async () => {
   const few = { home: join(directory, 'few') };
   const host = bind.replace('127.21.', '127.20.');
   const up = ['up', '--detach', '--bind', host, '--name', 'few'];
-  // One that is beyond the limit, as shells and service managers leave them.
+  // Inherit a descriptor above the limit, as happens under some shells and service managers.
   const others = Array.from({ length: 150 }, (_, index) => (index < 149 ? 'ignore' : 2));
   const shell = ['-c', 'ulimit -n 100; exec "$@"', 'sh', ...musterProgram, ...up];
   const child = spawn('sh', shell, {
@@ -119,16 +118,16 @@ test('a node ends when it is told to, with hardly any file descriptors and stran
   });
   await once(child, 'exit');
   for (const port of [7443, 7946, 7947]) {
-    const stranger = connect({ host, port });
-    stranger.on('error', () => {});
-    await once(stranger, 'connect');
+    const idleSocket = connect({ host, port });
+    idleSocket.on('error', () => {});
+    await once(idleSocket, 'connect');
   }
   assert.equal((await muster('down', few)).code, 0);
   const log = await readFile(join(few.home, 'logs', 'muster.log'), 'utf8');
   assert.doesNotMatch(log, /something kept it/);
 });
 
-test('a wrong flag of the daemon ends with 2, in the background too', async () => {
+test('an invalid daemon flag exits with 2, also with --detach', async () => {
   const other = { home: join(directory, 'other') };
   for (const detach of [[], ['--detach']]) {
     const { code, stderr } = await runCli(['up', '--http-port', '99999', ...detach], other);
@@ -137,7 +136,7 @@ test('a wrong flag of the daemon ends with 2, in the background too', async () =
   }
 });
 
-test('nodes and tasks are listed with the names that programs rely on', async () => {
+test('node and task lists have stable JSON keys', async () => {
   await muster('run -- true');
   const nodes = JSON.parse((await muster('nodes list --format json')).stdout);
   assert.equal(nodes.length, 1);
@@ -157,7 +156,7 @@ test('output, stdin and the exit code pass through unchanged', async () => {
   assert.deepEqual([...binary.stdoutBytes], [0xff, 0, 0x1b, 0x78]);
 });
 
-test('a reader that is slower than the output gets all of it', async () => {
+test('a slow reader receives all output', async () => {
   const line = [...musterProgram, 'run', '--', 'seq', '30000'].map((word) => `'${word}'`).join(' ');
   // The shell reads a byte at a time.
   const reader = 'n=0; while read -r line; do n=$((n + 1)); done; echo $n';
@@ -166,14 +165,14 @@ test('a reader that is slower than the output gets all of it', async () => {
   assert.equal(execFileSync('sh', piped, options), '30000\n');
 });
 
-test('a large output arrives whole and in order', async () => {
+test('large output arrives complete and in order', async () => {
   const { stdout } = await runCli(command('-q', 'seq 1 300000'), { home });
   const lines = stdout.split('\n');
   assert.equal(lines.length, 300_001);
   assert.ok(lines.slice(0, -1).every((line, index) => line === String(index + 1)));
 });
 
-test('the end of what a running task wrote comes without the rest', async () => {
+test('logs -n prints only the last lines of a running task', async () => {
   const script = 'seq 1 300000; echo written >&2; sleep 600';
   const id = (await runCli(command('--detach', script), { home })).stdout.trim();
   const marks = startCli(['tasks', 'logs', id, '--stderr', '--follow'], { home });
@@ -183,12 +182,12 @@ test('the end of what a running task wrote comes without the rest', async () => 
   assert.equal((await muster(`tasks cancel ${id}`)).code, 0);
 });
 
-test('a writer that never closes does not hold up a task that ended', async () => {
+test('an open stdin does not block the command after the task ends', async () => {
   const { code } = await muster('run -- true', { stdin: { open: true } });
   assert.equal(code, 0);
 });
 
-test('inputs are there, outputs come back, and only those asked for', async () => {
+test('inputs are uploaded, and only the requested outputs are downloaded', async () => {
   const cwd = join(directory, 'work');
   await mkdir(cwd);
   await writeFile(join(cwd, 'data.csv'), 'b\na\n');
@@ -200,7 +199,7 @@ test('inputs are there, outputs come back, and only those asked for', async () =
   assert.deepEqual((await readdir(cwd)).toSorted(), ['data.csv', 'out']);
 });
 
-test('outputs of a detached task are listed, and fetched later', async () => {
+test('outputs of a detached task can be listed and fetched later', async () => {
   const cwd = join(directory, 'later');
   await mkdir(cwd);
   const id = (
@@ -217,12 +216,12 @@ test('outputs of a detached task are listed, and fetched later', async () => {
   assert.match(missing.stderr, /no such output file\n[^]*Details: none\n/);
 });
 
-test('files of somebody else come into no folder that was not named for them', async () => {
+test('fetching another user’s files requires an explicit --into directory', async () => {
   const cwd = join(directory, 'careful');
   await mkdir(cwd);
   await writeFile(join(cwd, '.bashrc'), 'mine\n');
-  const made = await muster('keys create --role submitter --name other -q');
-  const env = { MUSTER_API_KEY: made.stdout.trim(), MUSTER_SERVER: `https://${bind}:7443` };
+  const created = await muster('keys create --role submitter --name other -q');
+  const env = { MUSTER_API_KEY: created.stdout.trim(), MUSTER_SERVER: `https://${bind}:7443` };
   const make = (flags: string) =>
     runCli(command(`-d -q -o .bashrc ${flags}`, 'echo theirs >.bashrc'), { cwd, env });
   for (const flags of ['--no-stdin', '--array 1-1']) {
@@ -231,18 +230,18 @@ test('files of somebody else come into no folder that was not named for them', a
     assert.equal((await muster(`tasks wait ${id}`)).code, 0, stderr);
     const refused = await muster(`fetch ${id}`, { cwd });
     assert.equal(refused.code, 2, refused.stderr);
-    assert.match(refused.stderr, /files of key:other are to go\n[^]*--into FOLDER\n/);
+    assert.match(refused.stderr, /destination for the files of key:other\n[^]*--into DIRECTORY\n/);
     assert.equal(await readFile(join(cwd, '.bashrc'), 'utf8'), 'mine\n');
     const fetched = await muster(`fetch ${id} --into ${id}`, { cwd });
     assert.equal(fetched.code, 0, fetched.stderr);
     const files = await readdir(join(cwd, id), { recursive: true });
     assert.match(files.join(' '), /\.bashrc/);
-    // Who submitted it knows what it makes.
+    // The submitter may fetch into the current directory.
     assert.equal((await runCli(['fetch', id], { cwd: join(cwd, id), env })).code, 0);
   }
 });
 
-test('nothing is pruned unasked, and outputs of just now only when that is said', async () => {
+test('prune requires confirmation, and keeps recent outputs unless --unused covers them', async () => {
   const cwd = join(directory, 'pruned');
   await mkdir(cwd);
   const begin = async (line: string) =>
@@ -254,16 +253,16 @@ test('nothing is pruned unasked, and outputs of just now only when that is said'
   const id = await begin('echo a >a');
   assert.equal((await muster(`fetch ${id} --follow`, { cwd })).code, 0);
   assert.equal(await readFile(join(cwd, 'a'), 'utf8'), 'a\n');
-  const unasked = await muster('prune --unused 0');
-  assert.equal(unasked.code, 2);
-  assert.match(unasked.stderr, /nobody can be asked here\n[^]*--yes/);
+  const unconfirmed = await muster('prune --unused 0');
+  assert.equal(unconfirmed.code, 2);
+  assert.match(unconfirmed.stderr, /cannot prompt without a terminal\n[^]*--yes/);
   assert.equal((await muster('prune --yes')).code, 0);
   assert.equal((await muster(`fetch ${id}`, { cwd })).code, 0);
   assert.equal((await muster('prune --unused 0 --yes')).code, 0);
   assert.equal((await muster(`fetch ${id}`, { cwd })).code, 6);
 });
 
-test('what a task left under another name than it was to have is fetched from its node, and deleted with it', async () => {
+test('undeclared output files can be fetched from the node and are deleted with the task', async () => {
   const cwd = join(directory, 'left');
   await mkdir(join(cwd, 'in'), { recursive: true });
   await writeFile(join(cwd, 'in/data'), 'sent along');
@@ -285,7 +284,7 @@ test('what a task left under another name than it was to have is fetched from it
   await writeFile(join(cwd, 'all/latest'), 'mine');
   const all = await muster(`fetch ${id} --into all`, { cwd });
   assert.equal(all.code, 0);
-  assert.match(all.stderr, /^muster: not fetched, .*: latest\n$/);
+  assert.match(all.stderr, /^muster: skipped files that already exist .*: latest\n$/);
   assert.equal(await readFile(join(cwd, 'all/latest'), 'utf8'), 'mine');
   const found = await readdir(join(cwd, 'all'), { recursive: true });
   assert.deepEqual(found.toSorted(), [...names, 'in', 'out'].toSorted());
@@ -302,33 +301,33 @@ test('what a task left under another name than it was to have is fetched from it
     .find(existsSync);
   assert.ok(kept);
   assert.equal((await muster(`tasks remove ${id}`)).code, 0);
-  await until('it is gone from its node', () => !existsSync(kept));
+  await until('the node has deleted the files', () => !existsSync(kept));
 });
 
-test('why a command was not started is said in words, not in those of its sandbox', async () => {
-  const answers = [
+test('a start failure is explained without exposing sandbox internals', async () => {
+  const results = [
     await muster('run --name nowhere --workdir nosuch -- ls'),
     await muster('run --name unknown-program -- ./nosuch'),
     await muster('run --name bare --isolation none -- ./nosuch'),
     await muster('run --array 1-1 -- ./nosuch'),
   ];
-  for (const { code } of answers) assert.notEqual(code, 0);
-  // Whoever reads its output later is told the same.
+  for (const { code } of results) assert.notEqual(code, 0);
+  // The task's logs show the same explanation.
   for (const name of ['nowhere', 'unknown-program', 'bare'])
-    answers.push(await muster(`logs ${name}`));
-  answers.push(await muster('logs nowhere --follow'));
-  for (const { stderr } of answers) {
+    results.push(await muster(`logs ${name}`));
+  results.push(await muster('logs nowhere --follow'));
+  for (const { stderr } of results) {
     assert.match(stderr, /could not be started: .*nosuch/);
     assert.doesNotMatch(stderr, /bwrap|runner\.sh/);
   }
 });
 
-test('a timeout ends with 8, a signal with 128 + n', async () => {
+test('a timeout exits with 8 and a signal with 128 + n', async () => {
   assert.equal((await muster('run --timeout 300ms -- sleep 60')).code, 8);
   assert.equal((await runCli(command('-q', 'kill -9 $$'), { home })).code, 137);
 });
 
-test('Ctrl-C ends the task, not only the command line', async () => {
+test('Ctrl-C cancels the task as well as the command', async () => {
   const child = startCli(command('--name interrupted', 'echo started; sleep 60'), { home });
   child.stdout?.once('data', () => child.kill('SIGINT'));
   await once(child, 'close');
@@ -338,13 +337,13 @@ test('Ctrl-C ends the task, not only the command line', async () => {
   assert.match((await muster('status')).stdout, /^TASKS .*\b\d+ cancelled$/m);
 });
 
-test('a task that can never fit is refused with the reason', async () => {
+test('an unsatisfiable task is rejected with the reason', async () => {
   const { code, stderr } = await muster('run --on nobody -- true');
   assert.equal(code, 1);
   assert.match(stderr, /Code: UNSATISFIABLE/);
 });
 
-test('tasks read the folders that are shared, and write only in caches', async (context) => {
+test('tasks can read shared directories but write only to caches', async (context) => {
   const data = await realpath(await mkdtemp(join(tmpdir(), 'cli-shared-')));
   context.after(() => rm(data, { recursive: true, force: true }));
   await chmod(data, 0o755);
@@ -364,32 +363,32 @@ test('tasks read the folders that are shared, and write only in caches', async (
   assert.equal((await muster(`run ${place} -- ls`)).code, 1);
 });
 
-test('a running task says how far it is, wherever it is listed', async () => {
+test('a running task’s progress appears in show and ps', async () => {
   const script = 'echo "40% of it" >> "$MUSTER_PROGRESS"; sleep 60';
   const id = (await runCli(command('--detach', script), { home })).stdout.trim();
   const shown = async () => (await muster(`tasks show ${id}`)).stdout;
-  await until('its progress is known', async () => /^REASON +40%/m.test(await shown()));
+  await until('progress is reported', async () => /^REASON +40%/m.test(await shown()));
   assert.match((await muster('ps')).stdout, new RegExp(`^${id.slice(0, 8)} +running 40% `, 'm'));
   assert.equal((await muster(`stop ${id}`)).code, 0);
 });
 
-test('a plan takes the flags of run, and names the node', async () => {
+test('plan accepts the flags of run and names the node', async () => {
   const planned = await runCli(
     ['plan', '--on', 'platform:linux -other', '--input', 'x', '--', 'ls'],
     {
       home,
     },
   );
-  assert.match(planned.stdout, /^it would go to real: 1 of 1 nodes can take it now\n/);
+  assert.match(planned.stdout, /^would run on real: 1 of 1 nodes can take it now\n/);
   assert.equal((await muster('plan --cpus 0.1 -q')).stdout, 'real\n');
   assert.equal((await muster('plan --on os:plan9 -q --queue-if-unsatisfiable')).stdout, '');
   assert.equal((await muster('nodes list --on platform:linux -q')).stdout, 'real\n');
 });
 
-test('a followed task survives a restart of a daemon that had stood still, and so does its output', async () => {
+test('a followed task and its output survive the restart of a frozen daemon', async () => {
   const script = 'for i in $(seq 1 40); do echo $i; sleep 0.1; done';
   const child = startCli(command('-q', script), { home });
-  // It may have ended before the start says that it is done.
+  // The command may exit before `startNode` returns.
   const closed = once(child, 'close');
   const shown = text(child.stdout as NodeJS.ReadableStream);
   await once(child.stdout as NodeJS.ReadableStream, 'readable');
@@ -401,7 +400,7 @@ test('a followed task survives a restart of a daemon that had stood still, and s
   assert.equal(await shown, Array.from({ length: 40 }, (_, index) => `${index + 1}\n`).join(''));
 });
 
-test('detached tasks are waited for, read, retried and cancelled by id', async () => {
+test('detached tasks can be waited for, read, retried and cancelled by ID', async () => {
   const first = (
     await runCli(command('--detach', 'echo one; echo two >&2; exit 3'), { home })
   ).stdout.trim();
@@ -423,7 +422,7 @@ test('detached tasks are waited for, read, retried and cancelled by id', async (
   );
 });
 
-test('a batch from stdin is submitted in order, and waited for as a whole', async () => {
+test('a batch from stdin is submitted in order and can be waited for together', async () => {
   const specs = Array.from({ length: 20 }, (_, index) => ({ command: ['echo', String(index)] }));
   const submitted = await muster('tasks submit', { stdin: JSON.stringify(specs) });
   const ids = submitted.stdout.trim().split('\n');
@@ -434,27 +433,29 @@ test('a batch from stdin is submitted in order, and waited for as a whole', asyn
   assert.equal((await muster(`logs ${ids[19]}`)).stdout, '19\n');
 });
 
-test('an API key reaches the same node over HTTPS, with its role and no more', async () => {
+test('an API key gives HTTPS access limited to its role', async () => {
   const { stdout } = await muster('keys create --role viewer --name eyes --quiet');
   const env = { MUSTER_SERVER: `${bind}:7443`, MUSTER_API_KEY: stdout.trim() };
-  const elsewhere = { env, home: '/tmp/cli-nobody-here' };
-  assert.equal((await muster('nodes list -q', elsewhere)).stdout, 'real\n');
-  assert.equal((await muster('run -- true', elsewhere)).code, 7);
+  const remote = { env, home: '/tmp/cli-nobody-here' };
+  assert.equal((await muster('nodes list -q', remote)).stdout, 'real\n');
+  assert.equal((await muster('run -- true', remote)).code, 7);
   assert.equal((await muster('keys remove eyes')).code, 0);
-  assert.equal((await muster('nodes list', elsewhere)).code, 5);
+  assert.equal((await muster('nodes list', remote)).code, 5);
 });
 
-test('an API key with a scope runs tasks, and sees nothing else', async () => {
-  const made = await muster('keys create --role operator --scope tasks --name worker-bee --quiet');
-  const env = { MUSTER_SERVER: `${bind}:7443`, MUSTER_API_KEY: made.stdout.trim() };
-  const elsewhere = { env, home: '/tmp/cli-nobody-here' };
-  assert.equal((await muster('run -- echo done', elsewhere)).stdout, 'done\n');
-  const refused = await muster('nodes list', elsewhere);
+test('an API key with the tasks scope can run tasks but not list nodes', async () => {
+  const created = await muster(
+    'keys create --role operator --scope tasks --name worker-bee --quiet',
+  );
+  const env = { MUSTER_SERVER: `${bind}:7443`, MUSTER_API_KEY: created.stdout.trim() };
+  const remote = { env, home: '/tmp/cli-nobody-here' };
+  assert.equal((await muster('run -- echo done', remote)).stdout, 'done\n');
+  const refused = await muster('nodes list', remote);
   assert.equal(refused.code, 7);
   assert.match(refused.stderr, /has the scopes: tasks/);
 });
 
-test('a join code is listed without its secret, and ended by its id', async () => {
+test('a join code is listed without its secret and revoked by its ID', async () => {
   const { code } = JSON.parse((await muster('nodes invite --format json')).stdout);
   const [listed = ''] = (await muster('nodes invites -q')).stdout.split('\n');
   assert.match(listed, /^[0-9a-f]{10}$/);
@@ -463,10 +464,10 @@ test('a join code is listed without its secret, and ended by its id', async () =
   assert.equal((await muster(`nodes uninvite ${listed}`)).code, 6);
 });
 
-test('an account is made with a password from stdin, never from the command line', async () => {
-  const made = await muster('users create eve --role viewer', { stdin: 'a long password\n' });
-  assert.equal(made.code, 0, made.stderr);
-  assert.ok(!(made.stdout + made.stderr).includes('a long password'));
+test('a user is created with a password from stdin, which is never printed', async () => {
+  const created = await muster('users create eve --role viewer', { stdin: 'a long password\n' });
+  assert.equal(created.code, 0, created.stderr);
+  assert.ok(!(created.stdout + created.stderr).includes('a long password'));
   assert.equal((await muster('users role eve operator')).code, 0);
   assert.equal((await muster('users role eve emperor')).code, 2);
   assert.equal((await muster('users passwd eve', { stdin: 'short' })).code, 2);
@@ -483,10 +484,10 @@ test('an account is made with a password from stdin, never from the command line
   assert.equal((await muster('users remove eve')).code, 6);
 });
 
-test('the configuration is shown with where it comes from', async () => {
+test('config show reports the origin of each setting', async () => {
   const { stdout } = await muster('config show --format json', { env: { MUSTER_NAME: 'other' } });
   const settings: { key: string; value: string | null }[] = JSON.parse(stdout);
-  const find = (wanted: string) => settings.find(({ key }) => key === wanted);
+  const find = (setting: string) => settings.find(({ key }) => key === setting);
   assert.deepEqual(find('name'), { key: 'name', value: 'other', origin: 'MUSTER_NAME' });
   assert.equal(find('home')?.value, home);
   await writeFile(join(directory, 'bad.toml'), 'name = "x"\n\n[ports]\nhttps = "many"\n');
@@ -495,17 +496,20 @@ test('the configuration is shown with where it comes from', async () => {
   assert.match(bad.stderr, /bad\.toml line 4/);
 });
 
-test('a backup is restored into an empty home, and nowhere else', async () => {
+test('a backup can be restored only into an empty data directory', async () => {
   const backup = join(directory, 'backup');
   assert.equal((await muster(`backup ${backup}`)).code, 0);
   const empty = { home: join(directory, 'restored') };
   const restored = await muster(`restore ${backup}`, empty);
   assert.equal(restored.code, 0);
-  assert.match(restored.stderr, /as it was at 20.* removed since are back\n.*muster up\n$/s);
+  assert.match(
+    restored.stderr,
+    /taken at 20.* removed since then have been restored too\n.*muster up\n$/s,
+  );
   assert.equal((await muster(`restore ${backup}`, empty)).code, 1);
 });
 
-test('a sign-in link allows what it was made for', async () => {
+test('a sign-in link is created with the requested role', async () => {
   const { stdout } = await muster('signin-link --role viewer --format json');
   const { url }: { url: string } = JSON.parse(stdout);
   assert.ok(url.startsWith(`https://${bind}:7443/signin?token=`), url);

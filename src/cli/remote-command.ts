@@ -1,20 +1,21 @@
+/** Runs a remote caller's command line inside the daemon. */
 import { type Duplex, Writable } from 'node:stream';
 import { StringDecoder } from 'node:string_decoder';
 import { MusterError } from '../lib/errors.ts';
 import { runCommandLine } from './command-line.ts';
 import type { Guest, OutputStream } from './environment.ts';
 
-/** How long a command that was interrupted may take to leave things as they should be. */
-const leaveMs = 10_000;
+/** Time that an interrupted command has to clean up before its connections are closed. */
+const cleanUpMs = 10_000;
 
-/** A command line of somebody elsewhere. */
+/** A command line from a remote caller. */
 export interface GuestLine {
   readonly argv: readonly string[];
-  /** Width of their terminal; null: a program reads it. */
+  /** Width of the caller's terminal, or null if the output is not a terminal. */
   readonly columns: number | null;
-  /** Aborted when they press Ctrl-C, or are gone. */
+  /** Aborted when the caller presses Ctrl-C or disconnects. */
   readonly interrupted: AbortSignal;
-  /** Aborted when this process ends: a task that is followed goes on. */
+  /** Aborted when the daemon stops. A task that is being followed keeps running. */
   readonly stopping: AbortSignal;
   connect(): Duplex;
   print(stream: 'stdout' | 'stderr', text: string): Promise<void>;
@@ -22,19 +23,22 @@ export interface GuestLine {
 
 const interruption = new MusterError('CONFLICT', 'the command was interrupted');
 const stopped = new MusterError('CONFLICT', 'this node is stopping', {
-  suggestion: 'a task that was followed goes on; see: muster tasks list',
+  suggestion: 'a task that you were following keeps running; see: muster tasks list',
 });
 
-/** Runs it in this process, with nothing of this machine. Resolves with the exit code. */
+/**
+ * Runs the command line in this process, isolated from the local machine. Resolves with the exit
+ * code.
+ */
 export async function runGuestLine(line: GuestLine): Promise<number> {
   const { interrupted, stopping } = line;
   const connections = new Set<Duplex>();
   const listeners = new Set<() => void>();
-  /** Why there are no more connections. */
-  let cutBecause: MusterError | null = null;
+  /** Once set, new connections fail with this error. */
+  let disconnectError: MusterError | null = null;
   const guest: Guest = {
     connect() {
-      if (cutBecause !== null) throw cutBecause;
+      if (disconnectError !== null) throw disconnectError;
       const connection = line.connect();
       connections.add(connection.once('close', () => connections.delete(connection)));
       return connection;
@@ -45,16 +49,16 @@ export async function runGuestLine(line: GuestLine): Promise<number> {
     },
   };
   let timer: NodeJS.Timeout | undefined;
-  const cut = (why: MusterError) => {
-    // What follows something would connect again, and again.
-    cutBecause = why;
+  const disconnect = (reason: MusterError) => {
+    // Also reject new connections, or a command that follows a stream would reconnect forever.
+    disconnectError = reason;
     for (const connection of connections) connection.destroy();
   };
-  const stop = () => cut(stopped);
+  const stop = () => disconnect(stopped);
   const interrupt = () => {
-    // What does not listen is ended by its next call of the API.
-    if (listeners.size === 0) return cut(interruption);
-    timer = setTimeout(() => cut(interruption), leaveMs);
+    // A command without an interrupt handler fails at its next API call.
+    if (listeners.size === 0) return disconnect(interruption);
+    timer = setTimeout(() => disconnect(interruption), cleanUpMs);
     for (const listener of listeners) listener();
   };
   interrupted.addEventListener('abort', interrupt, { once: true });
@@ -77,14 +81,14 @@ export async function runGuestLine(line: GuestLine): Promise<number> {
 }
 
 function outputOf({ columns, print }: GuestLine, name: 'stdout' | 'stderr'): OutputStream {
-  // What a task prints is cut anywhere, also within a character.
+  // Task output can be split anywhere, even inside a UTF-8 character.
   const decoder = new StringDecoder('utf8');
   const stream = new Writable({
     write(bytes: Buffer, _encoding, callback) {
       print(name, decoder.write(bytes)).then(
         () => callback(),
-        // A reader who is gone, as a pipe says it.
-        () => callback(Object.assign(new Error('nobody reads it'), { code: 'EPIPE' })),
+        // Report a disconnected caller as a broken pipe.
+        () => callback(Object.assign(new Error('broken pipe'), { code: 'EPIPE' })),
       );
     },
   });

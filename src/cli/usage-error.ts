@@ -1,3 +1,4 @@
+/** Converts commander's parse errors to MusterErrors, and formats errors for printing. */
 import type { Command, CommanderError } from 'commander';
 import { shellWords } from '../lib/command-text.ts';
 import { mostSimilar } from '../lib/compare-names.ts';
@@ -31,8 +32,8 @@ function helpCommand(program: Command, argv: readonly string[]): string {
 function missingCommand(program: Command, argv: readonly string[]): MusterError {
   const { command } = resolveCommand(program, argv);
   const names = listedCommands(command).map((one) => one.name());
-  return new MusterError('INVALID_ARGUMENT', `${command.name()}: say what to do`, {
-    details: `one of ${names.join(', ')}`,
+  return new MusterError('INVALID_ARGUMENT', `${command.name()}: missing subcommand`, {
+    details: `expected one of ${names.join(', ')}`,
     suggestion: `see: ${helpCommand(program, argv)}`,
   });
 }
@@ -42,36 +43,36 @@ function unknownCommand(program: Command, argv: readonly string[]): MusterError 
   const { command, nextWord: word } = resolveCommand(program, argv);
   const names = listedCommands(command).map((one) => one.name());
   if (names.length === 0 || word === undefined || word.startsWith('-')) return undefined;
-  const meant = mostSimilar(word, names);
+  const suggested = mostSimilar(word, names);
   const help = `see: ${helpCommand(program, argv)}`;
   return new MusterError('INVALID_ARGUMENT', `unknown command '${word}'`, {
-    suggestion: meant ? `did you mean ${meant}? ${help}` : help,
+    suggestion: suggested ? `did you mean ${suggested}? ${help}` : help,
   });
 }
 
-/** `submit` takes a file of tasks; elsewhere it takes a command. */
+/** Users of other schedulers pass a command to `submit`, which in Muster takes a task file. */
 function submittedCommand(argv: readonly string[]): MusterError | undefined {
   const at = argv.indexOf('submit');
   if (at < 0) return undefined;
-  return new MusterError('INVALID_ARGUMENT', 'this submits the tasks of one file', {
+  return new MusterError('INVALID_ARGUMENT', 'submit takes a single task file', {
     suggestion: `to run a command: muster run -- ${shellWords(argv.slice(at + 1))}`,
   });
 }
 
-/** Of "unknown command 'devices'". */
+/** Extracts the word from a message such as "unknown command 'devices'". */
 function unknownWord(message: string): string {
   return /'(.*)'/.exec(message)?.[1] ?? '';
 }
 
-/** Of `wait`, which tasks have: `tasks wait`. */
-function endpointOfResource(program: Command, endpoint: string): string | undefined {
-  const resource = program.commands.find((one) =>
-    one.commands.some((endpointOf) => endpointOf.name() === endpoint),
+/** Finds the group that has a subcommand of this name: `wait` yields `tasks wait`. */
+function qualifySubcommand(program: Command, subcommand: string): string | undefined {
+  const parent = program.commands.find((one) =>
+    one.commands.some((child) => child.name() === subcommand),
   );
-  return resource && `${resource.name()} ${endpoint}`;
+  return parent && `${parent.name()} ${subcommand}`;
 }
 
-/** commander's complaint about a command line, in Muster's form. */
+/** Converts a commander error to a MusterError with a suggestion. */
 export function usageError(
   program: Command,
   argv: readonly string[],
@@ -84,27 +85,28 @@ export function usageError(
   }
   const [first = '', ...rest] = error.message.replace(/^error: /, '').split('\n');
   const word = error.code === 'commander.unknownCommand' ? unknownWord(first) : '';
-  const former = word === '' ? undefined : (commandFor(word) ?? endpointOfResource(program, word));
-  const meant = former ?? /Did you mean (.*)\?/.exec(rest.join(' '))?.[1];
+  const replacement =
+    word === '' ? undefined : (commandFor(word) ?? qualifySubcommand(program, word));
+  const suggested = replacement ?? /Did you mean (.*)\?/.exec(rest.join(' '))?.[1];
   const [message = '', ...details] = first.split(/(?<=\.) (?=[A-Z])/);
   const help = `see: ${helpCommand(program, argv)}`;
   return new MusterError('INVALID_ARGUMENT', message.replace(/\.$/, ''), {
     ...(details.length > 0 ? { details: details.join(' ') } : {}),
-    suggestion: meant ? `did you mean ${meant}? ${help}` : help,
+    suggestion: suggested ? `did you mean ${suggested}? ${help}` : help,
   });
 }
 
-/** The error for programs, in the fields of the API's error envelope. */
+/** Formats an error as JSON, with the fields of the API's error envelope. */
 export function errorJson(error: MusterError): string {
   const { code, message, details = null, suggestion = null } = error;
   return JSON.stringify({ status: 'error', error_code: code, message, details, suggestion });
 }
 
-/** The error for people: what happened, the code, the particulars, what to do. */
+/** Formats an error as text: message, code, details and suggestion. */
 export function errorLines(error: MusterError, paint: Paint): string {
   const lines = [`${paint('danger', 'ERROR')}: ${printable(error.message)}`, `Code: ${error.code}`];
   if (error.details) {
-    // Indented, none of them can pass for one of ours.
+    // Indent continuation lines so that they cannot be mistaken for the CLI's own output.
     const details = error.details.split('\n').map((line) => printable(line.trim()));
     lines.push(`Details: ${details.join('\n  ')}`);
   }

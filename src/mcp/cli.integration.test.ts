@@ -1,3 +1,4 @@
+/** Tests `muster mcp` with the official MCP client. */
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { Client } from '@modelcontextprotocol/client';
@@ -19,7 +20,7 @@ after(async () => {
   await cluster.stop();
 });
 
-/** What an assistant starts: the real command line, with the official client at its other end. */
+/** Connects the official MCP client to a real `muster mcp` process, as an assistant would. */
 async function assistant(mode: 'auto' | 'legacy', ...flags: readonly string[]) {
   const [command, ...entry] = musterProgram;
   const transport = new StdioClientTransport({
@@ -34,7 +35,7 @@ async function assistant(mode: 'auto' | 'legacy', ...flags: readonly string[]) {
 
 const textsOf = ({ content }: { readonly content?: unknown }) => JSON.stringify(content);
 
-test('an assistant that starts muster mcp runs a task and reads what it wrote', async () => {
+test('an MCP client can run a task and read its output', async () => {
   const client = await assistant('legacy');
   assert.equal(client.getServerVersion()?.name, 'muster');
   assert.match(client.getInstructions() ?? '', /cluster_status/);
@@ -49,7 +50,7 @@ test('an assistant that starts muster mcp runs a task and reads what it wrote', 
   await client.close();
 });
 
-test('read-only is what it says, by the newest revision of the protocol too', async () => {
+test('--read-only offers only read-only tools, also with the newest protocol revision', async () => {
   const client = await assistant('auto', '--read-only');
   const { tools } = await client.listTools();
   assert.ok(tools.length > 5);
@@ -57,7 +58,7 @@ test('read-only is what it says, by the newest revision of the protocol too', as
   await client.close();
 });
 
-test('a call that the node refuses is an answer with its error, and the next one goes on', async () => {
+test('a rejected call returns a tool error, and later calls still work', async () => {
   const client = await assistant('legacy');
   const refused = await client.callTool({ name: 'show_task', arguments: { task: 'nothing' } });
   assert.equal(refused.isError, true);
@@ -67,7 +68,7 @@ test('a call that the node refuses is an answer with its error, and the next one
   await client.close();
 });
 
-test('without a node it ends at once and says so', async () => {
+test('without a node the command exits immediately with an error', async () => {
   const { code, stdout, stderr } = await runCli(['mcp'], { stdin: { open: true } });
   assert.equal(code, 4, stderr);
   assert.equal(stdout, '');

@@ -1,3 +1,4 @@
+/** Handler for `muster mcp`: an MCP server on stdio that relays requests to a node. */
 import { finished } from 'node:stream/promises';
 import {
   type CallToolResult,
@@ -20,7 +21,7 @@ interface McpOptions {
   readonly readOnly?: boolean;
 }
 
-/** Serves an assistant on stdin and stdout, until stdin ends. */
+/** Serves MCP on stdin and stdout until stdin is closed. */
 export async function serveMcp(
   cli: Cli,
   _: readonly string[],
@@ -28,19 +29,19 @@ export async function serveMcp(
 ): Promise<void> {
   const client = await cli.client();
   const role = readOnly ? 'viewer' : 'operator';
-  const ask: Ask = (method, params, signal) =>
+  const send: Ask = (method, params, signal) =>
     client.mcp.request(method, params, { role, ...(signal !== undefined && { signal }) });
-  // Whoever starts it sees at once when there is no node, or the key is not good.
-  const offer = await readOffer(ask);
-  const server = serveStdio(() => createRelay(offer, ask));
+  // Query the node before serving, so that a missing node or invalid key fails immediately.
+  const offer = await readOffer(send);
+  const server = serveStdio(() => createRelay(offer, send));
   await finished(process.stdin, { writable: false }).catch(() => undefined);
   await server.close();
 }
 
-/** Sends one request to the node; resolves with its result. */
+/** Sends one MCP request to the node and resolves with its result. */
 export type Ask = (method: string, params: object, signal?: AbortSignal) => Promise<unknown>;
 
-/** What the node has for this caller. */
+/** The server information, tools and resources that the node offers to this caller. */
 export interface Offer {
   readonly about: InitializeResult;
   readonly tools: ListToolsResult['tools'];
@@ -50,33 +51,33 @@ export interface Offer {
 
 const protocolVersion = '2025-06-18';
 
-/** Asks the node what it has. Rejects as `ask` does. */
-export async function readOffer(ask: Ask): Promise<Offer> {
+/** Fetches the node's tools and resources. Rejects if a request fails. */
+export async function readOffer(send: Ask): Promise<Offer> {
   const hello = {
     protocolVersion,
     capabilities: {},
     clientInfo: { name: 'muster mcp', version: '1' },
   };
-  // The node answers by the same protocol, with the same library.
-  const about = (await ask('initialize', hello)) as InitializeResult;
-  const { tools } = (await ask('tools/list', {})) as ListToolsResult; // Likewise.
-  const { resources } = (await ask('resources/list', {})) as ListResourcesResult; // Likewise.
-  const listed = await ask('resources/templates/list', {});
-  const { resourceTemplates } = listed as ListResourceTemplatesResult; // Likewise.
+  // The node uses the same MCP library, so its results have these types.
+  const about = (await send('initialize', hello)) as InitializeResult;
+  const { tools } = (await send('tools/list', {})) as ListToolsResult; // As above.
+  const { resources } = (await send('resources/list', {})) as ListResourcesResult; // As above.
+  const listed = await send('resources/templates/list', {});
+  const { resourceTemplates } = listed as ListResourceTemplatesResult; // As above.
   return { about, tools, resources, templates: resourceTemplates };
 }
 
-/** A server that offers the same, and passes every call on. */
-export function createRelay({ about, tools, resources, templates }: Offer, ask: Ask): McpServer {
+/** Creates a server that exposes the node's tools and resources and forwards every call. */
+export function createRelay({ about, tools, resources, templates }: Offer, send: Ask): McpServer {
   const { serverInfo, instructions } = about;
   const server = new McpServer(serverInfo, instructions === undefined ? {} : { instructions });
   for (const { name, title = name, description = '', annotations = {}, ...tool } of tools) {
-    const inputSchema = fromJsonSchema(tool.inputSchema as JsonSchemaType); // It came as JSON.
+    const inputSchema = fromJsonSchema(tool.inputSchema as JsonSchemaType); // Received as JSON Schema.
     const config = { title, description, annotations, inputSchema };
     server.registerTool(name, config, async (args, { mcpReq }): Promise<CallToolResult> => {
       try {
-        const result = await ask('tools/call', { name, arguments: args }, mcpReq.signal);
-        return result as CallToolResult; // What this method answers.
+        const result = await send('tools/call', { name, arguments: args }, mcpReq.signal);
+        return result as CallToolResult; // The result type of `tools/call`.
       } catch (error) {
         const text = errorLines(toMusterError(error), (_style, plain) => plain);
         return { content: [{ type: 'text', text }], isError: true };
@@ -84,15 +85,15 @@ export function createRelay({ about, tools, resources, templates }: Offer, ask: 
     });
   }
   const read = async ({ href }: URL) =>
-    (await ask('resources/read', { uri: href })) as ReadResourceResult; // What this method answers.
-  for (const { name, uri, ...shown } of resources) {
-    server.registerResource(name, uri, shown, read);
+    (await send('resources/read', { uri: href })) as ReadResourceResult; // The method's result type.
+  for (const { name, uri, ...metadata } of resources) {
+    server.registerResource(name, uri, metadata, read);
   }
-  for (const { name, uriTemplate, ...shown } of templates) {
+  for (const { name, uriTemplate, ...metadata } of templates) {
     server.registerResource(
       name,
       new ResourceTemplate(uriTemplate, { list: undefined }),
-      shown,
+      metadata,
       read,
     );
   }

@@ -106,7 +106,7 @@ describe('alerts and the logs of daemons', () => {
     await worker.down();
     const last = await worker.muster(['logs', '-n', '1']);
     assert.match(last.stdout, /the node has stopped/);
-    assert.match(last.stderr, /no node is running here/);
+    assert.match(last.stderr, /the local node is not running/);
     await worker.up();
   });
 

@@ -87,7 +87,7 @@ describe('beacons on a LAN', () => {
     t.diagnostic(`asks after ${((performance.now() - startedMs) / 1000).toFixed(1)} s`);
     const shown = `${request.digits?.slice(0, 3)} ${request.digits?.slice(3)}`;
     await until('it shows the same digits', () => joining.stderr.includes(shown));
-    assert.match(joining.stderr, /heard home \([0-9a-f]{8}\) by first at 10\.77\.0\.1:7443/);
+    assert.match(joining.stderr, /found home \([0-9a-f]{8}\) via first at 10\.77\.0\.1:7443/);
     const approvedMs = performance.now();
     await first.expect('nodes', 'approve', 'newcomer', '--digits', request.digits ?? '');
     const isAlive = async (on: MusterNode) =>
@@ -150,7 +150,7 @@ describe('beacons on a LAN', () => {
       peers.some(({ kind, name, gpus }) => kind === 'unsigned' && name === 'rig' && gpus === 1),
     );
     assert.equal((await first.nodes()).length, 3);
-    assert.match(await first.expect('network'), /rig +CoreLink, not signed/);
+    assert.match(await first.expect('network'), /rig +CoreLink, unsigned/);
   });
 
   test('10,000 packets of garbage per second leave a node responsive', async (t) => {
@@ -230,8 +230,8 @@ describe('two clusters on one LAN', () => {
     const node = await bed.node('undecided');
     const { exitCode, stderr } = await node.muster(['join', '--yes']);
     assert.equal(exitCode, 1);
-    assert.match(stderr, /several clusters are heard/);
-    assert.match(stderr, /home \([0-9a-f]{8}\) by nas at .*; lab \([0-9a-f]{8}\) by rig at /);
+    assert.match(stderr, /multiple clusters found/);
+    assert.match(stderr, /home \([0-9a-f]{8}\) via nas at .*; lab \([0-9a-f]{8}\) via rig at /);
     await node.powerOff();
   });
 
@@ -240,14 +240,14 @@ describe('two clusters on one LAN', () => {
     let terminal = node.startAtTerminal(['join']);
     await until('it asks which one', () => {
       // It listens for little longer than one beacon takes to come, and may have missed that.
-      if (/let this machine in\? \[y\/N\]/.test(terminal.stdout)) {
+      if (/Request to join .*\? \[y\/N\]/.test(terminal.stdout)) {
         terminal.child.stdin?.write('n\r');
         terminal = node.startAtTerminal(['join']);
       }
-      return terminal.stdout.includes('Which one? [1-2]');
+      return terminal.stdout.includes('Select a cluster [1-2]');
     });
-    assert.match(terminal.stdout, /1 {2}home \([0-9a-f]{8}\) by nas at/);
-    assert.match(terminal.stdout, /2 {2}lab \([0-9a-f]{8}\) by rig at/);
+    assert.match(terminal.stdout, /1 {2}home \([0-9a-f]{8}\) via nas at/);
+    assert.match(terminal.stdout, /2 {2}lab \([0-9a-f]{8}\) via rig at/);
     terminal.child.stdin?.write('2\r');
     await until('lab is asked', async () => {
       const [request] = await lab.json<JoinRequestView[]>('nodes', 'requests');
@@ -264,13 +264,11 @@ describe('two clusters on one LAN', () => {
     await home.stop();
     const node = await bed.node('tablet');
     const terminal = node.startAtTerminal(['join']);
-    await until('it asks', () =>
-      /Ask lab .* to let this machine in\? \[y\/N\]/.test(terminal.stdout),
-    );
+    await until('it asks', () => /Request to join lab .*\? \[y\/N\]/.test(terminal.stdout));
     terminal.child.stdin?.write('n\r');
     const { exitCode, stdout } = await terminal.ended;
     assert.equal(exitCode, 1, stdout);
-    assert.match(stdout, /nothing was done/);
+    assert.match(stdout, /no changes were made/);
     await node.powerOff();
   });
 });
@@ -350,7 +348,7 @@ describe('a LAN that lets no multicast through', () => {
     const shown = `${digits.slice(0, 3)} ${digits.slice(3)}`;
     const at = bed.lan.addressOf(node.machine);
     await until('the first says so', () =>
-      up.stderr.includes(`deaf at ${at} asks to be let in, and shows the digits ${shown}`),
+      up.stderr.includes(`deaf at ${at} requests to join, with verification digits ${shown}`),
     );
     await first.expect('nodes', 'approve', 'deaf');
     await start.ready;

@@ -93,7 +93,7 @@ describe('replacing the CA of a running cluster', () => {
     const key = await newKey('stolen');
     await away.down();
     const { stderr } = await controller.muster(['ca', 'regen', '--compromised', '--yes']);
-    assert.match(stderr, /HAVE TO JOIN AGAIN: away/);
+    assert.match(stderr, /MUST JOIN AGAIN: away/);
     await untilCa('it is over', ({ phase }) => phase === 'settled');
     await untilOnline(controller, 2);
     assert.match((await withKey(key, controller)).stderr, /not of the cluster of this API key/);

@@ -51,7 +51,7 @@ describe('a Compose file', () => {
     await writeFile(path, `${compose}configs: {}\nmodels: {}\n`);
     const { exitCode, stderr } = await controller.muster(['deploy', '--file', path]);
     assert.equal(exitCode, 2);
-    assert.match(stderr, /line 14: configs: this is not supported\n {2}line 15: models: /);
+    assert.match(stderr, /line 14: configs: unsupported key\n {2}line 15: models: /);
     assert.equal((await controller.json<ServiceView[]>('services', 'list')).length, 1);
   });
 });

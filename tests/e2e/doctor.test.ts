@@ -83,7 +83,7 @@ describe('muster doctor names what stands in the way', () => {
     assert.match(finding(report, 'peer:nas').summary, /both directions, gossip, https, link$/);
     assert.match(finding(report, 'peer:box').summary, /both directions, gossip, https$/);
     const { stdout } = await pi.muster(['doctor'], { env: noTimeServers });
-    assert.match(stdout, /Nothing stands in the way/);
+    assert.match(stdout, /No blockers found/);
   });
 
   test('what gets through in one direction only, seen from both ends', async () => {

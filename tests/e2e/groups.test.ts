@@ -64,11 +64,11 @@ describe('groups of tasks', () => {
     const { stdout } = await controller.muster(['map', ...count]);
     assert.equal(stdout, 'n1\nn2\nn3\n');
     const { exitCode, stderr } = await controller.muster(['map', '--array', '1-3', 'echo {}']);
-    assert.deepEqual([exitCode, /no items/.test(stderr)], [2, true]);
+    assert.deepEqual([exitCode, /without \{\} placeholders/.test(stderr)], [2, true]);
     const [newest] = await controller.json<GroupView[]>('groups', 'list');
     const id = newest?.id ?? '';
     const nothing = await controller.muster(['fetch', id]);
-    assert.deepEqual([nothing.exitCode, /only files named/.test(nothing.stderr)], [6, true]);
+    assert.deepEqual([nothing.exitCode, /only files declared/.test(nothing.stderr)], [6, true]);
     assert.equal((await controller.muster(['tasks', 'logs', id, '-n', '2'])).exitCode, 2);
     const nowhere = await controller.muster(['run', '--tag', 'none', '--', 'true']);
     assert.match(nowhere.stderr, /(controller, other|other, controller): tags – has no tag none$/m);

@@ -30,7 +30,7 @@ describe('machines that are lent', () => {
     assert.match(why, /laptop +no +lending: outside lending hours \(\w+ 03:00-03:02\), next at/);
     const { lending } = await controller.json<NodeDetailView>('nodes', 'show', 'laptop');
     assert.equal(lending?.is_open, false);
-    assert.match(await controller.expect('nodes', 'list'), /laptop +online, not lent/);
+    assert.match(await controller.expect('nodes', 'list'), /laptop +online, not lending/);
     assert.match(
       await controller.expect('events'),
       /node\.withheld +laptop +outside lending hours/,

@@ -225,7 +225,8 @@ describe('memory of other machines, for programs', () => {
       ...['--node', 'nas', '--output', 'mem:out/x', '--', 'sh', '-c', `mkdir out; ${script}`],
     );
     assert.equal(made.exitCode, 0, made.stderr);
-    const [, handle = ''] = /out\/x is in memory .* ([0-9a-f]{16})$/m.exec(made.stderr) ?? [];
+    const [, handle = ''] =
+      /out\/x is kept in remote memory .* ([0-9a-f]{16})$/m.exec(made.stderr) ?? [];
     const found = await run(
       ...['--node', 'first', '--input', `mem:${handle}:in/x`, '--', 'sh', '-c', 'wc -c < in/x'],
     );

@@ -92,7 +92,7 @@ describe('a newcomer with a fresh clone', () => {
   test('starts it only once', async () => {
     const { exitCode, stderr } = await muster(['up', '--detach']);
     assert.equal(exitCode, 0);
-    assert.match(stderr, /is up already/);
+    assert.match(stderr, /is already running/);
   });
 
   test('runs a command and sees what it prints', async () => {

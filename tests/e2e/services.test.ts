@@ -74,7 +74,7 @@ describe('services', () => {
   test('a change that does not work is taken back by itself, and says why', async () => {
     const { exitCode, stderr } = await deploy('print("no such table"); exit(3)');
     assert.equal(exitCode, 1);
-    assert.match(stderr, /taken back: it exited with status 3: no such table/);
+    assert.match(stderr, /rolled back: it exited with status 3: no such table/);
     const web = await show('web');
     assert.deepEqual([web.state, web.ready, web.version], ['running', 2, 1]);
   });
@@ -84,7 +84,7 @@ describe('services', () => {
     assert.equal((await bot('exec sleep 10000')).exitCode, 0);
     const { exitCode, stderr } = await bot('echo no token; exit 3');
     assert.equal(exitCode, 1);
-    assert.match(stderr, /taken back: it exited with status 3: no token/);
+    assert.match(stderr, /rolled back: it exited with status 3: no token/);
     const { state, ready, version } = await show('bot');
     assert.deepEqual([state, ready, version], ['running', 1, 1]);
     await controller.expect('services', 'remove', 'bot', '--yes');

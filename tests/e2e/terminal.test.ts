@@ -82,7 +82,10 @@ test('muster run -it: a program at a terminal, which goes on when the connection
   const short = await sitDown(t, controller, 'run', '-t', '--', 'sh', '-c', 'tty; exit 9');
   assert.equal((await short.ended).exitCode, 9);
   assert.match(short.text, /^\/dev\/pts\/\d/m);
-  await assert.rejects(controller.muster('run', '-it', '--', 'true'), /needs a terminal/);
+  await assert.rejects(
+    controller.muster('run', '-it', '--', 'true'),
+    /requires stdin to be a terminal/,
+  );
 });
 
 test('Ctrl-C at a group asks, and whoever says no leaves it running', async (t) => {
@@ -90,10 +93,10 @@ test('Ctrl-C at a group asks, and whoever says no leaves it running', async (t) 
   const screen = await sitDown(t, controller, ...array);
   await screen.see(/has 2 tasks/);
   screen.type('\x03');
-  await screen.see(/cancel all of g\d+\?/);
+  await screen.see(/cancel all tasks of g\d+\?/);
   screen.type('n\r');
   await screen.ended;
-  const [, id = ''] = /left; it goes on.* (g\d+)/.exec(screen.text) ?? [];
+  const [, id = ''] = /detached; the job array keeps running.* (g\d+)/.exec(screen.text) ?? [];
   const group = JSON.parse(await controller.muster('groups', 'show', id, '--format', 'json'));
   assert.deepEqual([group.cancelled, group.ended_at], [0, null]);
   await controller.muster('tasks', 'cancel', id);

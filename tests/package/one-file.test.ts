@@ -172,9 +172,9 @@ describe('Muster as one file', () => {
       );
       assert.match(said, /^next,online/m);
       // Any member can answer there.
-      assert.match(said, /from the node of this machine alone/);
-      assert.match(said, /damaged on its way/);
-      assert.match(said, /this machine takes muster-linux-x64/);
+      assert.match(said, /only be downloaded through the local node/);
+      assert.match(said, /or is corrupt/);
+      assert.match(said, /this machine needs muster-linux-x64/);
       assert.match(said, /^muster\nother$/m);
       assert.match(said, new RegExp(`^${hashOf(program)} `, 'm'));
     } finally {

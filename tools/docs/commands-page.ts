@@ -5,7 +5,7 @@ import { generatedFrom } from './generated-from.ts';
 
 const helpWidth = 100;
 
-/** docs/reference/commands.md: what `--help` says of every command. */
+/** Generates docs/reference/commands.md from the `--help` text of every listed command. */
 export async function commandsPage(): Promise<string> {
   const program = await buildProgram(() => async () => {});
   return [
@@ -13,21 +13,21 @@ export async function commandsPage(): Promise<string> {
     '',
     '# Commands',
     '',
-    'What `muster COMMAND --help` says.',
+    'This page contains the output of `muster COMMAND --help` for every command.',
     ...sections(program, 'muster'),
     '',
   ].join('\n');
 }
 
 function sections(command: Command, name: string): readonly string[] {
-  const own = ['', `## ${name}`, '', '```text', help(command), '```'];
-  const below = listedCommands(command).flatMap((child) =>
+  const section = ['', `## ${name}`, '', '```text', help(command), '```'];
+  const subsections = listedCommands(command).flatMap((child) =>
     sections(child, `${name} ${child.name()}`),
   );
-  return [...own, ...below];
+  return [...section, ...subsections];
 }
 
-/** The same on every terminal: neither its width nor its colours count. */
+/** Renders help at a fixed width and without colour, so that it does not depend on the terminal. */
 function help(command: Command): string {
   let text = '';
   command.configureOutput({

@@ -1,7 +1,7 @@
 import { serviceKeys } from '../../src/services/compose/cli/keys.ts';
 import { generatedFrom } from './generated-from.ts';
 
-/** docs/reference/compose.md: which keys of a Compose file work. */
+/** Generates docs/reference/compose.md, which lists the supported Compose keys. */
 export function composePage(): string {
   return [
     generatedFrom('src/services/compose/cli/keys.ts'),
@@ -10,20 +10,20 @@ export function composePage(): string {
     '',
     '```sh',
     'muster deploy -f compose.yaml              # all services that have no profile',
-    'muster deploy -f compose.yaml web          # this one, with all that it needs',
+    'muster deploy -f compose.yaml web          # one service and its dependencies',
     '```',
     '',
-    'The file that runs with Docker Compose makes services of the cluster ([services.md](../guides/services.md)). A key that Muster does',
-    'not know, or could not do as the file says, is named with its line, and nothing is deployed. `${NAME}` is a variable',
-    'from here, or of the file `.env` beside it. A service finds those by name that it `depends_on`.',
+    'Muster deploys the services of a Docker Compose file as [cluster services](../guides/services.md). If the file contains an unknown',
+    'or unsupported key, Muster reports its line and deploys nothing. `${NAME}` is read from your environment or from the `.env` file',
+    'in the same directory. A service can reach the services in its `depends_on` by name.',
     '',
-    '| key of a service | what it does |',
+    '| Service key | Support |',
     '|---|---|',
     ...Object.entries(serviceKeys).map(([key, { about }]) => `| \`${key}\` | ${about} |`),
-    '| `x-…` | no effect |',
+    '| `x-…` | ignored |',
     '',
-    'Beside `services` there may be `volumes`, without a `driver` of their own options, `secrets` with `file`, `environment` or',
-    '`external`, `name` (see below), and `version`, `networks` and `x-…`, which have no effect.',
+    'The supported top-level keys are `services`, `name` (see below), `volumes` (without `driver_opts`) and `secrets` (with `file`,',
+    '`environment` or `external`). `version`, `networks` and `x-…` are ignored.',
     '',
     '## Projects',
     '',

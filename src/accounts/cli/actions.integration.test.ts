@@ -1,3 +1,4 @@
+/** Tests the `users` and `login` commands against a real node. */
 import assert from 'node:assert/strict';
 import { mkdtemp, rm, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -11,7 +12,7 @@ import type { CreatedKeyView } from '../api/keys.ts';
 
 const { cluster, client } = await startCluster();
 const passwords = ['the first password', 'the second password', 'the third password'] as const;
-/** The command line of alice, an admin, with a key of her own. */
+/** Environment that runs the CLI as alice, an admin, with her own API key. */
 let alice: { readonly MUSTER_SERVER: string; readonly MUSTER_API_KEY: string };
 
 const signIn = (password: string) =>
@@ -19,11 +20,11 @@ const signIn = (password: string) =>
 
 before(async () => {
   const stdin = `${passwords[0]}\n`;
-  const made = await runCli(['users', 'create', 'alice', '--role', 'admin'], {
+  const created = await runCli(['users', 'create', 'alice', '--role', 'admin'], {
     home: cluster.home,
     stdin,
   });
-  assert.equal(made.code, 0, made.stderr);
+  assert.equal(created.code, 0, created.stderr);
   const server = `https://127.0.0.1:${cluster.door.port}`;
   const signedIn = await signIn(passwords[0]);
   const key = await client.call('POST', '/api/v1/keys', {
@@ -35,11 +36,11 @@ before(async () => {
   alice = { MUSTER_SERVER: server, MUSTER_API_KEY: secret };
 });
 
-test('one’s own password is changed with the current one on the first line', async () => {
+test('changing your own password reads the current one from the first line of stdin', async () => {
   const passwd = (stdin: string) => runCli(['users', 'passwd', 'alice'], { env: alice, stdin });
   const without = await passwd(`${passwords[1]}\n`);
   assert.equal(without.code, 2);
-  assert.match(without.stderr, /the current password, and the new one on a line of its own/);
+  assert.match(without.stderr, /the current and new passwords on separate lines/);
   assert.equal((await passwd(`wrong\n${passwords[1]}\n`)).code, 5);
   assert.equal((await signIn(passwords[0])).status, 201);
   const changed = await passwd(`${passwords[0]}\n${passwords[1]}\n`);
@@ -47,7 +48,7 @@ test('one’s own password is changed with the current one on the first line', a
   assert.equal((await signIn(passwords[1])).status, 201);
 });
 
-test('at a terminal the current password is asked for first, and nothing typed is shown', async (t) => {
+test('a terminal prompts for the current password first and does not echo input', async (t) => {
   const argv = [...musterProgram, 'users', 'passwd', 'alice'] as const;
   const env = { ...cliEnvironment({ env: alice }), TERM: 'dumb' };
   const interrupted = await openScreen(t, { argv, env });
@@ -59,26 +60,26 @@ test('at a terminal the current password is asked for first, and nothing typed i
   screen.type(`${passwords[1]}\r`);
   await screen.see(/New password: /);
   screen.type(`${passwords[2]}\r`);
-  await screen.see(/The same again: /);
+  await screen.see(/Confirm password: /);
   screen.type(`${passwords[2]}\r`);
   await screen.see(/alice/);
   assert.doesNotMatch(screen.text, /(second|third) password/);
   assert.equal((await signIn(passwords[2])).status, 201);
 });
 
-test('an admin says how much of the cluster an account is due', async () => {
+test('an admin sets a user’s fair-share weight and task limit', async () => {
   const limit = (...args: string[]) => askCli(['users', 'limit', 'alice', ...args], { env: alice });
   const shown = async () => {
     const { stdout } = await askCli(['users', 'list', '--format', 'json'], { env: alice });
-    const [{ weight, max_running: most }] = JSON.parse(stdout);
-    return [weight, most];
+    const [{ weight, max_running: maxRunning }] = JSON.parse(stdout);
+    return [weight, maxRunning];
   };
   assert.match(
     (await limit('--weight', '2.5', '--max-running', '20')).stdout,
-    /WEIGHT +2\.5\nAT ONCE +20\n/,
+    /WEIGHT +2\.5\nMAX RUNNING +20\n/,
   );
   assert.equal((await limit('--weight', '2')).code, 0);
-  assert.deepEqual(await shown(), [2, 20], 'what is not named stays');
+  assert.deepEqual(await shown(), [2, 20], 'limits that are not given stay unchanged');
   assert.equal((await limit('--max-running', 'all')).code, 0);
   assert.deepEqual(await shown(), [2, null]);
   for (const wrong of [[], ['--weight', '0'], ['--max-running', '0'], ['--max-running', 'few']]) {
@@ -86,11 +87,11 @@ test('an admin says how much of the cluster an account is due', async () => {
   }
 });
 
-test('a cluster is used from elsewhere once one has signed in, and only its owner can read the key', async (t) => {
+test('login enables remote use of a cluster and stores the key with mode 0600', async (t) => {
   const directory = await mkdtemp(join(tmpdir(), 'cli-login-'));
   t.after(() => rm(directory, { recursive: true, force: true }));
   const { MUSTER_SERVER: server, MUSTER_API_KEY: stdin } = alice;
-  // No node was ever here.
+  // An environment without a local node.
   const env = {
     HOME: directory,
     XDG_CONFIG_HOME: '',

@@ -1,3 +1,4 @@
+/** Handlers for the `keys`, `signin-link`, `audit`, `users` and `sessions` commands. */
 import { type Cli, listing, showing } from '../../cli/cli.ts';
 import { readNewPassword, readOwnPassword } from '../../cli/prompt.ts';
 import { type Fields, fromNow, viewOf, yesNo } from '../../cli/render/column.ts';
@@ -25,7 +26,7 @@ export async function createKey(
   });
   const view = viewOf<CreatedKeyView>('key', { key: {}, ...keyFields });
   await cli.showOne(view, key);
-  if (cli.format === 'table') await cli.note('the key is not shown again: keep it in a safe place');
+  if (cli.format === 'table') await cli.note('save this key now: it will not be shown again');
 }
 
 export async function createSigninLink(
@@ -42,7 +43,7 @@ export async function showAudit(
   options: { limit?: number },
 ): Promise<void> {
   const lines = await (await cli.client()).first('GET /audit', {}, options.limit ?? auditLimit);
-  await cli.showList(auditView, lines.items, 'nothing was changed yet');
+  await cli.showList(auditView, lines.items, 'the audit log is empty');
 }
 
 const keyFields: Fields<KeyView> = {
@@ -50,7 +51,7 @@ const keyFields: Fields<KeyView> = {
   name: { mayShrink: true },
   role: {},
   scopes: {
-    title: 'for',
+    title: 'scopes',
     value: (key) => key.scopes?.join(' ') ?? null,
     as: (all) => all.join(' '),
     none: 'all',
@@ -74,7 +75,7 @@ const auditView = viewOf<AuditView>('at', {
 export const listKeys = listing(
   keyView,
   (cli) => cli.request('GET /keys'),
-  'no keys; make one with: muster keys create',
+  'no API keys; create one with: muster keys create',
 );
 export const removeKey = showing(keyView, (cli, id) => cli.request('DELETE /keys/:id', { id }));
 
@@ -95,19 +96,19 @@ export async function createUser(
 
 export async function setPassword(cli: Cli, [name = '']: Arguments): Promise<void> {
   const { user } = await cli.request('GET /session');
-  // Whoever got hold of a key or an open browser must not be able to lock its owner out.
+  // Require the current password, so that a stolen API key or session cannot lock out the owner.
   const { current, password } =
     user === name
       ? await readOwnPassword(cli)
       : { current: undefined, password: await readNewPassword(cli) };
-  const wanted = { name, password, current_password: current };
-  await cli.showOne(userView, await cli.request('POST /users/:name/password', wanted));
+  const input = { name, password, current_password: current };
+  await cli.showOne(userView, await cli.request('POST /users/:name/password', input));
 }
 
 export async function setRole(cli: Cli, [name = '', role = '']: Arguments): Promise<void> {
-  // The node checks it, like every argument.
-  const wanted = role as ApiRole;
-  await cli.showOne(userView, await cli.request('POST /users/:name/role', { name, role: wanted }));
+  // The node validates the role, like every other argument.
+  const input = role as ApiRole;
+  await cli.showOne(userView, await cli.request('POST /users/:name/role', { name, role: input }));
 }
 
 export const setDisabled =
@@ -125,16 +126,16 @@ export async function limitUser(
   { weight, maxRunning }: { weight?: number; maxRunning?: number | 'all' },
 ): Promise<void> {
   if (weight === undefined && maxRunning === undefined) {
-    throw new MusterError('INVALID_ARGUMENT', 'nothing is to be changed', {
-      suggestion: `say what: muster users limit ${name} --weight 2 --max-running 20`,
+    throw new MusterError('INVALID_ARGUMENT', 'no limit specified', {
+      suggestion: `specify at least one: muster users limit ${name} --weight 2 --max-running 20`,
     });
   }
-  const wanted = {
+  const input = {
     name,
     ...(weight !== undefined && { weight }),
     ...(maxRunning !== undefined && { max_running: maxRunning === 'all' ? null : maxRunning }),
   };
-  await cli.showOne(userView, await cli.request('POST /users/:name/limits', wanted));
+  await cli.showOne(userView, await cli.request('POST /users/:name/limits', input));
 }
 
 const userView = viewOf<UserView>('name', {
@@ -142,16 +143,16 @@ const userView = viewOf<UserView>('name', {
   role: {},
   disabled: { as: yesNo },
   weight: { align: 'right' },
-  max_running: { title: 'at once', as: String, none: 'all', align: 'right' },
+  max_running: { title: 'max running', as: String, none: 'all', align: 'right' },
   sessions: { align: 'right' },
   created_at: {},
-  password_changed_at: { title: 'password of' },
+  password_changed_at: { title: 'password changed' },
 });
 
 export const listUsers = listing(
   userView,
   (cli) => cli.request('GET /users'),
-  'no users; make one with: muster users create NAME --role admin',
+  'no users; create one with: muster users create NAME --role admin',
 );
 export const removeUser = showing(userView, (cli, name) =>
   cli.request('DELETE /users/:name', { name }),
@@ -172,7 +173,7 @@ const sessionView = viewOf<SessionView>('id', {
 export const listSessions = listing(
   sessionView,
   (cli) => cli.request('GET /sessions'),
-  'nobody is signed in with a browser',
+  'no active sessions',
 );
 export const endSession = showing(sessionView, (cli, id) =>
   cli.request('DELETE /sessions/:id', { id }),

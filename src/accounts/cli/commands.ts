@@ -1,3 +1,4 @@
+/** Command definitions for access control and auditing. */
 import {
   choiceOption,
   group,
@@ -9,106 +10,109 @@ import {
 import { limits } from '../../lib/limits.ts';
 import { accountWeights, apiRoles, scopes } from '../model/roles.ts';
 
-/** Who may do what, and who did: `keys`, `signin-link`, `audit`, `users`, `sessions`. */
+/** Defines `keys`, `signin-link`, `audit`, `users` and `sessions`. */
 export function define(program: MusterCommand, run: Run): void {
-  const keys = group(program, 'keys', 'API keys, for programs and other machines');
+  const keys = group(program, 'keys', 'manage API keys');
   const actions = () => import('./actions.ts');
 
-  leaf(keys, 'create', 'make an API key; it is shown this once', [
-    ['muster keys create --name ci --role operator', 'for a program that runs tasks'],
-    ['muster keys create --name grafana --role viewer --scope metrics', 'for one part of the API'],
-    ['muster keys create --name guest --role viewer --expires 90d', 'one that ends by itself'],
-    ['export MUSTER_API_KEY=$(muster keys create --name me --role admin -q)', 'the key alone'],
+  leaf(keys, 'create', 'create an API key, which is shown only once', [
+    ['muster keys create --name ci --role operator', 'a key that can run tasks'],
+    [
+      'muster keys create --name grafana --role viewer --scope metrics',
+      'limit the key to one scope',
+    ],
+    ['muster keys create --name guest --role viewer --expires 90d', 'expire after 90 days'],
+    ['export MUSTER_API_KEY=$(muster keys create --name me --role admin -q)', 'print only the key'],
   ])
-    .requiredOption('--name <name>', 'what it is for')
-    .addOption(choiceOption('--role <role>', 'what it may do', apiRoles).makeOptionMandatory())
-    .choices('--scope <scope>', 'part of the API it is for (default: all)', [...scopes])
-    .duration('--expires <duration>', 'when it ends (default: never)')
+    .requiredOption('--name <name>', 'name of the key')
+    .addOption(choiceOption('--role <role>', 'role of the key', apiRoles).makeOptionMandatory())
+    .choices('--scope <scope>', 'restrict the key to this API scope (default: all)', [...scopes])
+    .duration('--expires <duration>', 'time until the key expires (default: never)')
     .guestAction(run(async () => (await actions()).createKey));
 
-  leaf(keys, 'list', 'list the API keys', [
-    ['muster keys list', 'without the keys themselves'],
+  leaf(keys, 'list', 'list API keys', [
+    ['muster keys list', 'secret values are not shown'],
   ]).guestAction(run(async () => (await actions()).listKeys));
 
-  leaf(keys, 'remove <key>', 'end an API key', [
-    ['muster keys remove ci', 'by its name or id'],
+  leaf(keys, 'remove <key>', 'revoke an API key', [
+    ['muster keys remove ci', 'by name or ID'],
   ]).guestAction(run(async () => (await actions()).removeKey));
 
-  leaf(program, 'signin-link', 'make a link that signs in to the console once', [
-    ['muster signin-link', 'open it in a browser'],
-    ['muster signin-link --role viewer', 'for somebody who only looks'],
+  leaf(program, 'signin-link', 'create a single-use sign-in link for the console', [
+    ['muster signin-link', 'open the link in a browser'],
+    ['muster signin-link --role viewer', 'for read-only access'],
   ])
-    .choice('--role <role>', 'what it allows (default: admin)', apiRoles)
+    .choice('--role <role>', 'role of the session (default: admin)', apiRoles)
     .guestAction(run(async () => (await actions()).createSigninLink));
 
-  leaf(program, 'audit', 'show who changed what, the newest first', [
+  leaf(program, 'audit', 'show the audit log, newest first', [
     ['muster audit', 'the last 50 changes'],
-    ['muster audit --limit 1000 --format csv', 'more of them, for a spreadsheet'],
+    ['muster audit --limit 1000 --format csv', 'export for a spreadsheet'],
   ])
-    .number('-n, --limit <n>', 'at most so many (default: 50)', { min: 1, max: 1e6 })
+    .number('-n, --limit <n>', 'maximum number of entries (default: 50)', { min: 1, max: 1e6 })
     .guestAction(run(async () => (await actions()).showAudit));
 
   defineAccounts(program, run);
 }
 
-/** People and where they are signed in: `users`, `sessions`. */
+/** Defines `users` and `sessions`. */
 function defineAccounts(program: MusterCommand, run: Run): void {
   const actions = () => import('./actions.ts');
-  const users = group(program, 'users', 'accounts of people, for the console');
+  const users = group(program, 'users', 'manage user accounts');
 
-  leaf(users, 'create <name>', 'make an account; asks for the password', [
-    ['muster users create alice --role admin', 'asks for the password twice'],
-    ['muster users create bob --role viewer < FILE', 'its first line is the password'],
+  leaf(users, 'create <name>', 'create a user, prompting for the password', [
+    ['muster users create alice --role admin', 'prompt for the password twice'],
+    ['muster users create bob --role viewer < FILE', 'read the password from the first line'],
   ])
-    .addOption(choiceOption('--role <role>', 'what they may do', apiRoles).makeOptionMandatory())
+    .addOption(choiceOption('--role <role>', 'role of the user', apiRoles).makeOptionMandatory())
     .action(run(async () => (await actions()).createUser));
 
-  leaf(users, 'list', 'list the accounts', [['muster users list', 'with their roles']]).guestAction(
+  leaf(users, 'list', 'list users', [['muster users list', 'with their roles']]).guestAction(
     run(async () => (await actions()).listUsers),
   );
 
-  leaf(users, 'passwd <name>', 'set a new password; signs their browsers out', [
-    ['muster users passwd alice', 'asks for it twice; for the current one too, if it is yours'],
+  leaf(users, 'passwd <name>', "change a user's password and end their sessions", [
+    ['muster users passwd alice', 'changing your own password requires the current one'],
   ]).action(run(async () => (await actions()).setPassword));
 
-  leaf(users, 'role <name> <role>', 'change what a user may do, at once', [
+  leaf(users, 'role <name> <role>', "change a user's role, with immediate effect", [
     ['muster users role bob operator', 'viewer, submitter, operator or admin'],
   ]).guestAction(run(async () => (await actions()).setRole));
 
-  leaf(users, 'disable <name>', 'keep an account, but let nobody in with it; ends its sessions', [
-    ['muster users disable bob', 'until: muster users enable bob'],
+  leaf(users, 'disable <name>', 'disable a user and end their sessions', [
+    ['muster users disable bob', 'undo with: muster users enable bob'],
   ]).guestAction(run(async () => (await actions()).setDisabled(true)));
 
-  leaf(users, 'enable <name>', 'let a disabled account in again', [
-    ['muster users enable bob', 'with his password and keys of before'],
+  leaf(users, 'enable <name>', 'enable a disabled user', [
+    ['muster users enable bob', 'the existing password and API keys work again'],
   ]).guestAction(run(async () => (await actions()).setDisabled(false)));
 
-  leaf(users, 'limit <name>', 'how much of the cluster an account is due', [
-    ['muster users limit ann --weight 2', 'twice as much as others, when there is not enough'],
-    ['muster users limit bob --max-running 20', 'so many of his tasks at once; or all'],
+  leaf(users, 'limit <name>', "set a user's fair-share weight and task limit", [
+    ['muster users limit ann --weight 2', 'twice the default share when the cluster is busy'],
+    ['muster users limit bob --max-running 20', 'run at most 20 tasks concurrently'],
   ])
-    .number('--weight <n>', 'its part, compared with that of others (at first: 1)', {
+    .number('--weight <n>', 'fair-share weight relative to other users (initially 1)', {
       ...accountWeights,
       fractions: true,
     })
-    .valueOrWord('--max-running <n>', 'so many tasks at once at most, or all', {
+    .valueOrWord('--max-running <n>', 'maximum number of running tasks, or "all" for no limit', {
       word: 'all',
       parse: (text) => parseNumber(text, { min: 1, max: limits.activeTasksMax }),
     })
     .action(run(async () => (await actions()).limitUser));
 
-  leaf(users, 'remove <name>', 'end an account, with its sessions and keys', [
-    ['muster users remove bob', 'his tasks go on'],
+  leaf(users, 'remove <name>', 'remove a user with their sessions and API keys', [
+    ['muster users remove bob', "the user's tasks keep running"],
   ]).guestAction(run(async () => (await actions()).removeUser));
 
-  const sessions = group(program, 'sessions', 'browsers that are signed in');
+  const sessions = group(program, 'sessions', 'manage console sessions');
 
-  leaf(sessions, 'list', 'list who is signed in, from where', [
-    ['muster sessions list', 'the newest first'],
+  leaf(sessions, 'list', 'list active sessions', [
+    ['muster sessions list', 'newest first'],
   ]).guestAction(run(async () => (await actions()).listSessions));
 
-  leaf(sessions, 'remove <session>', 'sign a browser out', [
-    ['muster sessions remove 0123456789abcdef', 'by its id in the list'],
+  leaf(sessions, 'remove <session>', 'end a session', [
+    ['muster sessions remove 0123456789abcdef', 'use the ID from: muster sessions list'],
   ])
     .alias('revoke')
     .guestAction(run(async () => (await actions()).endSession));

@@ -1,3 +1,4 @@
+/** Handlers for the `login`, `logout` and `clusters` commands. */
 import type { Cli } from '../../cli/cli.ts';
 import { readSecret } from '../../cli/prompt.ts';
 import { viewOf } from '../../cli/render/column.ts';
@@ -8,7 +9,7 @@ import { parseApiKey } from '../model/api-key.ts';
 
 type Arguments = readonly string[];
 
-/** The key says which cluster it is of: nobody in between can pass for that. */
+/** The API key contains the cluster's CA fingerprint, which prevents a man-in-the-middle attack. */
 export async function login(cli: Cli, [server = '']: Arguments): Promise<void> {
   const origin = serverOrigin(server);
   const apiKey = (await readSecret(cli, 'API key', `muster login ${server}`)).trim();
@@ -17,26 +18,26 @@ export async function login(cli: Cli, [server = '']: Arguments): Promise<void> {
     const { actor, role } = await client.request('GET /session');
     const name = cli.cluster ?? (await client.request('GET /status')).cluster.name;
     const logins = readLogins(cli.env);
-    refuseOther(name, logins.clusters[name], apiKey);
+    assertSameCluster(name, logins.clusters[name], apiKey);
     const clusters = { ...logins.clusters, [name]: { server: origin, apiKey } };
     writeLogins(cli.env, { current: name, clusters });
-    const use = (await cli.isLocal()) ? `; say so with each command: --cluster ${name}` : '';
+    const use = (await cli.isLocal()) ? `; to use it, pass --cluster ${name}` : '';
     await cli.note(`signed in to ${name} as ${actor} (${role})${use}`);
   } finally {
     await client.close();
   }
 }
 
-/** A name leads where it has always led, until somebody says otherwise. */
-function refuseOther(name: string, known: Login | undefined, apiKey: string): void {
+/** Throws CONFLICT if `name` is already saved for a cluster with a different CA. */
+function assertSameCluster(name: string, known: Login | undefined, apiKey: string): void {
   const fingerprint = (key: string) => {
     const parsed = parseApiKey(key);
     return parsed.ok ? String(parsed.value.caFingerprint) : '';
   };
   if (known === undefined || fingerprint(known.apiKey) === fingerprint(apiKey)) return;
-  throw new MusterError('CONFLICT', `another cluster is called ${name} here`, {
-    details: `it is at ${known.server}`,
-    suggestion: `give this one another name: --cluster NAME; or forget that one: muster logout ${name}`,
+  throw new MusterError('CONFLICT', `a different cluster is already saved as ${name}`, {
+    details: `its server is ${known.server}`,
+    suggestion: `choose another name with --cluster NAME, or remove the saved one: muster logout ${name}`,
   });
 }
 
@@ -44,10 +45,12 @@ export async function logout(cli: Cli, [given]: Arguments): Promise<void> {
   const logins = readLogins(cli.env);
   const name = given ?? cli.cluster ?? logins.current;
   findLogin(logins, name);
-  const { [name]: _gone, ...clusters } = logins.clusters;
+  const { [name]: _removed, ...clusters } = logins.clusters;
   const current = logins.current === name ? (Object.keys(clusters)[0] ?? '') : logins.current;
   writeLogins(cli.env, { current, clusters });
-  await cli.note(`the key of ${name} is forgotten here; end it there with: muster keys remove`);
+  await cli.note(
+    `removed the saved API key for ${name}; revoke it on the cluster with: muster keys remove`,
+  );
 }
 
 export async function useCluster(cli: Cli, [name = '']: Arguments): Promise<void> {
@@ -65,7 +68,7 @@ interface ClusterLine {
 const clusterView = viewOf<ClusterLine>('name', {
   name: {},
   server: {},
-  is_used: { title: 'used', as: (isUsed) => (isUsed ? 'yes' : '-') },
+  is_used: { title: 'current', as: (isUsed) => (isUsed ? 'yes' : '-') },
 });
 
 export async function listClusters(cli: Cli): Promise<void> {
@@ -76,5 +79,5 @@ export async function listClusters(cli: Cli): Promise<void> {
     server,
     is_used: name === current && !isLocal,
   }));
-  await cli.showList(clusterView, lines, 'you are signed in to no cluster: muster login SERVER');
+  await cli.showList(clusterView, lines, 'not signed in to any cluster; run: muster login SERVER');
 }

@@ -1,69 +1,75 @@
+/**
+ * Column and view definitions that drive table, CSV and TSV output, and helpers to format values.
+ */
 import { formatDuration } from '../../lib/duration.ts';
 import type { Tone } from '../output.ts';
 
 export type Value = string | number | boolean | null;
 
-/** One column of a list, or one field of a thing. */
+/** A column of a list, or a field of a single item. */
 export interface Column<Row> {
-  /** Its name in CSV and TSV. */
+  /** Header in CSV and TSV output. */
   readonly key: string;
-  /** Its name for people; default the key. Shown in capitals. */
+  /** Header in table output, shown in upper case. Defaults to the key. */
   readonly title?: string;
-  /** The exact value, for programs. */
+  /** The exact value, for CSV and TSV. */
   readonly value: (row: Row) => Value;
-  /** What people see; by default the value, `-` for null. */
+  /** The text shown in a table. Defaults to the value, or `-` for null. */
   readonly text?: (row: Row) => string;
   readonly tone?: (row: Row) => Tone;
   readonly align?: 'left' | 'right';
-  /** May be cut where the terminal is narrow. */
+  /** The column may be truncated on a narrow terminal. */
   readonly mayShrink?: boolean;
-  /** Left out of a table where the terminal is still too narrow; of several, the last one first. */
+  /** The column is dropped if the table still does not fit, starting with the last such column. */
   readonly isExtra?: boolean;
 }
 
-/** How things of one kind are shown. */
+/** Describes how to display one kind of item. */
 export interface View<Row> {
   readonly columns: readonly Column<Row>[];
-  /** What `--quiet` prints of each. */
+  /** The text that `--quiet` prints for each row. */
   readonly id: (row: Row) => string;
 }
 
-/** How a field is shown: under its own name, with its own value, save what is said here. */
+/** Overrides for a field's column, which by default shows the field's name and value. */
 export interface Field<Row, Of> extends Partial<Omit<Column<Row>, 'key'>> {
-  /** How people read it; default as it is. */
+  /** Formats the value for a table. Defaults to `String`. */
   readonly as?: (value: NonNullable<Of>) => string;
-  /** What they read where there is none; default `-`. */
+  /** Text shown for a null value. Defaults to `-`. */
   readonly none?: string;
 }
 
-/** Whatever is no plain value says which one it shows, or which columns there are of it; `[]`: none. */
-type Shown<Row, Of> =
+/** A non-scalar field must define `value` or supply its own columns; `[]` hides a field. */
+type FieldSpec<Row, Of> =
   | readonly Column<Row>[]
   | ([Of] extends [Value | undefined | readonly (string | number)[]]
       ? Field<Row, Of>
       : Field<Row, Of> & Pick<Column<Row>, 'value'>);
 
-/** All that a thing has, in the order in which it is shown: a field that is forgotten does not compile. */
-export type Fields<Row> = { readonly [Key in keyof Row]-?: Shown<Row, Row[Key]> };
+/** Every field of `Row`, in display order. Omitting a field is a compile error. */
+export type Fields<Row> = { readonly [Key in keyof Row]-?: FieldSpec<Row, Row[Key]> };
 
-/** @param id the field that `--quiet` prints */
+/**
+ * Builds a view from field definitions.
+ * @param id The field that `--quiet` prints.
+ */
 export function viewOf<Row extends object>(id: keyof Row, fields: Fields<Row>): View<Row> {
   return { id: (row) => String(row[id]), columns: columnsOf<Row>(fields) };
 }
 
-/** Columns of the fields that are named. */
+/** Builds columns for the given fields. */
 export function columnsOf<Row extends object>(
   fields: Partial<Fields<Row>>,
 ): readonly Column<Row>[] {
-  // Their names are those of the type, and nobody writes a field that is undefined.
-  const entries = Object.entries(fields) as [keyof Row & string, Shown<Row, unknown>][];
+  // The keys are those of `Row`, and no caller passes an undefined field.
+  const entries = Object.entries(fields) as [keyof Row & string, FieldSpec<Row, unknown>][];
   return entries.flatMap(([key, shown]) => {
     if (!('length' in shown)) return columnOf(key, shown);
     return shown;
   });
 }
 
-/** Columns of a part of a thing. */
+/** Adapts the columns of a nested object to the enclosing row. */
 export function columnsWithin<Row, Part>(
   part: (row: Row) => Part,
   columns: readonly Column<Part>[],
@@ -78,11 +84,11 @@ export function columnsWithin<Row, Part>(
 
 function columnOf<Row>(
   key: keyof Row & string,
-  { as, none, ...own }: Field<Row, unknown>,
+  { as, none, ...overrides }: Field<Row, unknown>,
 ): Column<Row> {
   const value = (row: Row): Value => {
     const of = row[key] ?? null;
-    // Who shows anything else says which value: see `Shown`.
+    // `FieldSpec` requires non-scalar fields to override `value`.
     return Array.isArray(of) ? of.join(',') : (of as Value);
   };
   const text = (row: Row): string => {
@@ -90,7 +96,7 @@ function columnOf<Row>(
     if (of === null) return none ?? '-';
     return as === undefined ? String(of) : as(of);
   };
-  return { key, value, ...((as ?? none) !== undefined && { text }), ...own };
+  return { key, value, ...((as ?? none) !== undefined && { text }), ...overrides };
 }
 
 export function columnText<Row>(column: Column<Row>, row: Row): string {
@@ -102,9 +108,9 @@ export function columnText<Row>(column: Column<Row>, row: Row): string {
 
 const isTime = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z$/;
 
-/** By the clock on the wall: `2026-12-24 18:00:05`. */
+/** Formats a timestamp in local time: `2026-12-24 18:00:05`. */
 export function localTime(iso: string): string {
-  // The form of that language is this one.
+  // The Swedish locale uses exactly this format.
   return new Date(iso).toLocaleString('sv');
 }
 
@@ -114,17 +120,17 @@ export function columnTitle<Row>(column: Column<Row>): string {
 
 export const yesNo = (value: boolean): string => (value ? 'yes' : 'no');
 
-/** How long ago, for people: `12.3s ago`; `-` when it has not happened. */
+/** Formats an age, such as `12.3s ago`, or `-` for null. */
 export function ago(iso: string | null, wallNow = Date.now()): string {
   return iso === null ? '-' : `${formatDuration(wallNow - Date.parse(iso))} ago`;
 }
 
-/** When it was, and how long ago that is. */
+/** Formats a timestamp as local time followed by its age. */
 export function timeAndAge(iso: string): string {
   return `${localTime(iso)} (${ago(iso)})`;
 }
 
-/** How long from now, to the second; `expired` when it is past. */
+/** Formats the time remaining, rounded to seconds, or `expired`. */
 export function fromNow(iso: string, wallNow = Date.now()): string {
   const remainingMs = Math.round((Date.parse(iso) - wallNow) / 1000) * 1000;
   return remainingMs <= 0 ? 'expired' : `in ${formatDuration(remainingMs)}`;

@@ -1,8 +1,12 @@
+/** CSV and TSV output. */
 import { stringify } from 'csv-stringify/sync';
 import { printable } from '../../lib/printable.ts';
 import type { Column, Value } from './column.ts';
 
-/** Text stays on its line; numbers stay numbers, so that a minus is not taken for a formula. */
+/**
+ * Escapes control characters. Numbers stay numeric so that a minus sign is not escaped as a
+ * formula.
+ */
 function cell(value: Value): string | number {
   if (typeof value === 'number') return value;
   return value === null ? '' : printable(String(value));
@@ -16,14 +20,14 @@ function records<Row>(columns: readonly Column<Row>[], rows: readonly Row[]) {
 }
 
 /**
- * CSV with a header (RFC 4180, lines end in LF). A text that a spreadsheet would take for a formula gets
- * an apostrophe in front; control characters are written as escapes, as in tables.
+ * Renders CSV with a header (RFC 4180, but with LF line endings). Text that a spreadsheet would
+ * evaluate as a formula is prefixed with an apostrophe, and control characters are escaped.
  */
 export function renderCsv<Row>(columns: readonly Column<Row>[], rows: readonly Row[]): string {
   return stringify(records(columns, rows), { escape_formulas: true });
 }
 
-/** Tab-separated values with a header. A tab or line break in a value is written as an escape. */
+/** Renders tab-separated values with a header. Tabs and newlines in values are escaped. */
 export function renderTsv<Row>(columns: readonly Column<Row>[], rows: readonly Row[]): string {
   return records(columns, rows)
     .map((record) => `${record.join('\t')}\n`)

@@ -1,17 +1,18 @@
+/** JSON output that is safe to print to a terminal. */
+
 /**
- * The data as one JSON document. What a terminal would obey is written as an escape: the same data to
- * every parser, harmless on a screen.
+ * Renders indented JSON. Control characters become `\u` escapes, which does not change the data.
  */
 export function renderJson(data: unknown): string {
-  return `${harmless(JSON.stringify(data, null, 2))}\n`;
+  return `${escapeControls(JSON.stringify(data, null, 2))}\n`;
 }
 
-/** The same on one line, for what comes one after the other. */
+/** Like `renderJson`, but on one line, for streams. */
 export function renderJsonLine(data: unknown): string {
-  return `${harmless(JSON.stringify(data))}\n`;
+  return `${escapeControls(JSON.stringify(data))}\n`;
 }
 
-function harmless(text: string): string {
+function escapeControls(text: string): string {
   return text.replace(/[\p{C}\p{Zl}\p{Zp}]/gu, (character) =>
     character === '\n' ? character : character.split('').map(unicodeEscape).join(''),
   );

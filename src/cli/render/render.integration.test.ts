@@ -1,3 +1,4 @@
+/** Tests table, CSV, TSV and JSON rendering. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../tests/support/properties.ts';
@@ -21,7 +22,7 @@ const columns: readonly Column<Row>[] = [
 const paint = painter({ color: false });
 const lines = (...text: readonly string[]): string => `${text.join('\n')}\n`;
 
-test('a table lines up its columns, also with wide characters, and shows what is missing', () => {
+test('a table aligns its columns, including wide characters, and shows - for missing values', () => {
   const rows = [
     { name: 'abc', size: 5 },
     { name: '漢字', size: 12_345 },
@@ -33,7 +34,7 @@ test('a table lines up its columns, also with wide characters, and shows what is
   );
 });
 
-test('where the terminal is narrow, long cells are cut', () => {
+test('long cells are truncated on a narrow terminal', () => {
   const rows = [{ name: 'a-very-long-name-indeed', size: 1 }];
   assert.equal(
     renderTable(columns, rows, { paint, width: 20 }),
@@ -41,7 +42,7 @@ test('where the terminal is narrow, long cells are cut', () => {
   );
 });
 
-test('where it is too narrow for columns, each row becomes a block', () => {
+test('rows become key-value blocks when the table cannot fit', () => {
   const rows = [
     { name: 'a-very-long-name-indeed', size: 1 },
     { name: 'b', size: 2 },
@@ -62,7 +63,7 @@ test('where it is too narrow for columns, each row becomes a block', () => {
   );
 });
 
-test('before that, extra columns are left out, the last one first', () => {
+test('extra columns are dropped, last first, before falling back to blocks', () => {
   const more: readonly Column<Row>[] = [
     { key: 'one', value: () => 'first extra', isExtra: true },
     ...columns,
@@ -75,7 +76,7 @@ test('before that, extra columns are left out, the last one first', () => {
   assert.equal(at(20), 'NAME         SIZE');
 });
 
-test('fields are folded under their value', () => {
+test('long field values wrap with a hanging indent', () => {
   const row = { name: 'x'.repeat(25), size: 3 };
   assert.equal(
     renderFields(columns, row, { paint, width: 16 }),
@@ -83,7 +84,7 @@ test('fields are folded under their value', () => {
   );
 });
 
-test('colours are put around cells, and do not move them', () => {
+test('colours do not affect alignment', () => {
   const toned: readonly Column<Row>[] = [
     { key: 'name', value: ({ name }) => name, tone: () => 'ok' },
     { key: 'size', value: ({ size }) => size },
@@ -97,7 +98,7 @@ test('colours are put around cells, and do not move them', () => {
   assert.equal(line, '\x1b[32ma   \x1b[39m  1');
 });
 
-test('whatever the cells hold, a table has one line per row and fits the terminal', () => {
+test('a table has one line per row and fits the terminal for any cell content', () => {
   const name = fc.string({ unit: 'binary' });
   const row = fc.record({ name, size: fc.oneof(fc.nat(), fc.constant(null)) });
   fc.assert(
@@ -111,7 +112,7 @@ test('whatever the cells hold, a table has one line per row and fits the termina
   );
 });
 
-test('CSV quotes what must be quoted and defuses formulas', () => {
+test('CSV quotes special characters and escapes formulas', () => {
   const rows = [
     { name: 'a,"b"', size: -1 },
     { name: '=1+1', size: null },
@@ -125,7 +126,7 @@ test('CSV quotes what must be quoted and defuses formulas', () => {
   );
 });
 
-test('TSV has as many tabs in every line, whatever the values hold', () => {
+test('TSV has the same number of tabs on every line for any values', () => {
   const row = fc.record({ name: fc.string({ unit: 'binary' }), size: fc.constant(1) });
   fc.assert(
     fc.property(fc.array(row), (rows) => {
@@ -136,19 +137,19 @@ test('TSV has as many tabs in every line, whatever the values hold', () => {
   );
 });
 
-test('JSON is the same data, with nothing a terminal would obey', () => {
+test('JSON round-trips and contains no control characters', () => {
   fc.assert(
     fc.property(fc.json(), fc.string({ unit: 'binary' }), (json, text) => {
       const data: unknown = [JSON.parse(json), { [text]: text }];
       const shown = renderJson(data);
-      // JSON.stringify keeps lone surrogates apart, so the comparison is on what it writes.
+      // Compare serialised forms, in which JSON.stringify escapes lone surrogates.
       assert.equal(JSON.stringify(JSON.parse(shown)), JSON.stringify(data));
       assert.doesNotMatch(shown.replaceAll('\n', ''), /[\p{C}\p{Zl}\p{Zp}]/u);
     }),
   );
 });
 
-test('a command is shown as one would type it', () => {
+test('a command is shown with shell quoting', () => {
   const words = ['sh', '-c', 'echo "$HOME"; ls *', "it's", '', 'A=1', '--x=/a,b:c'];
   assert.equal(shellWords(words), `sh -c 'echo "$HOME"; ls *' 'it'\\''s' '' A=1 --x=/a,b:c`);
 });

@@ -1,3 +1,4 @@
+/** Table and key-value output that adapts to the terminal width. */
 import { printable } from '../../lib/printable.ts';
 import type { Paint } from '../output.ts';
 import { type Column, columnText, columnTitle } from './column.ts';
@@ -8,15 +9,14 @@ const shrunkWidthMin = 10;
 
 export interface TableOptions {
   readonly paint: Paint;
-  /** Columns of the terminal; undefined: as wide as it gets. */
+  /** Terminal width, or undefined for no limit. */
   readonly width: number | undefined;
 }
 
 /**
- * A table with a header line. Where it is wider than the terminal, columns that may shrink are cut, the
- * widest first; where that is not enough, extra ones are left out, and at last each row is folded into a
- * block of lines. Whatever the cells
- * hold, it cannot break the lines or reach the terminal as a control sequence.
+ * Renders a table with a header. If it is wider than the terminal, shrinkable columns are truncated
+ * (widest first), then extra columns are dropped, and as a last resort each row becomes a key-value
+ * block. Control characters in cells are escaped.
  */
 export function renderTable<Row>(
   columns: readonly Column<Row>[],
@@ -27,7 +27,7 @@ export function renderTable<Row>(
   return tableText(columns, rows, options) ?? folded();
 }
 
-/** The same; null where the terminal is too narrow for a table. */
+/** Like `renderTable`, but returns null instead of falling back to key-value blocks. */
 export function tableText<Row>(
   columns: readonly Column<Row>[],
   rows: readonly Row[],
@@ -64,7 +64,7 @@ export function tableText<Row>(
   return [toLine(titles, (text) => paint('strong', text)), ...lines, ''].join('\n');
 }
 
-/** Takes from the widest column that may shrink until the table fits; false when it cannot. */
+/** Narrows the widest shrinkable column until the table fits. Returns false if it cannot fit. */
 function shrink<Row>(columns: readonly Column<Row>[], widths: number[], width: number): boolean {
   const sum = widths.reduce((total, one) => total + one, 0);
   let excess = sum + gap.length * (widths.length - 1) - width;
@@ -82,7 +82,7 @@ function shrink<Row>(columns: readonly Column<Row>[], widths: number[], width: n
   return true;
 }
 
-/** One thing as lines of name and value; long values go on in the next line, under the first. */
+/** Renders one item as key-value lines. Long values wrap with a hanging indent. */
 export function renderFields<Row>(
   columns: readonly Column<Row>[],
   row: Row,
@@ -91,10 +91,10 @@ export function renderFields<Row>(
   const titles = columns.map(columnTitle);
   const titleWidth = Math.max(0, ...titles.map(textWidth));
   const indent = titleWidth + gap.length;
-  const room = width === undefined ? Infinity : Math.max(shrunkWidthMin, width - indent);
+  const widthMax = width === undefined ? Infinity : Math.max(shrunkWidthMin, width - indent);
   const lines = columns.map((column, index) => {
     const title = padText(titles[index] ?? '', titleWidth);
-    const text = fold(printable(columnText(column, row)), room).map((part) =>
+    const text = fold(printable(columnText(column, row)), widthMax).map((part) =>
       paint(column.tone?.(row) ?? 'plain', part),
     );
     return paint('strong', title) + gap + text.join(`\n${' '.repeat(indent)}`);
@@ -102,16 +102,16 @@ export function renderFields<Row>(
   return `${lines.join('\n')}\n`;
 }
 
-/** Cuts a text into pieces of at most `room` columns. */
-function fold(text: string, room: number): string[] {
-  if (textWidth(text) <= room) return [text];
-  const pieces: string[] = [];
+/** Splits text into lines of at most `widthMax` columns. */
+function fold(text: string, widthMax: number): string[] {
+  if (textWidth(text) <= widthMax) return [text];
+  const segments: string[] = [];
   let rest = text;
   while (rest !== '') {
-    // At least one character each, however narrow the terminal is.
-    const piece = takeWidth(rest, room) || String.fromCodePoint(rest.codePointAt(0) ?? 0);
-    pieces.push(piece);
-    rest = rest.slice(piece.length);
+    // Take at least one character, however narrow the terminal is.
+    const segment = takeWidth(rest, widthMax) || String.fromCodePoint(rest.codePointAt(0) ?? 0);
+    segments.push(segment);
+    rest = rest.slice(segment.length);
   }
-  return pieces;
+  return segments;
 }

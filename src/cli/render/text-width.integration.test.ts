@@ -1,3 +1,4 @@
+/** Tests text measurement, truncation and padding. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../tests/support/properties.ts';
@@ -20,14 +21,14 @@ test('East Asian characters and emoji take two columns, combining marks none', (
   for (const [text, width] of cases) assert.equal(textWidth(text), width, text);
 });
 
-test('a text is cut to the width, with a sign that something is missing', () => {
+test('truncated text ends with an ellipsis', () => {
   assert.equal(truncateText('abcdef', 6), 'abcdef');
   assert.equal(truncateText('abcdef', 4), 'abc…');
   assert.equal(truncateText('漢字漢字', 4), '漢…');
   assert.equal(truncateText('漢字', 1), '…');
 });
 
-test('a cut text never exceeds the width, and a padded one fills it', () => {
+test('truncated text never exceeds the width, and padded text fills it', () => {
   const text = fc.string({ unit: 'grapheme' }).map(printable);
   fc.assert(
     fc.property(text, fc.integer({ min: 1, max: 40 }), (original, width) => {

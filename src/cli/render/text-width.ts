@@ -1,17 +1,21 @@
+/** Measures, truncates and pads text by its width in terminal columns. */
+
 let segmenter: Intl.Segmenter | undefined;
 
-/** The characters as people see them. Most text is ASCII and never needs what takes 20 ms to make. */
+/**
+ * Splits text into graphemes. The segmenter takes 20 ms to create, so it is created on first use.
+ */
 function graphemes(text: string): Intl.Segments {
   segmenter ??= new Intl.Segmenter('en', { granularity: 'grapheme' });
   return segmenter.segment(text);
 }
 
-/** Terminal columns of one line of printable text. */
+/** Returns the width of one line of printable text, in terminal columns. */
 export function textWidth(text: string): number {
   return Bun.stringWidth(text);
 }
 
-/** The longest beginning of the text, in whole characters, that takes at most `widthMax` columns. */
+/** Returns the longest prefix of whole graphemes that fits in `widthMax` columns. */
 export function takeWidth(text: string, widthMax: number): string {
   if (/^[\x20-\x7e]*$/.test(text)) return text.slice(0, widthMax);
   let taken = 0;
@@ -24,12 +28,12 @@ export function takeWidth(text: string, widthMax: number): string {
   return text.slice(0, taken);
 }
 
-/** The text cut to at most `widthMax` (≥ 1) columns; where something was cut, it ends in `…`. */
+/** Truncates text to `widthMax` (≥ 1) columns, ending it with `…` if it was too long. */
 export function truncateText(text: string, widthMax: number): string {
   return textWidth(text) <= widthMax ? text : `${takeWidth(text, widthMax - 1)}…`;
 }
 
-/** The text with spaces after it (before it when `align` is right) up to `width` columns. */
+/** Pads text with spaces to `width` columns. */
 export function padText(text: string, width: number, align: 'left' | 'right' = 'left'): string {
   const space = ' '.repeat(Math.max(0, width - textWidth(text)));
   return align === 'left' ? text + space : space + text;

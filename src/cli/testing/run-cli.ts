@@ -1,3 +1,4 @@
+/** Test helpers that run the real CLI. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { buffer } from 'node:stream/consumers';
@@ -12,28 +13,28 @@ export interface CliResult {
 }
 
 export interface CliOptions {
-  /** MUSTER_HOME; by default one that does not exist. */
+  /** MUSTER_HOME. Defaults to a directory that does not exist. */
   readonly home?: string;
   readonly env?: Readonly<Record<string, string>>;
   /**
-   * Written to its stdin, which then ends; `open` is a pipe that never ends, `fd` an open file. Default:
-   * /dev/null.
+   * A string is written to stdin, which is then closed. `open` is a pipe that stays open and `fd`
+   * is an open file. Defaults to /dev/null.
    */
   readonly stdin?: string | { readonly open: true } | { readonly fd: number };
   readonly cwd?: string;
-  /** Program and first arguments; by default those of all tests. */
+  /** Executable and leading arguments. Defaults to `musterProgram`. */
   readonly program?: readonly [string, ...string[]];
 }
 
-/** The surroundings of a command line in a test: nothing of the tester's own but where programs are. */
+/** Builds the CLI's environment. Only PATH and HOME are inherited from the test process. */
 export function cliEnvironment({ home, env }: CliOptions): Record<string, string> {
   const { PATH = '', HOME = '' } = process.env;
-  // Another process for each node, and trying its container engines; tests of these say otherwise.
-  const less = { MUSTER_MEMORY_LEND: '0', MUSTER_WORKER_ISOLATION_MAX: 'sandbox' };
-  return { PATH, HOME, MUSTER_HOME: home ?? '/tmp/cli-nobody-here', ...less, ...env };
+  // Skip the memory server process and container engine probing, unless a test overrides these.
+  const lightweight = { MUSTER_MEMORY_LEND: '0', MUSTER_WORKER_ISOLATION_MAX: 'sandbox' };
+  return { PATH, HOME, MUSTER_HOME: home ?? '/tmp/cli-nobody-here', ...lightweight, ...env };
 }
 
-/** Starts the real command line as a process of its own. */
+/** Starts the CLI as a child process. */
 export function startCli(args: readonly string[], options: CliOptions = {}) {
   const { stdin } = options;
   const [program, ...entry] = options.program ?? musterProgram;
@@ -43,7 +44,7 @@ export function startCli(args: readonly string[], options: CliOptions = {}) {
     ...(options.cwd === undefined ? {} : { cwd: options.cwd }),
   });
   if (typeof stdin === 'string') child.stdin?.end(stdin);
-  // A command may end without reading its stdin.
+  // Ignore EPIPE: a command may exit without reading its stdin.
   child.stdin?.on('error', () => {});
   return child;
 }
@@ -53,14 +54,14 @@ function stdinOf(stdin: CliOptions['stdin']): 'ignore' | 'pipe' | number {
   return typeof stdin === 'object' && 'fd' in stdin ? stdin.fd : 'pipe';
 }
 
-/** Runs it to its end. */
+/** Runs the CLI as a child process and waits for it to exit. */
 export async function runCli(
   args: readonly string[],
   options: CliOptions = {},
 ): Promise<CliResult> {
   const child = startCli(args, options);
   const ended = once(child, 'close');
-  // `stdio` says that both are pipes.
+  // `startCli` makes both streams pipes.
   const [stdoutBytes, stderr] = await Promise.all([
     buffer(child.stdout as NodeJS.ReadableStream),
     buffer(child.stderr as NodeJS.ReadableStream),
@@ -70,14 +71,14 @@ export async function runCli(
 }
 
 /**
- * The same without a process of its own, whose start takes most of the time, where the command only asks a
- * node. It must not matter in which folder it is typed.
+ * Like `runCli`, but runs commands that only call the API in this process, which saves the start-up
+ * time. The command must not depend on the working directory.
  */
 export async function askCli(
   args: readonly string[],
   options: Pick<CliOptions, 'home' | 'env'> = {},
 ): Promise<CliResult> {
   if (!onlyAsks(args)) return await runCli(args, options);
-  const { exitCode, ...said } = await typeHere(args, cliEnvironment(options));
-  return { code: exitCode, ...said };
+  const { exitCode, ...output } = await typeHere(args, cliEnvironment(options));
+  return { code: exitCode, ...output };
 }

@@ -1,3 +1,4 @@
+/** Handlers for `status`, `network`, `backup`, `restore` and `config`. */
 import { resolve } from 'node:path';
 import { type Cli, commandName, listing, showing } from '../../cli/cli.ts';
 import type { Tone } from '../../cli/output.ts';
@@ -28,12 +29,13 @@ export async function restore(cli: Cli, [directory = '']: Arguments): Promise<vo
   const { files, createdAt, isMoved } = await restoreBackup(from, cli.home);
   await cli.showOne(backupView, { directory: from, files });
   await cli.note(
-    `restored into ${cli.home}, as it was at ${createdAt}: nodes, users and keys that were removed since are back`,
+    `restored the backup taken at ${createdAt} into ${cli.home}; ` +
+      'any nodes, users and keys removed since then have been restored too',
   );
   await cli.note(
     isMoved
-      ? `this is another machine; once the old one is gone for good: ${commandName()} up --moved`
-      : `now: ${commandName()} up`,
+      ? `the backup is from another machine; shut that one down permanently, then run: ${commandName()} up --moved`
+      : `start the node with: ${commandName()} up`,
   );
 }
 
@@ -79,13 +81,11 @@ export async function showNetwork(cli: Cli): Promise<void> {
   if (cli.format === 'json') {
     return cli.writeJson(network);
   }
-  await cli.showList(networkView, rows, 'nobody is heard on this network');
+  await cli.showList(networkView, rows, 'no nodes discovered on this network');
   if (cli.format !== 'table') return;
   await cli.note(whyNothing({ ...network, clusters: [] }));
   if (network.duplicate_address !== null) {
-    await cli.note(
-      `another machine runs with the identity of this node: ${network.duplicate_address}`,
-    );
+    await cli.note(`another machine is using this node's identity: ${network.duplicate_address}`);
   }
 }
 
@@ -115,14 +115,14 @@ const memberListView = viewOf<MemberView>('name', {
 export const listMembers = listing(
   memberListView,
   (cli) => cli.request('GET /members'),
-  'gossip has not begun yet',
+  'gossip has not started yet',
 );
 
 function nodesText({ nodes }: StatusView): string {
-  const away = (['joining', 'suspect', 'offline', 'left'] as const)
+  const notOnline = (['joining', 'suspect', 'offline', 'left'] as const)
     .filter((state) => nodes[state] > 0)
     .map((state) => `, ${nodes[state]} ${state}`);
-  return `${nodes.online} of ${nodes.total} online${away.join('')}`;
+  return `${nodes.online} of ${nodes.total} online${notOnline.join('')}`;
 }
 
 function tasksText({ tasks }: StatusView): string {
@@ -164,9 +164,7 @@ const statusView: View<StatusView> = {
       key: 'alerts',
       value: ({ alerts }) => alerts.firing,
       text: ({ alerts: { firing, open } }) =>
-        firing === open || firing === 0
-          ? String(firing || 'none')
-          : `${firing}, ${open} of them open`,
+        firing === open || firing === 0 ? String(firing || 'none') : `${firing} (${open} open)`,
       tone: ({ alerts }) => (alerts.open > 0 ? 'danger' : 'plain'),
     },
     {
@@ -184,32 +182,32 @@ const statusView: View<StatusView> = {
     {
       key: 'gpus',
       value: ({ resources }) => resources.gpus_total,
-      text: ({ resources: { gpus_total: total, gpus_reserved: held } }) =>
-        total === 0 ? 'none' : `${held} of ${total} reserved`,
+      text: ({ resources: { gpus_total: total, gpus_reserved: reserved } }) =>
+        total === 0 ? 'none' : `${reserved} of ${total} reserved`,
     },
     {
       key: 'files',
-      title: 'files of tasks',
+      title: 'task files',
       value: ({ files }) => files.bytes,
       text: ({ files }) =>
-        `${formatSize(files.bytes)} of ${formatSize(files.bytes_max)} kept; ` +
+        `${formatSize(files.bytes)} of ${formatSize(files.bytes_max)} used; ` +
         (files.is_disk_low
-          ? 'the disk is nearly full, so the oldest go'
-          : `one account may add ${formatSize(files.account_bytes_max)}`),
+          ? 'the disk is nearly full, so the oldest files are being evicted'
+          : `per-user quota ${formatSize(files.account_bytes_max)}`),
       tone: ({ files }) =>
         files.is_disk_low ? 'danger' : files.bytes > 0.9 * files.bytes_max ? 'warning' : 'plain',
     },
     {
       key: 'footprint',
-      title: 'Muster itself',
+      title: 'Muster overhead',
       value: ({ footprint }) => footprint.memory_bytes,
       text: ({ footprint: { cpu_percent, memory_bytes, network_bytes_per_s } }) =>
         `${cpu_percent} % of a core, ${formatSize(memory_bytes)}, ` +
-        `about ${formatSize(network_bytes_per_s)}/s on the network`,
+        `about ${formatSize(network_bytes_per_s)}/s of network traffic`,
     },
     {
       key: 'store',
-      value: ({ store }) => (store.healthy ? 'healthy' : (store.message ?? 'not healthy')),
+      value: ({ store }) => (store.healthy ? 'healthy' : (store.message ?? 'unhealthy')),
       tone: ({ store }) => (store.healthy ? 'ok' : 'danger'),
     },
     {
@@ -222,7 +220,7 @@ const statusView: View<StatusView> = {
 
 export const showStatus = showing(statusView, (cli) => cli.request('GET /status'));
 
-/** One machine that is heard, member or not. */
+/** A discovered machine, which may or may not be a member. */
 interface NetworkRow {
   readonly id: string;
   readonly name: string;
@@ -234,40 +232,40 @@ interface NetworkRow {
   readonly age_ms: number;
 }
 
-/** What people call the kinds of strangers. */
+/** Display text for each kind of non-member. */
 const kinds: Readonly<Record<UnknownPeerView['kind'], string>> = {
   foreign: 'another cluster',
-  joining: 'wants to join',
-  unproven: 'says to be a member, without proof',
-  unconfirmed: 'member with a wrong clock, does not answer',
-  unsigned: 'CoreLink, not signed',
+  joining: 'requesting to join',
+  unproven: 'claims membership, unverified',
+  unconfirmed: 'member with clock skew, not responding',
+  unsigned: 'CoreLink, unsigned',
 };
 
-/** Members first. */
+/** Lists members first, then other machines. */
 function networkRows({ nodes, unknown_peers: peers }: NetworkView): readonly NetworkRow[] {
   return [
     ...nodes.map((node) => ({
       ...node,
-      what: node.state === 'online' ? 'member' : 'member, silent',
+      what: node.state === 'online' ? 'member' : 'member, not responding',
       tone: node.state === 'online' ? ('ok' as const) : ('warning' as const),
       cluster: null,
     })),
-    ...peers.map((stranger) => ({
-      ...stranger,
-      what: kinds[stranger.kind],
-      tone: stranger.kind === 'unproven' ? ('danger' as const) : ('off' as const),
+    ...peers.map((peer) => ({
+      ...peer,
+      what: kinds[peer.kind],
+      tone: peer.kind === 'unproven' ? ('danger' as const) : ('off' as const),
     })),
   ];
 }
 
 const networkView = viewOf<NetworkRow>('id', {
   name: { mayShrink: true },
-  what: { tone: ({ tone }) => tone },
+  what: { title: 'status', tone: ({ tone }) => tone },
   cluster: { mayShrink: true },
   address: {},
   gpus: { align: 'right' },
   age_ms: {
-    title: 'heard',
+    title: 'last seen',
     as: (ms) => `${formatDuration(Math.floor(ms / 1000) * 1000)} ago`,
     align: 'right',
   },

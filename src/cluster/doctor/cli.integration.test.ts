@@ -1,8 +1,9 @@
+/** Tests the text of the doctor report. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { doctorText } from './cli.ts';
 
-test('one line per check, more for what is wrong, and nothing that moves the cursor', () => {
+test('the report has one line per check, adds details for problems and escapes control characters', () => {
   const text = doctorText(
     {
       healthy: false,
@@ -25,7 +26,7 @@ test('one line per check, more for what is wrong, and nothing that moves the cur
     '         no\\nanswer',
     '         → look there',
     '',
-    '1 thing stands in the way.',
+    '1 blocker found.',
     '',
   ];
   assert.equal(text, lines.join('\n'));

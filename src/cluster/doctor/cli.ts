@@ -1,3 +1,4 @@
+/** Handler for `muster doctor`. */
 import { setTimeout as after } from 'node:timers/promises';
 import type { Cli } from '../../cli/cli.ts';
 import type { Paint, Tone } from '../../cli/output.ts';
@@ -7,8 +8,8 @@ import { printable } from '../../lib/printable.ts';
 import type { RunningNodeView } from '../discovery/api.ts';
 import type { DoctorReport, Finding, FindingLevel } from './model/diagnose.ts';
 
-/** A node that takes longer does not answer. */
-const answerMs = 3000;
+/** A node that does not respond within this time is treated as not running. */
+const responseTimeoutMs = 3000;
 
 const findingView: View<Finding> = {
   id: ({ check, level }) => `${check}=${level}`,
@@ -20,10 +21,10 @@ const findingView: View<Finding> = {
   }),
 };
 
-/** Exit code 1 when something stands in the way. */
+/** Runs the checks and prints the report. Returns 1 if there is a blocker. */
 export async function examine(cli: Cli): Promise<number> {
   const { examine: run } = await cli.daemonCode.commands();
-  const report = await run(await askNode(cli));
+  const report = await run(await queryNode(cli));
   if (cli.format === 'json') {
     await cli.writeJson(report);
   } else if (cli.format === 'table' && !cli.quiet) {
@@ -34,13 +35,13 @@ export async function examine(cli: Cli): Promise<number> {
   return report.healthy ? 0 : 1;
 }
 
-/** Null: no node answers here. */
-async function askNode(cli: Cli): Promise<RunningNodeView | null> {
-  // That may be the node of root, by its group.
+/** Queries the local node. Returns null if it does not respond. */
+async function queryNode(cli: Cli): Promise<RunningNodeView | null> {
+  // The local node may be root's, reached through group permission on its socket.
   const client = await ((await cli.isLocal()) ? cli.client() : cli.localClient());
-  const late = after(answerMs, null, { ref: false });
+  const timeout = after(responseTimeoutMs, null, { ref: false });
   // Never rejects.
-  const refused = client.request('GET /status').then(
+  const authError = client.request('GET /status').then(
     () => null,
     (error: unknown) => {
       const refusal = toMusterError(error);
@@ -48,11 +49,11 @@ async function askNode(cli: Cli): Promise<RunningNodeView | null> {
     },
   );
   try {
-    const asked = Promise.all([client.request('GET /members'), client.request('GET /network')]);
-    const answered = await Promise.race([asked, late]);
-    if (answered === null) return null;
-    const [members, network] = answered;
-    return { members, network, refusal: await Promise.race([refused, late]) };
+    const requests = Promise.all([client.request('GET /members'), client.request('GET /network')]);
+    const responses = await Promise.race([requests, timeout]);
+    if (responses === null) return null;
+    const [members, network] = responses;
+    return { members, network, refusal: await Promise.race([authError, timeout]) };
   } catch {
     return null;
   }
@@ -65,15 +66,12 @@ const marks: Readonly<Record<FindingLevel, readonly [mark: string, tone: Tone]>>
   blocker: ['BLOCKER', 'danger'],
 };
 
-/** One line per check, and for what is wrong the details and what to do. */
+/** Formats the report: one line per check, plus details and a suggestion for each problem. */
 export function doctorText({ findings, healthy }: DoctorReport, paint: Paint): string {
   const blockers = findings.filter(({ level }) => level === 'blocker').length;
   const end = healthy
-    ? paint('ok', 'Nothing stands in the way.')
-    : paint(
-        'danger',
-        `${blockers} ${blockers === 1 ? 'thing stands' : 'things stand'} in the way.`,
-      );
+    ? paint('ok', 'No blockers found.')
+    : paint('danger', `${blockers} ${blockers === 1 ? 'blocker' : 'blockers'} found.`);
   return `${findings.map((finding) => findingText(finding, paint)).join('')}\n${end}\n`;
 }
 

@@ -1,3 +1,4 @@
+/** Handler for `muster lab`, which runs a multi-node test cluster on loopback addresses. */
 import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { chmod, mkdir, mkdtemp, rm } from 'node:fs/promises';
@@ -18,8 +19,9 @@ const readyMs = 60_000;
 const stopMs = 20_000;
 const pollMs = 50;
 /**
- * None is that of a node which runs here already, on all addresses. They stay the same, since the nodes of a
- * kept folder look for each other where they were. Memory is lent at any port that is free.
+ * These ports avoid the defaults, which a real node may have bound on all addresses. They are fixed
+ * because nodes in a reused directory reconnect to their previous addresses. The memory server
+ * picks any free port.
  */
 const labPorts = [
   ...['--http-port', '17443', '--link-port', '17947', '--gossip-port', '17946'],
@@ -31,54 +33,57 @@ interface LabOptions {
   readonly directory?: string;
 }
 
-/** A node that ends is back after this long: the others have missed it by then. */
-const awayMs = 20_000;
+/** Delay before restarting a node that exited; long enough for the others to detect the failure. */
+const restartDelayMs = 20_000;
 
-/** One node of the lab. */
 interface LabNode {
   readonly home: string;
   child: ChildProcess;
 }
 
-/** Starts the nodes, and again when they end, until Ctrl-C: people try what happens when machines fail. */
+/** Runs the lab until Ctrl-C. Nodes that exit are restarted, so that users can try out failures. */
 export async function lab(cli: Cli, _: readonly string[], options: LabOptions): Promise<number> {
-  const kept = options.directory === undefined ? undefined : resolve(options.directory);
-  const directory = kept ?? (await mkdtemp(join(tmpdir(), 'muster-lab-')));
+  const persistentDirectory =
+    options.directory === undefined ? undefined : resolve(options.directory);
+  const directory = persistentDirectory ?? (await mkdtemp(join(tmpdir(), 'muster-lab-')));
   await mkdir(directory, { recursive: true, mode: 0o711 });
-  // The nodes' tasks must get through to their folders; else these would be elsewhere, and stay there.
-  if (kept === undefined) await chmod(directory, 0o711);
+  // Tasks must be able to traverse this directory, or their work directories would be created
+  // elsewhere and never cleaned up.
+  if (persistentDirectory === undefined) await chmod(directory, 0o711);
   const nodes: LabNode[] = [];
   const stopping = new AbortController();
   const interrupted = new Promise<undefined>((done) => {
-    // Whoever presses it twice must not leave nodes behind.
+    // Keep the handlers installed, so that a second Ctrl-C does not orphan the nodes.
     for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => done(undefined));
   });
   const count = options.nodes ?? nodesDefault;
   const starting = startAll(cli, directory, { count, nodes, signal: stopping.signal });
   try {
-    const upkeep = starting.then(() =>
+    const supervision = starting.then(() =>
       Promise.all(
-        nodes.map((node, at) => keepUp(cli, node, at + 1, { directory, signal: stopping.signal })),
+        nodes.map((node, at) =>
+          supervise(cli, node, at + 1, { directory, signal: stopping.signal }),
+        ),
       ),
     );
-    await Promise.race([interrupted, upkeep]);
+    await Promise.race([interrupted, supervision]);
     return 0;
   } finally {
     stopping.abort();
     await cli.note('stopping …');
     await Promise.all(nodes.map(stop));
-    // One more may have been on its way. How its start fails now is of no interest.
+    // Another node may still have been starting. Ignore its error and stop it too.
     await starting.catch(() => {});
     await Promise.all(nodes.map(stop));
-    if (kept === undefined) await rm(directory, { recursive: true, force: true });
+    if (persistentDirectory === undefined) await rm(directory, { recursive: true, force: true });
   }
 }
 
 interface LabPlan {
   readonly count: number;
-  /** Filled as the processes start. */
+  /** Nodes are appended as they are spawned. */
   readonly nodes: LabNode[];
-  /** No further node is started. */
+  /** Once aborted, no more nodes are started. */
   readonly signal: AbortSignal;
 }
 
@@ -94,9 +99,9 @@ async function startAll(
     if (signal.aborted) return;
     await cli.note(`starting node ${number} of ${count} on 127.0.0.${number} …`);
     const onSpawn = (child: ChildProcess) => nodes.push({ home, child });
-    await startOne(cli, home, number, { code, onSpawn }).catch(orSecondLab);
+    await startOne(cli, home, number, { code, onSpawn }).catch(rethrowWithLabHint);
   }
-  await greet(cli, join(directory, 'node-1'), count);
+  await printReady(cli, join(directory, 'node-1'), count);
 }
 
 async function startOne(
@@ -104,7 +109,7 @@ async function startOne(
   home: string,
   number: number,
   started: {
-    /** Counts for who is in no cluster yet. */
+    /** Join code. A node that is already a member ignores it. */
     readonly code: string | undefined;
     readonly onSpawn: (child: ChildProcess) => void;
   },
@@ -112,23 +117,26 @@ async function startOne(
   await startInBackground(cli, {
     home,
     args: ['--bind', `127.0.0.${number}`, '--name', `lab-${number}`, ...labPorts],
-    // The first makes a cluster, whatever this machine is told to join. What there is once on a machine
-    // belongs to its own node.
+    // Override inherited settings: the first node must create a cluster even if MUSTER_JOIN is set,
+    // and the socket group and agent RPC port belong to the machine's real node.
     secrets: {
       MUSTER_JOIN: started.code ?? '',
       MUSTER_SOCKET_GROUP: undefined,
       MUSTER_AGENT_RPC: undefined,
     },
     timeoutMs: readyMs,
-    // Ctrl-C shall reach the lab alone, which then ends its nodes with their tasks.
+    // Only the lab process should receive Ctrl-C; it then stops the nodes and their tasks.
     detached: true,
     onReport: () => {},
     onSpawn: started.onSpawn,
   });
 }
 
-/** Starts the node again whenever it has ended, until the lab does. Rejects then, or when it cannot. */
-async function keepUp(
+/**
+ * Restarts the node whenever it exits, until `signal` aborts. Rejects if a restart fails or is
+ * aborted.
+ */
+async function supervise(
   cli: Cli,
   node: LabNode,
   number: number,
@@ -137,9 +145,9 @@ async function keepUp(
   for (;;) {
     if (!hasEnded(node)) await once(node.child, 'exit');
     if (signal.aborted) return;
-    await cli.note(`lab-${number} has ended; it is back in ${awayMs / 1000} s`);
-    await delay(awayMs, undefined, { signal });
-    // It knows its cluster, unless somebody let it leave.
+    await cli.note(`lab-${number} exited; restarting it in ${restartDelayMs / 1000} s`);
+    await delay(restartDelayMs, undefined, { signal });
+    // The node needs the code only if it has left the cluster.
     const invite = () => inviteFrom(join(directory, 'node-1')).catch(() => undefined);
     const code = number === 1 ? undefined : await invite();
     signal.throwIfAborted();
@@ -154,10 +162,10 @@ function hasEnded({ child }: LabNode): boolean {
   return child.exitCode !== null || child.signalCode !== null;
 }
 
-/** What the daemon suggests, another port, the lab has no flag for. */
-function orSecondLab(error: unknown): never {
+/** Replaces the daemon's suggestion to use another port, because the lab has no port flags. */
+function rethrowWithLabHint(error: unknown): never {
   if (toMusterError(error).code !== 'UNAVAILABLE') throw error;
-  const suggestion = 'does another lab run here? end it first, there is room for one';
+  const suggestion = 'only one lab can run at a time; check whether another is running';
   throw reworded(error, { suggestion });
 }
 
@@ -170,7 +178,7 @@ async function inviteFrom(home: string): Promise<string> {
   }
 }
 
-async function greet(cli: Cli, home: string, count: number): Promise<void> {
+async function printReady(cli: Cli, home: string, count: number): Promise<void> {
   const client = await connect({ socketPath: join(home, 'muster.sock') });
   let url: string;
   try {
@@ -181,14 +189,14 @@ async function greet(cli: Cli, home: string, count: number): Promise<void> {
   }
   const name = commandName();
   await cli.note(
-    `\nThe lab is ready. Its console:\n\n  ${url}\n\nIn another terminal:\n\n` +
+    `\nThe lab is ready. Console:\n\n  ${url}\n\nIn another terminal:\n\n` +
       `  export ${shellWords([`MUSTER_HOME=${home}`])}\n` +
       `  ${name} run -- hostname\n  ${name} run --on lab-${count} -- uname -a\n  ${name} nodes list\n\n` +
-      'Ctrl-C here ends it.',
+      'Press Ctrl-C here to stop the lab.',
   );
 }
 
-/** The nodes once all have their link, or as they are after a while. */
+/** Waits until all nodes are online or the timeout expires, and returns the nodes. */
 async function untilOnline(client: MusterClient, count: number): Promise<readonly NodeView[]> {
   const deadline = performance.now() + readyMs;
   for (;;) {
@@ -199,18 +207,21 @@ async function untilOnline(client: MusterClient, count: number): Promise<readonl
   }
 }
 
-/** Ends a node with its tasks; by force when it does not end. */
+/** Stops a node and its tasks. Sends SIGKILL if the node does not exit in time. */
 async function stop({ home, child }: LabNode): Promise<void> {
   if (hasEnded({ home, child })) return;
   // Never rejects.
   const ended = Promise.allSettled([once(child, 'exit')]);
   const client = await connect({ socketPath: join(home, 'muster.sock') });
-  const asked = client
+  const shutdown = client
     .request('POST /node/shutdown', { kill_tasks: true })
     .catch(() => child.kill('SIGTERM'));
-  const isLate = await Promise.race([ended.then(() => false), delay(stopMs, true, { ref: false })]);
-  if (isLate) child.kill('SIGKILL');
+  const timedOut = await Promise.race([
+    ended.then(() => false),
+    delay(stopMs, true, { ref: false }),
+  ]);
+  if (timedOut) child.kill('SIGKILL');
   await ended;
   await client.close();
-  await asked;
+  await shutdown;
 }

@@ -1,3 +1,4 @@
+/** Starts the daemon as a child process, and declares the daemon code that commands may call. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdir, open, readFile } from 'node:fs/promises';
@@ -32,18 +33,19 @@ interface CommandsModule {
     argv: readonly string[],
     onHeard: (found: DiscoveryView) => void,
   ): Promise<DiscoveryView>;
-  /** @param running what the node here tells; null: it does not run */
+  /** @param running State reported by the local node, or null if it is not running. */
   examine(running: RunningNodeView | null): Promise<DoctorReport>;
 }
 
 interface ConfigModule {
-  /** @param given `configPath`: another file than that of the home */
+  /** @param given `configPath` overrides the configuration file in the data directory. */
   readConfig(home: string, given: { readonly configPath: string | null }): Promise<Config>;
 }
 
 /**
- * The daemon's code, as far as commands run it in their own process. The entry hands it in, loaded when a
- * command needs it: so no other command pays for it, and none can depend on its insides.
+ * The daemon code that commands run in their own process. The entry point injects these lazy
+ * loaders, so that other commands do not pay the load time and none can depend on the daemon's
+ * internals.
  */
 export interface DaemonCode {
   daemon(): Promise<DaemonModule>;
@@ -51,7 +53,7 @@ export interface DaemonCode {
   config(): Promise<ConfigModule>;
 }
 
-/** The flags given to `up` or `join`, as the daemon's own. */
+/** Converts the parsed flags of `up` or `join` to daemon arguments. */
 export function daemonArguments(options: Readonly<Record<string, unknown>>): string[] {
   const given: string[] = [];
   for (const [key, flag] of Object.entries(daemonFlags)) {
@@ -63,7 +65,7 @@ export function daemonArguments(options: Readonly<Record<string, unknown>>): str
   return given;
 }
 
-/** Flags of `addDaemonOptions`, by the names that commander gives their values. */
+/** The flags of `addDaemonOptions`, keyed by commander's option names. */
 const daemonFlags: Readonly<Record<string, string>> = {
   bind: '--bind',
   name: '--name',
@@ -87,21 +89,22 @@ interface BackgroundOptions {
   readonly home: string;
   readonly args: readonly string[];
   /**
-   * Variables with what its arguments must not say, since every user of the machine sees them. Undefined
-   * takes one away.
+   * Environment variables for values that must not appear in the arguments, which all users can
+   * see. Undefined unsets a variable.
    */
   readonly secrets?: Readonly<Record<string, string | undefined>>;
   readonly timeoutMs: number;
-  /** Does it outlive this process? */
+  /** Whether the daemon outlives this process. */
   readonly detached: boolean;
   readonly onReport: (report: DaemonReport) => void;
-  /** Called as soon as there is a process. */
+  /** Called immediately after the process is spawned. */
   readonly onSpawn?: (child: ChildProcess) => void;
 }
 
 /**
- * Starts a daemon as a process of its own, with its output in `logs/muster.log` of its home, and resolves
- * once it is ready. Rejects with the error it reports, TIMEOUT, or INTERNAL with the end of its log.
+ * Spawns a daemon that logs to `logs/muster.log` in its data directory, and resolves once it is
+ * ready. Rejects with the error that the daemon reports, with TIMEOUT, or with INTERNAL and the end
+ * of the log.
  */
 export async function startInBackground(
   cli: Cli,
@@ -132,9 +135,9 @@ export async function startInBackground(
 }
 
 function notStarted(cause: unknown): MusterError {
-  return new MusterError('UNAVAILABLE', 'the node cannot be started', {
+  return new MusterError('UNAVAILABLE', 'cannot start the node', {
     details: cause instanceof Error ? cause.message : String(cause),
-    suggestion: 'are /proc and /dev mounted, and may this user start more processes?',
+    suggestion: 'check that /proc and /dev are mounted and that the process limit is not reached',
     cause,
   });
 }
@@ -144,7 +147,7 @@ async function waitUntilReady(
   logPath: string,
   { timeoutMs, onReport }: BackgroundOptions,
 ): Promise<void> {
-  // `stdio` says that it is a pipe that we read.
+  // `stdio` makes this descriptor a readable pipe.
   const reports = child.stdio[readyFd] as Readable;
   const timeout = new AbortController();
   const failures = [
@@ -152,11 +155,11 @@ async function waitUntilReady(
       throw toMusterError(error);
     }),
     delay(timeoutMs, undefined, { signal: timeout.signal }).then(() =>
-      notReady('TIMEOUT', 'the node did not get ready in time', logPath),
+      notReady('TIMEOUT', 'timed out waiting for the node to become ready', logPath),
     ),
   ];
   const ready = readReports(reports, onReport).then((isReady) =>
-    isReady ? undefined : notReady('INTERNAL', 'the node ended before it was ready', logPath),
+    isReady ? undefined : notReady('INTERNAL', 'the node exited before it was ready', logPath),
   );
   try {
     await Promise.race([ready, ...failures]);
@@ -170,13 +173,15 @@ async function waitUntilReady(
   }
 }
 
-/** True at `ready`, false when the reports end before it; rejects with the error reported. */
+/**
+ * Resolves with true on `ready`, or false if the pipe closes first. Rejects with a reported error.
+ */
 async function readReports(
   reports: Readable,
   onReport: (report: DaemonReport) => void,
 ): Promise<boolean> {
   for await (const line of createInterface({ input: reports })) {
-    // The daemon writes these lines and nothing else there.
+    // Only the daemon writes to this pipe, one report per line.
     const report = JSON.parse(line) as DaemonReport;
     if ('error' in report) throw fromErrorData(report.error);
     onReport(report);
@@ -190,6 +195,6 @@ async function notReady(code: ErrorCode, message: string, logPath: string): Prom
   const tail = text.trimEnd().split('\n').slice(-logTailLines).join(' | ');
   throw new MusterError(code, message, {
     details: `${logPath}: ${tail || 'empty'}`,
-    suggestion: 'see its log, then try again',
+    suggestion: 'check the log, then try again',
   });
 }

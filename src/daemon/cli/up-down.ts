@@ -1,3 +1,4 @@
+/** Handlers for `muster up`, `down` and `leave`, and the welcome message. */
 import { existsSync } from 'node:fs';
 import { readFile, stat } from 'node:fs/promises';
 import { join as joinPath } from 'node:path';
@@ -26,57 +27,60 @@ type StartOptions = Readonly<Record<string, unknown>> & {
 const upTimeoutMs = 120_000;
 const downTimeoutMs = 30_000;
 const pollMs = 50;
-/** Which daemon uses the home; see `lockHome`. */
+/** Lock file that identifies the daemon using the data directory; see `lockHome`. */
 const lockName = 'muster.pid';
 
 export async function up(cli: Cli, _: Arguments, options: StartOptions): Promise<number> {
-  refuseBesideRoot(cli);
+  rejectSecondNode(cli);
   const plan = { args: daemonArguments(options), timeoutMs: upTimeoutMs };
   const started = startNode(cli, options, plan);
   if (!options.detach) return started;
-  return await started.catch((error: unknown) => unlessUp(cli, error));
+  return await started.catch((error: unknown) => succeedIfRunning(cli, error));
 }
 
-/** A second node would make a cluster of its own, or leave a folder that goes before the node of root. */
-function refuseBesideRoot({ env, home }: Cli): void {
+/**
+ * Rejects an accidental second node beside root's. It would create a separate cluster, and its data
+ * directory would take precedence over root's node in later commands.
+ */
+function rejectSecondNode({ env, home }: Cli): void {
   const isRoot = process.getuid?.() === 0;
   if (isRoot || env['MUSTER_HOME'] || existsSync(membershipPath(home))) return;
   if (!existsSync(rootHome)) return;
-  throw new MusterError('CONFLICT', 'root has a node on this machine', {
-    details: `it is in ${rootHome}; one of yours would be another cluster`,
+  throw new MusterError('CONFLICT', 'root already has a node on this machine', {
+    details: `its data directory is ${rootHome}; starting your own node would create a separate cluster`,
     suggestion:
-      'use that one, with sudo or by its socket_group; for one of your own set MUSTER_HOME',
+      'use root’s node through sudo or its socket_group, or set MUSTER_HOME to run your own',
   });
 }
 
-/** Whoever wants a node to run here has one: scripts say it again and again. */
-async function unlessUp(cli: Cli, error: unknown): Promise<number> {
+/** Makes `up --detach` idempotent for scripts: succeeds if the node is already running. */
+async function succeedIfRunning(cli: Cli, error: unknown): Promise<number> {
   if (toMusterError(error).code !== 'CONFLICT') throw error;
   const client = await cli.localClient();
-  // Answered by this node itself.
+  // The local node serves this endpoint without the controller.
   const isUp = await succeeds(client.request('GET /members'));
-  const own = await ownMembership(cli);
-  // Something else is in the way.
-  if (!isUp || own === null) throw error;
-  const how = `other flags count after: ${commandName()} down`;
-  await cli.note(`node ${printable(own.node.name)} is up already, as it was started; ${how}`);
+  const membership = await ownMembership(cli);
+  // The conflict has another cause.
+  if (!isUp || membership === null) throw error;
+  const hint = `to apply different flags, first run: ${commandName()} down`;
+  await cli.note(`node ${printable(membership.node.name)} is already running; ${hint}`);
   return 0;
 }
 
-/** What commands read of the file that makes the node a member. */
+/** The fields of the node's membership file that commands read. */
 export interface Membership {
   readonly ca_pem: string;
   readonly node: { readonly id: string; readonly name: string };
 }
 
-/** Null: there is no node. */
+/** Reads the local node's membership file. Returns null if there is none. */
 export async function ownMembership({ home }: Cli): Promise<Membership | null> {
   const text = await readFile(membershipPath(home), 'utf8').catch(() => null);
-  // The daemon wrote it, in a folder that only this user may write to.
+  // The daemon wrote this file, in a directory that only this user can write to.
   return text === null ? null : (JSON.parse(text) as Membership);
 }
 
-/** Starts the node here, in this process or, with `--detach`, in one of its own. */
+/** Starts the local node in this process or, with `--detach`, in a background process. */
 export async function startNode(
   cli: Cli,
   options: StartOptions,
@@ -88,8 +92,8 @@ export async function startNode(
   let node = '';
   let warning: string | undefined;
   const onReport = (report: DaemonReport): void => {
-    if ('digits' in report) tellDigits(cli, report);
-    if ('request' in report) tellRequest(cli, report.request);
+    if ('digits' in report) printDigits(cli, report);
+    if ('request' in report) printJoinRequest(cli, report.request);
     if ('ready' in report) ({ created, node, warning } = report);
   };
   const welcome = (stop: string): Promise<void> =>
@@ -108,12 +112,12 @@ export async function startNode(
   const daemon = await cli.daemonCode.daemon();
   return daemon.main(args, (report) => {
     onReport(report);
-    // A node is up whether or not it could be greeted.
-    if ('ready' in report) welcome('Ctrl-C').catch((error: unknown) => tellFailure(cli, error));
+    // The node keeps running even if the welcome message fails.
+    if ('ready' in report) welcome('Ctrl-C').catch((error: unknown) => printFailure(cli, error));
   });
 }
 
-/** What the daemon gets in its environment, as its arguments are shown to every user. */
+/** Secrets go in the daemon's environment, because all users can see its arguments. */
 function secretsOf({ gossipKey }: StartOptions, target?: string): Record<string, string> {
   return {
     ...(target === undefined ? {} : { MUSTER_JOIN: target }),
@@ -121,22 +125,22 @@ function secretsOf({ gossipKey }: StartOptions, target?: string): Record<string,
   };
 }
 
-function tellDigits(cli: Cli, { digits, cluster }: { digits: string; cluster: string }): void {
+function printDigits(cli: Cli, { digits, cluster }: { digits: string; cluster: string }): void {
   const text =
-    `Asked cluster ${printable(cluster)} to be let in. There, compare these digits and approve:\n\n` +
+    `Requested to join cluster ${printable(cluster)}. On one of its nodes, compare the digits and approve:\n\n` +
     `  ${digitsText(digits)}    ${commandName()} nodes approve\n`;
   cli.err.write(`${text}\n`).catch(() => {});
 }
 
 type Request = Extract<DaemonReport, { request: unknown }>['request'];
 
-function tellRequest(cli: Cli, { name, address, digits }: Request): void {
-  const who = `${printable(name)} at ${printable(address)}`;
-  const text = `${who} asks to be let in, and shows the digits ${digitsText(digits)}`;
+function printJoinRequest(cli: Cli, { name, address, digits }: Request): void {
+  const machine = `${printable(name)} at ${printable(address)}`;
+  const text = `${machine} requests to join, with verification digits ${digitsText(digits)}`;
   cli.err.write(`${text}:  ${commandName()} nodes approve ${printable(name)}\n`).catch(() => {});
 }
 
-function tellFailure(cli: Cli, error: unknown): void {
+function printFailure(cli: Cli, error: unknown): void {
   cli.err.write(`${toMusterError(error).message}\n`).catch(() => {});
 }
 
@@ -149,11 +153,11 @@ export async function down(
   const killTasks = options.killTasks === true;
   const lockPath = joinPath(cli.home, lockName);
   const daemon = await daemonOf(lockPath);
-  wake(daemon);
+  resume(daemon);
   const running = await client
     .request('POST /node/shutdown', { kill_tasks: killTasks })
     .catch(nothingToStop);
-  await waitUntilGone(lockPath, daemon, options.timeout ?? downTimeoutMs);
+  await waitForExit(lockPath, daemon, options.timeout ?? downTimeoutMs);
   await cli.note(['the node is down', ...leftRunning(running)].join('; '));
 }
 
@@ -163,116 +167,126 @@ export async function leave(
   options: { force?: boolean; yes?: boolean },
 ): Promise<number> {
   const client = await cli.localClient();
-  const question = 'Take this machine out of its cluster? Its keys are deleted.';
+  const question = 'Remove this machine from its cluster? Its keys will be deleted.';
   if (!options.yes && !(await confirm(cli, question, true))) return 1;
   const lockPath = joinPath(cli.home, lockName);
   const daemon = await daemonOf(lockPath);
-  wake(daemon);
+  resume(daemon);
   const left = await client.request('POST /node/leave', { force: options.force === true });
-  await waitUntilGone(lockPath, daemon, downTimeoutMs);
+  await waitForExit(lockPath, daemon, downTimeoutMs);
   await cli.note(`this machine has left the cluster ${printable(left.cluster)}`);
   if (!left.is_removed) {
-    await cli.note(`no controller could be told; there: ${commandName()} nodes remove NAME`);
+    await cli.note(
+      `the controller was unreachable; on a remaining node, run: ${commandName()} nodes remove NAME`,
+    );
   }
   return 0;
 }
 
 function nothingToStop(error: unknown): never {
   if (toMusterError(error).code !== 'UNAVAILABLE') throw error;
-  const suggestion = 'there is nothing to stop; if there should be, check MUSTER_HOME';
+  const suggestion = 'there is nothing to stop; if a node should be running, check MUSTER_HOME';
   throw reworded(error, { suggestion });
 }
 
 interface DaemonProcess {
   readonly pid: number;
-  /** When it started, in the kernel's ticks since boot: a pid alone is used again. */
+  /** Start time in clock ticks since boot, which guards against PID reuse. */
   readonly startTicks: number;
 }
 
-/** To be called before it is asked to stop. Undefined where it is not seen, as from another container. */
+/**
+ * Identifies the daemon's process; call this before requesting shutdown. Returns undefined if the
+ * process is not visible, for example from another container.
+ */
 async function daemonOf(lockPath: string): Promise<DaemonProcess | undefined> {
   const text = await readFile(lockPath, 'utf8').catch(() => undefined);
   if (text === undefined) return undefined;
-  // The daemon wrote it, in a folder that only this user may write to.
+  // The daemon wrote this file, in a directory that only this user can write to.
   const daemon = JSON.parse(text) as DaemonProcess;
-  return (await runs(daemon)) ? daemon : undefined;
+  return (await isRunning(daemon)) ? daemon : undefined;
 }
 
-/** Lets it go on if somebody has stopped it (SIGSTOP): it would hear nothing. */
-function wake(daemon: DaemonProcess | undefined): void {
+/** Sends SIGCONT in case the daemon was suspended with SIGSTOP and cannot receive the request. */
+function resume(daemon: DaemonProcess | undefined): void {
   try {
     if (daemon !== undefined) process.kill(daemon.pid, 'SIGCONT');
   } catch {
-    // It is somebody else's, who has lent its socket, or has just ended.
+    // The daemon belongs to another user who shares its socket, or it has just exited.
   }
 }
 
 /**
- * Before the process ends, the folder is free for the next one. Of one that is not seen the lock tells, which
- * goes last; on a disk that has become read-only it stays.
+ * Waits until the daemon has exited and its data directory is free. If the process is not visible,
+ * waits for the lock file, which the daemon removes last (and cannot remove on a read-only disk).
  */
-async function waitUntilGone(
+async function waitForExit(
   lockPath: string,
   daemon: DaemonProcess | undefined,
   timeoutMs: number,
 ): Promise<void> {
   const deadline = performance.now() + timeoutMs;
-  while (await (daemon === undefined ? succeeds(stat(lockPath)) : runs(daemon))) {
+  while (await (daemon === undefined ? succeeds(stat(lockPath)) : isRunning(daemon))) {
     if (performance.now() > deadline) {
-      throw new MusterError('TIMEOUT', 'the node has not ended yet', {
-        details: daemon === undefined ? `${lockPath} is still there` : `process ${daemon.pid}`,
-        suggestion: 'wait a little, or see its log',
+      throw new MusterError('TIMEOUT', 'timed out waiting for the node to stop', {
+        details: daemon === undefined ? `${lockPath} still exists` : `process ${daemon.pid}`,
+        suggestion: 'wait a little longer, or check its log: muster logs',
       });
     }
     await delay(pollMs);
   }
 }
 
-/** A zombie has ended, whether or not anybody has taken note. */
-async function runs({ pid, startTicks }: DaemonProcess): Promise<boolean> {
+/** Whether the process is running. A zombie counts as exited. */
+async function isRunning({ pid, startTicks }: DaemonProcess): Promise<boolean> {
   const line = await readFile(`/proc/${pid}/stat`, 'latin1').catch(() => '');
-  // The name in parentheses may hold anything; the third field is the state, the 22nd the start.
+  // The command name in parentheses may contain anything. Field 3 is the state and 22 the start
+  // time.
   const fields = line.slice(line.lastIndexOf(')') + 2).split(' ');
   return Number(fields[19]) === startTicks && fields[0] !== 'Z' && fields[0] !== 'X';
 }
 
-/** What becomes of the tasks of a node that was stopped, in so many parts of a sentence. */
+/** Describes what happens to the tasks of a stopped node, as a list of clauses. */
 export function leftRunning({
   tasks_left_running: left,
   exclusive_tasks: exclusive = 0,
 }: ShutdownView): readonly string[] {
   if (left === 0) return [];
-  const many = left === 1 ? '1 task keeps' : `${left} tasks keep`;
-  const going = `${many} running, to be taken up again by: ${commandName()} up`;
-  if (exclusive === 0) return [going];
-  const whose = exclusive === left ? 'exclusive' : `${exclusive} of them exclusive`;
+  const subject = left === 1 ? '1 task keeps' : `${left} tasks keep`;
+  const summary = `${subject} running; reattach with: ${commandName()} up`;
+  if (exclusive === 0) return [summary];
+  const exclusiveSubject =
+    exclusive === 1 ? '1 exclusive task is' : `${exclusive} exclusive tasks are`;
   const leaseS = defaultTiming.leaseMs / 1000;
-  return [going, `${whose}: without that, ended after ${leaseS} s and started anew`];
+  return [
+    summary,
+    `${exclusiveSubject} stopped and rescheduled unless the node is back within ${leaseS} s`,
+  ];
 }
 
-/** What a node that came up says of itself. */
+/** The content of the message printed when a node has started. */
 interface Welcome {
-  /** Its name. */
+  /** The node's name. */
   readonly node: string;
-  /** Null while no controller can tell. */
+  /** The cluster's name, or null if the controller is unreachable. */
   readonly cluster: string | null;
   readonly signin?: SigninLinkView;
   readonly join?: JoinCodeView;
-  /** Why something is missing: the node is up all the same. */
+  /** Reasons why some fields are missing. The node is running regardless. */
   readonly problems: readonly string[];
 }
 
-/** What can be had now. Rejects with INTERNAL only. */
+/** Collects whatever welcome information is available. Rejects only with INTERNAL. */
 export async function gatherWelcome(
   client: MusterClient,
   node: string,
   invite: boolean,
 ): Promise<Welcome> {
   const problems = new Set<string>();
-  /** Undefined where this user may not have it, or nobody can now. */
-  const ifPossible = async <T>(asked: Promise<T>): Promise<T | undefined> => {
+  /** Returns undefined if the request is not permitted or currently fails. */
+  const ifPossible = async <T>(request: Promise<T>): Promise<T | undefined> => {
     try {
-      return await asked;
+      return await request;
     } catch (error) {
       if (!(error instanceof MusterError) || error.code === 'INTERNAL') throw error;
       if (error.code !== 'PERMISSION_DENIED') problems.add(error.message);
@@ -286,19 +300,19 @@ export async function gatherWelcome(
   return { node, cluster, ...invitation, problems: [...problems] };
 }
 
-/** Lines of a name and what to type or open. */
+/** Formats the welcome message as labelled links and commands. */
 export function welcomeText(
   { node, cluster, signin, join, problems }: Welcome,
   stop: string,
   wallNow: number,
 ): string {
-  const valid = (iso: string) => `(once, ${fromNow(iso, wallNow).replace('in', 'within')})`;
+  const valid = (iso: string) => `(single use, expires ${fromNow(iso, wallNow)})`;
   const lines: [name: string, text: string][] = [];
   if (signin) lines.push(['Console', `${signin.url}  ${valid(signin.expires_at)}`]);
   if (join) lines.push(['Join', `${join.command}  ${valid(join.expires_at)}`]);
   lines.push(['Try', `${commandName()} run -- uname -a`], ['', `${commandName()} status`]);
   lines.push(['Stop', stop]);
-  for (const problem of problems) lines.push(['But', problem]);
+  for (const problem of problems) lines.push(['Warning', problem]);
   const title =
     cluster === null ? `Node ${node} is up.` : `Node ${node} of cluster ${cluster} is up.`;
   const body = lines.map(([name, text]) => `  ${name.padEnd(8)} ${printable(text)}`);
@@ -306,8 +320,8 @@ export function welcomeText(
 }
 
 /**
- * Tells people that the node here is up, and what to do next.
- * @param options `node`: its name; `invite`: with a link to sign in and a code to join; `warning`: if any
+ * Prints the welcome message with next steps.
+ * @param options `node` is the node's name; `invite` adds a sign-in link and a join code.
  */
 async function showWelcome(
   cli: Cli,

@@ -1,3 +1,4 @@
+/** Tests the `muster daemon` commands that do not need systemd. */
 import assert from 'node:assert/strict';
 import { mkdtemp, readdir, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -6,7 +7,7 @@ import { test } from 'node:test';
 import { musterProgram } from '../../../tests/support/muster-program.ts';
 import { runCli } from '../../cli/testing/run-cli.ts';
 
-test('the unit for the node here can be seen without any change to the machine', async (t) => {
+test('install --print shows the unit without changing anything', async (t) => {
   const directory = await mkdtemp(join(tmpdir(), 'muster-service-'));
   t.after(() => rm(directory, { recursive: true }));
   const options = { home: join(directory, 'a home'), env: { XDG_CONFIG_HOME: directory } };
@@ -18,18 +19,18 @@ test('the unit for the node here can be seen without any change to the machine',
 
   const status = await runCli(['daemon', 'status', '--user', '--format', 'json'], options);
   assert.equal(status.code, 1);
-  // What the command prints is what is to be seen.
+  // The output is a JSON object, whose fields are checked below.
   const shown = JSON.parse(status.stdout) as Record<string, unknown>;
   assert.equal(shown['unit'], join(directory, 'systemd/user/muster.service'));
   assert.equal(shown['state'], 'not installed');
 
   const uninstalled = await runCli(['daemon', 'uninstall', '--user'], options);
   assert.deepEqual([uninstalled.code, uninstalled.stdout], [0, '']);
-  assert.match(uninstalled.stderr, /there is no service to remove/);
+  assert.match(uninstalled.stderr, /the service is not installed/);
   assert.deepEqual(await readdir(directory), []);
 });
 
-test('a service is of the system or of a user, not both', async () => {
+test('--system and --user are mutually exclusive', async () => {
   const { code, stderr } = await runCli(['daemon', 'install', '--user', '--system', '--print']);
   assert.equal(code, 2);
   assert.match(stderr, /--system.*--user/);

@@ -1,3 +1,4 @@
+/** Handlers for `muster daemon`, which runs the node as a systemd service. */
 import { stat } from 'node:fs/promises';
 import { userInfo } from 'node:os';
 import { isAbsolute, join } from 'node:path';
@@ -25,10 +26,10 @@ interface ScopeOptions {
   readonly user?: boolean;
 }
 
-/** Variables of the command line, which are no settings of a node. */
+/** Environment variables that configure the CLI rather than the node. */
 const clientVariables = ['MUSTER_HOME', 'MUSTER_SERVER', 'MUSTER_API_KEY', 'MUSTER_CA_FILE'];
 
-/** Makes systemd run the node here, now and after every start of the machine. */
+/** Installs and starts the systemd unit, and enables it at boot. */
 export async function installService(
   cli: Cli,
   _: Arguments,
@@ -37,17 +38,17 @@ export async function installService(
   const scope = scopeOf(options);
   const text = unitText(cli, scope);
   if (options.print) return cli.out.write(text);
-  requireRight(scope);
+  requirePrivilege(scope);
   await requireNoOtherNode(cli, scope);
-  const place = placeOf(cli, scope);
+  const place = unitLocation(cli, scope);
   const result = await installUnit(place, text);
   const what = {
     installed: 'installed',
-    replaced: 'replaced; the node restarts',
-    unchanged: 'as it was',
+    replaced: 'updated; the node is restarting',
+    unchanged: 'unchanged',
   };
   await cli.note(`${join(place.directory, unitName)}: ${what[result]}`);
-  await tellNext(cli, scope);
+  await printNextSteps(cli, scope);
 }
 
 export async function uninstallService(
@@ -56,32 +57,35 @@ export async function uninstallService(
   options: ScopeOptions,
 ): Promise<void> {
   const scope = scopeOf(options);
-  requireRight(scope);
-  const wasThere = await uninstallUnit(placeOf(cli, scope));
+  requirePrivilege(scope);
+  const existed = await uninstallUnit(unitLocation(cli, scope));
   await cli.note(
-    wasThere
-      ? `the service is gone; ${cli.home} stays, and running tasks go on, taken up again by: ${commandName()} up`
-      : 'there is no service to remove',
+    existed
+      ? `removed the service; ${cli.home} is kept and tasks keep running; reattach with: ${commandName()} up`
+      : 'the service is not installed',
   );
 }
 
-/** One thing that `muster uninstall` takes away: what people read, and how it is done. */
+/** One step of `muster uninstall`: its description and the function that performs it. */
 export interface Removal {
   readonly what: string;
   remove(): Promise<unknown>;
 }
 
-/** The unit for the node here, if there is one. Rejects with CONFLICT when there is another. */
+/**
+ * Returns the removal step for the node's unit, if any. Rejects with CONFLICT if the unit is
+ * another's.
+ */
 export async function ownService(cli: Cli): Promise<readonly Removal[]> {
   const scope = scopeOf({});
-  const place = placeOf(cli, scope);
+  const place = unitLocation(cli, scope);
   if (!(await hasUnit(place, unitText(cli, scope)))) return [];
   return [{ what: join(place.directory, unitName), remove: () => uninstallUnit(place) }];
 }
 
-/** Where the node here runs as a service. Resolves with whether it does. */
+/** Restarts the node's systemd service if it is active. Resolves with whether it was. */
 export async function restartService(cli: Cli): Promise<boolean> {
-  const place = placeOf(cli, scopeOf({}));
+  const place = unitLocation(cli, scopeOf({}));
   const { state } = await examineUnit(place);
   if (state?.activeState !== 'active') return false;
   await place.systemctl.restart();
@@ -108,10 +112,10 @@ const serviceView = viewOf<ServiceView>('state', {
   home: {},
 });
 
-/** Exit code 1 when the node does not run as a service. */
+/** Prints the service's status. Returns 1 if it is not active. */
 export async function showService(cli: Cli, _: Arguments, options: ScopeOptions): Promise<number> {
   const scope = scopeOf(options);
-  const { path, state } = await examineUnit(placeOf(cli, scope));
+  const { path, state } = await examineUnit(unitLocation(cli, scope));
   await cli.showOne(serviceView, {
     unit: path,
     scope,
@@ -133,11 +137,14 @@ function scopeOf({ system, user }: ScopeOptions): ServiceScope {
   return user || !isRoot() ? 'user' : 'system';
 }
 
-function placeOf(cli: Cli, scope: ServiceScope): ServicePlace {
+function unitLocation(cli: Cli, scope: ServiceScope): ServicePlace {
   return { directory: unitDirectory(scope, cli.env), systemctl: createSystemctl(scope) };
 }
 
-/** The daemon itself, not the launcher: a service installs nothing and shows nobody a sign-in link. */
+/**
+ * Runs the daemon directly, not the launcher: a service must not install anything or print a
+ * sign-in link.
+ */
 const daemonCommand = (): readonly [string, ...string[]] => [
   process.execPath,
   ...subprocessArguments('__daemon', import.meta.url),
@@ -147,44 +154,46 @@ function unitText(cli: Cli, scope: ServiceScope): string {
   return renderUnit({ scope, home: cli.home, command: daemonCommand() });
 }
 
-function requireRight(scope: ServiceScope): void {
+function requirePrivilege(scope: ServiceScope): void {
   if (scope === 'user' || isRoot()) return;
-  throw new MusterError('PERMISSION_DENIED', 'a service of the system is made by root', {
-    suggestion: 'use sudo, or --user for a service of your own',
+  throw new MusterError('PERMISSION_DENIED', 'managing a system service requires root', {
+    suggestion: 'use sudo, or pass --user for a user service',
   });
 }
 
-/** A node that somebody has started by hand holds the folder: the service could only fail. */
+/**
+ * Rejects if a manually started node holds the data directory, because the service could not start.
+ */
 async function requireNoOtherNode(cli: Cli, scope: ServiceScope): Promise<void> {
-  const { state } = await examineUnit(placeOf(cli, scope));
+  const { state } = await examineUnit(unitLocation(cli, scope));
   if (state?.activeState === 'active') return;
   const isUp = await succeeds((await cli.localClient()).request('GET /status'));
   if (!isUp) return;
-  throw new MusterError('CONFLICT', 'the node runs already, and not as a service', {
+  throw new MusterError('CONFLICT', 'the node is already running outside systemd', {
     details: cli.home,
-    suggestion: `stop it first, its tasks keep running: ${commandName()} down`,
+    suggestion: `stop it first (its tasks keep running): ${commandName()} down`,
   });
 }
 
-async function tellNext(cli: Cli, scope: ServiceScope): Promise<void> {
-  const ofUser = scope === 'user' ? '--user ' : '';
-  const lines = [`its log: journalctl ${ofUser}-u muster -f; how it does: ${commandName()} status`];
+async function printNextSteps(cli: Cli, scope: ServiceScope): Promise<void> {
+  const userFlag = scope === 'user' ? '--user ' : '';
+  const lines = [`logs: journalctl ${userFlag}-u muster -f; status: ${commandName()} status`];
   const ignored = Object.keys(cli.env).filter(
     (name) => name.startsWith('MUSTER_') && !clientVariables.includes(name),
   );
   if (ignored.length > 0) {
     lines.push(
-      `not part of the service (use ${join(cli.home, 'muster.toml')}): ${ignored.join(', ')}`,
+      `the service ignores ${ignored.join(', ')}; put these settings in ${join(cli.home, 'muster.toml')}`,
     );
   }
   for (const file of scope === 'system' ? daemonCommand().filter(isAbsolute) : []) {
     if (!(await isOpenToOthers(file))) continue;
-    lines.push(`not only root can change ${file}, which root runs now: better have it below /opt`);
+    lines.push(`warning: ${file} runs as root but other users can replace it; move it under /opt`);
   }
   const user = userInfo().username;
   if (scope === 'user' && !(await succeeds(stat(join('/var/lib/systemd/linger', user))))) {
     lines.push(
-      `so that it also runs while you are not signed in: sudo loginctl enable-linger ${user}`,
+      `to keep the node running while you are logged out: sudo loginctl enable-linger ${user}`,
     );
   }
   await cli.note(lines.join('\n'));

@@ -1,3 +1,4 @@
+/** Tests rendering and installation of the systemd unit, with a fake systemctl. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { chmod, chown, mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
@@ -20,7 +21,7 @@ import {
 const unit = (home: string, program = '/usr/bin/node'): string =>
   renderUnit({ scope: 'user', home, command: [program, '/m.js'] });
 
-/** A folder for units, and a systemctl that writes down what it is told. */
+/** Creates a unit directory and a fake systemctl that records its arguments. */
 async function setup(t: TestContext, { isBooted = true, script = '' } = {}) {
   const root = await mkdtemp(join(tmpdir(), 'muster-service-'));
   t.after(() => rm(root, { recursive: true }));
@@ -38,7 +39,7 @@ async function setup(t: TestContext, { isBooted = true, script = '' } = {}) {
   return {
     place: { directory, systemctl },
     path: join(directory, 'muster.service'),
-    /** The changes that were asked for since the last call. */
+    /** Returns the systemctl commands, other than `show`, recorded since the last call. */
     async changes(): Promise<readonly string[]> {
       const lines = (await readFile(callsFile, 'utf8')).trimEnd().split('\n');
       await writeFile(callsFile, '');
@@ -71,7 +72,7 @@ test('a service is installed once, replaced when its unit differs, and removed',
   assert.deepEqual(await changes(), []);
 });
 
-test('how the service does is what systemd says of it', async (t) => {
+test('the service status comes from systemd', async (t) => {
   const { place, path } = await setup(t);
   assert.deepEqual(await examineUnit(place), { path, state: undefined });
   await installUnit(place, unit('/a'));
@@ -85,7 +86,7 @@ test('how the service does is what systemd says of it', async (t) => {
   assert.deepEqual(await examineUnit(place), { path, state });
 });
 
-test('a unit that somebody else wrote is neither replaced nor removed', async (t) => {
+test('a unit not written by Muster is neither replaced nor removed', async (t) => {
   const { place, path, changes } = await setup(t);
   await installUnit(place, unit('/a'));
   await changes();
@@ -96,21 +97,21 @@ test('a unit that somebody else wrote is neither replaced nor removed', async (t
   assert.deepEqual(await changes(), []);
 });
 
-test('a service for another home is not taken over', async (t) => {
+test('a unit for a different data directory is not replaced', async (t) => {
   const { place, path } = await setup(t);
   await installUnit(place, unit('/a'));
   await assert.rejects(installUnit(place, unit('/b')), { code: 'CONFLICT', details: /\/a/ });
   assert.equal(await readFile(path, 'utf8'), unit('/a'));
 });
 
-test('where there is no systemd, that is said and nothing is written', async (t) => {
+test('without systemd, installation fails and writes nothing', async (t) => {
   const { place } = await setup(t, { isBooted: false });
-  const expected = { code: 'UNAVAILABLE', message: 'there is no systemd on this machine' };
+  const expected = { code: 'UNAVAILABLE', message: 'systemd is not running on this machine' };
   await assert.rejects(installUnit(place, unit('/a')), expected);
   await assert.rejects(readdir(place.directory), { code: 'ENOENT' });
 });
 
-test('what systemctl complains about reaches the user', async (t) => {
+test('systemctl errors are included in the error details', async (t) => {
   const { place } = await setup(t, { script: 'echo "Failed to connect to bus" >&2; exit 1' });
   await assert.rejects(installUnit(place, unit('/a')), {
     code: 'UNAVAILABLE',
@@ -118,7 +119,7 @@ test('what systemctl complains about reaches the user', async (t) => {
   });
 });
 
-test("a user's units stand in the configuration folder of that user", () => {
+test('user units go in the user’s configuration directory', () => {
   assert.equal(unitDirectory('system', {}), '/etc/systemd/system');
   assert.equal(unitDirectory('user', { HOME: '/home/ada' }), '/home/ada/.config/systemd/user');
   const given = { HOME: '/home/ada', XDG_CONFIG_HOME: '/cfg' };
@@ -133,13 +134,13 @@ const system: UnitFacts = {
 };
 
 const systemText = `# Written by \`muster daemon install\`, which also replaces it.
-# Your own changes: \`systemctl edit\`; settings of the node: muster.toml in MUSTER_HOME.
+# Override with \`systemctl edit\`. Configure the node in MUSTER_HOME/muster.toml.
 [Unit]
 Description=Muster node
 Wants=network-online.target
 After=network-online.target
 RequiresMountsFor="/var/lib/muster"
-# Never give up: an address may come later than the node.
+# Retry indefinitely: the network address may become available later.
 StartLimitIntervalSec=0
 
 [Service]
@@ -151,14 +152,14 @@ Environment="MIMALLOC_PURGE_HOLES_MIN_INTERVAL=10000"
 ExecStart="/opt/muster/bun" "/opt/muster/src/main.ts" "__daemon"
 Restart=on-failure
 RestartSec=5
-# A wrong argument or setting stays wrong.
+# Do not restart after a usage or configuration error.
 RestartPreventExitStatus=2 3
 TimeoutStopSec=60
-# Running tasks outlive the daemon, which takes them up again.
+# Running tasks outlive the daemon, which reattaches to them.
 KillMode=process
 Delegate=yes
 DelegateSubgroup=muster-daemon
-# A task that exceeds its memory is no failure of the node.
+# Do not stop the node when a task is OOM-killed.
 OOMPolicy=continue
 TasksMax=infinity
 NoNewPrivileges=yes
@@ -168,11 +169,11 @@ CapabilityBoundingSet=~CAP_SYS_BOOT CAP_SYS_TIME CAP_SYSLOG CAP_AUDIT_CONTROL CA
 WantedBy=multi-user.target
 `;
 
-test('the unit of the system starts the daemon after the network and leaves its tasks alone', () => {
+test('the system unit starts after the network and does not kill tasks', () => {
   assert.equal(renderUnit(system), systemText);
 });
 
-test("a user's unit does without what only root's may say", () => {
+test('a user unit omits the system-only directives', () => {
   const text = renderUnit({ ...system, scope: 'user', home: '/home/ada/muster' });
   assert.match(text, /^Environment="MUSTER_HOME=\/home\/ada\/muster"$/m);
   assert.match(text, /^KillMode=process$/m);
@@ -180,7 +181,7 @@ test("a user's unit does without what only root's may say", () => {
   assert.doesNotMatch(text, /network-online|RequiresMountsFor|NoNewPrivileges|Capability|PATH=/);
 });
 
-test('what systemd would interpret in a path is escaped', () => {
+test('systemd’s special characters in paths are escaped', () => {
   const home = '/srv/100% "of" \\ $HOME';
   const text = renderUnit({ ...system, home, command: ['/opt/a b/node', '/opt/$x/main.js'] });
   assert.match(text, /^Environment="MUSTER_HOME=\/srv\/100%% \\"of\\" \\\\ \$HOME"$/m);
@@ -192,7 +193,7 @@ test('a line break in a path cannot add a line to the unit', () => {
   assert.throws(() => renderUnit({ ...system, home }), { code: 'INVALID_ARGUMENT' });
 });
 
-test('only a unit with the mark is ours', () => {
+test('only a unit that starts with the marker counts as written by Muster', () => {
   assert.ok(isOurUnit(renderUnit(system)));
   assert.ok(isOurUnit('# Written by `muster service install`, which also replaces it.\n[Unit]'));
   assert.ok(!isOurUnit(`[Unit]\n${renderUnit(system)}`));
@@ -200,14 +201,14 @@ test('only a unit with the mark is ours', () => {
 
 const hasAnalyze = spawnSync('systemd-analyze', ['--version']).error === undefined;
 for (const scope of ['system', 'user'] as const) {
-  test(`systemd finds nothing wrong with the unit (${scope})`, {
+  test(`systemd-analyze accepts the unit (${scope})`, {
     skip: hasAnalyze ? false : 'systemd-analyze is not installed',
   }, async (t) => {
     const directory = await mkdtemp(join(tmpdir(), 'muster-unit-'));
     t.after(() => rm(directory, { recursive: true }));
     const path = join(directory, unitName);
     const text = renderUnit({ ...system, scope, command: [process.execPath, '/x.js'] });
-    // Older than 254 it does not know this one.
+    // systemd before 254 does not know this directive.
     await writeFile(path, text.replace(/^DelegateSubgroup=.*\n/m, ''));
     const args = ['verify', `--${scope}`, '--man=no', '--recursive-errors=no', path];
     const env = { ...process.env, XDG_RUNTIME_DIR: directory };
@@ -216,8 +217,8 @@ for (const scope of ['system', 'user'] as const) {
   });
 }
 
-test('who installs a service for root learns that others can change its program', {
-  skip: process.getuid?.() === 0 ? false : 'only root has files of root',
+test('an executable that non-root users can replace is detected', {
+  skip: process.getuid?.() === 0 ? false : 'creating root-owned files requires root',
 }, async (t) => {
   const root = await mkdtemp(join(tmpdir(), 'muster-service-'));
   t.after(() => rm(root, { recursive: true }));

@@ -1,3 +1,4 @@
+/** Renders, installs and removes the node's systemd unit, and wraps systemctl. */
 import { execFile } from 'node:child_process';
 import { mkdir, readFile, realpath, rename, rm, stat, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -5,46 +6,46 @@ import { promisify } from 'node:util';
 import { MusterError } from '../../lib/errors.ts';
 import { longRunningEnvironment } from '../../lib/executable.ts';
 
-/** Where a unit stands, and who looks after it. */
+/** A unit directory and the systemd instance that manages it. */
 export interface ServicePlace {
-  /** Folder of units, absolute. */
+  /** Absolute path of the unit directory. */
   readonly directory: string;
   readonly systemctl: Systemctl;
 }
 
 type InstallResult = 'installed' | 'replaced' | 'unchanged';
 
-/** systemd's folder for units that an administrator, or a user, adds. */
+/** Returns the directory for units installed by the administrator or by a user. */
 export function unitDirectory(
   scope: ServiceScope,
   env: Readonly<Record<string, string | undefined>>,
 ): string {
   if (scope === 'system') return '/etc/systemd/system';
-  // The XDG specification: a relative path is invalid and ignored.
+  // The XDG specification requires relative paths to be ignored.
   if (env['XDG_CONFIG_HOME']?.startsWith('/')) return join(env['XDG_CONFIG_HOME'], 'systemd/user');
   if (env['HOME']) return join(env['HOME'], '.config/systemd/user');
-  throw new MusterError('INVALID_CONFIG', 'there is no place for a unit of this user', {
+  throw new MusterError('INVALID_CONFIG', 'cannot determine the directory for user units', {
     details: 'neither XDG_CONFIG_HOME nor HOME is set',
   });
 }
 
 /**
- * Puts the unit in place, enables and starts it. The same unit again only makes sure that it runs;
- * another one replaces it and restarts the node.
+ * Writes, enables and starts the unit. If it is unchanged, only ensures that it is running;
+ * otherwise replaces it and restarts the node.
  *
- * @throws CONFLICT when there is a unit of this name that is not ours, or one for another MUSTER_HOME.
+ * @throws CONFLICT if the existing unit was not written by Muster or uses another MUSTER_HOME.
  */
 export async function installUnit(place: ServicePlace, text: string): Promise<InstallResult> {
   const path = join(place.directory, unitName);
   const before = await readUnit(path);
-  if (before !== undefined) refuseForeign(path, before, text);
-  // Before anything is written: where there is no systemd, nothing shall stay behind.
+  if (before !== undefined) assertOwnUnit(path, before, text);
+  // Fail before writing anything if systemd is unavailable.
   await place.systemctl.state();
   if (before !== text) {
     await mkdir(place.directory, { recursive: true });
-    const fresh = `${path}.${process.pid}.new`;
-    await writeFile(fresh, text, { mode: 0o644 });
-    await rename(fresh, path);
+    const temporary = `${path}.${process.pid}.new`;
+    await writeFile(temporary, text, { mode: 0o644 });
+    await rename(temporary, path);
   }
   await place.systemctl.reload();
   await place.systemctl.enableAndStart();
@@ -55,23 +56,24 @@ export async function installUnit(place: ServicePlace, text: string): Promise<In
 }
 
 /**
- * Is the unit there?
+ * Returns whether the unit is installed.
  *
- * @throws CONFLICT as `installUnit`
+ * @throws CONFLICT in the same cases as `installUnit`.
  */
 export async function hasUnit({ directory }: ServicePlace, text: string): Promise<boolean> {
   const path = join(directory, unitName);
-  const there = await readUnit(path);
-  if (there !== undefined) refuseForeign(path, there, text);
-  return there !== undefined;
+  const existing = await readUnit(path);
+  if (existing !== undefined) assertOwnUnit(path, existing, text);
+  return existing !== undefined;
 }
 
-function refuseForeign(path: string, before: string, text: string): void {
-  if (!isOurUnit(before)) throw foreign(path);
+function assertOwnUnit(path: string, before: string, text: string): void {
+  if (!isOurUnit(before)) throw foreignUnitError(path);
   if (homeLine(before) === homeLine(text)) return;
-  throw new MusterError('CONFLICT', 'there is a service for another MUSTER_HOME', {
+  throw new MusterError('CONFLICT', 'the service is installed for a different MUSTER_HOME', {
     details: `${path}: ${homeLine(before)}`,
-    suggestion: 'set MUSTER_HOME to that, or remove it first: muster daemon uninstall',
+    suggestion:
+      'set MUSTER_HOME to that directory, or remove the service first: muster daemon uninstall',
   });
 }
 
@@ -80,23 +82,23 @@ function homeLine(text: string): string {
 }
 
 /**
- * Stops the node, its tasks go on, and removes the unit.
+ * Stops the node and removes the unit. Tasks keep running.
  *
- * @returns false when there was none
- * @throws CONFLICT when the unit of this name is not ours.
+ * @returns False if the unit was not installed.
+ * @throws CONFLICT if the unit was not written by Muster.
  */
 export async function uninstallUnit({ directory, systemctl }: ServicePlace): Promise<boolean> {
   const path = join(directory, unitName);
   const text = await readUnit(path);
   if (text === undefined) return false;
-  if (!isOurUnit(text)) throw foreign(path);
+  if (!isOurUnit(text)) throw foreignUnitError(path);
   await systemctl.disableAndStop();
   await rm(path, { force: true });
   await systemctl.reload();
   return true;
 }
 
-/** What is there; `state` is undefined when no unit of ours is. */
+/** Returns the unit's path and state. `state` is undefined if Muster's unit is not installed. */
 export async function examineUnit({
   directory,
   systemctl,
@@ -107,14 +109,11 @@ export async function examineUnit({
   return { path, state: await systemctl.state() };
 }
 
-/**
- * Can others than root put something else in the place of this file? A service of the system would run it
- * as root.
- */
+/** Whether a non-root user can replace this file, which a system service would run as root. */
 export async function isOpenToOthers(file: string): Promise<boolean> {
   for (let path = await realpath(file); ; path = dirname(path)) {
     const { uid, mode } = await stat(path);
-    // In a folder with the sticky bit nobody replaces what belongs to others.
+    // In a sticky directory, users cannot replace files that they do not own.
     if (uid !== 0 || ((mode & 0o022) !== 0 && (mode & 0o1000) === 0)) return true;
     if (path === dirname(path)) return false;
   }
@@ -129,39 +128,42 @@ async function readUnit(path: string): Promise<string | undefined> {
   }
 }
 
-function foreign(path: string): MusterError {
-  return new MusterError('CONFLICT', 'there is a unit of this name that Muster has not written', {
+function foreignUnitError(path: string): MusterError {
+  return new MusterError('CONFLICT', 'a unit with this name exists but was not written by Muster', {
     details: path,
-    suggestion: 'remove or rename it, if you no longer need it',
+    suggestion: 'remove or rename that unit if you no longer need it',
   });
 }
 
-/** What systemd says of the unit, in its own words: `active`, `enabled`, … */
+/** The unit's state as systemd reports it: `active`, `enabled`, … */
 interface UnitState {
   readonly activeState: string;
   readonly subState: string;
   readonly unitFileState: string;
-  /** 0: none. */
+  /** 0 if there is no main process. */
   readonly mainPid: number;
   readonly restarts: number;
 }
 
-/** The calls of systemctl(1) that a service needs. All reject with UNAVAILABLE without systemd. */
+/** The systemctl(1) operations that Muster uses. All reject with UNAVAILABLE without systemd. */
 interface Systemctl {
   reload(): Promise<void>;
-  /** Now, and at every start of the machine. */
+  /** Starts the unit now and at every boot. */
   enableAndStart(): Promise<void>;
   restart(): Promise<void>;
-  /** Stops it too; its tasks go on. */
+  /** Disables and stops the unit. Tasks keep running. */
   disableAndStop(): Promise<void>;
   state(): Promise<UnitState>;
 }
 
 const timeoutMs = 90_000;
-/** sd_booted(3): this folder is there exactly when systemd is process 1. */
+/** sd_booted(3): this directory exists if and only if the system was booted with systemd. */
 const bootedDirectory = '/run/systemd/system';
 
-/** @param program systemctl, by its name or path */
+/**
+ * Creates a systemctl wrapper.
+ * @param program Name or path of the systemctl executable.
+ */
 export function createSystemctl(
   scope: ServiceScope,
   program = 'systemctl',
@@ -176,16 +178,17 @@ export function createSystemctl(
     enableAndStart: async () => void (await call('enable', '--now', unitName)),
     restart: async () => void (await call('restart', unitName)),
     disableAndStop: async () => void (await call('disable', '--now', unitName)),
-    state: async () => parseState(await call('show', unitName, `--property=${shown.join(',')}`)),
+    state: async () =>
+      parseState(await call('show', unitName, `--property=${stateProperties.join(',')}`)),
   };
 }
 
 async function requireSystemd(bootedMark: string): Promise<void> {
   if (await stat(bootedMark).catch(() => undefined)) return;
-  throw new MusterError('UNAVAILABLE', 'there is no systemd on this machine', {
-    details: `${bootedMark} is not there`,
+  throw new MusterError('UNAVAILABLE', 'systemd is not running on this machine', {
+    details: `${bootedMark} does not exist`,
     suggestion:
-      'let what starts programs here run `muster up`; `muster daemon install --print` shows what a unit would say',
+      'have your init system run `muster up`; `muster daemon install --print` shows an example unit',
   });
 }
 
@@ -194,22 +197,22 @@ async function run(program: string, args: readonly string[], scope: ServiceScope
     const { stdout } = await promisify(execFile)(program, [...args], { timeout: timeoutMs });
     return stdout;
   } catch (error) {
-    const said = error instanceof Error && 'stderr' in error ? String(error.stderr).trim() : '';
-    const reason = said || (error instanceof Error ? error.message : String(error));
+    const stderr = error instanceof Error && 'stderr' in error ? String(error.stderr).trim() : '';
+    const reason = stderr || (error instanceof Error ? error.message : String(error));
     throw new MusterError('UNAVAILABLE', `systemctl ${args.slice(2).join(' ')} failed`, {
       details: reason.slice(0, 1000),
       suggestion:
         scope === 'user'
-          ? 'it needs a session of this user (not sudo or su); see: journalctl --user -u muster'
+          ? 'this requires a login session (not sudo or su); see: journalctl --user -u muster'
           : 'see: journalctl -u muster',
       cause: error,
     });
   }
 }
 
-const shown = ['ActiveState', 'SubState', 'UnitFileState', 'MainPID', 'NRestarts'];
+const stateProperties = ['ActiveState', 'SubState', 'UnitFileState', 'MainPID', 'NRestarts'];
 
-/** Reads lines of `Name=value`. What is missing is empty, or 0. */
+/** Parses `Name=value` lines. Missing properties default to an empty string or 0. */
 function parseState(text: string): UnitState {
   const values = new Map(
     text.split('\n').map((line) => {
@@ -217,49 +220,51 @@ function parseState(text: string): UnitState {
       return [name, value.join('=').trim()];
     }),
   );
-  const word = (name: string): string => values.get(name) ?? '';
+  const property = (name: string): string => values.get(name) ?? '';
   return {
-    activeState: word('ActiveState'),
-    subState: word('SubState'),
-    unitFileState: word('UnitFileState'),
-    mainPid: Number(word('MainPID')) || 0,
-    restarts: Number(word('NRestarts')) || 0,
+    activeState: property('ActiveState'),
+    subState: property('SubState'),
+    unitFileState: property('UnitFileState'),
+    mainPid: Number(property('MainPID')) || 0,
+    restarts: Number(property('NRestarts')) || 0,
   };
 }
 
-/** Whose systemd runs the node: the machine's, or that of one user. */
+/** Whether the system's or a user's systemd instance runs the node. */
 export type ServiceScope = 'system' | 'user';
 
-/** What a unit says of this machine. All paths are absolute. */
+/** The machine-specific values in the unit. All paths are absolute. */
 export interface UnitFacts {
   readonly scope: ServiceScope;
   readonly home: string;
-  /** What runs the daemon. */
+  /** The daemon's command line. */
   readonly command: readonly [string, ...string[]];
 }
 
 export const unitName = 'muster.service';
 
-/** The first line of a unit that Muster has written, and may replace or remove. */
+/** First line that marks a unit as written by Muster, which may then replace or remove it. */
 const mark = '# Written by `muster daemon install`, which also replaces it.';
 /** The first line of units that were written before the command was renamed. */
 const legacyMark = mark.replace('daemon', 'service');
 
-/** Capabilities of root that neither the node nor a driver of GPUs has a use for. */
+/** Root capabilities that neither the node nor GPU drivers need. */
 const droppedCapabilities =
   'CAP_SYS_BOOT CAP_SYS_TIME CAP_SYSLOG CAP_AUDIT_CONTROL CAP_AUDIT_READ CAP_MAC_ADMIN CAP_MAC_OVERRIDE';
 
-/** As systemd's own, and where the Windows Subsystem for Linux has nvidia-smi. */
+/** systemd's default PATH, plus the directory of nvidia-smi on WSL. */
 const systemPath = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/usr/lib/wsl/lib';
 
 /**
- * The text of the unit (systemd 240 or later; older than 254 ignores `DelegateSubgroup`, with a warning).
+ * Renders the unit. Requires systemd 240; versions before 254 ignore `DelegateSubgroup` with a
+ * warning.
  *
- * Attempts and their supervisors stay in the unit's control group and outlive its main process. What
- * would change their view of the machine is left out: a private /tmp ends with the unit, locked mounts
- * below /proc make sandboxes impossible, closed devices hide GPUs, filters of system calls are inherited.
+ * Attempts and their supervisors stay in the unit's cgroup and outlive its main process, so
+ * hardening options that would affect them are omitted: a private /tmp is removed when the unit
+ * stops, locked mounts under /proc break sandboxes, device restrictions hide GPUs, and system call
+ * filters are inherited.
  *
- * @throws INVALID_ARGUMENT when a path cannot stand in a unit.
+ * @throws INVALID_ARGUMENT if a path cannot be represented in a unit.
  */
 export function renderUnit({ scope, home, command }: UnitFacts): string {
   const isSystem = scope === 'system';
@@ -271,29 +276,29 @@ export function renderUnit({ scope, home, command }: UnitFacts): string {
   };
   const lines = [
     mark,
-    '# Your own changes: `systemctl edit`; settings of the node: muster.toml in MUSTER_HOME.',
+    '# Override with `systemctl edit`. Configure the node in MUSTER_HOME/muster.toml.',
     '[Unit]',
     'Description=Muster node',
     ...(isSystem ? ['Wants=network-online.target', 'After=network-online.target'] : []),
     ...(isSystem ? [`RequiresMountsFor=${quote(home)}`] : []),
-    '# Never give up: an address may come later than the node.',
+    '# Retry indefinitely: the network address may become available later.',
     'StartLimitIntervalSec=0',
     '',
     '[Service]',
     'Type=exec',
     ...Object.entries(variables).map(([name, value]) => `Environment=${quote(`${name}=${value}`)}`),
-    // `$` is a variable in arguments, and only there.
+    // `$` expands variables only in arguments, so it is escaped only there.
     `ExecStart=${[quote(program), ...args.map((arg) => quote(arg).replaceAll('$', '$$$$'))].join(' ')}`,
     'Restart=on-failure',
     'RestartSec=5',
-    '# A wrong argument or setting stays wrong.',
+    '# Do not restart after a usage or configuration error.',
     'RestartPreventExitStatus=2 3',
     'TimeoutStopSec=60',
-    '# Running tasks outlive the daemon, which takes them up again.',
+    '# Running tasks outlive the daemon, which reattaches to them.',
     'KillMode=process',
     'Delegate=yes',
     'DelegateSubgroup=muster-daemon',
-    '# A task that exceeds its memory is no failure of the node.',
+    '# Do not stop the node when a task is OOM-killed.',
     'OOMPolicy=continue',
     'TasksMax=infinity',
     ...(isSystem ? ['NoNewPrivileges=yes', `CapabilityBoundingSet=~${droppedCapabilities}`] : []),
@@ -304,19 +309,22 @@ export function renderUnit({ scope, home, command }: UnitFacts): string {
   return `${lines.join('\n')}\n`;
 }
 
-/** Was this text written by `muster daemon install`? */
+/** Whether `muster daemon install` wrote this unit. */
 export function isOurUnit(text: string): boolean {
   return [mark, legacyMark].some((line) => text.startsWith(`${line}\n`));
 }
 
-/** One word of a unit: in quotes, with its escapes (systemd.syntax(7)); `%` is a specifier everywhere. */
-function quote(word: string): string {
-  // oxlint-disable-next-line eslint/no-control-regex -- they are what is looked for
-  if (/[\u0000-\u001f\u007f]/.test(word)) {
-    throw new MusterError('INVALID_ARGUMENT', 'this path cannot stand in a systemd unit', {
-      details: JSON.stringify(word),
-      suggestion: 'use a folder without control characters in its name',
+/**
+ * Quotes and escapes one word as in systemd.syntax(7). `%` is escaped because it starts a
+ * specifier.
+ */
+function quote(property: string): string {
+  // oxlint-disable-next-line eslint/no-control-regex -- the pattern detects control characters
+  if (/[\u0000-\u001f\u007f]/.test(property)) {
+    throw new MusterError('INVALID_ARGUMENT', 'this path cannot be used in a systemd unit', {
+      details: JSON.stringify(property),
+      suggestion: 'use a directory without control characters in its name',
     });
   }
-  return `"${word.replaceAll(/["\\]/g, '\\$&').replaceAll('%', '%%')}"`;
+  return `"${property.replaceAll(/["\\]/g, '\\$&').replaceAll('%', '%%')}"`;
 }

@@ -1,3 +1,4 @@
+/** Tests `muster uninstall` on a controller and a worker. */
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import { access, link, mkdir, mkdtemp, rm, symlink } from 'node:fs/promises';
@@ -7,8 +8,6 @@ import { after, before, test } from 'node:test';
 import { musterProgram } from '../../../tests/support/muster-program.ts';
 import { until } from '../../../tests/support/until.ts';
 import { runCli } from '../../cli/testing/run-cli.ts';
-
-/** The command that takes Muster away, on a controller and a worker of it. */
 
 let directory = '';
 let bin = '';
@@ -20,10 +19,10 @@ async function on(name: string, line: string, env: Readonly<Record<string, strin
   const options = { home: homeOf(name), env: { PATH, ...env } };
   const [file, ...entry] = musterProgram;
   if (entry.length > 0) return runCli(line.split(' '), options);
-  // Muster as one file takes itself away, which must not be the file of all other tests.
-  const own = join(bin, 'muster');
-  if (!existsSync(own)) await link(file, own);
-  return runCli(line.split(' '), { ...options, program: [own] });
+  // A single-file executable deletes itself, so use a hard link instead of the shared file.
+  const executable = join(bin, 'muster');
+  if (!existsSync(executable)) await link(file, executable);
+  return runCli(line.split(' '), { ...options, program: [executable] });
 }
 
 async function expect(name: string, line: string, env = {}): Promise<string> {
@@ -47,26 +46,26 @@ after(async () => {
   await rm(directory, { recursive: true, force: true });
 });
 
-test('a controller that others need, and a machine with tasks, are not taken away by chance', async () => {
+test('uninstall rejects a controller with other nodes and a node with running tasks', async () => {
   const needed = await on('first', 'uninstall --yes');
   assert.equal(needed.code, 1);
-  assert.match(needed.stderr, /only this one runs\n.*\n.*second/);
+  assert.match(needed.stderr, /depend on this controller\n.*\n.*second/);
 
   const id = await expect('first', 'run --detach --on second -- sleep 1000');
   const state = () => expect('first', `tasks show ${id} --format json`).then(JSON.parse);
-  await until('it runs', async () => (await state()).state === 'running');
+  await until('the task is running', async () => (await state()).state === 'running');
   const busy = await on('second', 'uninstall --data --yes');
   assert.equal(busy.code, 1);
-  assert.ok(busy.stderr.includes(`${id} of local`), busy.stderr);
+  assert.ok(busy.stderr.includes(`${id} (owner local)`), busy.stderr);
 
-  const unasked = await on('second', 'uninstall --data --force');
-  assert.equal(unasked.code, 2);
-  assert.match(unasked.stderr, /add --yes/);
+  const unconfirmed = await on('second', 'uninstall --data --force');
+  assert.equal(unconfirmed.code, 2);
+  assert.match(unconfirmed.stderr, /pass --yes/);
   await access(join(bin, 'muster'));
   assert.equal((await state()).state, 'running');
 });
 
-test('forced, a machine leaves its cluster with all it has, and owners of tasks see why', async () => {
+test('a forced uninstall leaves the cluster, deletes all data and records the reason on tasks', async () => {
   const { code, stderr } = await on('second', 'uninstall --data --force --yes');
   assert.equal(code, 0, stderr);
   await assert.rejects(access(homeOf('second')), { code: 'ENOENT' });
@@ -79,27 +78,27 @@ test('forced, a machine leaves its cluster with all it has, and owners of tasks 
   assert.match(await expect('first', `tasks show ${id}`), /1 .* second .* node second was removed/);
 });
 
-test('keys and data stay until they are asked for', async () => {
-  const gone = await on('first', 'uninstall --force --yes');
-  assert.equal(gone.code, 0, gone.stderr);
-  assert.match(gone.stderr, /This stays:\n.*first, with keys and data/);
+test('keys and data are kept unless --data is given', async () => {
+  const removed = await on('first', 'uninstall --force --yes');
+  assert.equal(removed.code, 0, removed.stderr);
+  assert.match(removed.stderr, /will be kept:\n.*first \(keys and data/);
   await access(join(homeOf('first'), 'identity'));
 
-  const unsure = await on('first', 'uninstall --data --yes');
-  assert.match(unsure.stderr, /keeps the state of its cluster, and is down/);
+  const whileDown = await on('first', 'uninstall --data --yes');
+  assert.match(whileDown.stderr, /is the cluster’s controller and is not running/);
   await expect('first', 'uninstall --data --force --yes');
   await assert.rejects(access(homeOf('first')), { code: 'ENOENT' });
 });
 
-test('a folder that is no home of a node is never deleted', async () => {
+test('a directory that is not purely a node’s data directory is never deleted', async () => {
   await mkdir(join(homeOf('photos'), 'holidays'), { recursive: true });
   const photos = await on('photos', 'uninstall --data --yes');
   assert.equal(photos.code, 1);
-  assert.match(photos.stderr, /holds more than the data of a node/);
+  assert.match(photos.stderr, /contains more than a node’s data/);
   await mkdir(join(homeOf('photos'), 'identity'));
-  const person = await on('photos', 'uninstall --data --yes', {
+  const withUserHome = await on('photos', 'uninstall --data --yes', {
     HOME: join(homeOf('photos'), 'holidays'),
   });
-  assert.match(person.stderr, /holds more than the data of a node\n.*\n.*holidays/);
+  assert.match(withUserHome.stderr, /contains more than a node’s data\n.*\n.*holidays/);
   await access(join(homeOf('photos'), 'holidays'));
 });

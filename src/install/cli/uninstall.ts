@@ -1,3 +1,7 @@
+/**
+ * Handler for `muster uninstall`: lists what will be removed, asks for confirmation, then removes
+ * it.
+ */
 import { constants } from 'node:fs';
 import { access, readFile, readlink, realpath, rm, stat } from 'node:fs/promises';
 import { homedir } from 'node:os';
@@ -20,176 +24,186 @@ interface UninstallOptions {
   readonly yes?: boolean;
 }
 
-const namedMax = 3;
+const listedMax = 3;
 
-/** Takes Muster off this machine. Ends with 1 when the person does not want it. */
+/** Removes Muster from this machine. Returns 1 if the user declines. */
 export async function uninstall(
   cli: Cli,
   _: readonly string[],
   { data = false, force = false, yes = false }: UninstallOptions,
 ): Promise<number> {
   const membership = await ownMembership(cli);
-  const node = await nodeHere(cli, membership);
-  if (!force) refuse(node);
+  const node = await inspectLocalNode(cli, membership);
+  if (!force) assertSafeToRemove(node);
   const hasData = await succeeds(stat(cli.home));
-  const program = await programHere();
+  const program = await inspectInstallation();
   const removals = [
-    // First, since it may refuse.
-    ...endOf(cli, node, { data, force }),
+    // Stop the node first, because this step can fail.
+    ...nodeRemovals(cli, node, { data, force }),
     ...(membership === null ? [] : await trustIn(cli, membership.ca_pem)),
     ...(await ownService(cli)),
-    ...(data && hasData ? [await dataOf(cli)] : []),
+    ...(data && hasData ? [await dataRemoval(cli)] : []),
     ...(await linksTo(cli, program.path)),
     ...program.removals,
   ];
   const stays = [
-    ...(hasData && !data ? [`${cli.home}, with keys and data: --data deletes it, too`] : []),
+    ...(hasData && !data ? [`${cli.home} (keys and data; pass --data to delete it too)`] : []),
     ...program.stays,
   ];
-  await tell(
+  await printList(
     cli,
-    'This will go:',
+    'The following will be removed:',
     removals.map(({ what }) => what),
   );
-  await tell(cli, 'This stays:', stays);
+  await printList(cli, 'The following will be kept:', stays);
   if (removals.length === 0) return 0;
-  if (!yes && !(await isWanted(cli, 'what a machine keeps is deleted by people'))) return 1;
+  if (!yes && !(await isWanted(cli, 'uninstalling requires confirmation'))) return 1;
   for (const { remove } of removals) await remove();
-  await cli.note('that is done');
+  await cli.note('uninstall complete');
   return 0;
 }
 
-async function tell(cli: Cli, heading: string, lines: readonly string[]): Promise<void> {
+async function printList(cli: Cli, heading: string, lines: readonly string[]): Promise<void> {
   if (lines.length > 0) await cli.note([heading, ...lines.map(printable)].join('\n  '));
 }
 
-interface NodeHere {
+interface LocalNode {
   readonly isUp: boolean;
-  /** It alone keeps the state of its cluster: there is one controller. */
+  /** Whether this is the cluster's only controller, which holds all of its state. */
   readonly isController: boolean;
-  /** Names of the others in the cluster; null: nobody can be asked. */
+  /** Names of the other nodes, or null if the controller is unreachable. */
   readonly others: readonly string[] | null;
   readonly tasks: readonly TaskView[];
 }
 
-async function nodeHere(cli: Cli, membership: Membership | null): Promise<NodeHere> {
+async function inspectLocalNode(cli: Cli, membership: Membership | null): Promise<LocalNode> {
   const isController = await succeeds(stat(join(cli.home, 'ca', 'ca.key')));
   const unknown = { isController, others: null, tasks: [] };
   const client = await cli.localClient();
   try {
-    // Every node answers this one by itself.
+    // Every node serves this endpoint without the controller.
     await client.request('GET /members');
   } catch (error) {
     if (toMusterError(error).code !== 'UNAVAILABLE') throw error;
     return { ...unknown, isUp: false };
   }
-  const own = membership?.node.id ?? '';
+  const nodeId = membership?.node.id ?? '';
   try {
     const nodes = await client.all('GET /nodes');
-    const tasks = await client.all('GET /tasks', { node: own, state: 'assigned,running' });
-    const others = nodes.filter(({ id, state }) => id !== own && state !== 'left');
+    const tasks = await client.all('GET /tasks', { node: nodeId, state: 'assigned,running' });
+    const others = nodes.filter(({ id, state }) => id !== nodeId && state !== 'left');
     return { isUp: true, isController, others: others.map(({ name }) => name), tasks };
   } catch (error) {
-    // The controller is away.
+    // The controller is unreachable.
     if (toMusterError(error).code !== 'UNAVAILABLE') throw error;
     return { ...unknown, isUp: true };
   }
 }
 
-function refuse({ isController, others, tasks }: NodeHere): void {
+function assertSafeToRemove({ isController, others, tasks }: LocalNode): void {
   if (isController && others === null) {
-    throw new MusterError('CONFLICT', 'this node keeps the state of its cluster, and is down', {
-      details: 'so nobody can say whether other machines need it',
-      suggestion: `start it first: ${commandName()} up --detach; or give the cluster up with --force`,
+    throw new MusterError('CONFLICT', 'this node is the cluster’s controller and is not running', {
+      details: 'cannot check whether other nodes depend on it',
+      suggestion: `start it first: ${commandName()} up --detach; or pass --force to abandon the cluster`,
     });
   }
   if (isController && others !== null && others.length > 0) {
-    throw new MusterError('CONFLICT', 'other machines are in the cluster that only this one runs', {
-      details: some(others),
-      suggestion: `let them leave first: ${commandName()} leave; or give the cluster up with --force`,
+    throw new MusterError('CONFLICT', 'other nodes depend on this controller', {
+      details: abbreviate(others),
+      suggestion: `run ${commandName()} leave on each of them first, or pass --force to abandon the cluster`,
     });
   }
   if (tasks.length > 0) {
-    throw new MusterError('CONFLICT', 'tasks run on this machine', {
-      details: some(tasks.map(ofOwner)),
-      suggestion:
-        'let them end, or end them with --force: their owners see why, and they start elsewhere',
+    throw new MusterError('CONFLICT', 'tasks are running on this machine', {
+      details: abbreviate(tasks.map(taskLabel)),
+      suggestion: 'wait for them to finish, or pass --force to stop them and have them rescheduled',
     });
   }
 }
 
-function some(all: readonly string[]): string {
-  const more = all.length - namedMax;
-  return all.slice(0, namedMax).join(', ') + (more > 0 ? ` and ${more} more` : '');
+function abbreviate(all: readonly string[]): string {
+  const more = all.length - listedMax;
+  return all.slice(0, listedMax).join(', ') + (more > 0 ? ` and ${more} more` : '');
 }
 
-function ofOwner({ id, name, owner }: TaskView): string {
-  return `${name ?? id} of ${owner}`;
+function taskLabel({ id, name, owner }: TaskView): string {
+  return `${name ?? id} (owner ${owner})`;
 }
 
-function endOf(
+function nodeRemovals(
   cli: Cli,
-  { isUp, isController, tasks }: NodeHere,
+  { isUp, isController, tasks }: LocalNode,
   { data, force }: { readonly data: boolean; readonly force: boolean },
 ): readonly Removal[] {
   if (!isUp) return [];
-  const withTasks = tasks.length === 0 ? '' : `, with tasks: ${some(tasks.map(ofOwner))}`;
-  // Without its keys it could never come back.
+  const withTasks = tasks.length === 0 ? '' : `, with tasks: ${abbreviate(tasks.map(taskLabel))}`;
+  // Without its keys the node could never reconnect, so it leaves the cluster.
   return data && !isController
     ? [
         {
-          what: `the node here, which leaves its cluster${withTasks}`,
+          what: `the local node, which will leave its cluster${withTasks}`,
           remove: () => leave(cli, [], { force, yes: true }),
         },
       ]
-    : [{ what: `the node here${withTasks}`, remove: () => down(cli, [], { killTasks: true }) }];
+    : [{ what: `the local node${withTasks}`, remove: () => down(cli, [], { killTasks: true }) }];
 }
 
-/** Refuses where more than the state of a node would go. */
-async function dataOf(cli: Cli): Promise<Removal> {
+/** Returns the step that deletes the data directory. Rejects if it may contain unrelated files. */
+async function dataRemoval(cli: Cli): Promise<Removal> {
   const { home } = cli;
   const mounts = await readFile('/proc/self/mountinfo', 'utf8').catch(() => '');
   const isBelow = (path = '') => path === home || path.startsWith(`${home.replace(/\/$/, '')}/`);
-  const inTheWay = [
+  const unrelated = [
     ...(isBelow(homedir()) ? [homedir()] : []),
     ...mounts.split('\n').flatMap((line) => {
       const mount = line.split(' ')[4];
       return mount !== undefined && mount !== home && isBelow(mount) ? [mount] : [];
     }),
   ];
-  if (inTheWay.length > 0 || !(await succeeds(stat(join(home, 'identity'))))) {
-    throw new MusterError('CONFLICT', `${home} holds more than the data of a node`, {
-      details: inTheWay.length > 0 ? some(inTheWay) : 'there are no keys of a node in it',
-      suggestion: 'leave out --data, and delete by hand what you do not need',
+  if (unrelated.length > 0 || !(await succeeds(stat(join(home, 'identity'))))) {
+    throw new MusterError('CONFLICT', `${home} contains more than a node’s data`, {
+      details: unrelated.length > 0 ? abbreviate(unrelated) : 'it contains no node identity',
+      suggestion: 'omit --data and delete the files manually',
     });
   }
   const remove = async () => (await cli.daemonCode.commands()).removeState(home);
-  return { what: `${home}, with keys, results and all other data`, remove };
+  return { what: `${home} (keys, results, volumes and all other data)`, remove };
 }
 
-interface Program {
-  /** What links on the PATH lead to. */
+interface Installation {
+  /** The target of `muster` symlinks on the PATH. */
   readonly path: string;
   readonly removals: readonly Removal[];
   readonly stays: readonly string[];
 }
 
-/** Only one file is Muster's own to delete: npm keeps books, and a clone may hold somebody's work. */
-async function programHere(): Promise<Program> {
+/**
+ * Only a single-file executable is deleted: npm tracks its own files, and a checkout may contain
+ * work.
+ */
+async function inspectInstallation(): Promise<Installation> {
   if (isSingleExecutable(import.meta.url)) {
     const path = await realpath(process.execPath);
     if (await succeeds(access(dirname(path), constants.W_OK)))
-      return { path, removals: [programOf(path)], stays: [] };
-    return { path, removals: [], stays: [`the program: sudo rm ${shellWords([path])}`] };
+      return { path, removals: [executableRemoval(path)], stays: [] };
+    return {
+      path,
+      removals: [],
+      stays: [`the executable; remove it with: sudo rm ${shellWords([path])}`],
+    };
   }
   const directory = resolve(import.meta.dirname, '../../..');
-  const how = directory.includes('/node_modules/')
+  const removeCommand = directory.includes('/node_modules/')
     ? 'npm uninstall --global musterd'
     : `rm -r ${shellWords([directory])}`;
-  return { path: join(directory, 'muster'), removals: [], stays: [`the program: ${how}`] };
+  return {
+    path: join(directory, 'muster'),
+    removals: [],
+    stays: [`the executable; remove it with: ${removeCommand}`],
+  };
 }
 
-/** So that `muster` is found, people link to it. */
+/** Returns removal steps for the `muster` symlinks on the PATH that point to this installation. */
 async function linksTo({ env }: Cli, path: string): Promise<readonly Removal[]> {
   const program = await realpath(path).catch(() => null);
   const links: Removal[] = [];
@@ -197,16 +211,16 @@ async function linksTo({ env }: Cli, path: string): Promise<readonly Removal[]> 
     const link = join(directory, 'muster');
     const isLink = await succeeds(readlink(link));
     if (!isLink || (await realpath(link).catch(() => '')) !== program) continue;
-    if (await succeeds(access(dirname(link), constants.W_OK))) links.push(fileOf(link));
+    if (await succeeds(access(dirname(link), constants.W_OK))) links.push(fileRemoval(link));
   }
   return links;
 }
 
-function programOf(path: string): Removal {
-  const { what, remove } = fileOf(path);
+function executableRemoval(path: string): Removal {
+  const { what, remove } = fileRemoval(path);
   return { what, remove: async () => void (await Promise.all([remove(), removeLeftovers(path)])) };
 }
 
-function fileOf(path: string): Removal {
+function fileRemoval(path: string): Removal {
   return { what: path, remove: () => rm(path, { force: true }) };
 }

@@ -1,3 +1,4 @@
+/** Handler for `muster upgrade`, which replaces a single-file executable. */
 import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { createReadStream } from 'node:fs';
@@ -24,72 +25,84 @@ import {
 import type { ExecutableView } from '../api.ts';
 import { restartService } from './system-service.ts';
 
-/** A program that takes longer to say its version hangs: the slowest machines need some seconds. */
+/** Timeout for `--version`. Even the slowest machines need only a few seconds. */
 const versionMsMax = 60_000;
 
-/** Another Muster, and how to get its bytes. */
-interface Offer {
+/** An executable to upgrade to, and a way to read it. */
+interface Candidate {
   readonly version: string;
   readonly sha256: string;
   readonly sizeBytes: number;
   read(): Promise<Readable>;
 }
 
-/** Puts the Muster of the cluster, or of a file, in the place of this one, and restarts the service. */
+/**
+ * Replaces this executable with the cluster's version or a file, and restarts the systemd service.
+ */
 export async function upgrade(
   cli: Cli,
   [path]: readonly string[],
   { older: mayBeOlder }: { readonly older?: boolean },
 ): Promise<void> {
-  if (!isSingleExecutable(import.meta.url)) throw installedOtherwise();
-  const own = await realpath(process.execPath);
-  const offer = await (path === undefined ? offerOfCluster(cli) : offerOfFile(resolve(path)));
-  if (offer.sha256 === (await hashOf(own))) {
-    return cli.note(`this is it already: Muster ${version}`);
+  if (!isSingleExecutable(import.meta.url)) throw notSingleFileError();
+  const executable = await realpath(process.execPath);
+  const candidate = await (path === undefined
+    ? candidateFromCluster(cli)
+    : candidateFromFile(resolve(path)));
+  if (candidate.sha256 === (await hashOf(executable))) {
+    return cli.note(`already up to date: Muster ${version}`);
   }
-  if (isBefore(offer.version, version) && !mayBeOlder) throw isOlder(offer);
-  await cleaningUp(cli.guest, (signal) => replace(cli, own, offer, signal));
-  await cli.note(`${own}: Muster ${version} is now ${offer.version}`);
-  if (await restartService(cli)) return cli.note('the node here has been restarted');
+  if (isBefore(candidate.version, version) && !mayBeOlder) throw downgradeError(candidate);
+  await cleaningUp(cli.guest, (signal) => replace(cli, executable, candidate, signal));
+  await cli.note(`upgraded ${executable} from Muster ${version} to ${candidate.version}`);
+  if (await restartService(cli)) return cli.note('restarted the local node');
   await cli.note(
-    `a node that runs here goes on as before until: ${commandName()} down && ${commandName()} up --detach`,
+    `a running node keeps the old version until restarted: ${commandName()} down && ${commandName()} up -d`,
   );
 }
 
-/** Until the new one is on the disk and has been started once, the old one stays. */
-async function replace(cli: Cli, own: string, offer: Offer, signal: AbortSignal): Promise<void> {
-  const { sha256, sizeBytes: size_bytes } = offer;
-  const file = { path: basename(own), sha256, size_bytes, mode: 0o755 };
-  await removeLeftovers(own);
-  const directory = `${own}.new-${process.pid}`;
+/** Replaces the executable atomically, after the new one has been test-run and synced to disk. */
+async function replace(
+  cli: Cli,
+  executable: string,
+  candidate: Candidate,
+  signal: AbortSignal,
+): Promise<void> {
+  const { sha256, sizeBytes: size_bytes } = candidate;
+  const file = { path: basename(executable), sha256, size_bytes, mode: 0o755 };
+  await removeLeftovers(executable);
+  const directory = `${executable}.new-${process.pid}`;
   await mkdir(directory, { mode: 0o700 });
-  const bar = showTransfer(cli, 'fetching', size_bytes);
-  const fresh = join(directory, file.path);
+  const bar = showTransfer(cli, 'downloading', size_bytes);
+  const newPath = join(directory, file.path);
   try {
-    await saveOutput(() => offer.read(), file, directory, { onBytes: bar.add, signal });
-    await versionOf(fresh);
-    const written = await open(fresh, 'r');
+    await saveOutput(() => candidate.read(), file, directory, { onBytes: bar.add, signal });
+    await versionOf(newPath);
+    const written = await open(newPath, 'r');
     try {
       await written.sync();
     } finally {
       await written.close();
     }
     signal.throwIfAborted();
-    await rename(fresh, own);
+    await rename(newPath, executable);
   } catch (error) {
-    throw onDiskOf(dirname(own), error);
+    throw onDiskOf(dirname(executable), error);
   } finally {
     await rm(directory, { recursive: true, force: true });
     await bar.end();
   }
 }
 
-/** Of upgrades that were killed, or ended with the power: each may be as large as the program. */
-export async function removeLeftovers(own: string): Promise<void> {
-  for (const name of await readdir(dirname(own))) {
+/**
+ * Removes the temporary directories of interrupted upgrades. Each can be as large as the
+ * executable.
+ */
+export async function removeLeftovers(executable: string): Promise<void> {
+  for (const name of await readdir(dirname(executable))) {
     const [, before, pid] = /^(.*)\.new-(\d{1,7})$/.exec(name) ?? [];
-    if (before !== basename(own) || isRunning(Number(pid))) continue;
-    await rm(join(dirname(own), name), { recursive: true, force: true });
+    if (before !== basename(executable) || isRunning(Number(pid))) continue;
+    await rm(join(dirname(executable), name), { recursive: true, force: true });
   }
 }
 
@@ -97,46 +110,56 @@ function isRunning(pid: number): boolean {
   try {
     return process.kill(pid, 0);
   } catch (error) {
-    // It may be somebody else's.
+    // EPERM means that the process exists but belongs to another user.
     return error instanceof Error && 'code' in error && error.code === 'EPERM';
   }
 }
 
-async function offerOfCluster(cli: Cli): Promise<Offer> {
-  // The node here knows its controllers by their keys.
-  if (!(await cli.isLocal())) throw fromAnyMember();
+async function candidateFromCluster(cli: Cli): Promise<Candidate> {
+  // Only the local node authenticates the controller by its key.
+  if (!(await cli.isLocal())) throw remoteSourceError();
   const client = await cli.client();
-  const platform = await ownPlatform();
-  const { version: offered, sha256, size_bytes: sizeBytes } = await made(cli, client, platform);
+  const platform = await localPlatform();
+  const {
+    version: offered,
+    sha256,
+    size_bytes: sizeBytes,
+  } = await waitForBuild(cli, client, platform);
   return { version: offered, sha256, sizeBytes, read: () => client.readExecutable(platform) };
 }
 
-async function ownPlatform(): Promise<Platform> {
-  // Written into the file when it was built.
+async function localPlatform(): Promise<Platform> {
+  // The build embeds this file with a valid platform name.
   return (await readFile(join(import.meta.dirname, 'platform'), 'utf8')) as Platform;
 }
 
-type MadeProgram = ExecutableView & { readonly sha256: string; readonly size_bytes: number };
+type BuiltProgram = ExecutableView & { readonly sha256: string; readonly size_bytes: number };
 
-/** Each question is answered within seconds, also while the file is still being made. */
-async function made(cli: Cli, client: MusterClient, platform: Platform): Promise<MadeProgram> {
+/**
+ * Polls until the controller has built the executable. Each request waits a few seconds at most.
+ */
+async function waitForBuild(
+  cli: Cli,
+  client: MusterClient,
+  platform: Platform,
+): Promise<BuiltProgram> {
   for (;;) {
     const program = await client.request('GET /executables/:platform', { platform });
     const { sha256, size_bytes: sizeBytes } = program;
     if (sha256 !== null && sizeBytes !== null) return { ...program, sha256, size_bytes: sizeBytes };
-    await cli.note('the controller is making it …');
+    await cli.note('waiting for the controller to build the executable …');
   }
 }
 
-async function offerOfFile(path: string): Promise<Offer> {
+async function candidateFromFile(path: string): Promise<Candidate> {
   const found = await stat(path).catch(() => undefined);
   if (!found?.isFile()) {
-    throw new MusterError('NOT_FOUND', found ? 'this is no file' : 'there is no such file', {
+    throw new MusterError('NOT_FOUND', found ? 'not a regular file' : 'file not found', {
       details: path,
-      suggestion: 'without a file, the Muster of the cluster is taken: muster upgrade',
+      suggestion: 'to use the cluster’s version, omit the file: muster upgrade',
     });
   }
-  await refuseDamaged(path, found.size);
+  await verifyChecksum(path, found.size);
   const offered = await versionOf(path);
   const sha256 = await hashOf(path);
   return {
@@ -147,66 +170,71 @@ async function offerOfFile(path: string): Promise<Offer> {
   };
 }
 
-/** One wrong bit is seldom noticed when a program says its version, and may do anything later. */
-async function refuseDamaged(path: string, sizeBytes: number): Promise<void> {
+/** Verifies the trailing checksum. Running `--version` would rarely reveal a corrupt byte. */
+async function verifyChecksum(path: string, sizeBytes: number): Promise<void> {
   const end = sizeBytes - programSealBytes;
-  const seal = end > 0 ? await text(createReadStream(path, { start: end })) : '';
-  if (seal !== '' && seal === programSeal(await hashOf(path, end))) return;
-  throw new MusterError('INVALID_ARGUMENT', 'this file is no Muster, or was damaged on its way', {
+  const trailer = end > 0 ? await text(createReadStream(path, { start: end })) : '';
+  if (trailer !== '' && trailer === programSeal(await hashOf(path, end))) return;
+  throw new MusterError('INVALID_ARGUMENT', 'the file is not a Muster executable, or is corrupt', {
     details: `${path} does not end with its own SHA-256`,
-    suggestion: 'copy it here again',
+    suggestion: 'download or copy the file again',
   });
 }
 
-/** Starts it: what does not run here must not take the place of what does. */
+/** Runs the executable to get its version, which also proves that it works on this machine. */
 async function versionOf(path: string): Promise<string> {
   let stdout: string;
   try {
-    // For a file of another processor it throws instead of rejecting.
+    // For another architecture, execFile throws synchronously instead of rejecting.
     const options = { timeout: versionMsMax, killSignal: 'SIGKILL' } as const;
     ({ stdout } = await promisify(execFile)(path, ['--version'], options));
   } catch (error) {
-    throw new MusterError('INVALID_ARGUMENT', 'this file is no Muster for this machine', {
-      details: `it does not start: ${error instanceof Error ? error.message : path}`,
-      suggestion: `this machine takes ${programName(await ownPlatform())}, which must be executable: chmod +x`,
-      cause: error,
-    });
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      'the file is not a Muster executable for this platform',
+      {
+        details: `it failed to start: ${error instanceof Error ? error.message : path}`,
+        suggestion: `this machine needs ${programName(await localPlatform())}, made executable with chmod +x`,
+        cause: error,
+      },
+    );
   }
   const [, offered] = /^muster (\d\S*)$/m.exec(stdout) ?? [];
   if (offered !== undefined) return offered;
-  throw new MusterError('INVALID_ARGUMENT', 'this file is no Muster', { details: path });
+  throw new MusterError('INVALID_ARGUMENT', 'the file is not a Muster executable', {
+    details: path,
+  });
 }
 
-/** @param length absent: all of it */
+/** Returns the SHA-256 of the first `length` bytes, by default the whole file. */
 async function hashOf(path: string, length = Number.POSITIVE_INFINITY): Promise<string> {
   const hash = createHash('sha256');
   await pipeline(createReadStream(path, { end: length - 1 }), hash);
   return hash.digest('hex');
 }
 
-/** Is `one` an older version than `other`? */
+/** Whether `one` is an older version than `other`. */
 function isBefore(one: string, other: string): boolean {
   return one.localeCompare(other, 'en', { numeric: true }) < 0;
 }
 
-function isOlder(offer: Offer): MusterError {
-  return new MusterError('CONFLICT', 'that Muster is older than this one', {
-    details: `${offer.version} there, ${version} here`,
-    suggestion: 'upgrade the controller first, or go back on purpose: muster upgrade --older',
+function downgradeError(candidate: Candidate): MusterError {
+  return new MusterError('CONFLICT', 'the new executable is older than the installed one', {
+    details: `offered ${candidate.version}, installed ${version}`,
+    suggestion: 'upgrade the controller first, or downgrade with: muster upgrade --older',
   });
 }
 
-function fromAnyMember(): MusterError {
-  return new MusterError('CONFLICT', 'Muster is taken from the node of this machine alone', {
-    details: 'elsewhere any member may answer, and what it gives would run here',
-    suggestion: 'give a file that you trust: muster upgrade ./muster-linux-x64',
+function remoteSourceError(): MusterError {
+  return new MusterError('CONFLICT', 'an upgrade can only be downloaded through the local node', {
+    details: 'over a remote connection, any member could supply the code that would run here',
+    suggestion: 'upgrade from a file that you trust: muster upgrade ./muster-linux-x64',
   });
 }
 
-function installedOtherwise(): MusterError {
-  return new MusterError('UNAVAILABLE', 'this Muster is not one file that could be replaced', {
+function notSingleFileError(): MusterError {
+  return new MusterError('UNAVAILABLE', 'only a single-file executable can upgrade itself', {
     details: `it runs from ${resolve(import.meta.dirname, '../../..')}`,
-    suggestion:
-      'upgrade it as it was installed: git pull in a clone, npm install -g for the package',
+    suggestion: 'use git pull in a checkout, or npm install -g for the npm package',
   });
 }

@@ -1,3 +1,4 @@
+/** Handlers for `muster mem`. */
 import type { Cli } from '../../cli/cli.ts';
 import { viewOf } from '../../cli/render/column.ts';
 import { formatDuration } from '../../lib/duration.ts';
@@ -33,7 +34,7 @@ export async function write(
   { offset }: { readonly offset?: number },
 ): Promise<void> {
   const { memory } = await cli.client();
-  // Without an encoding, it yields buffers.
+  // Without an encoding, stdin yields buffers.
   const written = await memory.write(handle, process.stdin as AsyncIterable<Buffer>, offset);
   await cli.note(`muster: ${formatSize(written)} written`);
 }
@@ -44,10 +45,10 @@ export async function read(
   { offset, length }: { readonly offset?: number; readonly length?: number },
 ): Promise<void> {
   const { memory } = await cli.client();
-  for await (const piece of memory.readPieces(handle, offset, length)) await cli.out.write(piece);
+  for await (const chunk of memory.readPieces(handle, offset, length)) await cli.out.write(chunk);
 }
 
-interface Listed {
+interface RegionRow {
   readonly handle: string;
   readonly node: string;
   readonly is_gpu: boolean;
@@ -61,43 +62,43 @@ interface Listed {
   readonly is_backup?: boolean;
 }
 
-const ofRegion = {
+const regionFields = {
   size_bytes: { title: 'size', as: formatSize },
   ends: { title: 'freed' },
-  is_persistent: { title: 'reboot', as: (isKept: boolean) => (isKept ? 'survives' : '-') },
+  is_persistent: { title: 'reboot', as: (survives: boolean) => (survives ? 'survives' : '-') },
   replicas: {
-    title: 'machines',
-    text: (it: Pick<Listed, 'replicas' | 'replicas_in_sync' | 'is_backup'>) => {
-      const { replicas: wanted, replicas_in_sync: now, is_backup: isBackup = false } = it;
+    title: 'replicas',
+    text: (it: Pick<RegionRow, 'replicas' | 'replicas_in_sync' | 'is_backup'>) => {
+      const { replicas: desired, replicas_in_sync: now, is_backup: isBackup = false } = it;
       if (isBackup) return 'backup';
-      return now < wanted ? `${now} of ${wanted}` : String(wanted);
+      return now < desired ? `${now} of ${desired}` : String(desired);
     },
   },
 };
 
-const regionView = viewOf<Listed>('handle', {
+const regionView = viewOf<RegionRow>('handle', {
   handle: {},
   node: {},
-  is_gpu: { title: 'on', as: (isGpu) => (isGpu ? 'GPU' : '-') },
+  is_gpu: { title: 'device', as: (isGpu) => (isGpu ? 'GPU' : '-') },
   owner: {},
-  ...ofRegion,
+  ...regionFields,
   label: { mayShrink: true },
   replicas_in_sync: [],
   is_backup: [],
 });
 
-type Stat = Omit<Listed, 'node' | 'is_gpu' | 'owner' | 'is_backup'> & { readonly may: string };
+type Stat = Omit<RegionRow, 'node' | 'is_gpu' | 'owner' | 'is_backup'> & { readonly may: string };
 const statView = viewOf<Stat>('handle', {
   handle: {},
-  ...ofRegion,
-  may: { title: 'you may' },
+  ...regionFields,
+  may: { title: 'permissions' },
   label: {},
   replicas_in_sync: [],
 });
 
-function endOf(lease: string, seconds: number): string {
-  if (lease === 'connection') return 'with its program';
-  return lease === 'time' ? `in ${formatDuration(seconds * 1000)}` : 'by its owner';
+function expiryText(lease: string, seconds: number): string {
+  if (lease === 'connection') return 'on disconnect';
+  return lease === 'time' ? `in ${formatDuration(seconds * 1000)}` : 'manually';
 }
 
 export async function list(cli: Cli): Promise<void> {
@@ -107,28 +108,39 @@ export async function list(cli: Cli): Promise<void> {
       ...region,
       node,
       is_gpu,
-      ends: endOf(lease, seconds),
+      ends: expiryText(lease, seconds),
       handle: handle ?? '-',
-      owner: owner ?? 'a program there',
+      owner: owner ?? 'local client',
     })),
   );
-  await cli.showList(regionView, all, 'no memory is in use; allocate some: muster mem alloc 64m');
+  await cli.showList(regionView, all, 'no memory regions; allocate one with: muster mem alloc 64m');
   const sum = (of: (node: NodeMemoryView) => number) =>
     formatSize(nodes.reduce((total, node) => total + of(node), 0));
   const machines = new Set(nodes.map(({ node }) => node)).size;
   const used = sum((it) => it.used_bytes);
   const lent = sum((it) => it.lent_bytes);
   await cli.note(
-    `muster: ${used} of ${lent} in use, on ${machines} ${machines === 1 ? 'machine' : 'machines'}`,
+    `muster: ${used} of ${lent} in use on ${machines} ${machines === 1 ? 'node' : 'nodes'}`,
   );
 }
 
 const leaseNames = ['connection', 'time', 'until_freed'];
 
 export async function stat(cli: Cli, [handle = '']: Arguments): Promise<void> {
-  const facts = await (await cli.client()).memory.stat(handle);
-  const { size, lease, seconds, label, rights: own, isPersistent, replicas, replicasNow } = facts;
-  const may = Object.entries(rights).flatMap(([name, bit]) => ((own & bit) === 0 ? [] : [name]));
+  const info = await (await cli.client()).memory.stat(handle);
+  const {
+    size,
+    lease,
+    seconds,
+    label,
+    rights: granted,
+    isPersistent,
+    replicas,
+    replicasNow,
+  } = info;
+  const permissions = Object.entries(rights).flatMap(([name, bit]) =>
+    (granted & bit) === 0 ? [] : [name],
+  );
   await cli.showOne(statView, {
     handle,
     size_bytes: size,
@@ -136,8 +148,8 @@ export async function stat(cli: Cli, [handle = '']: Arguments): Promise<void> {
     is_persistent: isPersistent,
     replicas,
     replicas_in_sync: replicasNow,
-    ends: endOf(leaseNames[lease] ?? '', seconds),
-    may: may.join(', '),
+    ends: expiryText(leaseNames[lease] ?? '', seconds),
+    may: permissions.join(', '),
   });
 }
 
@@ -146,8 +158,8 @@ export async function grant(
   [handle = '', grantee = '']: Arguments,
   options: { readonly write?: boolean; readonly revoke?: boolean },
 ): Promise<void> {
-  const may = options.write ? 'rw' : 'r';
-  await (await cli.client()).memory.grant(handle, grantee, options.revoke ? '' : may);
+  const permissions = options.write ? 'rw' : 'r';
+  await (await cli.client()).memory.grant(handle, grantee, options.revoke ? '' : permissions);
 }
 
 export async function free(cli: Cli, [handle = '']: Arguments): Promise<void> {

@@ -1,65 +1,71 @@
+/** Command definitions for remote memory. */
 import { group, leaf, type MusterCommand, type Run } from '../../cli/command.ts';
 import { replicasMax } from '../model/frames.ts';
 
-/** `muster mem`: memory of any machine, for programs. */
+/** Defines `mem`. */
 export function define(program: MusterCommand, run: Run): void {
-  const mem = group(program, 'mem', 'memory of any machine, for programs');
+  const mem = group(program, 'mem', 'allocate and access remote memory');
   const range = { min: 1, max: replicasMax };
   const actions = () => import('./actions.ts');
 
-  leaf(mem, 'alloc <size>', 'allocate memory where there is most, and print its handle', [
-    ['muster mem alloc 64m', 'until it is freed'],
-    ['muster mem alloc 64m --lease 1h', 'for an hour'],
-    ['muster mem alloc 4g --node nas --label weights', 'on a certain machine, with a name'],
-    ['muster mem alloc 1g --persist', 'also after a reboot of its machine'],
-    ['muster mem alloc 64m --replicas 2', 'on two machines: it outlives each of them'],
-    ['muster mem alloc 4g --gpu', 'of the NVIDIA card with most free'],
-  ])
+  leaf(
+    mem,
+    'alloc <size>',
+    'allocate a region on the node with the most free memory, and print its handle',
+    [
+      ['muster mem alloc 64m', 'keep it until it is freed'],
+      ['muster mem alloc 64m --lease 1h', 'free it after an hour'],
+      ['muster mem alloc 4g --node nas --label weights', 'on a specific node, with a label'],
+      ['muster mem alloc 1g --persist', 'survive a reboot of the node'],
+      ['muster mem alloc 64m --replicas 2', 'survive the loss of one node'],
+      ['muster mem alloc 4g --gpu', 'on the NVIDIA GPU with the most free memory'],
+    ],
+  )
     .alias('create')
-    .duration('--lease <duration>', 'free it after so long (default: never)')
-    .option('--label <text>', 'what `muster mem list` calls it')
-    .option('--node <node>', 'on this machine')
-    .number('--replicas <count>', 'on so many machines (default: 1)', range)
-    .option('--gpu', 'in the memory of an NVIDIA card')
-    .option('--persist', 'keep it on the disk, too, encrypted: it survives a reboot')
+    .duration('--lease <duration>', 'free the region after this time (default: never)')
+    .option('--label <text>', 'label shown by `muster mem list`')
+    .option('--node <node>', 'allocate on this node')
+    .number('--replicas <count>', 'number of nodes that hold a copy (default: 1)', range)
+    .option('--gpu', 'allocate in NVIDIA GPU memory')
+    .option('--persist', 'keep an encrypted copy on disk, so that the region survives a reboot')
     .action(run(async () => (await actions()).allocate));
 
-  leaf(mem, 'write <handle>', 'write standard input into it', [
-    ['muster mem write HANDLE < model.bin', 'from its beginning on'],
-    ['muster mem write HANDLE --offset 1m < part', 'from there on'],
+  leaf(mem, 'write <handle>', 'write stdin to a region', [
+    ['muster mem write HANDLE < model.bin', 'from the start'],
+    ['muster mem write HANDLE --offset 1m < part', 'from an offset'],
   ])
-    .size('--offset <size>', 'where to begin (default: 0)')
+    .size('--offset <size>', 'start offset (default: 0)')
     .action(run(async () => (await actions()).write));
 
-  leaf(mem, 'read <handle>', 'print what is in it', [
-    ['muster mem read HANDLE > model.bin', 'all of it'],
-    ['muster mem read HANDLE --offset 1m --length 4k | xxd', 'a part'],
+  leaf(mem, 'read <handle>', 'write a region’s contents to stdout', [
+    ['muster mem read HANDLE > model.bin', 'the whole region'],
+    ['muster mem read HANDLE --offset 1m --length 4k | xxd', 'a range'],
   ])
-    .size('--offset <size>', 'where to begin (default: 0)')
-    .size('--length <size>', 'how much (default: up to its end)')
+    .size('--offset <size>', 'start offset (default: 0)')
+    .size('--length <size>', 'number of bytes to read (default: to the end)')
     .action(run(async () => (await actions()).read));
 
-  leaf(mem, 'list', 'list who has how much memory, and where', [
-    ['muster mem list', 'handles are shown to their owners and to operators'],
+  leaf(mem, 'list', 'list regions with their owners and nodes', [
+    ['muster mem list', 'handles are visible only to owners and operators'],
   ]).guestAction(run(async () => (await actions()).list));
 
-  leaf(mem, 'stat <handle>', 'show its size, and when it is freed', [
-    ['muster mem stat HANDLE', 'also whether you may write'],
+  leaf(mem, 'stat <handle>', 'show a region’s size and lease', [
+    ['muster mem stat HANDLE', 'includes your permissions'],
   ])
     .alias('show')
     .action(run(async () => (await actions()).stat));
 
-  leaf(mem, 'grant <handle> <grantee>', 'let somebody else read it', [
-    ['muster mem grant HANDLE key:ci', 'who shows this API key'],
-    ['muster mem grant HANDLE user:anna --write', 'and write'],
-    ['muster mem grant HANDLE user:anna --revoke', 'no more'],
+  leaf(mem, 'grant <handle> <grantee>', 'give another user or API key access to a region', [
+    ['muster mem grant HANDLE key:ci', 'read access for an API key'],
+    ['muster mem grant HANDLE user:anna --write', 'read and write access'],
+    ['muster mem grant HANDLE user:anna --revoke', 'revoke access'],
   ])
-    .option('--write', 'write, too')
-    .option('--revoke', 'neither read nor write any more')
+    .option('--write', 'also grant write access')
+    .option('--revoke', 'revoke all access')
     .action(run(async () => (await actions()).grant));
 
-  leaf(mem, 'free <handle>', 'free it, and wipe what was in it', [
-    ['muster mem free HANDLE', 'at once'],
+  leaf(mem, 'free <handle>', 'free a region and wipe its contents', [
+    ['muster mem free HANDLE', 'takes effect immediately'],
   ])
     .alias('remove')
     .action(run(async () => (await actions()).free));

@@ -1,3 +1,4 @@
+/** Handler for `muster events`. */
 import type { Cli } from '../../cli/cli.ts';
 import type { Paint, Tone } from '../../cli/output.ts';
 import { columnsOf, localTime, type View } from '../../cli/render/column.ts';
@@ -25,11 +26,11 @@ export async function showEvents(
   const client = await cli.client();
   const past = limit === 0 ? [] : await client.request('GET /events', { limit, kind });
   if (!follow) {
-    // Programs get everything.
+    // Only the table is filtered; machine-readable formats include every event.
     const shown = cli.format === 'table' ? tellingEvents(past) : past;
-    return cli.showList(eventListView, shown, 'nothing happened since the controller started');
+    return cli.showList(eventListView, shown, 'no events since the controller started');
   }
-  if (cli.format === 'csv' || cli.format === 'tsv') throw notWhileFollowing(cli.format);
+  if (cli.format === 'csv' || cli.format === 'tsv') throw unsupportedFollowFormat(cli.format);
   const show = (event: EventView): Promise<void> =>
     cli.out.write(cli.format === 'json' ? renderJsonLine(event) : eventLine(event, cli.paint));
   for (const event of past) await show(event);
@@ -37,17 +38,17 @@ export async function showEvents(
   const followed = client.followEvents({
     ...(kind === undefined ? {} : { kind }),
     ...(since === undefined ? {} : { since }),
-    onCut: () => void cli.note('the connection was cut; trying again …').catch(() => {}),
+    onCut: () => void cli.note('connection lost; reconnecting …').catch(() => {}),
   });
   for await (const next of followed) {
     if (next.type === 'event') await show(next.event);
-    else await cli.note('some events are missing here');
+    else await cli.note('some events were missed');
   }
 }
 
-function notWhileFollowing(format: string): MusterError {
-  return new MusterError('INVALID_ARGUMENT', `${format} cannot be followed`, {
-    suggestion: 'use --format json: one event per line',
+function unsupportedFollowFormat(format: string): MusterError {
+  return new MusterError('INVALID_ARGUMENT', `--follow does not support the ${format} format`, {
+    suggestion: 'use --format json, which prints one event per line',
   });
 }
 
@@ -81,13 +82,13 @@ const eventListView: View<EventView> = {
     at: {},
     type: { tone: toneOf },
     node: [{ key: 'subject', value: subjectOf }],
-    cause: { title: 'because', mayShrink: true },
+    cause: { title: 'reason', mayShrink: true },
   }),
 };
 
-/** One event as a line, for following. */
+/** Formats one event as a line, for `--follow`. */
 function eventLine(event: EventView, paint: Paint): string {
   const type = paint(toneOf(event), printable(event.type).padEnd('node.removed'.length));
-  const because = event.cause === null ? '' : `: ${printable(event.cause)}`;
-  return `${localTime(event.at)}  ${type}  ${printable(subjectOf(event))}${because}\n`;
+  const reason = event.cause === null ? '' : `: ${printable(event.cause)}`;
+  return `${localTime(event.at)}  ${type}  ${printable(subjectOf(event))}${reason}\n`;
 }

@@ -1,3 +1,4 @@
+/** Handlers for `muster deploy` and `muster services`. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { type Cli, listing } from '../../cli/cli.ts';
 import { notPossible } from '../../cli/command.ts';
@@ -18,11 +19,11 @@ import type { ServiceState } from '../model/service.ts';
 
 type Arguments = readonly string[];
 
-/** How often it is looked how far a service is. */
-const lookMs = 300;
-/** So long gateways may take to begin. */
+/** Poll interval while waiting for a service. */
+const pollMs = 300;
+/** Maximum wait for gateways to start and give the service a URL. */
 const gatewayMsMax = 10_000;
-/** How often it is looked whether a followed service has new replicas. */
+/** Poll interval for new replicas while following logs. */
 const newReplicasMs = 2000;
 
 interface DeployOptions extends RunOptions {
@@ -31,7 +32,7 @@ interface DeployOptions extends RunOptions {
   readonly publish?: readonly string[];
   readonly expose?: readonly string[];
   readonly healthStart?: number;
-  /** A Compose file, which says all the rest. */
+  /** A Compose file that defines the services. */
   readonly file?: string;
   readonly adopt?: boolean;
 }
@@ -50,8 +51,8 @@ export async function deploy(
   const spec = await serviceSpec(cli, command, options);
   const client = await cli.client();
   const { replicas, adopt } = options;
-  const wish = { name, spec, ...countOf(replicas), ...(adopt && { adopt }) };
-  const service = await client.request('POST /services', wish);
+  const input = { name, spec, ...countOf(replicas), ...(adopt && { adopt }) };
+  const service = await client.request('POST /services', input);
   return await showDeployed(cli, client, service, options);
 }
 
@@ -61,14 +62,14 @@ export async function updateService(
   options: DeployOptions,
 ): Promise<number> {
   const { command, ...others } = await serviceSpec(cli, words, options);
-  const wanted = { ...others, ...(words.length > 0 && { command }) };
-  if (Object.keys(wanted).length === 0) {
-    throw new MusterError('INVALID_ARGUMENT', 'there is nothing to change', {
-      suggestion: `name it: muster services update ${id} --memory 1g`,
+  const changes = { ...others, ...(words.length > 0 && { command }) };
+  if (Object.keys(changes).length === 0) {
+    throw new MusterError('INVALID_ARGUMENT', 'no changes specified', {
+      suggestion: `specify what to change, for example: muster services update ${id} --memory 1g`,
     });
   }
   const client = await cli.client();
-  const service = await client.request('POST /services/:id/update', { id, change: wanted });
+  const service = await client.request('POST /services/:id/update', { id, change: changes });
   return await showDeployed(cli, client, service, options);
 }
 
@@ -98,16 +99,16 @@ function withPrivatePorts(
   return ports;
 }
 
-/** `5432:tcp` leads to the port of that number, or else to the first. */
+/** Applies `--publish`: `5432:tcp` maps to the port with that number, or else to the first port. */
 function publishedPorts(
-  own: NonNullable<TaskSpec['ports']> = {},
+  existing: NonNullable<TaskSpec['ports']> = {},
   texts: readonly string[],
 ): NonNullable<TaskSpec['ports']> {
-  const ports = { ...own };
+  const ports = { ...existing };
   for (const text of texts) {
     const number = Number(/^(\d{1,5})(?::tcp)?$/.exec(text)?.[1]);
     if (!(number >= 1 && number <= 65_535)) {
-      throw notPossible('--publish', text, { suggestion: 'write --publish 5432:tcp' });
+      throw notPossible('--publish', text, { suggestion: 'use the form --publish 5432:tcp' });
     }
     const names = Object.keys(ports);
     const name = names.find((each) => ports[each]?.number === number) ?? names[0];
@@ -117,7 +118,7 @@ function publishedPorts(
   return ports;
 }
 
-/** What the API takes of it. */
+/** Converts a replica count to the API's request fields. */
 export function countOf(replicas: number | 'each' | undefined) {
   if (replicas === 'each') return { each_node: true };
   return replicas === undefined ? {} : { replicas };
@@ -139,7 +140,7 @@ function healthOf({ health, healthStart }: DeployOptions) {
   const script = /^cmd:(.*\S.*)$/s.exec(health ?? '')?.[1];
   if (health !== undefined && health !== 'tcp' && path === undefined && script === undefined) {
     throw notPossible('--health', health, {
-      suggestion: 'write --health http:/PATH, --health "cmd:COMMAND", or --health tcp',
+      suggestion: 'use --health http:/PATH, --health "cmd:COMMAND" or --health tcp',
     });
   }
   const checks = {
@@ -150,7 +151,7 @@ function healthOf({ health, healthStart }: DeployOptions) {
   return Object.keys(checks).length === 0 ? {} : { health: checks };
 }
 
-/** Stays until it runs as it should, or does not. */
+/** Waits for the rollout to finish, prints the service, and returns 1 if it failed. */
 async function showUntilReady(cli: Cli, client: MusterClient, first: ServiceView): Promise<number> {
   const { service, problem } = await untilReady(cli, client, first);
   await cli.showOne(serviceView, service);
@@ -158,31 +159,34 @@ async function showUntilReady(cli: Cli, client: MusterClient, first: ServiceView
   return problem === null ? 0 : 1;
 }
 
-/** How the service is in the end, and what is wrong with it; null: nothing. */
+/**
+ * Waits for the rollout to finish. Returns the service and an error message, which is null on
+ * success.
+ */
 export async function untilReady(cli: Cli, client: MusterClient, first: ServiceView) {
-  let told = '';
+  let lastText = '';
   let service = first;
   while (service.state === 'starting' || service.state === 'updating') {
     const progress = `${service.name}: ${service.ready} of ${service.replicas} ready`;
     const text = service.reason === null ? progress : `${progress} (${service.reason})`;
-    if (text !== told) await cli.note(text);
-    told = text;
-    await delay(lookMs);
+    if (text !== lastText) await cli.note(text);
+    lastText = text;
+    await delay(pollMs);
     service = await client.request('GET /services/:id', { id: service.name });
   }
   service = await withAddress(client, service);
   const { name, state, failure } = service;
   if (failure?.version === first.version) {
-    const problem = `the change did not work and was taken back: ${failure.reason}`;
+    const problem = `the update failed and was rolled back: ${failure.reason}`;
     return { service, problem };
   }
-  const again = 'it does not get ready; it is tried again and again';
-  const more = `${again}. Why: muster services show ${name}; what it says: muster services logs ${name}`;
-  const problem = state === 'failing' ? more : null;
+  const summary = 'the service is not becoming ready and keeps being restarted';
+  const failingText = `${summary}. See: muster services show ${name}; muster services logs ${name}`;
+  const problem = state === 'failing' ? failingText : null;
   return { service, problem };
 }
 
-/** Gateways begin with the first service that they are for: people want to know where it opens. */
+/** Waits for the service's URL. Gateways start listening only once there is a service to serve. */
 async function withAddress(client: MusterClient, found: ServiceView): Promise<ServiceView> {
   if (found.state !== 'running' || found.url !== null) return found;
   let service = await client.request('GET /services/:id', { id: found.name });
@@ -190,8 +194,8 @@ async function withAddress(client: MusterClient, found: ServiceView): Promise<Se
   const nodes = await client.all('GET /nodes');
   if (!nodes.some(({ state, roles }) => state === 'online' && roles.includes('gateway')))
     return found;
-  for (let waitedMs = 0; service.url === null && waitedMs < gatewayMsMax; waitedMs += lookMs) {
-    await delay(lookMs);
+  for (let waitedMs = 0; service.url === null && waitedMs < gatewayMsMax; waitedMs += pollMs) {
+    await delay(pollMs);
     service = await client.request('GET /services/:id', { id: found.name });
   }
   return { ...found, url: service.url };
@@ -207,18 +211,20 @@ export async function showService(cli: Cli, [id = '']: Arguments): Promise<void>
   if (tasks.length > 0) await cli.out.write(`\n${renderTable(replicaColumns, tasks, options)}`);
   if (versions.length === 0) return;
   const table = renderTable(versionColumns, versions, options);
-  await cli.out.write(`\nIt can go back to: muster services rollback ${id} --to VERSION\n${table}`);
+  await cli.out.write(
+    `\nPrevious versions (muster services rollback ${id} --to VERSION):\n${table}`,
+  );
 }
 
 export async function scaleService(cli: Cli, [id = '', count = '']: Arguments): Promise<number> {
   if (!/^(\d{1,9}|each)$/.test(count)) {
-    throw new MusterError('INVALID_ARGUMENT', `'${count.slice(0, 64)}' is no number of replicas`, {
-      suggestion: `muster services scale ${id} 3, or: … each`,
+    throw new MusterError('INVALID_ARGUMENT', `invalid replica count '${count.slice(0, 64)}'`, {
+      suggestion: `use a number or "each": muster services scale ${id} 3`,
     });
   }
   const client = await cli.client();
-  const wish = countOf(count === 'each' ? count : Number(count));
-  const service = await client.request('POST /services/:id/scale', { id, ...wish });
+  const input = countOf(count === 'each' ? count : Number(count));
+  const service = await client.request('POST /services/:id/scale', { id, ...input });
   return await showUntilReady(cli, client, service);
 }
 
@@ -228,21 +234,21 @@ export async function rollBack(
   { to: version }: { readonly to?: number },
 ): Promise<number> {
   const client = await cli.client();
-  const wish = { id, ...(version !== undefined && { version }) };
+  const input = { id, ...(version !== undefined && { version }) };
   return await showUntilReady(
     cli,
     client,
-    await client.request('POST /services/:id/rollback', wish),
+    await client.request('POST /services/:id/rollback', input),
   );
 }
 
-export function change(how: 'restart' | 'stop' | 'start') {
+export function change(action: 'restart' | 'stop' | 'start') {
   return async (cli: Cli, [id = '']: Arguments): Promise<number> => {
     const client = await cli.client();
     return await showUntilReady(
       cli,
       client,
-      await client.request(`POST /services/:id/${how}`, { id }),
+      await client.request(`POST /services/:id/${action}`, { id }),
     );
   };
 }
@@ -253,40 +259,39 @@ export async function removeService(
   { yes }: { readonly yes?: boolean },
 ): Promise<number> {
   const { name, replicas } = await cli.request('GET /services/:id', { id });
-  const question = `End ${name} and its ${replicas} replicas for good?`;
+  const question = `Permanently remove ${name} and its ${replicas} replicas?`;
   if (!yes && !(await confirm(cli, question, true))) return 1;
   await cli.showOne(serviceListView, await cli.request('DELETE /services/:id', { id }));
   return 0;
 }
 
-/** What each replica writes, with the name of its node where there are several. */
-/** So many requests are shown unasked. */
-const linesUsually = 100;
-/** Between two looks whether there are more. */
-const newVisitsMs = 1000;
+/** Default number of access log entries. */
+const accessLinesDefault = 100;
+/** Poll interval for new access log entries. */
+const accessPollMs = 1000;
 
-/** A line for each request, in the order in which they came; with `--format json` each as the API has it. */
+/** Prints the access log, one request per line, oldest first. JSON output has the API's fields. */
 async function accessLog(
   cli: Cli,
   client: MusterClient,
   service: string | undefined,
-  { follow, lines = linesUsually }: { readonly follow: boolean; readonly lines?: number },
+  { follow, lines = accessLinesDefault }: { readonly follow: boolean; readonly lines?: number },
 ): Promise<void> {
   const limit = follow ? limits.accessLinesMax : lines;
   let known: ReadonlySet<string> | undefined;
   for (;;) {
-    const visits = await client.request('GET /access-log', { service, limit });
-    const fresh = known ? visits.filter(({ id }) => !known?.has(id)) : visits.slice(-lines);
-    for (const visit of fresh) await cli.out.write(accessLine(cli, visit));
+    const entries = await client.request('GET /access-log', { service, limit });
+    const unseen = known ? entries.filter(({ id }) => !known?.has(id)) : entries.slice(-lines);
+    for (const entry of unseen) await cli.out.write(accessLine(cli, entry));
     if (!follow) return;
-    known = new Set(visits.map(({ id }) => id));
-    await delay(newVisitsMs);
+    known = new Set(entries.map(({ id }) => id));
+    await delay(accessPollMs);
   }
 }
 
-function accessLine(cli: Cli, visit: AccessLogEntryView): string {
-  if (cli.format === 'json') return `${JSON.stringify(visit)}\n`;
-  const { time, service, address, method, path, status, bytes, duration_ms: ms, node } = visit;
+function accessLine(cli: Cli, entry: AccessLogEntryView): string {
+  if (cli.format === 'json') return `${JSON.stringify(entry)}\n`;
+  const { time, service, address, method, path, status, bytes, duration_ms: ms, node } = entry;
   return `${printable([time, service, address, method, path, status, bytes, `${ms}ms`, node].join(' '))}\n`;
 }
 
@@ -305,10 +310,14 @@ export async function serviceLogs(
   if (access)
     return await accessLog(cli, client, id, { follow, ...(lines !== undefined && { lines }) });
   if (id === undefined || lines !== undefined) {
-    throw new MusterError('INVALID_ARGUMENT', 'of which service, or of which requests?', {
-      suggestion:
-        'muster services logs NAME, or the requests to all: muster services logs --access',
-    });
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      'expected a service name or --access; --lines requires --access',
+      {
+        suggestion:
+          'use muster services logs NAME, or muster services logs --access for the access log',
+      },
+    );
   }
   const read = async (task: string, label: string) => {
     const out = labelled(cli.out, label);
@@ -320,20 +329,20 @@ export async function serviceLogs(
     } else {
       for (const [stream, to] of [['stdout', out] as const, ['stderr', err] as const]) {
         const body = await client.readLog(task, { stream });
-        // A body without an encoding yields buffers.
+        // Without an encoding, the body yields buffers.
         for await (const chunk of body) await to.write(chunk as Buffer);
       }
     }
     await out.end();
     await err.end();
   };
-  const begun = new Set<string>();
+  const following = new Set<string>();
   const failed = Promise.withResolvers<never>();
   for (;;) {
     const { tasks = [], replicas } = await client.request('GET /services/:id', { id });
     for (const task of tasks) {
-      if (begun.has(task.id) || task.node === null) continue;
-      begun.add(task.id);
+      if (following.has(task.id) || task.node === null) continue;
+      following.add(task.id);
       const label = replicas > 1 ? `${task.node} | ` : '';
       const done = read(task.id, label);
       if (follow) done.catch(failed.reject);
@@ -344,7 +353,10 @@ export async function serviceLogs(
   }
 }
 
-/** Puts a label before each line, and writes whole lines, so that those of several do not mix. */
+/**
+ * Prefixes each line with a label. Writes whole lines, so that output from replicas is not
+ * interleaved.
+ */
 function labelled(output: Output, label: string) {
   let rest = Buffer.alloc(0);
   const lineBytesMax = 64 << 10;
@@ -410,14 +422,14 @@ const serviceView = viewOf<ServiceView>('name', {
   private_ports: { title: 'private ports', value: (it) => it.private_ports.join(', ') || null },
   version: {},
   failure: {
-    title: 'taken back',
+    title: 'rolled back',
     value: (it) => it.failure && `version ${it.failure.version}: ${it.failure.reason}`,
   },
   command,
   owner: {},
   project: {},
   created_at: { title: 'created', as: ago },
-  // Beside the number that is ready, in the command, and in tables of their own.
+  // Shown in the ready and command columns, or in separate tables.
   replicas: [],
   each_node: [],
   image: [],

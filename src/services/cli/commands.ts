@@ -1,3 +1,4 @@
+/** Command definitions for services. */
 import {
   choiceOption,
   group,
@@ -11,32 +12,37 @@ import { defineInputs, definePlace, defineResources } from '../../tasks/cli/run-
 
 const replicasRange = { min: 0, max: limits.serviceReplicasMax };
 
-/** `muster deploy`, `muster services`: work that is kept running, and can be opened by name. */
+/** Defines `deploy`, `forward` and `services`. */
 export function define(program: MusterCommand, run: Run): void {
   defineDeploy(program, run);
   defineForward(program, run);
-  const services = group(program, 'services', 'work that is kept running');
+  const services = group(program, 'services', 'manage long-running services');
   const actions = () => import('./actions.ts');
 
-  leaf(services, 'list', 'list the services', [
-    ['muster services list', 'how they are, and where to open them'],
+  leaf(services, 'list', 'list services', [
+    ['muster services list', 'state, ready replicas and URL'],
   ]).guestAction(run(async () => (await actions()).listServices));
 
-  leaf(services, 'show <service>', 'show everything about a service, with its replicas', [
-    ['muster services show web', 'also why one does not get ready'],
+  leaf(services, 'show <service>', 'show a service’s details and replicas', [
+    ['muster services show web', 'includes why a replica is not ready'],
   ]).guestAction(run(async () => (await actions()).showService));
 
   defineLogs(services, run);
 
-  leaf(services, 'scale <service> <replicas>', 'say how many replicas there should be', [
-    ['muster services scale web 3', 'on as many machines as there are'],
+  leaf(services, 'scale <service> <replicas>', 'set the number of replicas', [
+    ['muster services scale web 3', 'replicas are spread across nodes'],
   ]).guestAction(run(async () => (await actions()).scaleService));
 
-  const update = leaf(services, 'update <service> [command...]', 'change something about it', [
-    ['muster services update web --memory 1g', 'the rest stays as it is'],
-    ['muster services update web --env LEVEL=debug', 'so do other variables'],
-    ["muster services update web -- ./server2 '$PORT'", 'another program'],
-  ]);
+  const update = leaf(
+    services,
+    'update <service> [command...]',
+    'change a service’s settings with a rolling update',
+    [
+      ['muster services update web --memory 1g', 'other settings are unchanged'],
+      ['muster services update web --env LEVEL=debug', 'other variables are kept'],
+      ["muster services update web -- ./server2 '$PORT'", 'change the command'],
+    ],
+  );
   defineService(update);
   update.guestAction(
     run(async () => (await actions()).updateService),
@@ -44,63 +50,68 @@ export function define(program: MusterCommand, run: Run): void {
     '--input',
   );
 
-  leaf(services, 'export [services...]', 'print the configuration of a proxy, or for Kubernetes', [
+  leaf(
+    services,
+    'export [services...]',
+    'export services as reverse proxy configuration or Kubernetes manifests',
     [
-      'muster services export web --format caddy --domain example.org',
-      'opens https://web.example.org to the internet',
+      [
+        'muster services export web --format caddy --domain example.org',
+        'serve it at https://web.example.org',
+      ],
+      ['muster services export --format kubernetes | kubectl apply -f -', 'migrate to Kubernetes'],
     ],
-    ['muster services export --format kubernetes | kubectl apply -f -', 'for who outgrows this'],
-  ])
+  )
     .addOption(
-      choiceOption('--format <format>', 'for what', [
+      choiceOption('--format <format>', 'target system', [
         ...['caddy', 'haproxy', 'kubernetes'],
       ]).makeOptionMandatory(),
     )
-    .option('--domain <domain>', 'below which people find them')
+    .option('--domain <domain>', 'public domain of the services, e.g. example.org')
     .guestAction(run(async () => (await import('../export/cli/export.ts')).exportServices));
 
   const changes = [
-    ['restart', 'replace the replicas one after the other'],
-    ['stop', 'end its replicas, and keep what it is'],
+    ['restart', 'restart a service, one replica at a time'],
+    ['stop', 'stop a service’s replicas but keep its definition'],
     ['start', 'start a stopped service'],
   ] as const;
-  for (const [name, does] of changes) {
-    leaf(services, `${name} <service>`, does, [[`muster services ${name} web`, does]]).guestAction(
-      run(async () => (await actions()).change(name)),
-    );
+  for (const [name, summary] of changes) {
+    leaf(services, `${name} <service>`, summary, [
+      [`muster services ${name} web`, summary],
+    ]).guestAction(run(async () => (await actions()).change(name)));
   }
 
   defineRollback(services, run);
 
-  leaf(services, 'remove <service>', 'end a service for good', [
-    ['muster services remove web', 'asks before it does'],
-    ['muster services remove web --yes', 'does not ask'],
+  leaf(services, 'remove <service>', 'permanently remove a service', [
+    ['muster services remove web', 'prompt for confirmation'],
+    ['muster services remove web --yes', 'skip the prompt'],
   ])
-    .option('-y, --yes', 'do not ask')
+    .option('-y, --yes', 'skip the confirmation prompt')
     .guestAction(run(async () => (await actions()).removeService));
 }
 
 function defineRollback(services: MusterCommand, run: Run): void {
-  leaf(services, 'rollback <service>', 'go back to what it was before the last change', [
-    ['muster services rollback web', 'twice: back to where it was'],
-    ['muster services rollback web --to 3', 'an earlier version; see: muster services show web'],
+  leaf(services, 'rollback <service>', 'roll a service back to its previous version', [
+    ['muster services rollback web', 'run it again to undo the rollback'],
+    ['muster services rollback web --to 3', 'for versions, see: muster services show web'],
   ])
-    .number('--to <version>', 'a certain earlier version', { min: 1, max: 1_000_000_000 })
+    .number('--to <version>', 'version to roll back to', { min: 1, max: 1_000_000_000 })
     .guestAction(run(async () => (await import('./actions.ts')).rollBack));
 }
 
 function defineLogs(services: MusterCommand, run: Run): void {
-  leaf(services, 'logs [service]', 'print what a service writes, or who has asked it for what', [
-    ['muster services logs web', 'what its replicas have written'],
-    ['muster services logs web --follow', 'and what they write from now on'],
-    ['muster services logs --access -f', 'requests to all services, through all nodes'],
+  leaf(services, 'logs [service]', 'print a service’s output or access log', [
+    ['muster services logs web', 'output of all replicas'],
+    ['muster services logs web --follow', 'stream new output'],
+    ['muster services logs --access -f', 'access log of all services and gateways'],
   ])
-    .option('-f, --follow', 'go on until ctrl-c')
+    .option('-f, --follow', 'stream new lines until Ctrl-C')
     .option(
       '--access',
-      'the requests instead: time, service, visitor, what, status, bytes, time, node',
+      'print the access log: time, service, client, request, status, bytes, duration, node',
     )
-    .number('-n, --lines <n>', 'so many of the last requests (default: 100)', {
+    .number('-n, --lines <n>', 'number of access log entries (default: 100)', {
       min: 1,
       max: limits.accessLinesMax,
     })
@@ -108,52 +119,58 @@ function defineLogs(services: MusterCommand, run: Run): void {
 }
 
 function defineForward(program: MusterCommand, run: Run): void {
-  leaf(program, 'forward <service> [port]', 'open a port of a service, or of a task, here', [
+  leaf(program, 'forward <service> [port]', 'forward a local port to a service or task', [
     ['muster forward db 5432', 'then: psql -h localhost'],
-    ['muster forward web', 'on a free port, which it prints'],
-    ['muster forward 01hf3k 8888 --port admin', 'a certain port of a running task'],
+    ['muster forward web', 'use a free local port and print it'],
+    ['muster forward 01hf3k 8888 --port admin', 'a named port of a running task'],
   ])
-    .option('-p, --port <name>', 'which port of it (default: the first)')
+    .option('-p, --port <name>', 'name of the remote port (default: the first)')
     .action(run(async () => (await import('../../tasks/terminals/cli/forward.ts')).forward));
 }
 
-/** Flags of whatever says what a service is. */
+/** Adds the flags shared by `deploy` and `services update`. */
 function defineService(command: MusterCommand): void {
   command
-    .optionsGroup('The service:')
+    .optionsGroup('Service:')
     .repeated('--expose <port>', 'a private port, reachable only with --link')
-    .option(
-      '--health <check>',
-      'http:/PATH, cmd:COMMAND, or tcp (default: its port accepts connections)',
+    .option('--health <check>', 'health check: http:/PATH, cmd:COMMAND or tcp (default: tcp)')
+    .duration(
+      '--health-start <duration>',
+      'time allowed to pass the first health check (default: 2m)',
     )
-    .duration('--health-start <duration>', 'time to get healthy (default: 2m)')
-    .duration('--grace <duration>', 'time to end in peace (default: 10s)')
-    .option('-d, --detach', 'do not wait until it is ready');
+    .duration('--grace <duration>', 'grace period between SIGTERM and SIGKILL (default: 10s)')
+    .option('-d, --detach', 'do not wait until the service is ready');
   definePlace(command);
   defineResources(command);
   defineInputs(command);
 }
 
 function defineDeploy(program: MusterCommand, run: Run): void {
-  const command = leaf(program, 'deploy [name] [command...]', 'start a service, or change it', [
-    ["muster deploy web --port http -- python3 -m http.server '$PORT'", 'then: https://web.local'],
-    ['muster deploy web --replicas 3 --port http -- ./server', 'on three machines, if there are'],
-    ['muster deploy api --port 8080 --health http:/ready -- ./api', 'one that knows its port'],
-    ['muster deploy site --image nginx:1 --port 80', 'a container image'],
-    ['muster deploy db --publish 5432:tcp -- ./db', 'no HTTP: port 5432 of every node'],
-    ['muster deploy db --expose 5432 -- ./db', 'private: only for --link db:5432'],
-    ['muster deploy bot --env TOKEN -- ./bot', 'one that nobody opens'],
-    ['muster deploy -f compose.yaml', 'all of a Compose file; with names, these'],
+  const command = leaf(program, 'deploy [name] [command...]', 'create or update a service', [
+    [
+      "muster deploy web --port http -- python3 -m http.server '$PORT'",
+      'served at https://web.local',
+    ],
+    ['muster deploy web --replicas 3 --port http -- ./server', 'three load-balanced replicas'],
+    [
+      'muster deploy api --port 8080 --health http:/ready -- ./api',
+      'fixed port and HTTP health check',
+    ],
+    ['muster deploy site --image nginx:1 --port 80', 'run a container image'],
+    ['muster deploy db --publish 5432:tcp -- ./db', 'TCP port 5432 on every node'],
+    ['muster deploy db --expose 5432 -- ./db', 'private: reachable with --link db:5432'],
+    ['muster deploy bot --env TOKEN -- ./bot', 'a service without ports'],
+    ['muster deploy -f compose.yaml', 'all services of a Compose file, or the named ones'],
   ]);
   defineService(command);
   command
-    .optionsGroup('The service:')
-    .valueOrWord('-r, --replicas <n>', 'how many of it, or each: one on each machine', {
+    .optionsGroup('Service:')
+    .valueOrWord('-r, --replicas <n>', 'number of replicas, or "each" for one per node', {
       word: 'each',
       parse: (text) => parseNumber(text, replicasRange),
     })
-    .repeated('--publish <port:tcp>', 'a port of every node that leads to it, for databases')
-    .option('--adopt', 'take over services and volumes of another Compose project, or of none')
+    .repeated('--publish <port:tcp>', 'publish a TCP port on every node, e.g. for a database')
+    .option('--adopt', 'take over services and volumes that do not belong to this Compose project')
     .option('-f, --file <compose>', 'deploy the services of a Compose file');
   command.guestAction(
     run(async () => (await import('./actions.ts')).deploy),

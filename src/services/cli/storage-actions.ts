@@ -1,3 +1,4 @@
+/** Handlers for `muster secrets`, `volumes` and `certificates`. */
 import { type Cli, listing, showing } from '../../cli/cli.ts';
 import { confirm, readGiven, readSecret } from '../../cli/prompt.ts';
 import { viewOf, yesNo } from '../../cli/render/column.ts';
@@ -18,7 +19,7 @@ const secretView = viewOf<SecretView>('name', {
 export const listSecrets = listing(
   secretView,
   (cli) => cli.request('GET /secrets'),
-  'no secrets; make one with: muster secrets set NAME',
+  'no secrets; create one with: muster secrets set NAME',
 );
 export const removeSecret = showing(secretView, (cli, id) =>
   cli.request('DELETE /secrets/:id', { id }),
@@ -51,7 +52,9 @@ export async function setSecret(cli: Cli, [name = '']: Arguments): Promise<void>
   const users = services.filter((service) => secret.used_by.includes(service.name));
   if (users.length === 0) return;
   const commands = users.map((service) => `muster services restart ${service.name}`);
-  await cli.note(`muster: what runs keeps the old value until: ${commands.join('; ')}`);
+  await cli.note(
+    `muster: running replicas keep the old value until restarted: ${commands.join('; ')}`,
+  );
 }
 
 const volumeView = viewOf<VolumeView>('name', {
@@ -71,7 +74,7 @@ const volumeView = viewOf<VolumeView>('name', {
 export const listVolumes = listing(
   volumeView,
   (cli) => cli.request('GET /volumes'),
-  'no volumes; make one with: --volume data:/data',
+  'no volumes; create one by running a task or service with --volume data:/data',
 );
 
 export async function removeVolume(
@@ -80,7 +83,7 @@ export async function removeVolume(
   { yes }: { readonly yes?: boolean },
 ): Promise<number> {
   const client = await cli.client();
-  if (!yes && !(await confirm(cli, `Delete ${id} with all of its files?`, true))) return 1;
+  if (!yes && !(await confirm(cli, `Delete ${id} and all of its files?`, true))) return 1;
   await cli.showOne(volumeView, await client.request('DELETE /volumes/:id', { id }));
   return 0;
 }
@@ -96,7 +99,7 @@ const certificateView = viewOf<CertificateView>('name', {
 export const listCertificates = listing(
   certificateView,
   (cli) => cli.request('GET /certificates'),
-  'none; names such as web.local have certificates of the cluster',
+  'no uploaded certificates; names such as web.local use certificates from the cluster CA',
 );
 export const removeCertificate = showing(certificateView, (cli, id) =>
   cli.request('DELETE /certificates/:id', { id }),
@@ -112,10 +115,10 @@ export async function setCertificate(
   [name = '', certificatePath = '', keyPath = '']: Arguments,
 ): Promise<void> {
   const pem = String(await readGiven(certificatePath));
-  const wanted = { name, certificate_pem: pem, key_pem: String(await readGiven(keyPath)) };
-  await cli.showOne(certificateView, await cli.request('POST /certificates', wanted));
+  const upload = { name, certificate_pem: pem, key_pem: String(await readGiven(keyPath)) };
+  await cli.showOne(certificateView, await cli.request('POST /certificates', upload));
   if (pem.split('BEGIN CERTIFICATE').length > 2) return;
   await cli.note(
-    'muster: only one certificate is in that file; if browsers do not know its issuer, send fullchain.pem',
+    'muster: the file contains no intermediate certificates; if browsers reject it, upload fullchain.pem',
   );
 }

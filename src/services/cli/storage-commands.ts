@@ -1,69 +1,75 @@
+/** Command definitions for secrets, volumes and TLS certificates. */
 import { group, leaf, type MusterCommand, type Run } from '../../cli/command.ts';
 
-/** What programs get besides their files: passwords and keys, and folders that stay. */
+/** Defines `secrets`, `volumes` and `certificates`. */
 export function define(program: MusterCommand, run: Run): void {
-  const secrets = group(program, 'secrets', 'passwords and keys that only programs are told');
+  const secrets = group(program, 'secrets', 'manage secrets');
   const actions = () => import('./storage-actions.ts');
 
   leaf(secrets, 'create <name>', 'create a secret; fails if the name is taken', [
     ['muster secrets create DB_PASSWORD', 'prompt for the value without echoing it'],
   ]).action(run(async () => (await actions()).createSecret));
 
-  leaf(secrets, 'set <name>', 'make a secret, or give it another value', [
-    ['muster secrets set DB_PASSWORD', 'asks for it, and shows nothing'],
-    ['muster secrets set TLS_KEY < key.pem', 'from a file, without its last line end'],
-    [
-      'muster deploy db --secret DB_PASSWORD -- ./db',
-      'then: a program that finds it as a variable',
-    ],
+  leaf(secrets, 'set <name>', 'create a secret or replace its value', [
+    ['muster secrets set DB_PASSWORD', 'prompt for the value without echoing it'],
+    ['muster secrets set TLS_KEY < key.pem', 'read from a file; a final newline is removed'],
+    ['muster deploy db --secret DB_PASSWORD -- ./db', 'pass it as an environment variable'],
   ]).action(run(async () => (await actions()).setSecret));
 
-  leaf(secrets, 'list', 'list the secrets, without their values', [
-    ['muster secrets list', 'and what uses them'],
+  leaf(secrets, 'list', 'list secrets, without their values', [
+    ['muster secrets list', 'includes the services that use them'],
   ]).guestAction(run(async () => (await actions()).listSecrets));
 
-  leaf(secrets, 'remove <name>', 'remove a secret that nothing uses', [
-    ['muster secrets remove DB_PASSWORD', 'for good'],
+  leaf(secrets, 'remove <name>', 'remove an unused secret', [
+    ['muster secrets remove DB_PASSWORD', 'this cannot be undone'],
   ]).guestAction(run(async () => (await actions()).removeSecret));
 
-  const volumes = group(program, 'volumes', 'folders that outlive the programs which use them');
+  const volumes = group(program, 'volumes', 'manage persistent volumes and caches');
 
-  leaf(volumes, 'list', 'list volumes and caches, and where they are', [
-    ['muster deploy db --volume data:/data -- ./db', 'makes one'],
-    ['muster volumes list', 'on which machine it is'],
+  leaf(volumes, 'list', 'list volumes and caches with their nodes', [
+    ['muster deploy db --volume data:/data -- ./db', 'create a volume'],
+    ['muster volumes list', 'see which node holds it'],
   ]).guestAction(run(async () => (await actions()).listVolumes));
 
-  leaf(volumes, 'remove <name>', 'delete a volume or a cache with its files', [
-    ['muster volumes remove data', 'asks before it does'],
-    ['muster volumes remove data --yes', 'does not ask'],
-    ['muster volumes remove local/pip@nas', 'what tasks with --cache pip left on nas'],
+  leaf(volumes, 'remove <name>', 'delete a volume or cache and its files', [
+    ['muster volumes remove data', 'prompt for confirmation'],
+    ['muster volumes remove data --yes', 'skip the prompt'],
+    ['muster volumes remove local/pip@nas', 'delete the pip cache on node nas'],
   ])
-    .option('-y, --yes', 'do not ask')
+    .option('-y, --yes', 'skip the confirmation prompt')
     .guestAction(run(async () => (await actions()).removeVolume));
 
-  const certificates = group(program, 'certificates', 'your own, for services at your own domain');
-  const own = () => import('./storage-actions.ts');
+  const certificates = group(program, 'certificates', 'manage TLS certificates for custom domains');
+  const certificateActions = () => import('./storage-actions.ts');
 
   leaf(
     certificates,
     'create <name> <certificate> <key>',
     'upload a certificate; fails if the name is taken',
     [['muster certificates create home fullchain.pem privkey.pem', 'upload a chain and its key']],
-  ).action(run(async () => (await own()).createCertificate));
+  ).action(run(async () => (await certificateActions()).createCertificate));
 
-  leaf(certificates, 'set <name> <certificate> <key>', 'show it, or its next one, on every node', [
-    ['muster certificates set home fullchain.pem privkey.pem', 'the files of an ACME client'],
+  leaf(
+    certificates,
+    'set <name> <certificate> <key>',
+    'upload or replace a certificate on all gateways',
     [
-      "certbot renew --deploy-hook 'cd $RENEWED_LINEAGE; muster certificates set home fullchain.pem privkey.pem'",
-      'each next one, by itself',
+      [
+        'muster certificates set home fullchain.pem privkey.pem',
+        'use the files from an ACME client',
+      ],
+      [
+        "certbot renew --deploy-hook 'cd $RENEWED_LINEAGE; muster certificates set home fullchain.pem privkey.pem'",
+        'upload every renewal automatically',
+      ],
     ],
-  ]).action(run(async () => (await own()).setCertificate));
+  ).action(run(async () => (await certificateActions()).setCertificate));
 
-  leaf(certificates, 'list', 'list them, with their names and ends', [
-    ['muster certificates list', 'those of the cluster itself are renewed without you'],
-  ]).guestAction(run(async () => (await own()).listCertificates));
+  leaf(certificates, 'list', 'list uploaded certificates with their hostnames and expiry dates', [
+    ['muster certificates list', 'certificates from the cluster CA renew automatically'],
+  ]).guestAction(run(async () => (await certificateActions()).listCertificates));
 
-  leaf(certificates, 'remove <name>', 'show it no more', [
-    ['muster certificates remove home', 'its names get certificates of the cluster again'],
-  ]).guestAction(run(async () => (await own()).removeCertificate));
+  leaf(certificates, 'remove <name>', 'remove an uploaded certificate', [
+    ['muster certificates remove home', 'its hostnames fall back to the cluster CA'],
+  ]).guestAction(run(async () => (await certificateActions()).removeCertificate));
 }

@@ -1,3 +1,4 @@
+/** Handlers for listing, inspecting, cancelling, retrying, pruning and waiting for tasks. */
 import { basename } from 'node:path';
 import type { InputOf } from '../../api.ts';
 import type { Cli } from '../../cli/cli.ts';
@@ -23,7 +24,7 @@ type Arguments = readonly string[];
 const tableLimit = 50;
 const running = ['running', 'assigned'] as const satisfies readonly TaskState[];
 const waiting = ['queued', 'pending'] as const satisfies readonly TaskState[];
-const over = [
+const finished = [
   'completed',
   'failed',
   'cancelled',
@@ -43,31 +44,32 @@ interface ListOptions {
 export async function listTasks(cli: Cli, _: Arguments, options: ListOptions): Promise<void> {
   const { state, node, owner, name, group, since } = options;
   const from = since === undefined ? undefined : new Date(Date.now() - since).toISOString();
-  // Programs get everything: a list that is silently cut would be taken for the whole.
+  // Machine-readable output has no default limit: a truncated list would be mistaken for a complete
+  // one.
   const isTable = cli.format === 'table' && !cli.quiet;
   const limit = options.limit ?? (isTable ? tableLimit : Infinity);
   const client = await cli.client();
-  // People see a group as one thing.
+  // A table shows each job array as one row.
   const isGrouped = isTable && group === undefined;
   const hasGroups =
     isGrouped && node === undefined && (await showNewestGroups(cli, client, options));
   const query = { node, owner, name, since: from, group: isGrouped ? 'none' : group };
-  // They look for what runs, then for what waits: these go first, however much has ended since.
-  const parts = isTable && state === undefined ? [running, waiting, over] : [state];
+  // Show running tasks first, then waiting ones, however many tasks have ended since.
+  const parts = isTable && state === undefined ? [running, waiting, finished] : [state];
   const items: TaskView[] = [];
   let total = 0;
   for (const part of parts) {
-    const wanted = { ...query, state: part?.join(',') };
-    const room = limit - items.length;
-    const found = await client.first('GET /tasks', wanted, Math.max(1, room));
-    items.push(...found.items.slice(0, room));
+    const selection = { ...query, state: part?.join(',') };
+    const remaining = limit - items.length;
+    const found = await client.first('GET /tasks', selection, Math.max(1, remaining));
+    items.push(...found.items.slice(0, remaining));
     total += found.total;
   }
   const isFiltered = [state, node, owner, name, group, since].some((one) => one !== undefined);
   const none = isFiltered ? 'no tasks match' : 'no tasks; try: muster run -- uname -a';
   await cli.showList(taskListView(), items, hasGroups ? 'no other tasks' : none);
   if (isTable && items.length < total) {
-    await cli.note(`${items.length} of ${total} tasks; more with: --limit ${total}`);
+    await cli.note(`showing ${items.length} of ${total} tasks; to see all, pass --limit ${total}`);
   }
 }
 
@@ -89,6 +91,7 @@ const verdictColumns = columnsOf<NodeVerdict>({
   rules: [
     {
       key: 'because',
+      title: 'reason',
       value: ({ rules }) =>
         rules
           .filter(({ pass }) => !pass)
@@ -102,27 +105,27 @@ const verdictColumns = columnsOf<NodeVerdict>({
 export async function why(cli: Cli, [id = '']: Arguments): Promise<void> {
   const client = await cli.client();
   const group = await groupMeant(client, id);
-  const ofGroup = { group: group ?? 'none', state: waiting.join(',') };
-  const [next] = group === null ? [] : (await client.first('GET /tasks', ofGroup, 1)).items;
+  const waitingInGroup = { group: group ?? 'none', state: waiting.join(',') };
+  const [next] = group === null ? [] : (await client.first('GET /tasks', waitingInGroup, 1)).items;
   if (group !== null && next === undefined) return await showGroup(cli, [group]);
   const explanation = await client.request('GET /tasks/:id/why', { id: next?.id ?? id });
-  // Nodes matter to what waits for one.
+  // Per-node verdicts are relevant only while the task is waiting.
   const isWaiting = waiting.some((state) => state === explanation.state);
   const nodes = isWaiting || cli.format !== 'table' ? explanation.nodes : [];
   await showVerdicts(cli, { ...explanation, nodes }, explanation.summary);
 }
 
-/** `muster plan`: what is sent along plays no part in where a task may run. */
+/** Handles `muster plan`. Inputs are ignored because they do not affect placement. */
 export async function plan(cli: Cli, command: Arguments, options: RunOptions): Promise<void> {
-  // An image in a file asks the same of a node as one with a name.
+  // An image file has the same node requirements as a named image.
   const { image: given, ...others } = options;
   const image = given !== undefined && { image: basename(given) };
-  // Every program may run anywhere.
+  // The command does not affect placement.
   const any = command.length === 0 ? ['true'] : command;
   const spec = taskSpec(any, { ...others, ...image }, { env: {}, inputs: [], stdin: false });
   const found = await cli.request('POST /tasks/plan', spec);
   if (cli.quiet) return cli.out.write(found.node === null ? '' : `${found.node}\n`);
-  const where = found.node === null ? 'it would wait' : `it would go to ${found.node}`;
+  const where = found.node === null ? 'would be queued' : `would run on ${found.node}`;
   await showVerdicts(cli, found, `${where}: ${found.summary}`);
 }
 
@@ -153,20 +156,20 @@ export async function cancelTasks(
   options: CancelOptions,
 ): Promise<number> {
   if (options.all ? ids.length > 0 : ids.length === 0) {
-    throw new MusterError('INVALID_ARGUMENT', 'name the tasks to cancel, or say --all', {
+    throw new MusterError('INVALID_ARGUMENT', 'specify either the tasks to cancel or --all', {
       details: options.all ? 'both were given' : 'neither was given',
       suggestion: 'see: muster tasks cancel --help',
     });
   }
   const client = await cli.client();
-  let wanted = ids;
+  let selection = ids;
   if (options.all) {
     const items = await client.all('GET /tasks', { state: [...running, ...waiting].join(',') });
-    wanted = items.map((task) => task.id);
-    const question = `Cancel ${wanted.length} tasks?`;
-    if (!options.yes && wanted.length > 0 && !(await confirm(cli, question, true))) return 1;
+    selection = items.map((task) => task.id);
+    const question = `Cancel ${selection.length} tasks?`;
+    if (!options.yes && selection.length > 0 && !(await confirm(cli, question, true))) return 1;
   }
-  // Of all, one that ended by itself before its turn needs no cancelling.
+  // With --all, ignore tasks that ended between listing and cancelling.
   const ignored = options.all ? 'CONFLICT' : undefined;
   const work = async (id: string): Promise<TaskEnd> => {
     const group = await groupMeant(client, id);
@@ -174,7 +177,7 @@ export async function cancelTasks(
       ? await client.request('POST /tasks/:id/cancel', { id, signal: options.signal })
       : endOfGroup(await client.request('POST /groups/:id/cancel', { id: group }));
   };
-  const { done, failure } = await forEach(wanted, work, ignored);
+  const { done, failure } = await forEach(selection, work, ignored);
   if (done.length > 0 || !failure) await cli.showList(taskEndView, done, 'nothing to cancel');
   if (failure) throw failure;
   return 0;
@@ -201,8 +204,8 @@ export async function retryTasks(cli: Cli, ids: Arguments): Promise<void> {
 }
 
 /**
- * Each in turn; what is refused for one does not keep the others from being done.
- * @param ignored an error that counts as done
+ * Runs `work` for each ID in turn. A failure for one ID does not stop the others.
+ * @param ignored An error code that is not reported as a failure.
  */
 async function forEach(
   ids: Arguments,
@@ -219,15 +222,15 @@ async function forEach(
       if (error.code !== ignored) failures.set(id, error);
     }
   }
-  return { done, failure: oneFailure(failures) };
+  return { done, failure: combineFailures(failures) };
 }
 
-/** A single one is told as it is; of several, each task with what was said of it. */
-function oneFailure(failures: ReadonlyMap<string, MusterError>): MusterError | undefined {
+/** Returns a single failure unchanged, or combines several into one error that lists each task. */
+function combineFailures(failures: ReadonlyMap<string, MusterError>): MusterError | undefined {
   const [first] = failures.values();
   if (first === undefined || failures.size === 1) return first;
   const each = [...failures].map(([id, { message }]) => `${id}: ${message}`);
-  return new MusterError(first.code, `${failures.size} tasks were refused`, {
+  return new MusterError(first.code, `the operation failed for ${failures.size} tasks`, {
     details: each.join('; '),
     suggestion: first.suggestion,
   });
@@ -243,26 +246,30 @@ export async function prune(
   _: readonly string[],
   { unused, yes = false }: { readonly unused?: number; readonly yes?: boolean },
 ): Promise<number> {
-  const wanted = { unused_ms: unused };
+  const selection = { unused_ms: unused };
   if (!yes) {
-    const { files, bytes } = await cli.request('GET /files/prunable', wanted);
-    const question = `Delete ${files} files of ended tasks, which take ${formatSize(bytes)}?`;
-    if (files > 0 && !isAttended(cli)) throw unasked(question);
+    const { files, bytes } = await cli.request('GET /files/prunable', selection);
+    const question = `Delete ${files} files (${formatSize(bytes)}) of finished tasks?`;
+    if (files > 0 && !isAttended(cli)) throw confirmationRequired(question);
     if (files > 0 && !(await confirm(cli, question, false))) return 1;
   }
-  await cli.showOne(prunedView, await cli.request('POST /files/prune', wanted));
+  await cli.showOne(prunedView, await cli.request('POST /files/prune', selection));
   return 0;
 }
 
-function unasked(question: string): MusterError {
-  return new MusterError('INVALID_ARGUMENT', 'nothing was deleted: nobody can be asked here', {
-    details: question,
-    suggestion: 'if that is right, add --yes',
-  });
+function confirmationRequired(question: string): MusterError {
+  return new MusterError(
+    'INVALID_ARGUMENT',
+    'nothing was deleted: cannot prompt without a terminal',
+    {
+      details: question,
+      suggestion: 'pass --yes to skip the confirmation',
+    },
+  );
 }
 
 const callMsMax = 30_000;
-/** Tasks that are waited for at once; the others have their turn when one of these ends. */
+/** Maximum number of tasks that are waited for concurrently. */
 const waitsMax = 32;
 
 interface WaitOptions {
@@ -279,9 +286,9 @@ export async function waitTasks(
   const deadline = options.timeout === undefined ? Infinity : performance.now() + options.timeout;
   const bar = ids.length > 1 ? showProgress(cli, 'waiting', ids.length, String) : undefined;
   const ended: TaskEnd[] = Array.from({ length: ids.length });
-  const turns = ids.entries();
+  const queue = ids.entries();
   const waiter = async (): Promise<void> => {
-    for (const [index, id] of turns) {
+    for (const [index, id] of queue) {
       const group = await groupMeant(client, id);
       ended[index] =
         group === null
@@ -300,21 +307,25 @@ export async function waitTasks(
   return ended.map(taskExitCode).find((code) => code !== 0) ?? 0;
 }
 
-/** @param deadline on the clock of `performance`. Rejects with TIMEOUT. */
+/**
+ * Waits for a task to end. Rejects with TIMEOUT.
+ * @param deadline A `performance.now()` time.
+ */
 export async function waitFor(
   client: MusterClient,
   id: string,
   deadline: number,
 ): Promise<TaskView> {
-  // A name may come to mean another task. And a node that has answered once may restart meanwhile.
-  const { id: known } = await client.waitTask(id, 0);
+  // Resolve the ID first, because a name may later refer to another task. This also fails fast if
+  // the node is unreachable; later requests are retried, because it may be restarting.
+  const { id: taskId } = await client.waitTask(id, 0);
   for (;;) {
     const leftMs = Math.max(0, deadline - performance.now());
-    const wait = () => client.waitTask(known, Math.min(callMsMax, leftMs));
-    const task = await patiently(wait, known, leftMs);
+    const wait = () => client.waitTask(taskId, Math.min(callMsMax, leftMs));
+    const task = await patiently(wait, taskId, leftMs);
     if (isTerminal(task.state)) return task;
     if (performance.now() >= deadline) {
-      throw new MusterError('TIMEOUT', 'a task has not ended in time', {
+      throw new MusterError('TIMEOUT', 'timed out waiting for the task', {
         details: `${task.id} is ${task.state}`,
         suggestion: `see: muster why ${task.id}`,
       });

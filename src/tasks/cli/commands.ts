@@ -1,3 +1,4 @@
+/** Command definitions for managing tasks. */
 import type { Option } from 'commander';
 import {
   type Example,
@@ -13,9 +14,9 @@ import { taskStates } from '../model/states.ts';
 
 const signalNames = ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGKILL', 'SIGUSR1', 'SIGUSR2'];
 
-/** `muster tasks`: what runs, ran and waits; `muster why` and `fetch`. */
+/** Defines `tasks`, `why`, `fetch`, and the hidden shortcuts such as `ps`. */
 export function define(program: MusterCommand, run: Run): void {
-  const tasks = group(program, 'tasks', 'what runs, ran and waits to run');
+  const tasks = group(program, 'tasks', 'manage tasks');
   defineReading(tasks, run);
   defineChanging(tasks, run);
   defineList(program, run, 'ps');
@@ -25,18 +26,18 @@ export function define(program: MusterCommand, run: Run): void {
   defineCancel(program, run, 'cancel');
   defineRetry(program, run, 'retry');
 
-  leaf(program, 'why <task>', 'say why a task waits, node by node', [
-    ['muster why 01hf3k', 'by its id, or the beginning of it'],
-    ['muster why 01hf3k --format json', 'every rule on every node'],
+  leaf(program, 'why <task>', 'explain why a task is waiting, node by node', [
+    ['muster why 01hf3k', 'by ID or ID prefix'],
+    ['muster why 01hf3k --format json', 'every placement rule on every node'],
   ]).guestAction(run(async () => (await import('./actions.ts')).why));
 
-  leaf(program, 'fetch <task> [file...]', 'fetch the output files of a task that has ended', [
-    ['muster fetch 01hf3k', 'all, into this folder'],
-    ["muster fetch 01hf3k 'out/*.csv' --into results", 'some, into another'],
-    ['muster fetch 01hf3k --follow', 'waits for its end'],
-    ['muster fetch 01hf3k model.pt', 'also what no --output named, if its node still has it'],
+  leaf(program, 'fetch <task> [file...]', 'download the output files of a finished task', [
+    ['muster fetch 01hf3k', 'all files, into the current directory'],
+    ["muster fetch 01hf3k 'out/*.csv' --into results", 'matching files, into another directory'],
+    ['muster fetch 01hf3k --follow', 'wait for the task to end first'],
+    ['muster fetch 01hf3k model.pt', 'an undeclared file that its node still retains'],
   ])
-    .option('--into, --output-dir <folder>', 'where the files go (default: here)')
+    .option('--into, --output-dir <directory>', 'destination directory (default: the current one)')
     .option('-f, --follow', 'wait until the task has ended')
     .action(run(async () => (await import('./fetch.ts')).fetchFiles));
 
@@ -48,43 +49,46 @@ function definePrune(parent: MusterCommand, run: Run, options?: LeafOptions): vo
   leaf(
     parent,
     'prune',
-    'delete the inputs and outputs of ended tasks',
+    'delete the input and output files of finished tasks',
     [
-      ['muster tasks prune', 'says what it would free, and asks'],
-      ['muster tasks prune --unused 7d --yes', 'only what nobody has used for a week'],
-      ['muster tasks prune --unused 0', 'also outputs of the last half hour, which stay otherwise'],
+      ['muster tasks prune', 'show the space to be freed and prompt'],
+      ['muster tasks prune --unused 7d --yes', 'only files unused for a week'],
+      ['muster tasks prune --unused 0', 'include outputs from the last 30 minutes'],
     ],
     options,
   )
-    .duration('--unused <duration>', 'only files that nobody has used for so long')
-    .option('-y, --yes', 'do not ask')
+    .duration('--unused <duration>', 'delete only files unused for this long')
+    .option('-y, --yes', 'skip the confirmation prompt')
     .guestAction(run(async () => (await import('./actions.ts')).prune));
 }
 
-/** @param habit the name that it has elsewhere, at the program itself */
-function defineList(parent: MusterCommand, run: Run, habit?: string): void {
-  const name = habit ?? 'tasks list';
+/** @param shortcut Name of the hidden top-level shortcut, if that is what is being defined. */
+function defineList(parent: MusterCommand, run: Run, shortcut?: string): void {
+  const name = shortcut ?? 'tasks list';
   const examples: readonly Example[] = [
-    [`muster ${name}`, 'the last 50; those that have not ended first'],
-    [`muster ${name} --state running --on nas`, 'what runs on a node'],
-    [`muster ${name} --state failed --since 2h`, 'what failed in the last two hours'],
-    [`muster ${name} --state queued --quiet`, 'the ids alone'],
+    [`muster ${name}`, 'the latest 50, active tasks first'],
+    [`muster ${name} --state running --on nas`, 'tasks running on one node'],
+    [`muster ${name} --state failed --since 2h`, 'failures in the last two hours'],
+    [`muster ${name} --state queued --quiet`, 'print only the IDs'],
   ];
-  leaf(parent, habit ?? 'list', 'list tasks, the newest first', examples, habitOf(habit))
-    .choices('--state <state>', 'only those in this state', taskStates)
-    .option('--on, --node <node>', 'only those on this node')
-    .option('--owner <owner>', 'only those of this owner')
-    .option('--name <name>', 'only those with exactly this name')
-    .option('--group <group>', 'only those of this group, e.g. g12; none: those of no group')
-    .duration('--since <duration>', 'only those made this long ago or later')
-    .number('-n, --limit <n>', 'at most so many (default: 50 in tables, else all)', {
+  leaf(parent, shortcut ?? 'list', 'list tasks, newest first', examples, shortcutOptions(shortcut))
+    .choices('--state <state>', 'show only tasks in this state', taskStates)
+    .option('--on, --node <node>', 'show only tasks on this node')
+    .option('--owner <owner>', 'show only tasks of this owner')
+    .option('--name <name>', 'show only tasks with this exact name')
+    .option(
+      '--group <group>',
+      'show only tasks of this job array (e.g. g12), or "none" for standalone tasks',
+    )
+    .duration('--since <duration>', 'show only tasks created within this period')
+    .number('-n, --limit <n>', 'maximum number of tasks (default: 50 in a table, otherwise all)', {
       min: 1,
       max: limits.finishedTasksMax + limits.activeTasksMax,
     })
     .guestAction(run(async () => (await import('./actions.ts')).listTasks));
 }
 
-function habitOf(name: string | undefined): LeafOptions {
+function shortcutOptions(name: string | undefined): LeafOptions {
   return name === undefined ? {} : { isHidden: true };
 }
 
@@ -93,68 +97,68 @@ function defineReading(tasks: MusterCommand, run: Run): void {
 
   defineShow(tasks, run);
 
-  leaf(tasks, 'logs <task>', 'print what a task wrote', [
-    ['muster tasks logs 01hf3k', 'stdout and stderr of the last attempt'],
-    ['muster tasks logs 01hf3k --follow', 'and what it writes from now on'],
-    ['muster tasks logs train --stderr -n 20', 'the last lines of one stream'],
-    ['muster tasks logs 01hf3k --attempt 1', 'of an earlier attempt'],
+  leaf(tasks, 'logs <task>', 'print a task’s output', [
+    ['muster tasks logs 01hf3k', 'stdout and stderr of the latest attempt'],
+    ['muster tasks logs 01hf3k --follow', 'stream new output'],
+    ['muster tasks logs train --stderr -n 20', 'the last 20 lines of stderr'],
+    ['muster tasks logs 01hf3k --attempt 1', 'output of an earlier attempt'],
   ])
-    .option('-f, --follow', 'go on until the task ends')
-    .option('--stdout', 'only its stdout')
-    .option('--stderr', 'only its stderr')
-    .number('--attempt <n>', 'of this attempt', { min: 1, max: 1e6 })
-    .addOption(linesOption('only the last lines of each stream'))
+    .option('-f, --follow', 'stream output until the task ends')
+    .option('--stdout', 'show only stdout')
+    .option('--stderr', 'show only stderr')
+    .number('--attempt <n>', 'show the output of this attempt', { min: 1, max: 1e6 })
+    .addOption(linesOption('show only the last n lines of each stream'))
     .addOption(tailOption())
     .guestAction(run(async () => (await import('./logs.ts')).showLogs));
 
-  leaf(tasks, 'outputs <task>', 'list the output files of a task', [
-    ['muster tasks outputs 01hf3k', 'also those that only its node has'],
+  leaf(tasks, 'outputs <task>', 'list a task’s output files', [
+    ['muster tasks outputs 01hf3k', 'includes files retained only on its node'],
   ]).action(run(async () => (await import('./fetch.ts')).listOutputs));
 
   defineWait(tasks, run);
 }
 
-export function linesOption(meaning: string): Option {
-  return numberOption('-n, --lines <n>', meaning, { min: 0, max: limits.logLinesShownMax });
+export function linesOption(description: string): Option {
+  return numberOption('-n, --lines <n>', description, { min: 0, max: limits.logLinesShownMax });
 }
 
-/** What `--lines` is elsewhere. */
+/** Hidden alias of `--lines`, as in Docker and kubectl. */
 export function tailOption(): Option {
-  return numberOption('--tail <n>', 'as --lines', {
+  return numberOption('--tail <n>', 'same as --lines', {
     min: 0,
     max: limits.logLinesShownMax,
   }).hideHelp();
 }
 
-/** @param habit see `defineList` */
-function defineCancel(parent: MusterCommand, run: Run, habit?: string): void {
-  const name = habit ?? 'tasks cancel';
+/** @param shortcut See `defineList`. */
+function defineCancel(parent: MusterCommand, run: Run, shortcut?: string): void {
+  const name = shortcut ?? 'tasks cancel';
   leaf(
     parent,
-    `${habit ?? 'cancel'} [task...]`,
-    'end tasks: SIGTERM, and SIGKILL after 10 seconds or its --grace',
+    `${shortcut ?? 'cancel'} [task...]`,
+    'cancel tasks: SIGTERM, then SIGKILL after the grace period (default: 10s)',
     [
-      [`muster ${name} train`, 'one'],
-      [`muster ${name} --all`, 'everything that has not ended'],
-      [`muster ${name} 01hf3k --signal SIGINT`, 'with another signal first'],
+      [`muster ${name} train`, 'cancel one task'],
+      [`muster ${name} --all`, 'cancel all active tasks'],
+      [`muster ${name} 01hf3k --signal SIGINT`, 'send SIGINT instead of SIGTERM'],
     ],
-    habitOf(habit),
+    shortcutOptions(shortcut),
   )
-    .option('--all', 'all tasks that have not ended')
-    .choice('--signal <signal>', 'the first signal', signalNames)
-    .option('-y, --yes', 'do not ask')
+    .option('--all', 'cancel all running and queued tasks')
+    .choice('--signal <signal>', 'signal to send first (default: SIGTERM)', signalNames)
+    .option('-y, --yes', 'skip the confirmation prompt')
     .guestAction(run(async () => (await import('./actions.ts')).cancelTasks));
 }
 
-/** `muster submit`, which is also at its noun. */
+/** Defines `submit`, which exists both at the top level and under `tasks`. */
 export function defineSubmit(parent: MusterCommand, run: Run): void {
-  leaf(parent, 'submit [file]', 'submit the tasks of a file: TOML, YAML, JSON', [
-    ['muster submit sweep.toml', 'tasks with names, which run after each other; prints their ids'],
-    ['generate | muster submit -', 'JSON from stdin: a task, or a list of tasks'],
-    ['echo \'{"command":["date"]}\' | muster submit', 'the smallest task'],
-    ['muster submit night.yaml --idempotency-key night-0412', 'again: no second time'],
+  leaf(parent, 'submit [file]', 'submit tasks from a TOML, YAML or JSON file', [
+    ['muster submit sweep.toml', 'named tasks with dependencies; prints their IDs'],
+    ['generate | muster submit -', 'one task or a list, as JSON on stdin'],
+    ['echo \'{"command":["date"]}\' | muster submit', 'a minimal task'],
+    ['muster submit night.yaml --idempotency-key night-0412', 'safe to repeat'],
   ])
-    .option('--idempotency-key <key>', 'submitted again with the same key, they are the same tasks')
+    .option('--idempotency-key <key>', 'resubmitting with the same key returns the existing tasks')
     .action(run(async () => (await import('./submit.ts')).submitTasks));
 }
 
@@ -165,9 +169,9 @@ function defineChanging(tasks: MusterCommand, run: Run): void {
 
   defineCancel(tasks, run);
 
-  leaf(tasks, 'remove <task...>', 'delete ended tasks, with their files', [
-    ['muster tasks remove 01hf3k', 'inputs and outputs go, too, unless another task names them'],
-    ['muster tasks remove $(muster tasks list --state failed -q)', 'all that failed'],
+  leaf(tasks, 'remove <task...>', 'delete finished tasks and their files', [
+    ['muster tasks remove 01hf3k', 'files that other tasks use are kept'],
+    ['muster tasks remove $(muster tasks list --state failed -q)', 'all failed tasks'],
   ])
     .alias('delete')
     .guestAction(run(async () => (await actions()).deleteTasks));
@@ -175,43 +179,46 @@ function defineChanging(tasks: MusterCommand, run: Run): void {
   defineRetry(tasks, run);
 }
 
-/** @param habit see `defineList` */
-function defineShow(parent: MusterCommand, run: Run, habit?: string): void {
-  const name = habit ?? 'tasks show';
+/** @param shortcut See `defineList`. */
+function defineShow(parent: MusterCommand, run: Run, shortcut?: string): void {
+  const name = shortcut ?? 'tasks show';
   const examples: readonly Example[] = [
-    [`muster ${name} train`, 'by its name, its id, or the beginning of it'],
-    [`muster ${name} @last`, 'the last one of yours'],
+    [`muster ${name} train`, 'by name, ID or ID prefix'],
+    [`muster ${name} @last`, 'your latest task'],
   ];
-  const summary = 'show everything about a task, with its attempts';
-  leaf(parent, 'show <task>', summary, examples, habitOf(habit)).guestAction(
+  const summary = 'show a task’s details and attempts';
+  leaf(parent, 'show <task>', summary, examples, shortcutOptions(shortcut)).guestAction(
     run(async () => (await import('./actions.ts')).showTask),
   );
 }
 
-/** @param habit see `defineList` */
-function defineWait(parent: MusterCommand, run: Run, habit?: string): void {
-  const name = habit ?? 'tasks wait';
+/** @param shortcut See `defineList`. */
+function defineWait(parent: MusterCommand, run: Run, shortcut?: string): void {
+  const name = shortcut ?? 'tasks wait';
   const examples: readonly Example[] = [
-    [`muster ${name} 01hf3k`, 'prints how it ended'],
-    [`muster ${name} 01hf3k --exit-code`, 'and ends with its exit code'],
-    [`muster ${name} $(cat ids) --timeout 1h`, 'for many, at most an hour'],
+    [`muster ${name} 01hf3k`, 'print its final state'],
+    [`muster ${name} 01hf3k --exit-code`, 'exit with the task’s exit code'],
+    [`muster ${name} $(cat ids) --timeout 1h`, 'wait for several, for up to an hour'],
   ];
-  leaf(parent, 'wait <task...>', 'wait until tasks have ended', examples, habitOf(habit))
-    .option('--exit-code', 'end with the exit code of the task (of several: the first that failed)')
-    .duration('--timeout <duration>', 'give up after this long (exit code 8)')
+  leaf(parent, 'wait <task...>', 'wait for tasks to end', examples, shortcutOptions(shortcut))
+    .option(
+      '--exit-code',
+      'exit with the task’s exit code (for several tasks, the first non-zero one)',
+    )
+    .duration('--timeout <duration>', 'maximum time to wait; exit with 8 if it expires')
     .guestAction(run(async () => (await import('./actions.ts')).waitTasks));
 }
 
-/** @param habit see `defineList` */
-function defineRetry(parent: MusterCommand, run: Run, habit?: string): void {
+/** @param shortcut See `defineList`. */
+function defineRetry(parent: MusterCommand, run: Run, shortcut?: string): void {
   const examples: readonly Example[] = [
-    [`muster ${habit ?? 'tasks retry'} 01hf3k`, 'prints the id of the new task'],
+    [`muster ${shortcut ?? 'tasks retry'} 01hf3k`, 'prints the ID of the new task'],
   ];
   leaf(
     parent,
     'retry <task...>',
-    'submit tasks again, as new ones',
+    'resubmit tasks as new tasks',
     examples,
-    habitOf(habit),
+    shortcutOptions(shortcut),
   ).guestAction(run(async () => (await import('./actions.ts')).retryTasks));
 }

@@ -1,3 +1,4 @@
+/** Handlers for `muster fetch` and `muster tasks outputs`. */
 import { type Cli, commandName } from '../../cli/cli.ts';
 import { groupMeant } from '../../cli/find-array.ts';
 import { viewOf } from '../../cli/render/column.ts';
@@ -19,27 +20,33 @@ import {
 interface ListedFile {
   readonly path: string;
   readonly size_bytes: number;
-  /** The only node that has it; null: the cluster keeps it. */
+  /** The node that retains the file, or null if it is in the cluster's file store. */
   readonly node: string | null;
 }
 
 const outputsView = viewOf<ListedFile>('path', {
   path: {},
   size_bytes: { title: 'size', as: formatSize, align: 'right' },
-  node: { title: 'kept for a day on' },
+  node: { title: 'retained on (1 day)' },
 });
 
-/** `muster tasks outputs`: the files of a task, also those that only its node has. */
+/** Lists a task's output files, including those retained only on its node. */
 export async function listOutputs(cli: Cli, [id = '']: readonly string[]): Promise<void> {
   const client = await cli.client();
   const task = await client.request('GET /tasks/:id', { id });
   const outputs = task.outputs.map((file) => ({ ...file, node: null }));
-  const left = task.outputs_missing ? await listKept(cli, client, task.id) : [];
-  await cli.showList(outputsView, [...outputs, ...left], task.outputs_missing ? '' : whyNone(task));
+  const retained = task.outputs_missing ? await listRetained(cli, client, task.id) : [];
+  await cli.showList(
+    outputsView,
+    [...outputs, ...retained],
+    task.outputs_missing ? '' : noOutputsReason(task),
+  );
 }
 
-/** What it has at the cluster is shown also when its node is away. */
-async function listKept(cli: Cli, client: MusterClient, id: string): Promise<ListedFile[]> {
+/**
+ * Lists the files retained on the task's node. Returns an empty list if the node is unreachable.
+ */
+async function listRetained(cli: Cli, client: MusterClient, id: string): Promise<ListedFile[]> {
   try {
     const {
       node,
@@ -47,11 +54,11 @@ async function listKept(cli: Cli, client: MusterClient, id: string): Promise<Lis
       files_total: total,
     } = await client.request('GET /tasks/:id/retained-files', { id });
     if (total > files.length)
-      await cli.note(`muster: ${node} keeps ${total} files, the first ${files.length} are listed`);
+      await cli.note(`muster: ${node} retains ${total} files; showing the first ${files.length}`);
     return files.map((file) => ({ ...file, node }));
   } catch (error) {
     if (!(error instanceof MusterError)) throw error;
-    await cli.note(`muster: what its node keeps is not listed: ${error.message}`);
+    await cli.note(`muster: cannot list the files retained on the task’s node: ${error.message}`);
     return [];
   }
 }
@@ -61,7 +68,7 @@ interface FetchOptions {
   readonly follow?: boolean;
 }
 
-/** `muster fetch`: brings files of a task here. */
+/** Downloads a task's output files. */
 export async function fetchFiles(
   cli: Cli,
   [id = '', ...patterns]: readonly string[],
@@ -71,55 +78,55 @@ export async function fetchFiles(
   await prepareDirectory(directory);
   const client = await cli.client();
   const group = await groupMeant(client, id);
-  const isChosen = patterns.length > 0 || outputDir !== undefined;
+  const isExplicit = patterns.length > 0 || outputDir !== undefined;
   if (group !== null) {
-    if (!isChosen) refuseForeign(await client.request('GET /groups/:id', { id: group }));
+    if (!isExplicit) requireOwnTask(await client.request('GET /groups/:id', { id: group }));
     return (await import('../arrays/cli/actions.ts')).fetchGroup(cli, group, patterns, {
       directory,
       follow,
     });
   }
   const shown = await client.request('GET /tasks/:id', { id });
-  if (!isChosen) refuseForeign(shown);
+  if (!isExplicit) requireOwnTask(shown);
   const task = follow ? await waitFor(client, shown.id, Infinity) : shown;
   const globs = (patterns.length > 0 ? patterns : (task.spec?.outputs ?? [])).map(plainGlob);
   const { files, unmatched } = selectOutputs(task.outputs, globs);
   await fetchOutputs(cli, client, task.id, { files, directory, globs });
   if (unmatched.length === 0 && files.length > 0) return;
   if (!task.outputs_missing) throw noSuchOutput(task, unmatched);
-  // Who names none wants all: what was asked for under a wrong name, too.
-  const left = patterns.length > 0 ? unmatched : [null];
-  for (const glob of left) await fetchKept(cli, client, task.id, { glob, directory });
+  // Without patterns, fetch all retained files, in case `--output` misspelled a name.
+  const retained = patterns.length > 0 ? unmatched : [null];
+  for (const glob of retained) await fetchKept(cli, client, task.id, { glob, directory });
 }
 
 /**
- * Somebody else says what their files are called: at home, `.bashrc` or `.ssh/authorized_keys` would have who
- * fetches them do what that person wants.
+ * Rejects fetching another user's files without an explicit destination. That user chooses the file
+ * names and could overwrite `.bashrc` or `.ssh/authorized_keys`.
  */
-function refuseForeign({
+function requireOwnTask({
   id,
   owner,
   is_owner: isOwn = true,
 }: Pick<TaskView, 'id' | 'owner' | 'is_owner'>): void {
   if (isOwn) return;
-  throw new MusterError('INVALID_ARGUMENT', `say where the files of ${owner} are to go`, {
-    details: 'they may have any names, and would take the place of what is in this folder',
-    suggestion: `${fetchHint(id)} --into FOLDER`,
+  throw new MusterError('INVALID_ARGUMENT', `specify a destination for the files of ${owner}`, {
+    details: 'another user’s files could overwrite files in the current directory',
+    suggestion: `${fetchHint(id)} --into DIRECTORY`,
   });
 }
 
 function noSuchOutput(task: TaskView, unmatched: readonly string[]): MusterError {
-  const isOver = isTerminal(task.state);
+  const hasEnded = isTerminal(task.state);
   return new MusterError('NOT_FOUND', 'the task has no such output file', {
-    details: task.outputs.length === 0 ? whyNone(task) : unmatched.join(' '),
-    suggestion: isOver
-      ? `see what it has: ${commandName()} tasks outputs ${task.id}`
-      : `wait for its end: ${fetchHint(task.id)} --follow`,
+    details: task.outputs.length === 0 ? noOutputsReason(task) : unmatched.join(' '),
+    suggestion: hasEnded
+      ? `list its files: ${commandName()} tasks outputs ${task.id}`
+      : `wait for the task to end: ${fetchHint(task.id)} --follow`,
   });
 }
 
-function whyNone({ state }: TaskView): string {
+function noOutputsReason({ state }: TaskView): string {
   return isTerminal(state)
-    ? 'it has none: only files named with --output are kept'
-    : `it is ${state}: its files are there once it has ended`;
+    ? 'no output files: only files declared with --output are kept'
+    : `the task is ${state}; output files are available after it ends`;
 }

@@ -1,3 +1,4 @@
+/** Follows one task for `muster run`: streams its output and stdin, and handles Ctrl-C. */
 import { fstatSync } from 'node:fs';
 import type { Readable } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -14,53 +15,53 @@ import type { TaskState } from '../model/states.ts';
 import { showCut, tell } from './notices.ts';
 import type { RunOptions } from './spec.ts';
 
-/** A task that has not started after this long is asked why. */
-const timeoutMs = 1000;
-/** Who ends it, and hears from no controller for this long, is not kept waiting. */
-const unansweredMs = 5000;
-/** Between two tries to cancel it, while none answers. */
-const againMs = 500;
+/** If the task has not started within this time, the CLI prints why it is waiting. */
+const explainAfterMs = 1000;
+/** After Ctrl-C, the CLI exits if the controller does not respond within this time. */
+const responseTimeoutMs = 5000;
+/** Retry delay for the cancel request while the controller is unreachable. */
+const retryDelayMs = 500;
 
-/** What a terminal still shows when its task has ended. */
-const lastBytesMs = 5000;
+/** Time allowed for an attached terminal to drain its output after the task ends. */
+const drainMs = 5000;
 
-/** Resolves with false when the task is to be left alone. */
-type Sit = (task: string, over: AbortSignal) => Promise<boolean>;
+/** Attaches the user's terminal to the task. Resolves with false if the user detaches. */
+type Attach = (task: string, over: AbortSignal) => Promise<boolean>;
 
-/** How it ended: the task, or the person left it running, or nobody reads its output any more. */
+/** The ended task, `left` if the user detached, or `unread` if the output pipe was closed. */
 export type Followed = TaskView | 'left' | 'unread';
 
 /**
- * Stays with one task: prints its output, byte by byte, until it ends. Ctrl-C asks a person whether to
- * cancel the task or to leave it running. Where nobody can be asked, it (or SIGTERM) cancels the task and
- * waits for its end; a second one does not wait.
+ * Streams one task's output until it ends. At a terminal, Ctrl-C prompts whether to cancel or
+ * detach. Without a terminal, Ctrl-C or SIGTERM cancels the task and waits for it to end; a second
+ * signal exits without waiting.
  */
 export class Following {
   readonly #cli: Cli;
   readonly #client: MusterClient;
-  readonly #left = new AbortController();
+  readonly #detached = new AbortController();
   readonly #release: () => void;
   #id: string | undefined;
   #state: TaskState | undefined;
   #signal: NodeJS.Signals | undefined;
-  #unanswered: NodeJS.Timeout | undefined;
-  #isOver = false;
-  /** Sits at the terminal of the task, once it runs; see `sitAtTask`. */
-  readonly #sit: Sit | undefined;
-  #sitting: Promise<void> | undefined;
-  readonly #over = new AbortController();
-  /** A person is being asked; ended when the task is over. */
-  #question: AbortController | undefined;
+  #responseTimer: NodeJS.Timeout | undefined;
+  #isFinished = false;
+  /** Attaches to the task's terminal once it runs; see `sitAtTask`. */
+  readonly #attach: Attach | undefined;
+  #attachment: Promise<void> | undefined;
+  readonly #finished = new AbortController();
+  /** Set while the cancel prompt is open. Aborted when the task ends. */
+  #prompt: AbortController | undefined;
 
-  /** From now on signals do not end this process by themselves: a submission may be under way. */
-  constructor(cli: Cli, client: MusterClient, sit?: Sit) {
+  /** Takes over signal handling immediately, because a submission may already be in flight. */
+  constructor(cli: Cli, client: MusterClient, attach?: Attach) {
     this.#cli = cli;
-    this.#sit = sit;
+    this.#attach = attach;
     this.#client = client;
     this.#release = onInterrupt(cli.guest, (signal) => this.#interrupt(signal));
   }
 
-  /** Was the task cancelled from here? */
+  /** Whether this command cancelled the task. */
   get interrupted(): boolean {
     return this.#signal !== undefined;
   }
@@ -68,42 +69,42 @@ export class Following {
   async untilEnd(id: string, stdin: StdinTransfer | undefined): Promise<Followed> {
     this.#id = id;
     if (this.#signal) this.#cancel(this.#signal);
-    const impatience = setTimeout(() => void this.#tellWhy(id), timeoutMs);
-    stdin?.done.catch((error: unknown) => this.#stdinWasCut(error));
+    const explainTimer = setTimeout(() => void this.#explainWaiting(id), explainAfterMs);
+    stdin?.done.catch((error: unknown) => this.#onStdinFailure(error));
     try {
       const end = await this.#print(id);
-      await Promise.race([this.#sitting, delay(lastBytesMs, undefined, { ref: false })]);
+      await Promise.race([this.#attachment, delay(drainMs, undefined, { ref: false })]);
       return end;
     } catch (error) {
-      if (this.#left.signal.aborted) return await this.#leave(id);
+      if (this.#detached.signal.aborted) return await this.#detach(id);
       if (!(error instanceof OutputClosed)) throw this.#withFollowHint(error, id);
       await this.#client.request('POST /tasks/:id/cancel', { id }).catch(() => {});
       if (error.failure) throw error;
       return 'unread';
     } finally {
-      this.#isOver = true;
-      this.#over.abort();
-      this.#question?.abort();
-      clearTimeout(impatience);
-      this.#answered();
+      this.#isFinished = true;
+      this.#finished.abort();
+      this.#prompt?.abort();
+      clearTimeout(explainTimer);
+      this.#clearResponseTimer();
       stdin?.stop();
       this.#release();
     }
   }
 
   async #print(id: string): Promise<TaskView> {
-    const signal = this.#left.signal;
+    const signal = this.#detached.signal;
     const show = showCut(this.#cli);
     const onCut = (error: MusterError) => {
       show(error);
-      if (this.#signal) this.#awaitAnswer(this.#signal);
+      if (this.#signal) this.#startResponseTimer(this.#signal);
     };
     for await (const event of this.#client.followLog(id, { signal, onCut })) {
-      this.#answered();
+      this.#clearResponseTimer();
       if (event.type === 'end') return event.task;
       await this.#show(event);
     }
-    throw new MusterError('INTERNAL', 'the task was followed, but its end was not seen');
+    throw new MusterError('INTERNAL', 'the log stream closed before the task ended');
   }
 
   async #show(event: Exclude<FollowedEvent, { type: 'end' }>): Promise<void> {
@@ -112,111 +113,121 @@ export class Following {
       return;
     }
     if (event.state === 'running' && event.attempt > 1 && this.#state !== 'running') {
-      tell(this.#cli, `muster: attempt ${event.attempt} runs on ${event.node ?? 'another node'}`);
+      tell(
+        this.#cli,
+        `muster: attempt ${event.attempt} is running on ${event.node ?? 'another node'}`,
+      );
     }
     this.#state = event.state;
-    // How far it is, or why it stands still.
-    if (event.state === 'running' && event.reason !== null && this.#sit === undefined) {
+    // The reason of a running task is its progress, or why it is paused.
+    if (event.state === 'running' && event.reason !== null && this.#attach === undefined) {
       tell(this.#cli, `muster: ${printable(event.reason)}`);
     }
-    if (event.state === 'running') this.#sitting ??= this.#sitDown();
+    if (event.state === 'running') this.#attachment ??= this.#attachTerminal();
   }
 
-  async #sitDown(): Promise<void> {
-    const isOver = await this.#sit?.(this.#id ?? '', this.#over.signal);
-    if (isOver === false) this.#left.abort();
+  async #attachTerminal(): Promise<void> {
+    const isOver = await this.#attach?.(this.#id ?? '', this.#finished.signal);
+    if (isOver === false) this.#detached.abort();
   }
 
   #interrupt(signal: NodeJS.Signals): void {
     if (this.#signal) {
-      this.#answered();
-      this.#left.abort();
+      this.#clearResponseTimer();
+      this.#detached.abort();
       this.#release();
-      // While the submission hangs, nobody waits for `#left`: the signal does what it does by itself.
+      // Nothing observes `#detached` while the submission is pending, so re-raise the signal.
       if (this.#id === undefined) process.kill(process.pid, signal);
       return;
     }
     if (signal === 'SIGINT' && this.#id !== undefined && isAttended(this.#cli)) {
-      void this.#askWhat();
+      void this.#promptCancel();
       return;
     }
     this.#cancelFor(signal);
   }
 
-  /** Never rejects. Ctrl-C is an answer, too: the terminal then sends no signal. */
-  async #askWhat(): Promise<void> {
-    if (this.#question !== undefined) return;
-    this.#question = new AbortController();
-    const question = '\nmuster: cancel the task? [Y/n] (n: it goes on without you) ';
-    const answer = await ask(question, this.#question.signal);
-    this.#question = undefined;
-    if (this.#isOver) return;
+  /**
+   * Prompts to cancel or detach. Ctrl-C at the prompt cancels, without raising a signal. Never
+   * rejects.
+   */
+  async #promptCancel(): Promise<void> {
+    if (this.#prompt !== undefined) return;
+    this.#prompt = new AbortController();
+    const question = '\nmuster: cancel the task? [Y/n] (n: detach and leave it running) ';
+    const answer = await ask(question, this.#prompt.signal);
+    this.#prompt = undefined;
+    if (this.#isFinished) return;
     if (!/^n/i.test(answer)) return this.#cancelFor('SIGINT');
-    this.#left.abort();
+    this.#detached.abort();
     this.#release();
   }
 
   #cancelFor(signal: NodeJS.Signals): void {
     this.#signal = signal;
-    tell(this.#cli, 'muster: cancelling the task; once more not to wait for its end');
-    this.#awaitAnswer(signal);
+    tell(this.#cli, 'muster: cancelling the task; press Ctrl-C again to exit without waiting');
+    this.#startResponseTimer(signal);
     if (this.#id !== undefined) this.#cancel(signal);
   }
 
-  #awaitAnswer(signal: NodeJS.Signals): void {
-    // A guest's command line is ended by who runs it.
+  #startResponseTimer(signal: NodeJS.Signals): void {
+    // For a remote caller, `runGuestLine` enforces the timeout.
     if (this.#cli.guest !== null) return;
-    this.#unanswered ??= setTimeout(() => {
-      this.#cli.note('muster: no controller answers; the task may go on').catch(() => {});
+    this.#responseTimer ??= setTimeout(() => {
+      this.#cli
+        .note('muster: the controller is not responding; the task may still be running')
+        .catch(() => {});
       this.#interrupt(signal);
-    }, unansweredMs);
+    }, responseTimeoutMs);
   }
 
-  #answered(): void {
-    clearTimeout(this.#unanswered);
-    this.#unanswered = undefined;
+  #clearResponseTimer(): void {
+    clearTimeout(this.#responseTimer);
+    this.#responseTimer = undefined;
   }
 
   #cancel(signal: NodeJS.Signals): void {
     const first = signal === 'SIGTERM' ? signal : 'SIGINT';
     this.#client.request('POST /tasks/:id/cancel', { id: this.#id ?? '', signal: first }).then(
-      () => this.#answered(),
+      () => this.#clearResponseTimer(),
       (error: unknown) => {
-        // A task that has just ended needs no cancelling.
-        if (this.#isOver || (error instanceof MusterError && error.code === 'CONFLICT')) return;
+        // CONFLICT means that the task has already ended.
+        if (this.#isFinished || (error instanceof MusterError && error.code === 'CONFLICT')) return;
         const { code, message } = toMusterError(error);
-        const isAway = code === 'UNAVAILABLE' || code === 'TIMEOUT';
-        if (isAway && this.#signal && !this.#left.signal.aborted) {
-          setTimeout(() => this.#isOver || this.#cancel(signal), againMs).unref();
-        } else tell(this.#cli, `muster: it could not be cancelled: ${message}`);
+        const isUnreachable = code === 'UNAVAILABLE' || code === 'TIMEOUT';
+        if (isUnreachable && this.#signal && !this.#detached.signal.aborted) {
+          setTimeout(() => this.#isFinished || this.#cancel(signal), retryDelayMs).unref();
+        } else tell(this.#cli, `muster: cannot cancel the task: ${message}`);
       },
     );
   }
 
-  /** What was read of stdin is gone, so it cannot be sent again: the task must not take it for all. */
-  #stdinWasCut(failure: unknown): void {
+  /**
+   * Cancels the task: consumed stdin cannot be resent, and the task must not treat it as complete.
+   */
+  #onStdinFailure(failure: unknown): void {
     const { message, details } = toMusterError(failure);
-    const text = `muster: stdin was cut (${message}${details ? `, ${details}` : ''}); cancelling the task`;
+    const text = `muster: sending stdin failed (${message}${details ? `, ${details}` : ''}); cancelling the task`;
     this.#cli.err.write(`${printable(text)}\n`).catch(() => {});
     this.#cancel('SIGTERM');
   }
 
-  /** Never rejects. */
-  async #tellWhy(id: string): Promise<void> {
+  /** Prints why the task is still waiting. Never rejects. */
+  async #explainWaiting(id: string): Promise<void> {
     if (this.#state === 'running') return;
     const explanation = await this.#client
       .request('GET /tasks/:id/why', { id })
       .catch(() => undefined);
     const isWaiting = explanation?.state === 'queued' || explanation?.state === 'pending';
     if (!explanation || !isWaiting) return;
-    // Also where nobody looks: a script that hangs must say why.
-    await this.#cli.note(`muster: it waits: ${printable(explanation.summary)}`).catch(() => {});
+    // Print this even without a terminal, so that a blocked script shows the reason.
+    await this.#cli.note(`muster: waiting: ${printable(explanation.summary)}`).catch(() => {});
   }
 
-  async #leave(id: string): Promise<'left'> {
-    const what = this.interrupted ? 'left, while it is cancelled' : 'left; it goes on';
-    const way = this.#sit ? `attach ${id}` : `tasks logs ${id} --follow`;
-    await this.#cli.note(`\nmuster: ${what}; follow it with: ${commandName()} ${way}`);
+  async #detach(id: string): Promise<'left'> {
+    const what = `detached; the task ${this.interrupted ? 'is being cancelled' : 'keeps running'}`;
+    const followCommand = this.#attach ? `attach ${id}` : `tasks logs ${id} --follow`;
+    await this.#cli.note(`\nmuster: ${what}; follow it with: ${commandName()} ${followCommand}`);
     return 'left';
   }
 
@@ -224,16 +235,17 @@ export class Following {
     const known = toMusterError(error);
     if (known.code !== 'UNAVAILABLE' && known.code !== 'TIMEOUT') return known;
     return reworded(error, {
-      message: `lost the task from sight: ${known.message}`,
-      suggestion: `it goes on; follow it with: ${commandName()} tasks logs ${id} --follow`,
+      message: `lost the connection to the task: ${known.message}`,
+      suggestion: `the task keeps running; follow it with: ${commandName()} tasks logs ${id} --follow`,
     });
   }
 }
 
 /**
- * Does stdin belong to the command? Pipes and files do; a terminal and /dev/null only when asked for.
- * A detached task gets neither unasked: it may be one of many in a loop over lines, and whoever starts
- * programs leaves a pipe open to them, so that the command line would have to stay until it closes.
+ * Decides whether to send stdin to the task. Pipes and files are sent by default; a terminal or
+ * /dev/null only with `--stdin`. A detached task also needs `--stdin`: the command may be in a
+ * `while read` loop, and parent processes often leave a pipe open, which would block the command
+ * until it closes.
  */
 export async function takesStdin(cli: Cli, { stdin, detach }: RunOptions): Promise<boolean> {
   if (cli.guest !== null) return false;
@@ -241,7 +253,7 @@ export async function takesStdin(cli: Cli, { stdin, detach }: RunOptions): Promi
   const source = stdinSource();
   if (source === 'other' || !detach) return source !== 'other';
   await cli.note(
-    `muster: stdin is a ${source} and is not sent to a detached task; --stdin sends it`,
+    `muster: stdin is a ${source} and is not sent to a detached task; pass --stdin to send it`,
   );
   return false;
 }
@@ -256,11 +268,11 @@ export function stdinSource(): 'file' | 'pipe' | 'other' {
   }
 }
 
-/** A stdin under way to its task. */
+/** An upload of stdin to a task. */
 interface StdinTransfer {
-  /** Resolves when all was sent, or nobody needs it any more; rejects when it was cut. */
+  /** Resolves when stdin has been sent or is no longer needed. Rejects if the upload fails. */
   readonly done: Promise<void>;
-  /** The task has ended: what its writer still has is not waited for. */
+  /** Aborts the upload once the task has ended, without waiting for the rest of stdin. */
   stop(): void;
 }
 

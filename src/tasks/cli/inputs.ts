@@ -1,3 +1,4 @@
+/** Collects and uploads the files named with `--input`. */
 import { existsSync } from 'node:fs';
 import { readdir, stat } from 'node:fs/promises';
 import { basename, posix, resolve } from 'node:path';
@@ -10,15 +11,15 @@ import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import type { FileRef } from '../model/spec.ts';
 
-/** A local file and what it is as an input. */
+/** A local file and its description as a task input. */
 export interface Input {
   readonly localPath: string | Buffer;
   readonly file: FileRef;
 }
 
 /**
- * The two halves of `LOCAL[:PATH]`. A colon that belongs to the name of an existing file is no separator;
- * without a path, the file or folder keeps its own name.
+ * Splits `LOCAL[:PATH]`. A colon in the name of an existing file is not a separator. Without a
+ * path, the file or directory keeps its base name.
  */
 export function splitInput(
   text: string,
@@ -29,22 +30,23 @@ export function splitInput(
   return { local: text.slice(0, colon), path: text.slice(colon + 1) };
 }
 
-/** Where it stands in the work folder; throws INVALID_ARGUMENT for a path that leads out of it. */
+/** Normalises a path within the work directory. Throws INVALID_ARGUMENT if it would escape. */
 function insidePath(path: string): string {
   const normal = posix.normalize(path).replace(/\/$/, '');
   if (path !== '' && !normal.startsWith('/') && normal !== '..' && !normal.startsWith('../')) {
     return normal;
   }
-  throw new MusterError('INVALID_ARGUMENT', '--input: the path must lie in the work folder', {
-    details: `'${path}' does not`,
-    suggestion: 'write --input LOCAL:PATH with a relative path, e.g. data.csv:in/data.csv',
+  throw new MusterError('INVALID_ARGUMENT', '--input: the path must be inside the work directory', {
+    details: `got '${path}'`,
+    suggestion: 'use --input LOCAL:PATH with a relative path, e.g. data.csv:in/data.csv',
   });
 }
 
 /**
- * Every file of the flags, with folders taken apart. Rejects with NOT_FOUND, INVALID_ARGUMENT. A guest has no
- * files here: those of this machine are not theirs.
- * @param onSkipped told of what stands in a folder and cannot be sent: links to nothing, pipes, sockets
+ * Returns the files named by the flags, expanding directories. Rejects with NOT_FOUND or
+ * INVALID_ARGUMENT. Remote callers may not read this machine's files.
+ * @param onSkipped Called for directory entries that cannot be sent: dangling symlinks, pipes,
+ *   sockets.
  */
 export async function collectInputs(
   { guest }: Pick<Cli, 'guest'>,
@@ -52,10 +54,14 @@ export async function collectInputs(
   onSkipped: (localPath: string) => void = () => {},
 ): Promise<readonly Input[]> {
   if (guest !== null && flags.length > 0) {
-    throw new MusterError('INVALID_ARGUMENT', 'there are no files of yours here', {
-      details: flags.join(' ').slice(0, 200),
-      suggestion: 'send them with muster run on your own machine, or with the form of the console',
-    });
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      'local files cannot be uploaded from a remote command line',
+      {
+        details: flags.join(' ').slice(0, 200),
+        suggestion: 'use muster run on your own machine, or the console’s submit form',
+      },
+    );
   }
   const found: Found = { files: new Map(), directories: 0, onSkipped };
   for (const flag of flags) {
@@ -72,24 +78,24 @@ export async function collectInputs(
   return inputs;
 }
 
-/** Then `in/` and `.` are the folder to put it into. */
+/** For a regular file, a destination such as `in/` or `.` is the directory to put it in. */
 async function isFile(localPath: string): Promise<boolean> {
   return (await stat(localPath).catch(() => undefined))?.isFile() ?? false;
 }
 
 interface Found {
-  /** Local paths by their place in the work folder. */
+  /** Local paths, keyed by their path in the work directory. */
   readonly files: Map<string, string | Buffer>;
-  /** Folders walked through: bounded, because symbolic links may go round in circles. */
+  /** Number of directories visited. Limited, because symlinks can form cycles. */
   directories: number;
   readonly onSkipped: (localPath: string) => void;
 }
 
-/** Adds a file, or those of a folder. */
+/** Adds a file, or the files of a directory recursively. */
 async function collect(localPath: string | Buffer, path: string, found: Found): Promise<void> {
   const stats = await stat(localPath).catch(() => undefined);
   if (!stats?.isDirectory()) return addFile(localPath, path, found);
-  if (found.directories++ === limits.filesPerTaskMax) throw tooMany('folders');
+  if (found.directories++ === limits.filesPerTaskMax) throw tooMany('directories');
   const names = await readdir(localPath, { encoding: 'buffer' }).catch((error: unknown) => {
     throw fileError(error, localPath);
   });
@@ -102,7 +108,7 @@ async function collect(localPath: string | Buffer, path: string, found: Found): 
   }
 }
 
-/** What cannot be looked at for another reason is refused with it later. */
+/** Whether the entry is a file or directory. Errors other than NOT_FOUND are reported later. */
 async function isSendable(localPath: string | Buffer): Promise<boolean> {
   try {
     const stats = await stat(localPath);
@@ -115,7 +121,7 @@ async function isSendable(localPath: string | Buffer): Promise<boolean> {
 function addFile(localPath: string | Buffer, path: string, { files }: Found): void {
   const earlier = files.get(path);
   if (earlier !== undefined) {
-    throw new MusterError('INVALID_ARGUMENT', '--input: two files have the same place', {
+    throw new MusterError('INVALID_ARGUMENT', '--input: two files have the same destination', {
       details: `${earlier} and ${localPath} would both be ${path}`,
       suggestion: 'give one of them another path: --input LOCAL:PATH',
     });
@@ -125,13 +131,13 @@ function addFile(localPath: string | Buffer, path: string, { files }: Found): vo
 }
 
 function tooMany(what: string): MusterError {
-  return new MusterError('INVALID_ARGUMENT', `--input: there are too many ${what}`, {
-    details: `a task may have ${limits.filesPerTaskMax}`,
-    suggestion: 'pack them: tar cf in.tar FOLDER, then --input in.tar',
+  return new MusterError('INVALID_ARGUMENT', `--input: too many ${what}`, {
+    details: `the limit per task is ${limits.filesPerTaskMax}`,
+    suggestion: 'archive them with tar cf in.tar DIRECTORY, then use --input in.tar',
   });
 }
 
-/** Sends what the cluster does not have yet. */
+/** Uploads the files that the cluster does not have yet. */
 export async function uploadInputs(
   cli: Cli,
   client: MusterClient,
@@ -140,7 +146,7 @@ export async function uploadInputs(
   if (inputs.length === 0) return;
   const { uploadFile } = await import('../../client/files.ts');
   const total = inputs.reduce((sum, { file }) => sum + file.size_bytes, 0);
-  const bar = showTransfer(cli, 'sending', total);
+  const bar = showTransfer(cli, 'uploading', total);
   try {
     for (const { localPath, file } of inputs) await uploadFile(client, localPath, file, bar.add);
   } finally {

@@ -1,3 +1,4 @@
+/** Handlers for `muster logs` and `muster tasks logs`: task output and daemon logs. */
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
@@ -28,23 +29,27 @@ interface LogOptions {
   readonly stderr?: boolean;
   readonly attempt?: number;
   readonly lines?: number;
-  /** The same, as others call it. */
+  /** Alias of `lines`. */
   readonly tail?: number;
 }
 
-/** What is read first to find the last lines. */
+/** Initial number of bytes read from the end of a stream to find its last lines. */
 const tailBytesMin = 64 << 10;
 const lineFeed = 10;
 
-function onlyOfTask(id: string): MusterError {
+function singleTaskError(id: string): MusterError {
   const all = `${commandName()} tasks logs ${id}`;
-  return new MusterError('INVALID_ARGUMENT', 'only the output of one task can be taken apart', {
-    details: `${id} is a group, whose tasks have written one after the other`,
-    suggestion: `its last lines: ${all} | tail; one stream: ${all} 2>/dev/null`,
-  });
+  return new MusterError(
+    'INVALID_ARGUMENT',
+    '--lines, --attempt, --stdout and --stderr require a single task',
+    {
+      details: `${id} is a job array`,
+      suggestion: `for the last lines: ${all} | tail; for stdout only: ${all} 2>/dev/null`,
+    },
+  );
 }
 
-/** Prints a task's stdout to stdout and its stderr to stderr, byte by byte. */
+/** Copies a task's stdout to stdout and its stderr to stderr. */
 export async function showLogs(
   cli: Cli,
   [id = '']: readonly string[],
@@ -53,28 +58,28 @@ export async function showLogs(
   const { follow = false, attempt, lines = options.tail } = options;
   const group = await groupMeant(await cli.client(), id);
   if (group !== null) {
-    const ofOne = [lines, attempt, options.stdout, options.stderr];
-    if (ofOne.some((one) => one !== undefined)) throw onlyOfTask(group);
+    const singleTaskFlags = [lines, attempt, options.stdout, options.stderr];
+    if (singleTaskFlags.some((one) => one !== undefined)) throw singleTaskError(group);
     return (await import('../arrays/cli/actions.ts')).groupLogs(cli, group, follow);
   }
-  const ofAttempt = attempt === undefined ? {} : { attempt };
+  const attemptQuery = attempt === undefined ? {} : { attempt };
   const streams = streamsOf(options);
   if (lines !== undefined) {
     const show = follow ? followTail : showTail;
-    const each = (stream: OutputStreamName) => show(cli, id, { stream, ...ofAttempt }, lines);
+    const each = (stream: OutputStreamName) => show(cli, id, { stream, ...attemptQuery }, lines);
     if (follow) await Promise.all(streams.map(each));
     else for (const stream of streams) await each(stream);
   } else if (follow) {
     const stream = streams.length === 2 ? 'both' : (streams[0] ?? 'both');
-    await followLogs(cli, id, { stream, ...ofAttempt });
+    await followLogs(cli, id, { stream, ...attemptQuery });
   } else {
-    for (const stream of streams) await copy(cli, id, { stream, ...ofAttempt });
+    for (const stream of streams) await copy(cli, id, { stream, ...attemptQuery });
   }
-  if (attempt === undefined) await sayWhyNothing(cli, id);
+  if (attempt === undefined) await explainNoOutput(cli, id);
 }
 
-/** A command that was never started has written nothing: who looks for output is told why there is none. */
-async function sayWhyNothing(cli: Cli, id: string): Promise<void> {
+/** Explains the empty output of a task whose command could not be started. */
+async function explainNoOutput(cli: Cli, id: string): Promise<void> {
   const { reason } = await cli.request('GET /tasks/:id', { id });
   if (reason?.startsWith(notStarted)) await cli.note(`muster: ${printable(reason)}`);
 }
@@ -96,12 +101,12 @@ async function showTail(cli: Cli, id: string, query: StreamQuery, lines: number)
 async function followTail(cli: Cli, id: string, query: StreamQuery, lines: number): Promise<void> {
   const { bytes, isWhole } = await readTail(cli, id, query, lines);
   if (isWhole) return await followLogs(cli, id, query);
-  // With the byte before them, which ends a line: what was written meanwhile moves the end on, and then the
-  // first of the bytes may be in the middle of one.
+  // Request one more byte, the preceding newline, and skip to the first newline: if the task wrote
+  // more in the meantime, the tail starts in the middle of a line.
   await followLogs(cli, id, { ...query, tailBytes: bytes.length + 1 }, true);
 }
 
-/** The last lines of a stream, as far as they are within what may be read of its end. */
+/** Reads the last `lines` lines of a stream, up to `limits.tailBytesMax` bytes. */
 async function readTail(
   cli: Cli,
   id: string,
@@ -118,9 +123,9 @@ async function readTail(
   }
 }
 
-/** Where the last lines begin; undefined: there are not as many. */
+/** Returns the offset of the last `lines` lines, or undefined if there are not that many. */
 function startOfLines(bytes: Buffer, lines: number): number | undefined {
-  // The one that ends the last line is part of it.
+  // A final newline belongs to the last line.
   let at = bytes.at(-1) === lineFeed ? bytes.length - 1 : bytes.length;
   if (lines === 0) return bytes.length;
   for (let left = lines; left > 0; left--) {
@@ -135,36 +140,36 @@ async function copy(cli: Cli, id: string, query: LogQuery): Promise<void> {
   const output = query.stream === 'stderr' ? cli.err : cli.out;
   const body = await (await cli.client()).readLog(id, query);
   try {
-    // A body without an encoding yields buffers.
+    // Without an encoding, the body yields buffers.
     for await (const chunk of body) await output.writeOfTask(chunk as Buffer);
   } catch (error) {
     if (!(error instanceof Error) || !('code' in error)) throw error;
-    throw new MusterError('UNAVAILABLE', 'the connection was cut', {
+    throw new MusterError('UNAVAILABLE', 'the connection was lost', {
       details: error.message,
-      suggestion: 'the output is not complete: try again',
+      suggestion: 'the output is incomplete; try again',
       cause: error,
     });
   }
 }
 
-/** @param fromLine leaves out what stands before the first line feed */
+/** @param fromLine Skip everything up to and including the first newline. */
 async function followLogs(cli: Cli, id: string, query: LogQuery, fromLine = false): Promise<void> {
-  let isWaiting = fromLine;
+  let isSkipping = fromLine;
   const client = await cli.client();
-  // A name may mean another task when a lost connection is taken up again.
+  // Resolve the ID first: after a reconnection, a name could refer to another task.
   const task = await client.request('GET /tasks/:id', { id });
   const events = client.followLog(task.id, { ...query, onCut: showCut(cli) });
   for await (const event of events) {
     if (event.type !== 'log') continue;
-    const start = isWaiting ? event.bytes.indexOf(lineFeed) + 1 : 0;
-    if (isWaiting && start === 0) continue;
-    isWaiting = false;
+    const start = isSkipping ? event.bytes.indexOf(lineFeed) + 1 : 0;
+    if (isSkipping && start === 0) continue;
+    isSkipping = false;
     const bytes = event.bytes.subarray(start);
     await (event.stream === 'stderr' ? cli.err : cli.out).writeOfTask(bytes);
   }
 }
 
-/** Flags of `muster logs`; those of tasks are in `./logs.ts`. */
+/** Flags of `muster logs` for a daemon log. */
 interface NodeLogOptions {
   readonly follow?: boolean;
   readonly node?: string;
@@ -175,10 +180,10 @@ interface NodeLogOptions {
 }
 
 const linesDefault = 100;
-/** Of a log that is read without its daemon: its end. */
+/** Number of bytes read from the end of the log file when the daemon is down. */
 const fileBytesMax = 1 << 20;
 
-/** `muster logs TASK` is `muster tasks logs TASK`; without a task, the log of a daemon. */
+/** Handles `muster logs`: prints a task's output, or a daemon's log if no task is given. */
 export async function showLogsOf(
   cli: Cli,
   args: readonly string[],
@@ -205,23 +210,27 @@ async function showNodeLog(cli: Cli, options: NodeLogOptions): Promise<void> {
   };
   if (follow) return await followNodeLog(cli, query);
   const read = async () => (await cli.client()).nodeLog(query);
-  await showLines(cli, await read().catch((error: unknown) => ofDeadDaemon(cli, query, error)));
+  await showLines(cli, await read().catch((error: unknown) => readLogFile(cli, query, error)));
 }
 
 async function followNodeLog(cli: Cli, query: NodeLogQuery): Promise<void> {
   if (cli.format === 'csv' || cli.format === 'tsv') {
-    throw new MusterError('INVALID_ARGUMENT', `${cli.format} cannot be followed`, {
-      suggestion: 'use --format json: one line of the log per line',
-    });
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      `--follow does not support the ${cli.format} format`,
+      {
+        suggestion: 'use --format json, which prints one log entry per line',
+      },
+    );
   }
-  let isCut = false;
+  let isDisconnected = false;
   const onCut = () => {
-    // Once, however often it is tried.
-    if (!isCut) void cli.note('the connection was cut; trying again …').catch(() => {});
-    isCut = true;
+    // Report an outage once, not on every retry.
+    if (!isDisconnected) void cli.note('connection lost; reconnecting …').catch(() => {});
+    isDisconnected = true;
   };
   for await (const line of (await cli.client()).followNodeLog(query, { onCut })) {
-    isCut = false;
+    isDisconnected = false;
     await cli.out.write(lineText(cli, line));
   }
 }
@@ -236,20 +245,20 @@ function lineText(cli: Cli, line: LogLineView): string {
   return cli.format === 'json' ? renderJsonLine(line) : logLineText(line, cli.paint);
 }
 
-/** When the daemon here does not run, what it wrote last is all the more wanted. */
-async function ofDeadDaemon(
+/** Falls back to reading the log file if the local daemon is not running. */
+async function readLogFile(
   cli: Cli,
   { node, level = 'info', lines = linesDefault, sinceMs }: NodeLogQuery,
   error: unknown,
 ): Promise<readonly LogLineView[]> {
-  const isHere = node === undefined && (await cli.isLocal());
-  if (!isHere || toMusterError(error).code !== 'UNAVAILABLE') throw error;
+  const isLocalNode = node === undefined && (await cli.isLocal());
+  if (!isLocalNode || toMusterError(error).code !== 'UNAVAILABLE') throw error;
   const path = join(cli.home, 'logs', 'muster.log');
-  const text = await endOf(path).catch(() => {
-    // There is no such file, or it is somebody else's: the first failure says more.
+  const text = await readFileTail(path).catch(() => {
+    // The file is missing or unreadable, so the original error is more useful.
     throw error;
   });
-  await cli.note(`no node is running here; this is from ${path}`);
+  await cli.note(`the local node is not running; reading ${path}`);
   return text
     .split('\n')
     .flatMap((line) => parseLogLine(line) ?? [])
@@ -257,7 +266,7 @@ async function ofDeadDaemon(
     .slice(-Math.max(1, lines));
 }
 
-async function endOf(path: string): Promise<string> {
+async function readFileTail(path: string): Promise<string> {
   await using file = await open(path, 'r');
   const { size } = await file.stat();
   const start = Math.max(0, size - fileBytesMax);
@@ -267,10 +276,14 @@ async function endOf(path: string): Promise<string> {
 }
 
 function wrongFlag(name: string, isTask: boolean): MusterError {
-  return new MusterError('INVALID_ARGUMENT', `--${name} does not belong here`, {
-    details: isTask ? 'it is for the log of a daemon' : 'it is for the output of a task',
-    suggestion: isTask ? 'leave the task out' : 'name a task: muster logs TASK',
-  });
+  return new MusterError(
+    'INVALID_ARGUMENT',
+    `--${name} cannot be used ${isTask ? 'with' : 'without'} a task`,
+    {
+      details: isTask ? 'it applies only to daemon logs' : 'it applies only to task output',
+      suggestion: isTask ? 'omit the task' : 'specify a task: muster logs TASK',
+    },
+  );
 }
 
 const tones: Readonly<Record<LogLineView['level'], Tone>> = {
@@ -280,15 +293,15 @@ const tones: Readonly<Record<LogLineView['level'], Tone>> = {
   error: 'danger',
 };
 
-/** `2026-11-21T06:05:04.123Z  warn   the key could not be changed  problem="disk full"` */
+/** Formats a line: `2026-11-21T06:05:04.123Z  warn   key rotation failed  problem="disk full"`. */
 function logLineText(line: LogLineView, paint: Paint): string {
   const level = paint(tones[line.level], line.level.padEnd('debug'.length));
   const fields = logFieldsText(line);
-  const facts = fields === '' ? '' : `  ${paint('off', fields)}`;
-  return `${printable(line.time)}  ${level}  ${printable(line.message)}${facts}\n`;
+  const fieldsText = fields === '' ? '' : `  ${paint('off', fields)}`;
+  return `${printable(line.time)}  ${level}  ${printable(line.message)}${fieldsText}\n`;
 }
 
-/** For CSV and TSV. */
+/** View for CSV and TSV output. */
 const logLineView = viewOf<LogLineView>('time', {
   time: {},
   level: {},

@@ -1,3 +1,4 @@
+/** Hints and status messages printed while a task is followed, and task exit codes. */
 import { constants } from 'node:os';
 import { posix } from 'node:path';
 import { type Cli, commandName } from '../../cli/cli.ts';
@@ -6,30 +7,30 @@ import type { MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import type { TaskView } from '../api/tasks.ts';
 
-/** Words to the person at the terminal while a task is followed; scripts see none of them. */
+/** Prints a status message to stderr, but only if it is a terminal. */
 export function tell(cli: Cli, text: string): void {
   if (!cli.err.isTty || cli.quiet) return;
-  // A terminal that is gone ends the command at its next output.
+  // If the terminal has closed, the command's next write reports it.
   cli.err.write(`${printable(text)}\n`).catch(() => {});
 }
 
-/** Tells of the first of several cuts in a row. */
+/** Returns a callback that reports only the first of several consecutive disconnections. */
 export function showCut(cli: Cli): (error: MusterError) => void {
-  let toldAt = -Infinity;
+  let lastAt = -Infinity;
   const quietMs = 10_000;
   return (error) => {
     const now = performance.now();
-    if (now - toldAt > quietMs) tell(cli, `muster: ${error.message}; connecting again …`);
-    toldAt = now;
+    if (now - lastAt > quietMs) tell(cli, `muster: ${error.message}; reconnecting …`);
+    lastAt = now;
   };
 }
 
-/** Words of a command that are looked at. */
+/** Maximum number of command words that are checked. */
 const wordsMax = 100;
 
 /**
- * Files of the current folder that a command names and that were not sent: what is most often forgotten.
- * @param sent their places in the work folder
+ * Returns the local files that the command mentions but that were not uploaded, a common mistake.
+ * @param sent Paths of the uploaded files in the work directory.
  */
 export function forgottenFiles(
   command: readonly string[],
@@ -38,38 +39,39 @@ export function forgottenFiles(
 ): readonly string[] {
   const words = command.flatMap((word) => word.split(/[\s;&|<>()'"=]+/)).slice(0, wordsMax);
   const paths = words.map((word) => posix.normalize(word));
-  const isMeant = (path: string) =>
+  const isForgotten = (path: string) =>
     /\w[./]\w/.test(path) && !/^(\/|\.\.\/)/.test(path) && !sent.includes(path) && isFile(path);
-  return [...new Set(paths.filter(isMeant))];
+  return [...new Set(paths.filter(isForgotten))];
 }
 
-/** Why a task ended as it did, where its own output does not tell. */
+/** Explains why a task ended. Returns undefined if its output and exit code are enough. */
 export function endNotice(task: TaskView): string | undefined {
   const { id, state, reason, signal, exit_code } = task;
   if (state === 'completed' || (state === 'failed' && exit_code && !reason)) return undefined;
-  const because = reason ? printable(reason) : signal && `ended by ${signal}`;
-  // Some reasons say it all: `cancelled by key:ci`.
-  if (because?.startsWith(state)) return `muster: task ${id}: ${because}`;
-  return `muster: task ${id}: ${state}${because ? ` (${because})` : ''}`;
+  const cause = reason ? printable(reason) : signal && `killed by ${signal}`;
+  // Avoid repeating the state in a reason such as `cancelled by key:ci`.
+  if (cause?.startsWith(state)) return `muster: task ${id}: ${cause}`;
+  return `muster: task ${id}: ${state}${cause ? ` (${cause})` : ''}`;
 }
 
-/** For `muster run 'ls | wc -l'`, which no machine has as a program; undefined: it is none of these. */
+/** Suggests `sh -c` for a command such as `'ls | wc -l'`. Returns undefined for other commands. */
 export function shellHint([program = '', ...more]: readonly string[]): string | undefined {
   if (more.length > 0 || !/[\s|&;<>]/.test(program.trim())) return undefined;
-  return `muster: this needs a shell: ${commandName()} run -- sh -c ${shellWords([program])}`;
+  return `muster: this command needs a shell: ${commandName()} run -- sh -c ${shellWords([program])}`;
 }
 
 const timeoutExitCode = 8;
 
-/** 128 and the number of the signal, as shells have it. */
+/** Returns 128 plus the signal number, as shells do. */
 export function signalExitCode(signal: string): number {
   const numbers: Readonly<Record<string, number>> = constants.signals;
   return 128 + (numbers[signal] ?? 0);
 }
 
 /**
- * What `muster run` ends with: the exit status of the command, 128 + n for signal n, 8 for a timeout; 1
- * for what has no status of its own (lost, cancelled before it ran, outputs that could not be stored).
+ * Returns the exit code of `muster run`: the command's own, 128 + n for signal n, 8 for a timeout,
+ * or 1 if there is no exit status (the task was lost, cancelled before it ran, or its outputs were
+ * not stored).
  */
 export function taskExitCode(task: Pick<TaskView, 'state' | 'exit_code' | 'signal'>): number {
   if (task.state === 'completed') return 0;

@@ -1,3 +1,4 @@
+/** Selects and downloads the output files of a task. */
 import { existsSync } from 'node:fs';
 import { access, constants, mkdir, stat } from 'node:fs/promises';
 import { dirname, posix } from 'node:path';
@@ -10,46 +11,49 @@ import { MusterError, reworded, toMusterError } from '../../lib/errors.ts';
 import { matchesPatterns } from '../../lib/glob.ts';
 import type { OutputFile } from '../model/spec.ts';
 
-/** Files that a note names. */
-const namesTold = 5;
+/** Maximum number of file names in a message. */
+const namesShownMax = 5;
 
-/** As the names of outputs are written: `./out/` as people and their shells write it is `out`. */
+/** Normalises a glob to the form of output paths: `./out/` becomes `out`. */
 export function plainGlob(glob: string): string {
   return posix.normalize(glob).replace(/\/$/, '');
 }
 
 /**
- * The files that were asked for: they match a glob, or lie in a folder that does. What a node sends beyond
- * that is not written here. Also the globs that nothing matches.
+ * Returns the outputs that match a glob or are in a matching directory, and the globs without a
+ * match. Anything else that a node sends is never written.
  */
 export function selectOutputs(
   outputs: readonly OutputFile[],
   globs: readonly string[],
 ): { readonly files: readonly OutputFile[]; readonly unmatched: readonly string[] } {
-  // What is in an archive is seen when it is taken apart.
-  const mayHave = (patterns: readonly string[]) => (file: OutputFile) =>
+  // An archive's contents are not known until it is extracted.
+  const mayMatch = (patterns: readonly string[]) => (file: OutputFile) =>
     matchesPatterns(patterns, file.path) || (file.packed_files !== undefined && globs.length > 0);
   return {
-    files: outputs.filter(mayHave(globs)),
-    unmatched: globs.filter((glob) => !outputs.some(mayHave([glob]))),
+    files: outputs.filter(mayMatch(globs)),
+    unmatched: globs.filter((glob) => !outputs.some(mayMatch([glob]))),
   };
 }
 
-/** Makes it where it is missing. Rejects with INVALID_ARGUMENT when no output can be written there. */
+/** Creates the directory if needed. Rejects with INVALID_ARGUMENT if it is not writable. */
 export async function prepareDirectory(directory: string): Promise<void> {
   try {
     await makeDirectory(directory);
     await access(directory, constants.W_OK | constants.X_OK);
   } catch (error) {
-    throw new MusterError('INVALID_ARGUMENT', 'output files cannot be written to that folder', {
+    throw new MusterError('INVALID_ARGUMENT', 'cannot write to the output directory', {
       details: error instanceof Error ? error.message : directory,
-      suggestion: 'name another: --output-dir FOLDER',
+      suggestion: 'choose another with --output-dir DIRECTORY',
       cause: error,
     });
   }
 }
 
-/** `mkdir` with `recursive` never ends where a folder can have no new ones, as in /proc. */
+/**
+ * Like `mkdir -p`. The runtime's recursive `mkdir` hangs where directories cannot be created, as in
+ * /proc.
+ */
 async function makeDirectory(directory: string): Promise<void> {
   const isDirectory = async () =>
     (await stat(directory).catch(() => undefined))?.isDirectory() ?? false;
@@ -57,12 +61,12 @@ async function makeDirectory(directory: string): Promise<void> {
   const parent = dirname(directory);
   if (parent !== directory) await makeDirectory(parent);
   await mkdir(directory).catch(async (error: unknown) => {
-    // Somebody else may have made it meanwhile.
+    // Another process may have created it concurrently.
     if (!(await isDirectory())) throw error;
   });
 }
 
-/** Writes outputs of an ended task below the folder, never outside it. */
+/** Downloads outputs of a finished task into `directory`, never outside it. */
 export async function fetchOutputs(
   cli: Cli,
   client: MusterClient,
@@ -74,14 +78,14 @@ export async function fetchOutputs(
   }: {
     readonly files: readonly OutputFile[];
     readonly directory: string;
-    /** Of an archive only these are written; none: all. */
+    /** Archive entries to extract. If empty, all of them. */
     readonly globs: readonly string[];
   },
 ): Promise<void> {
   if (files.length === 0) return;
   const { saveOutput, saveOutputs } = await import('../../client/files.ts');
   const total = files.reduce((sum, file) => sum + file.size_bytes, 0);
-  const bar = showTransfer(cli, 'fetching', total);
+  const bar = showTransfer(cli, 'downloading', total);
   try {
     for (const file of files) {
       const open = () => client.readOutput(taskId, file.path);
@@ -101,8 +105,8 @@ export async function fetchOutputs(
 }
 
 /**
- * The same of what the task left on its node and matches the glob; null: all of it. That may be anything, so
- * that it takes the place of no file which is there.
+ * Downloads the files retained on the task's node that match the glob. A null glob selects all of
+ * them; because these can have any name, existing local files are then not overwritten.
  */
 export async function fetchKept(
   cli: Cli,
@@ -114,12 +118,12 @@ export async function fetchKept(
   const { saveOutputs } = await import('../../client/files.ts');
   const archive = await client.readRetainedFiles(taskId, glob);
   const sizeBytes = Number(archive.headers['content-length']);
-  const bar = showTransfer(cli, 'fetching', sizeBytes);
-  const spared: string[] = [];
+  const bar = showTransfer(cli, 'downloading', sizeBytes);
+  const skipped: string[] = [];
   const isWanted = (path: string) => {
-    const isThere = named === null && existsSync(localPath(directory, path));
-    if (isThere) spared.push(path);
-    return !isThere && matchesPatterns([glob], path);
+    const exists = named === null && existsSync(localPath(directory, path));
+    if (exists) skipped.push(path);
+    return !exists && matchesPatterns([glob], path);
   };
   try {
     await cleaningUp(cli.guest, (signal) =>
@@ -132,12 +136,13 @@ export async function fetchKept(
   } finally {
     await bar.end();
   }
-  if (spared.length === 0) return;
-  const names = spared.slice(0, namesTold).join(', ') + (spared.length > namesTold ? ' …' : '');
-  await cli.note(`muster: not fetched, for it is here already (name it to replace it): ${names}`);
+  if (skipped.length === 0) return;
+  const names =
+    skipped.slice(0, namesShownMax).join(', ') + (skipped.length > namesShownMax ? ' …' : '');
+  await cli.note(`muster: skipped files that already exist (name them to overwrite): ${names}`);
 }
 
-/** How the files of a task are fetched later. */
+/** Returns the command that fetches a task's files. */
 export function fetchHint(taskId: string): string {
   return `${commandName()} fetch ${taskId}`;
 }
@@ -146,19 +151,21 @@ function withFetchHint(error: unknown, taskId: string): MusterError {
   const { code, suggestion } = toMusterError(error);
   const hint =
     code === 'NOT_FOUND'
-      ? `files are not kept for ever; make them anew: ${commandName()} tasks retry ${taskId}`
-      : `the cluster keeps the files: ${fetchHint(taskId)}`;
+      ? `the files have expired; recreate them with: ${commandName()} tasks retry ${taskId}`
+      : `the files are still stored in the cluster: ${fetchHint(taskId)}`;
   return reworded(error, {
     suggestion: suggestion === undefined ? hint : `${suggestion}; ${hint}`,
   });
 }
 
-/** Says under which handles a task has left its files. */
+/** Prints the handles of the memory regions that hold a task's `mem:` outputs. */
 export async function tellRegions(cli: Cli, client: MusterClient, taskId: string): Promise<void> {
   const regions = (await client.request('GET /memory')).flatMap((node) => node.regions);
   for (const { handle, label } of regions) {
     if (handle === null || !label.startsWith(`${taskId} `)) continue;
     const path = label.slice(taskId.length + 1);
-    await cli.note(`muster: ${path} is in memory for a day: ${commandName()} mem read ${handle}`);
+    await cli.note(
+      `muster: ${path} is kept in remote memory for one day: ${commandName()} mem read ${handle}`,
+    );
   }
 }

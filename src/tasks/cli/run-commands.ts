@@ -1,39 +1,46 @@
+/**
+ * Command definitions for `run` and `plan`, and the flag groups that `map` and `deploy` share with
+ * them.
+ */
 import { Option } from 'commander';
 import { leaf, type MusterCommand, notPossible, type Run } from '../../cli/command.ts';
 import { limits } from '../../lib/limits.ts';
 import { noticeChannels, TaskSpec } from '../model/spec.ts';
 import { missedRuns, overlaps } from '../schedules/model/schedule.ts';
 
-/** What its fields may say. */
+/** Schemas that supply the choices of the flags. */
 const { priority, isolation, placement, on_oom, on_disconnect } = TaskSpec.properties;
 /** No driver implements `microvm`, so the CLI does not offer it. */
 const isolationChoices = isolation.enum.filter((level) => level !== 'microvm');
 
-/** `muster run`: everything after the flags is the command, as it is. */
+/** Defines `run` and `plan`. Everything after the flags is passed to the task unchanged. */
 export function define(program: MusterCommand, run: Run): void {
   const command = leaf(program, 'run [command...]', 'run a command on the cluster', [
-    ['muster run -- uname -a', 'output streams here; the exit code is the command’s'],
-    ['echo hello | muster run -- tr a-z A-Z', 'stdin is passed'],
-    ['muster run --on laptop --cpus 2 --memory 1g -- make', 'on one node, with limits'],
-    ['muster run --gpu-memory 8g -- python3 infer.py', 'on a GPU with 8 GiB free, shared'],
-    ['muster run --input data.csv -- wc -l data.csv', 'with a file sent along'],
-    ["muster run --output 'out/*' -- ./render.sh", 'with files fetched afterwards'],
-    ['muster run --env A=1 --env HOME -- env', 'with variables: a value, or the one here'],
-    ['muster run --mount /mnt/models -- ls /mnt/models', 'where a machine shares this folder'],
-    ['muster run --cache pip --network -- pip install numpy', 'the next time it is there'],
-    ['muster run --image python:3 -- python3 -V', 'in a container image, on any node'],
-    ['muster run -it --image python:3 -- python3', 'on a terminal, to type at'],
-    ['muster run --array 1-1000 -- ./sweep.sh', 'many, each with its own $MUSTER_INDEX'],
-    ['muster run --each --tag gpu -- nvidia-smi -L', 'once on every machine that matches'],
-    ['muster run --after train:ok -- ./evaluate', 'when another has completed'],
+    ['muster run -- uname -a', 'stream its output and exit with its exit code'],
+    ['echo hello | muster run -- tr a-z A-Z', 'pipe stdin to the task'],
+    [
+      'muster run --on laptop --cpus 2 --memory 1g -- make',
+      'on a specific node, with resource limits',
+    ],
+    ['muster run --gpu-memory 8g -- python3 infer.py', 'reserve 8 GiB on a shared GPU'],
+    ['muster run --input data.csv -- wc -l data.csv', 'upload a file'],
+    ["muster run --output 'out/*' -- ./render.sh", 'download result files'],
+    ['muster run --env A=1 --env HOME -- env', 'set or pass on environment variables'],
+    ['muster run --mount /mnt/models -- ls /mnt/models', 'mount a directory that a node shares'],
+    ['muster run --cache pip --network -- pip install numpy', 'keep a cache for later tasks'],
+    ['muster run --image python:3 -- python3 -V', 'run in a container'],
+    ['muster run -it --image python:3 -- python3', 'interactive terminal'],
+    ['muster run --array 1-1000 -- ./sweep.sh', 'job array; each task gets $MUSTER_INDEX'],
+    ['muster run --each --tag gpu -- nvidia-smi -L', 'once on every matching node'],
+    ['muster run --after train:ok -- ./evaluate', 'after another task succeeds'],
     [
       'muster run --detach --notify all -- ./train.sh',
-      'and hear of its end: docs/guides/alerts.md',
+      'notify when it ends (docs/guides/alerts.md)',
     ],
-    ['muster run --at 02:00 --detach -- ./backup.sh', 'in the night'],
-    ["muster run --every '0 3 * * *' -- ./backup.sh", 'every night'],
-    ['muster run --detach -- sleep 60', 'prints the task id and returns'],
-    ['muster run -- sh -c "date; hostname"', 'a shell only where you ask for one'],
+    ['muster run --at 02:00 --detach -- ./backup.sh', 'start at 02:00'],
+    ["muster run --every '0 3 * * *' -- ./backup.sh", 'every night at 03:00'],
+    ['muster run --detach -- sleep 60', 'print the task ID and return'],
+    ['muster run -- sh -c "date; hostname"', 'no shell is used unless you run one'],
   ]).passThroughOptions();
 
   defineRun(command);
@@ -51,11 +58,11 @@ export function define(program: MusterCommand, run: Run): void {
   const plan = leaf(
     program,
     'plan [command...]',
-    'say where a task would go, and why not elsewhere',
+    'show where a task would run and why, without submitting it',
     [
-      ["muster plan --on 'vram>8g os:debian -rack:2' -- python3 train.py", 'before running it'],
-      ['muster plan --cpus 8 --memory 64g', 'the command may be left out'],
-      ['muster plan --gpus 2 --quiet', 'the name of the node alone; nothing: it would wait'],
+      ["muster plan --on 'vram>8g os:debian -rack:2' -- python3 train.py", 'a dry run'],
+      ['muster plan --cpus 8 --memory 64g', 'the command is optional'],
+      ['muster plan --gpus 2 --quiet', 'print only the node, or nothing if it would queue'],
     ],
   ).passThroughOptions();
   defineRun(plan);
@@ -65,24 +72,24 @@ export function define(program: MusterCommand, run: Run): void {
   plan.guestAction(run(async () => (await import('./actions.ts')).plan));
 }
 
-/** What decides where a task goes. */
-const placeGroups = new Set(['Where:', 'With what:']);
+/** Flag groups that affect placement. The help of `plan` shows only these. */
+const placeGroups = new Set(['Placement:', 'Resources and isolation:']);
 
 function defineRun(command: MusterCommand): void {
   definePlace(command);
   defineResources(command);
   defineInputs(command);
   command
-    .option('-i, --stdin', 'send stdin, also when it is a terminal')
+    .option('-i, --stdin', 'send stdin, even if it is a terminal')
     .option(
       '--no-stdin',
-      'send no stdin (default: files and pipes are sent, unless with --detach)',
+      'do not send stdin (by default, files and pipes are sent unless --detach is set)',
     );
-  command.option('-t, --tty', 'run it on a terminal, and sit at that: -it as with Docker');
+  command.option('-t, --tty', 'allocate a terminal and attach to it (-it, as in Docker)');
   command
-    .optionsGroup('Many at once:')
+    .optionsGroup('Job arrays:')
     .addOption(arrayOption())
-    .option('--each', 'one on every machine that is online and matches');
+    .option('--each', 'run one task on every matching online node');
   defineMany(command);
   defineOutcome(command);
   defineTimes(command);
@@ -90,18 +97,23 @@ function defineRun(command: MusterCommand): void {
 
 function defineTimes(command: MusterCommand): void {
   command
-    .optionsGroup('When:')
-    .option('--at <time>', "once, then: 02:00, or '2026-12-24 18:00'")
-    .option(
-      '--every <cron>',
-      "again and again: '0 3 * * *' is at 3 every day; see muster schedules",
+    .optionsGroup('Scheduling:')
+    .option('--at <time>', "run once at this time: 02:00 or '2026-12-24 18:00'")
+    .option('--every <cron>', "run on a cron schedule, e.g. '0 3 * * *'; see muster schedules")
+    .option('--zone <zone>', 'time zone, e.g. Europe/Berlin (default: local)')
+    .choice(
+      '--overlap <policy>',
+      'what to do if the previous run is still active (default: skip)',
+      overlaps,
     )
-    .option('--zone <zone>', 'by the clock of this place, e.g. Europe/Berlin (default: here)')
-    .choice('--overlap <policy>', 'when the run before goes on (default: skip)', overlaps)
-    .choice('--missed <policy>', 'when no controller ran then (default: run)', missedRuns);
+    .choice(
+      '--missed <policy>',
+      'what to do with runs missed while the controller was down (default: run)',
+      missedRuns,
+    );
 }
 
-/** Many by their number alone. */
+/** The `--array` flag: an index range with an optional step. */
 export function arrayOption(): Option {
   const parse = (text: string) => {
     const [, first, last = first, step = '1'] =
@@ -110,115 +122,144 @@ export function arrayOption(): Option {
       return { first: Number(first), last: Number(last), step: Number(step) };
     }
     throw notPossible('--array', text, {
-      suggestion: 'write --array 1-1000, or --array 0-100:10 for every tenth',
+      suggestion: 'use --array 1-1000, or --array 0-100:10 for a step of 10',
     });
   };
-  return new Option('--array <first-last>', 'one for each number: 1-1000, 0-100:10').argParser(
-    parse,
-  );
+  return new Option(
+    '--array <first-last>',
+    'run one task per index, e.g. 1-1000 or 0-100:10',
+  ).argParser(parse);
 }
 
-/** How several tasks go together. */
+/** Adds the flags that control a job array. */
 export function defineMany(command: MusterCommand): void {
   command
-    .optionsGroup('Many at once:')
-    .number('-j, --max-running <n>', 'so many at once at most', {
+    .optionsGroup('Job arrays:')
+    .number('-j, --max-running <n>', 'maximum number of tasks running at once', {
       min: 1,
       max: limits.groupElementsMax,
     })
-    .option('-k, --keep-order', 'print what they write in their order, not as they end')
-    .option('--fail-fast', 'end all at the first failure');
+    .option('-k, --keep-order', 'print output in index order instead of completion order')
+    .option('--fail-fast', 'cancel all tasks when one fails');
 }
 
-/** What becomes of it, and what it is called. */
+/** Adds the flags for outputs, failure handling and task metadata. */
 export function defineOutcome(command: MusterCommand): void {
   command
-    .optionsGroup('Files and variables:')
+    .optionsGroup('Files and environment:')
     .repeated(
       '-o, --output <glob>',
-      'fetch these files when it ends; mem:PATH: leave one in remote memory',
+      'download matching files when the task ends; mem:PATH stores a file in remote memory',
     )
     .addOption(
-      new Option('--output-dir <folder>', 'where fetched files go (default: here)').conflicts(
-        'detach',
-      ),
+      new Option(
+        '--output-dir <directory>',
+        'directory for downloaded files (default: the current one)',
+      ).conflicts('detach'),
     )
-    .optionsGroup('When things go wrong:')
-    .duration('--timeout <duration>', 'end an attempt after this long, e.g. 60s')
-    .duration('--grace <duration>', 'time to save its work when it is ended (default: 10s)')
-    .number('--retries <n>', 'tries again after a failure', { min: 0, max: limits.retriesMax })
-    .duration('--retry-delay <duration>', 'first pause; doubles (default: 1s)')
-    .choice('--on-oom <policy>', 'when a part of it is killed for memory', on_oom.enum)
-    .choice('--on-disconnect <policy>', 'when its node is cut off', on_disconnect.enum)
-    .duration('--replace-after <duration>', 'start it elsewhere this soon')
-    .option('--idempotency-key <key>', 'submitted again with the same key, it is the same task')
-    .optionsGroup('The task:')
-    .option('--name <name>', 'a label for people')
-    .repeated('--after <task[:ok|any|failed]>', 'when this task or group has ended so')
+    .optionsGroup('Failure handling:')
+    .duration('--timeout <duration>', 'time limit per attempt, e.g. 60s')
+    .duration('--grace <duration>', 'grace period between SIGTERM and SIGKILL (default: 10s)')
+    .number('--retries <n>', 'number of retries after a failure', {
+      min: 0,
+      max: limits.retriesMax,
+    })
+    .duration(
+      '--retry-delay <duration>',
+      'delay before the first retry; doubles each time (default: 1s)',
+    )
+    .choice(
+      '--on-oom <policy>',
+      'what to do if one of the task’s processes is OOM-killed',
+      on_oom.enum,
+    )
+    .choice(
+      '--on-disconnect <policy>',
+      'what to do if the task’s node is disconnected',
+      on_disconnect.enum,
+    )
+    .duration(
+      '--replace-after <duration>',
+      'reschedule the task after its node is unreachable for this long',
+    )
+    .option('--idempotency-key <key>', 'resubmitting with the same key returns the existing task')
+    .optionsGroup('Task:')
+    .option('--name <name>', 'name of the task')
+    .repeated(
+      '--after <task[:ok|any|failed]>',
+      'start after this task or job array ends with the given status',
+    )
     .choices(
       '--notify <channel>',
-      'tell people when it is done: by a channel of alerts, or in the browser',
+      'notify through an alert channel or the browser when the task ends',
       [...noticeChannels],
     )
-    .choice('--priority <level>', 'who goes first', priority.enum)
-    .option('-d, --detach', 'print the id and return');
+    .choice('--priority <level>', 'scheduling priority', priority.enum)
+    .option('-d, --detach', 'print the task ID and return without waiting');
 }
 
-/** Where it may run. */
+/** Adds the flags that constrain placement. */
 export function definePlace(command: MusterCommand): void {
   command
-    .optionsGroup('Where:')
-    .option('--on, --node <where>', "a node, or what is true of it: 'vram>8g os:debian -rack:2'")
-    .repeated('--tag <tag>', 'only where the node has exactly this tag')
-    .option('--platform <name>', 'only on linux, darwin, android …')
-    .option('--arch <name>', 'only on x64, arm64 …')
-    .choice('--placement <how>', 'on full machines, or away from its group', placement.enum)
-    .option('--queue-if-unsatisfiable', 'wait for a node that can, also when there is none yet');
+    .optionsGroup('Placement:')
+    .option('--on, --node <selector>', "node name or selector, e.g. 'vram>8g os:debian -rack:2'")
+    .repeated('--tag <tag>', 'require a node with this exact tag')
+    .option('--platform <name>', 'require this operating system: linux, darwin, android …')
+    .option('--arch <name>', 'require this CPU architecture: x64, arm64 …')
+    .choice(
+      '--placement <strategy>',
+      'pack tasks onto few nodes, or spread them out',
+      placement.enum,
+    )
+    .option('--queue-if-unsatisfiable', 'queue the task even if no current node can run it');
 }
 
-/** What it gets from here. */
+/** Adds the flags for environment variables, secrets, mounts and input files. */
 export function defineInputs(command: MusterCommand): void {
   command
-    .optionsGroup('Files and variables:')
-    .repeated('-e, --env <name=value>', 'set a variable; NAME alone passes it on')
-    // Not `--env-file`: Node takes that one for itself, wherever it stands on the command line.
-    .repeated('--env-from <file>', 'set the variables in a file of NAME=VALUE lines')
+    .optionsGroup('Files and environment:')
     .repeated(
-      '--secret <name[=place]>',
-      'a secret, as the variable of its name, or as another one or a file: =/run/secrets/NAME',
+      '-e, --env <name=value>',
+      'set an environment variable; NAME alone passes on your value',
     )
-    .repeated('--link <name:port>', 'a service that it reaches by name, e.g. db:5432')
-    .repeated('--volume <name:path>', 'a folder that outlives it, e.g. data:/data')
-    .repeated('--mount <folder[:path]>', 'a folder that owners share, to read: muster shares')
-    .repeated('--cache <name>', 'a folder ~/.cache/NAME that your later tasks find again: pip')
-    .option('--workdir <path>', 'where it begins (default: its work folder)')
+    // Not `--env-file`: the runtime intercepts that flag anywhere on the command line.
+    .repeated('--env-from <file>', 'read environment variables from a file of NAME=VALUE lines')
+    .repeated(
+      '--secret <name[=target]>',
+      'pass a secret as an environment variable (NAME or NAME=VAR) or file (NAME=/run/secrets/FILE)',
+    )
+    .repeated('--link <name:port>', 'make a service reachable by name, e.g. db:5432')
+    .repeated('--volume <name:path>', 'mount a persistent volume, e.g. data:/data')
+    .repeated('--mount <directory[:path]>', 'mount a shared directory read-only; see muster shares')
+    .repeated('--cache <name>', 'keep ~/.cache/NAME for your later tasks, e.g. pip')
+    .option('--workdir <path>', 'directory to start in (default: the task’s work directory)')
     .repeated(
       '--input <local[:path]>',
-      'send a file or folder along; mem:HANDLE:PATH: a region of remote memory',
+      'upload a file or directory; mem:HANDLE:PATH reads a remote memory region',
     );
 }
 
-/** What it gets of its node, and how it is kept there. */
+/** Adds the flags for the image, resource limits, isolation and ports. */
 export function defineResources(command: MusterCommand): void {
   command
-    .optionsGroup('With what:')
-    .option('--image <image>', 'in this container image; a file: ./site.tar')
-    .option('--entrypoint <program>', 'before the command, instead of what the image has for that')
-    .number('--cpus <n>', 'CPUs reserved, and its limit', { min: 0.01, max: 4096, fractions: true })
-    .size('--memory <size>', 'memory reserved, and its limit, e.g. 1g')
-    .size('--disk <size>', 'disk space that must be free, and its limit, e.g. 10g')
-    .number('--gpus <n>', 'GPUs for it alone', { min: 0, max: 64 })
-    .size('--gpu-memory <size>', 'GPU memory reserved; the GPU is shared with others')
-    .number('--gpu-capability <n>', 'least CUDA compute capability, e.g. 8.6', {
+    .optionsGroup('Resources and isolation:')
+    .option('--image <image>', 'container image: a reference or a file such as ./site.tar')
+    .option('--entrypoint <program>', 'override the image’s entrypoint')
+    .number('--cpus <n>', 'CPU reservation and limit', { min: 0.01, max: 4096, fractions: true })
+    .size('--memory <size>', 'memory reservation and limit, e.g. 1g')
+    .size('--disk <size>', 'required free disk space and limit, e.g. 10g')
+    .number('--gpus <n>', 'number of dedicated GPUs', { min: 0, max: 64 })
+    .size('--gpu-memory <size>', 'GPU memory to reserve on a shared GPU')
+    .number('--gpu-capability <n>', 'minimum CUDA compute capability, e.g. 8.6', {
       min: 1,
       max: 99,
       fractions: true,
     })
-    .number('--pids <n>', 'processes and threads at once', { min: 1, max: 4_194_304 })
-    .choice('--isolation <level>', 'how far it is kept from the node', isolationChoices)
-    .option('--network', 'a sandboxed task may use the network')
+    .number('--pids <n>', 'maximum number of processes and threads', { min: 1, max: 4_194_304 })
+    .choice('--isolation <level>', 'isolation level', isolationChoices)
+    .option('--network', 'allow network access from the sandbox')
     .repeated(
       '-p, --port <port>',
-      'it listens: a name, where it takes $PORT, or the number that it has',
+      'port to listen on: a number, or a name to get a free port in $PORT',
     );
 }

@@ -1,3 +1,4 @@
+/** Tests the helpers of `muster run`: specs, environment files, inputs, outputs and exit codes. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { mkdir, mkdtemp, rm, stat, symlink, writeFile } from 'node:fs/promises';
@@ -17,12 +18,12 @@ async function makeDirectory(t: TestContext): Promise<string> {
   return directory;
 }
 
-test('only what was asked for is in the spec', () => {
-  const parts = { env: {}, inputs: [], stdin: false };
-  assert.deepEqual(taskSpec(['ls', '-l'], {}, parts), { command: ['ls', '-l'] });
+test('the spec contains only the given flags', () => {
+  const deps = { env: {}, inputs: [], stdin: false };
+  assert.deepEqual(taskSpec(['ls', '-l'], {}, deps), { command: ['ls', '-l'] });
 });
 
-test('every flag finds its field', () => {
+test('every flag maps to its spec field', () => {
   const input = { path: 'a', sha256: '0'.repeat(64), size_bytes: 1 };
   const spec = taskSpec(
     ['job'],
@@ -76,19 +77,19 @@ test('every flag finds its field', () => {
   });
 });
 
-test('files of remote memory are named', () => {
-  const parts = { env: {}, inputs: [], stdin: false };
-  const of = (options: object) => taskSpec(['true'], options, parts);
-  assert.throws(() => of({ input: ['mem:data'] }), /no handle of memory/);
-  assert.throws(() => of({ output: ['mem:'] }), /which file/);
+test('mem: inputs need a handle and mem: outputs need a path', () => {
+  const deps = { env: {}, inputs: [], stdin: false };
+  const of = (options: object) => taskSpec(['true'], options, deps);
+  assert.throws(() => of({ input: ['mem:data'] }), /invalid memory handle/);
+  assert.throws(() => of({ output: ['mem:'] }), /requires a path/);
 });
 
-test('variables come from files, from flags, and from the caller when named alone', () => {
+test('variables come from files, from flags, and from the caller’s environment for a bare name', () => {
   const env = taskEnvironment(['A=x=y', 'HOME', 'B='], { A: 'file', C: '3' }, { HOME: '/root' });
   assert.deepEqual(env, { A: 'x=y', HOME: '/root', B: '', C: '3' });
 });
 
-test('a line of a file that sets no variable is refused with its number, and never passed over', () => {
+test('an invalid line in an environment file is rejected with its line number', () => {
   const text = '# all\n\nA=1\r\nexport B = "x\nno = line\ny" # two\nC=\nD=\'"\'\nE="open\n';
   assert.deepEqual(
     { ...parseVariables(Buffer.from(text), 'env') },
@@ -106,7 +107,7 @@ test('a line of a file that sets no variable is refused with its number, and nev
   }
 });
 
-test('a file of variables may come from any editor, or is refused for what it is', () => {
+test('an environment file may have a BOM and CRLF, and other encodings are named in the error', () => {
   const windows = Buffer.from('\ufeffA=1\r\nB="two"\r\n');
   assert.deepEqual({ ...parseVariables(windows, 'env') }, { A: '1', B: 'two' });
   const details = (bytes: Uint8Array) => {
@@ -120,7 +121,7 @@ test('a file of variables may come from any editor, or is refused for what it is
   assert.match(String(details(Buffer.from('A=caf\xe9', 'latin1'))), /Latin-1/);
 });
 
-test('a colon splits an input, unless it belongs to the name of a file', () => {
+test('a colon splits an input unless it is part of an existing file’s name', () => {
   const no = () => false;
   assert.deepEqual(splitInput('data.csv', no), { local: 'data.csv', path: 'data.csv' });
   assert.deepEqual(splitInput('/a/b/data.csv', no), { local: '/a/b/data.csv', path: 'data.csv' });
@@ -133,7 +134,7 @@ test('a colon splits an input, unless it belongs to the name of a file', () => {
   assert.deepEqual(splitInput(':x', no), { local: ':x', path: ':x' });
 });
 
-test('a folder is taken apart, with links to files as files, and a file goes into a folder', async (t) => {
+test('directories are expanded, symlinks are followed, and a file can go into a directory', async (t) => {
   const directory = await makeDirectory(t);
   await mkdir(join(directory, 'd/sub'), { recursive: true });
   await writeFile(join(directory, 'd/b'), 'b');
@@ -152,7 +153,7 @@ test('a folder is taken apart, with links to files as files, and a file goes int
   assert.deepEqual(await paths(`${join(directory, 'd/b')}:.`), ['b']);
 });
 
-test('names in a folder are bytes, whatever wrote them', async (t) => {
+test('file names need not be valid UTF-8', async (t) => {
   const directory = await makeDirectory(t);
   await mkdir(Buffer.from(`${directory}/d\xe9`, 'latin1'));
   await writeFile(Buffer.from(`${directory}/d\xe9/caf\xe9`, 'latin1'), 'menu');
@@ -167,7 +168,7 @@ test('names in a folder are bytes, whatever wrote them', async (t) => {
   );
 });
 
-test('what stands in a folder and is no file is left out and told, and refused by its own name', async (t) => {
+test('special files are skipped and reported inside a directory, but rejected when named directly', async (t) => {
   const directory = await makeDirectory(t);
   const pipe = join(directory, 'pipe');
   const link = join(directory, 'link');
@@ -187,15 +188,15 @@ test('what stands in a folder and is no file is left out and told, and refused b
   await assert.rejects(collectInputs({ guest: null }, [link]), { code: 'NOT_FOUND' });
 });
 
-test('inputs that collide, lead out, go round in circles or are too many are refused', async (t) => {
+test('inputs that collide, escape, form cycles or exceed the limit are rejected', async (t) => {
   const directory = await makeDirectory(t);
   await writeFile(join(directory, 'a'), 'a');
   const a = join(directory, 'a');
-  await assert.rejects(collectInputs({ guest: null }, [a, `${a}:a`]), /the same place/);
+  await assert.rejects(collectInputs({ guest: null }, [a, `${a}:a`]), /the same destination/);
   for (const path of ['..', '../x', '/etc/x', '', 'x/../../y']) {
     await assert.rejects(
       collectInputs({ guest: null }, [`${a}:${path}`]),
-      /must lie in the work folder/,
+      /must be inside the work directory/,
       path,
     );
   }
@@ -219,29 +220,29 @@ test('inputs that collide, lead out, go round in circles or are too many are ref
   await assert.rejects(collectInputs({ guest: null }, [join(directory, 'many')]), /too many files/);
 });
 
-test('only outputs that were asked for are fetched, and what nothing matches is known', () => {
+test('only matching outputs are selected, and unmatched globs are reported', () => {
   const globs = ['./out/*', 'logs/', '*.txt', 'deep/**/x', 'none', 'out/b'].map(plainGlob);
-  const wanted = ['out/a', 'logs/a/b', 'a.txt', 'deep/1/2/x', 'out/dir/file'];
+  const expected = ['out/a', 'logs/a/b', 'a.txt', 'deep/1/2/x', 'out/dir/file'];
   const others = ['.bashrc', 'other/a', 'a.txt.exe', 'deep/y', 'out'];
-  const outputs = [...wanted, ...others].map((path) => ({ path, sha256: '', size_bytes: 0 }));
+  const outputs = [...expected, ...others].map((path) => ({ path, sha256: '', size_bytes: 0 }));
   const { files, unmatched } = selectOutputs(outputs, globs);
   assert.deepEqual(
     files.map(({ path }) => path),
-    wanted,
+    expected,
   );
   assert.deepEqual(unmatched, ['none', 'out/b']);
 });
 
-test('a file that a command names, is here and was not sent is told', () => {
-  const here = new Set(['job.py', 'in/data.csv', 'sent.txt']);
+test('local files that the command mentions but that were not uploaded are detected', () => {
+  const localFiles = new Set(['job.py', 'in/data.csv', 'sent.txt']);
   const forgotten = (...command: string[]) =>
-    forgottenFiles(command, ['sent.txt'], (path) => here.has(path));
+    forgottenFiles(command, ['sent.txt'], (path) => localFiles.has(path));
   assert.deepEqual(forgotten('python3', './job.py', 'sent.txt', '1.5', '/etc/job.py'), ['job.py']);
   assert.deepEqual(forgotten('sh', '-c', 'wc <in/data.csv; cat job.py'), ['in/data.csv', 'job.py']);
   assert.deepEqual(forgotten('make', 'all'), []);
 });
 
-test('the folder for outputs is made, and refused where no file can be written', async (t) => {
+test('the output directory is created, and rejected if it is not writable', async (t) => {
   const directory = await makeDirectory(t);
   await prepareDirectory(join(directory, 'a/b'));
   await prepareDirectory(join(directory, 'a/b'));

@@ -1,3 +1,4 @@
+/** Tests `muster run` against a fake node. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
@@ -26,14 +27,14 @@ const output = (offset: number, line: string, stream = 'stdout') => ({
   text: line,
 });
 
-/** What a node does with the one task of a test; the rest is as everywhere. */
+/** Overrides for how the fake node handles the test's task. */
 interface Script {
   readonly logs?: (response: ServerResponse, connection: number) => void;
   readonly stdin?: (seen: SeenRequest, response: ServerResponse) => void;
   readonly submit?: (response: ServerResponse) => void;
   readonly cancel?: (signal: string) => void;
   readonly output?: (path: string) => string;
-  /** Its stdin is answered without being waited for. */
+  /** Respond to the stdin upload without reading its body. */
   readonly stdinUnread?: boolean;
 }
 
@@ -78,7 +79,7 @@ function end(response: ServerResponse, view: object = completed): void {
   response.end();
 }
 
-test('output comes byte by byte on the stream it was written to', async (t) => {
+test('output is copied unchanged to the matching stream', async (t) => {
   const { home } = await setup(t, {
     logs(response) {
       sendEvent(response, 'log', output(0, 'out\n'));
@@ -93,7 +94,7 @@ test('output comes byte by byte on the stream it was written to', async (t) => {
   assert.equal(stderr, 'err\n');
 });
 
-test('the command is everything after the flags, as it was written', async (t) => {
+test('everything after the flags is passed on as the command', async (t) => {
   const { home, specs } = await setup(t, {});
   await askCli(['run', '--cpus', '2', '--', 'a', '--cpus', '3', '--', '-x', '', 'b c'], { home });
   await askCli(['run', 'ls', '-l', '--format', 'json'], { home });
@@ -103,7 +104,7 @@ test('the command is everything after the flags, as it was written', async (t) =
   ]);
 });
 
-test('the exit code is the one of the command, and other ends are said on stderr', async (t) => {
+test('the exit code is the command’s, and other outcomes are explained on stderr', async (t) => {
   let view: object = {};
   const { home } = await setup(t, { logs: (response) => end(response, { ...completed, ...view }) });
   const cases: readonly (readonly [object, number, RegExp])[] = [
@@ -116,20 +117,20 @@ test('the exit code is the one of the command, and other ends are said on stderr
     [
       { state: 'timeout', exit_code: null, signal: 'SIGTERM' },
       8,
-      /: timeout \(ended by SIGTERM\)\n$/,
+      /: timeout \(killed by SIGTERM\)\n$/,
     ],
     [{ state: 'cancelled', exit_code: null, reason: 'by key:ci' }, 1, /: cancelled \(by key:ci\)/],
     [{ state: 'failed', exit_code: null, reason: 'lost 20 times' }, 1, /lost 20 times/],
   ];
-  for (const [one, wanted, pattern] of cases) {
+  for (const [one, expected, pattern] of cases) {
     view = one;
     const { code, stderr } = await askCli(['run', '--', 'x'], { home });
-    assert.equal(code, wanted);
+    assert.equal(code, expected);
     assert.match(stderr, pattern);
   }
 });
 
-test('a pipe is sent as stdin, /dev/null is not, and the flags overrule both', async (t) => {
+test('a pipe is sent as stdin and /dev/null is not, unless a flag overrides this', async (t) => {
   const { home, specs, node } = await setup(t, {});
   const sent = () =>
     node.seen.filter(({ method }) => method === 'PUT').map(({ body }) => String(body));
@@ -147,21 +148,21 @@ test('a pipe is sent as stdin, /dev/null is not, and the flags overrule both', a
   assert.equal(sent().at(-1), '');
 });
 
-test('detached, a pipe that stays open neither holds the command nor belongs to the task', async (t) => {
+test('with --detach, an open pipe is not sent and does not block the command', async (t) => {
   const { home, specs } = await setup(t, {});
   const detached = await runCli(['run', '-d', '--', 'x'], { home, stdin: { open: true } });
   assert.deepEqual([detached.code, detached.stdout], [0, `${id}\n`]);
-  assert.match(detached.stderr, /stdin is a pipe and is not sent .* --stdin sends it/);
+  assert.match(detached.stderr, /stdin is a pipe and is not sent .* --stdin to send it/);
   assert.equal(specs()[0].stdin, undefined);
 });
 
-test('detached, a file is sent as stdin only when asked for', async (t) => {
+test('with --detach, a file is sent as stdin only with --stdin', async (t) => {
   const { home, cwd, node } = await setup(t, {});
   await writeFile(join(cwd, 'in'), 'all of it');
   const file = await open(join(cwd, 'in'));
   const stdin = { fd: file.fd };
-  const unasked = await runCli(['run', '-d', '--', 'cat'], { home, stdin });
-  assert.match(unasked.stderr, /stdin is a file and is not sent/);
+  const withoutFlag = await runCli(['run', '-d', '--', 'cat'], { home, stdin });
+  assert.match(withoutFlag.stderr, /stdin is a file and is not sent/);
   assert.ok(!node.seen.some(({ method }) => method === 'PUT'));
   const { code } = await runCli(['run', '-d', '--stdin', '--', 'cat'], { home, stdin });
   await file.close();
@@ -169,7 +170,7 @@ test('detached, a file is sent as stdin only when asked for', async (t) => {
   assert.equal(String(node.seen.find(({ method }) => method === 'PUT')?.body), 'all of it');
 });
 
-test('in a loop over a file every line is there, and over a pipe the first task says why not', async (t) => {
+test('a redirected file keeps its offset, and unread piped input produces a warning', async (t) => {
   const { home, cwd } = await setup(t, {
     logs: (response) => end(response, { ...completed, usage: { stdin_unread_bytes: 12 } }),
   });
@@ -180,21 +181,21 @@ test('in a loop over a file every line is there, and over a pipe the first task 
   await file.close();
   assert.deepEqual([first.code, first.stderr, rest], [0, '', 'one\ntwo\nthree\n']);
   const piped = await runCli(['run', '--', 'x'], { home, stdin: 'two\nthree\n' });
-  assert.match(piped.stderr, /read nothing of the 12 B of stdin .*--no-stdin/);
+  assert.match(piped.stderr, /ignored 12 B read from stdin.*--no-stdin/);
 });
 
-test('a writer that never closes does not keep a task that ended', async (t) => {
+test('an open stdin does not block the command after the task ends', async (t) => {
   const { home } = await setup(t, { stdin: () => {}, stdinUnread: true });
   const { code } = await runCli(['run', '--', 'head', '-1'], { home, stdin: { open: true } });
   assert.equal(code, 0);
 });
 
-test('a stdin that is cut cancels the task, which must not take it for the whole', async (t) => {
+test('a failed stdin upload cancels the task', async (t) => {
   const cancelled = Promise.withResolvers<void>();
   const { home } = await setup(t, {
     stdinUnread: true,
     stdin: (_, response) => response.destroy(),
-    // Perhaps only after that.
+    // The log request may arrive after the cancellation.
     logs: (response) =>
       void cancelled.promise.then(() => {
         end(response, { ...completed, state: 'cancelled', exit_code: null });
@@ -203,10 +204,10 @@ test('a stdin that is cut cancels the task, which must not take it for the whole
   });
   const { code, stderr } = await runCli(['run', '--', 'wc'], { home, stdin: 'x'.repeat(1e6) });
   assert.equal(code, 1);
-  assert.match(stderr, /stdin was cut .*cancelling the task/);
+  assert.match(stderr, /sending stdin failed .*cancelling the task/);
 });
 
-test('a connection that breaks is taken up again without loss or repetition', async (t) => {
+test('a broken connection resumes without losing or repeating output', async (t) => {
   const { home } = await setup(t, {
     logs(response, connection) {
       sendEvent(response, 'log', output(0, 'one '));
@@ -219,7 +220,7 @@ test('a connection that breaks is taken up again without loss or repetition', as
   assert.deepEqual([code, stdout, stderr], [0, 'one two\n', '']);
 });
 
-test('Ctrl-C cancels the task with SIGINT and waits for its end', async (t) => {
+test('Ctrl-C cancels the task with SIGINT and waits for it to end', async (t) => {
   let finish = (): void => {};
   const signals: string[] = [];
   const { home } = await setup(t, {
@@ -243,7 +244,7 @@ test('Ctrl-C cancels the task with SIGINT and waits for its end', async (t) => {
   assert.deepEqual([child.exitCode, shown, signals], [130, 'started\ncleaned up\n', ['SIGINT']]);
 });
 
-test('a second Ctrl-C leaves at once, and says how to follow the task', async (t) => {
+test('a second Ctrl-C exits immediately and shows how to follow the task', async (t) => {
   let child: ReturnType<typeof startCli> | undefined;
   const { home } = await setup(t, {
     logs: (response) => sendEvent(response, 'log', output(0, 'started\n')),
@@ -258,7 +259,7 @@ test('a second Ctrl-C leaves at once, and says how to follow the task', async (t
   assert.match(shown, new RegExp(`tasks logs ${id} --follow`));
 });
 
-test('one SIGTERM is enough when no controller answers any more', async (t) => {
+test('one SIGTERM is enough when the controller is unreachable', async (t) => {
   const { home, node } = await setup(t, {
     logs: (response) => sendEvent(response, 'log', output(0, 'started\n')),
   });
@@ -271,11 +272,11 @@ test('one SIGTERM is enough when no controller answers any more', async (t) => {
   const shown = await text(child.stderr as NodeJS.ReadableStream);
   await ended;
   assert.equal(child.exitCode, 130, shown);
-  assert.match(shown, /no controller answers; the task may go on/);
+  assert.match(shown, /the controller is not responding; the task may still be running/);
   assert.match(shown, new RegExp(`tasks logs ${id} --follow`));
 });
 
-test('a reader that goes away ends the task', async (t) => {
+test('closing the output pipe cancels the task', async (t) => {
   const signals: string[] = [];
   const { home } = await setup(t, {
     logs(response) {
@@ -295,7 +296,7 @@ test('a reader that goes away ends the task', async (t) => {
   assert.equal(signals.length, 1);
 });
 
-test('inputs are sent before the task is submitted, and once', async (t) => {
+test('inputs are uploaded once, before the task is submitted', async (t) => {
   const { home, cwd, node, specs } = await setup(t, {});
   await writeFile(join(cwd, 'data.csv'), 'a,b\n', { mode: 0o640 });
   const sha256 = createHash('sha256').update('a,b\n').digest('hex');
@@ -307,7 +308,7 @@ test('inputs are sent before the task is submitted, and once', async (t) => {
   );
 });
 
-test('outputs are fetched into the folder, and nothing that was not asked for', async (t) => {
+test('only the requested outputs are downloaded', async (t) => {
   const content = 'result';
   const sha256 = createHash('sha256').update(content).digest('hex');
   const file = (path: string) => ({ path, sha256, size_bytes: content.length, mode: 0o644 });
@@ -326,7 +327,7 @@ test('outputs are fetched into the folder, and nothing that was not asked for', 
   assert.equal(await readFile(join(cwd, 'out/b c'), 'utf8'), content);
 });
 
-test('each output that was asked for and is not there is named, also to scripts', async (t) => {
+test('each missing output is reported, even without a terminal', async (t) => {
   const { home, cwd, specs } = await setup(t, {});
   const flags = ['-o', './out/', '-o', 'missing.csv'];
   const { code, stderr } = await runCli(['run', ...flags, '--', 'x'], { home, cwd });
@@ -335,18 +336,18 @@ test('each output that was asked for and is not there is named, also to scripts'
   assert.deepEqual(specs()[0].outputs, ['out', 'missing.csv']);
 });
 
-test('a folder that takes no outputs is refused before there is a task', async (t) => {
+test('an unwritable output directory is rejected before the task is submitted', async (t) => {
   const { home, cwd, node } = await setup(t, {});
   await writeFile(join(cwd, 'bin'), '');
   const flags = ['-o', 'x', '--output-dir', 'bin'];
   const { code, stderr } = await runCli(['run', ...flags, '--', 'x'], { home, cwd });
   assert.equal(code, 2);
-  assert.match(stderr, /cannot be written to that folder[^]*--output-dir FOLDER/);
+  assert.match(stderr, /cannot write to the output directory[^]*--output-dir DIRECTORY/);
   assert.equal((await runCli(['run', '-d', ...flags, '--', 'x'], { home, cwd })).code, 2);
   assert.equal(node.seen.length, 0);
 });
 
-test('when fetching fails, the error says how to fetch the files later', async (t) => {
+test('when a download fails, the error shows how to fetch the files later', async (t) => {
   const outputs = [{ path: 'x', sha256: '0'.repeat(64), size_bytes: 1 }];
   const { home, cwd } = await setup(t, {
     logs: (response) => end(response, { ...completed, outputs }),
@@ -356,7 +357,7 @@ test('when fetching fails, the error says how to fetch the files later', async (
   assert.match(stderr, new RegExp(`arrived damaged[^]*fetch ${id}`));
 });
 
-test('a node that names an output outside the folder is refused', async (t) => {
+test('an output path outside the directory is rejected', async (t) => {
   const sha256 = createHash('sha256').update('x').digest('hex');
   const outputs = [{ path: 'x/../../evil', sha256, size_bytes: 1 }];
   const { home, cwd } = await setup(t, {
@@ -369,7 +370,7 @@ test('a node that names an output outside the folder is refused', async (t) => {
   assert.deepEqual(await readdir(cwd), []);
 });
 
-test('detached, the id is printed and nothing is followed', async (t) => {
+test('with --detach, the ID is printed and the task is not followed', async (t) => {
   const { home, node } = await setup(t, {});
   const { stdout, code } = await askCli(['run', '-d', '--', 'x'], { home });
   assert.deepEqual([stdout, code], [`${id}\n`, 0]);
@@ -378,18 +379,18 @@ test('detached, the id is printed and nothing is followed', async (t) => {
   assert.equal(JSON.parse(json.stdout).id, id);
 });
 
-test('a submission whose answer is lost is an error that does not promise anything', async (t) => {
+test('if the response to a submission is lost, the error says that the task may exist', async (t) => {
   const { home } = await setup(t, { submit: (response) => response.destroy() });
   const { code, stderr } = await runCli(['run', '--', 'x'], { home });
   assert.equal(code, 4);
   assert.match(stderr, /may have been submitted/);
 });
 
-test('what needs a shell is told so, and a program of this folder is sent along', async (t) => {
+test('a shell command line gets a hint, and a local script is uploaded', async (t) => {
   const failed = { ...completed, state: 'failed', exit_code: 127, reason: 'not started' };
   const { home, cwd, specs } = await setup(t, { logs: (response) => end(response, failed) });
   const { stderr } = await runCli(['run', 'ls | wc -l'], { home, cwd });
-  assert.match(stderr, /this needs a shell: .*run -- sh -c 'ls \| wc -l'/);
+  assert.match(stderr, /this command needs a shell: .*run -- sh -c 'ls \| wc -l'/);
   await writeFile(join(cwd, 's.sh'), '#!/bin/sh\n', { mode: 0o755 });
   await runCli(['run', './s.sh'], { home, cwd });
   const [sent] = specs().slice(-1);

@@ -1,3 +1,7 @@
+/**
+ * Handler for `muster run`, and the spec preparation that `map`, `submit` and `deploy` share with
+ * it.
+ */
 import { existsSync, statSync } from 'node:fs';
 import { basename, posix } from 'node:path';
 import { type Cli, commandName } from '../../cli/cli.ts';
@@ -28,7 +32,7 @@ import {
 } from './outputs.ts';
 import { localFlags, parseVariables, type RunOptions, taskEnvironment, taskSpec } from './spec.ts';
 
-/** `muster run`: submits one task, and unless detached stays with it until it ends. */
+/** Submits a task and, unless `--detach` is set, follows it until it ends. */
 export async function run(
   cli: Cli,
   command: readonly string[],
@@ -42,9 +46,9 @@ export async function run(
   if (options.every !== undefined) return await runEvery(cli, command, options);
   const { maxRunning, keepOrder, failFast } = options;
   if (maxRunning !== undefined || keepOrder || failFast) {
-    throw new MusterError('INVALID_ARGUMENT', 'there is only one task', {
-      details: '--max-running, --keep-order and --fail-fast are about many',
-      suggestion: 'say how many: --array 1-1000',
+    throw new MusterError('INVALID_ARGUMENT', 'this flag requires a job array', {
+      details: '--max-running, --keep-order and --fail-fast do not apply to a single task',
+      suggestion: 'add --array, for example: --array 1-1000',
     });
   }
   const globs = localFlags(options.output).map(plainGlob);
@@ -54,20 +58,25 @@ export async function run(
   const spec = await prepareSpec(cli, command, options, stdin);
   const client = await cli.client();
 
-  const sit = options.tty ? (id: string, over: AbortSignal) => sitAtTask(cli, id, over) : undefined;
-  const following = options.detach ? undefined : new Following(cli, client, sit);
+  const attach = options.tty
+    ? (id: string, signal: AbortSignal) => sitAtTask(cli, id, signal)
+    : undefined;
+  const following = options.detach ? undefined : new Following(cli, client, attach);
   const task = await client.submitTask(spec, submitOptions(options));
   const transfer = stdin ? sendStdin(client, task.id, process.stdin) : undefined;
   if (!following) {
     await printId(cli, task);
-    if (options.tty) tell(cli, `muster: it begins with: ${commandName()} attach ${task.id}`);
-    if (globs.length > 0) tell(cli, `muster: its files, once it has ended: ${fetchHint(task.id)}`);
+    if (options.tty)
+      tell(cli, `muster: the task starts when you attach: ${commandName()} attach ${task.id}`);
+    if (globs.length > 0)
+      tell(cli, `muster: when the task has ended, fetch its outputs with: ${fetchHint(task.id)}`);
     await transfer?.done;
     return 0;
   }
   const end = await following.untilEnd(task.id, transfer);
   if (end === 'left') {
-    if (globs.length > 0) await cli.note(`muster: its files, later: ${fetchHint(task.id)}`);
+    if (globs.length > 0)
+      await cli.note(`muster: fetch the outputs later with: ${fetchHint(task.id)}`);
     return signalExitCode('SIGINT');
   }
   if (end === 'unread') return signalExitCode('SIGPIPE');
@@ -75,10 +84,10 @@ export async function run(
   await fetchOutputs(cli, client, end.id, { files, directory, globs });
   if (spec.memory_outputs) await tellRegions(cli, client, end.id);
   const unreadBytes = end.usage?.stdin_unread_bytes ?? 0;
-  // Files give it back: they are read without moving on.
+  // Only a pipe loses data: a file is read without moving its offset.
   if (unreadBytes > 0 && stdinSource() === 'pipe') {
     await cli.note(
-      `muster: the task read nothing of the ${formatSize(unreadBytes)} of stdin that were taken for it; in a loop over lines use --no-stdin`,
+      `muster: the task ignored ${formatSize(unreadBytes)} read from stdin; in a shell loop, use --no-stdin`,
     );
   }
   const notice = endNotice(end);
@@ -88,11 +97,11 @@ export async function run(
   if (notice) await cli.note(notice);
   const hint = end.exit_code === 127 ? shellHint(command) : undefined;
   if (hint) await cli.note(hint);
-  // Files of a guest are not those of the machine on which this runs.
+  // A remote caller's files are not on this machine.
   else if (end.state === 'failed' && end.exit_code && cli.guest === null) {
     const sent = spec.inputs?.map(({ path }) => path) ?? [];
     const [file] = forgottenFiles(command, sent, isFile);
-    if (file) await cli.note(`muster: ${file} is here, and was not sent along: --input ${file}`);
+    if (file) await cli.note(`muster: ${file} was not uploaded; add --input ${file}`);
   }
   return following.interrupted && !end.exit_code && !end.signal
     ? signalExitCode('SIGINT')
@@ -109,15 +118,15 @@ async function runEvery(
   return 0;
 }
 
-/** Only an image has a command of its own. */
+/** A command is required unless an image supplies a default one. */
 export function requireCommand(command: readonly string[], { image }: RunOptions): void {
   if (command.length > 0 || image !== undefined) return;
   throw new MusterError('INVALID_ARGUMENT', "missing required argument 'command'", {
-    suggestion: 'say what to run, behind --; or name an image that knows it: --image',
+    suggestion: 'put the command after --, or use --image to run an image’s default command',
   });
 }
 
-/** What is asked for, once its inputs are at the controller. */
+/** Builds the task spec from the flags and uploads its inputs. */
 export async function prepareSpec(
   cli: Cli,
   command: readonly string[],
@@ -127,34 +136,41 @@ export async function prepareSpec(
   const env = await readEnvironment(cli, options);
   const skipped: string[] = [];
   const image = imageFile(options.image);
-  const isOwn = options.image === undefined && cli.guest === null;
-  const program = isOwn ? ownProgram(command, options) : undefined;
-  if (program !== undefined) tell(cli, `muster: sends ${program} along`);
-  const more = [program && `${program}:${program}`, image?.input].filter(
+  const mayUploadProgram = options.image === undefined && cli.guest === null;
+  const program = mayUploadProgram ? localProgram(command, options) : undefined;
+  if (program !== undefined) tell(cli, `muster: uploading ${program}`);
+  const implicitInputs = [program && `${program}:${program}`, image?.input].filter(
     (one) => one !== undefined,
   );
-  const input = [...localFlags(options.input), ...more];
+  const input = [...localFlags(options.input), ...implicitInputs];
   const inputs = await collectInputs(cli, input, (path) => skipped.push(path));
   if (skipped.length > 0)
-    await cli.note(`muster: not sent, for it is no file: ${skipped.join(', ')}`);
+    await cli.note(`muster: skipped entries that are not regular files: ${skipped.join(', ')}`);
   await uploadInputs(cli, await cli.client(), inputs);
-  const parts = { env, stdin, inputs: inputs.map(({ file }) => file) };
-  const spec = taskSpec(command, { ...options, ...(image && { image: image.name }) }, parts);
+  const deps = { env, stdin, inputs: inputs.map(({ file }) => file) };
+  const spec = taskSpec(command, { ...options, ...(image && { image: image.name }) }, deps);
   if (options.at === undefined) return spec;
   const { startTime } = await import('../schedules/cli.ts');
   return { ...spec, start_at: startTime(options.at, options.zone) };
 }
 
-/** `./s.sh`, when that is a file here: a task begins in an empty folder, so nothing else can be meant. */
-function ownProgram(
+/**
+ * Returns the path of a relative program such as `./s.sh` that exists locally and is not yet an
+ * input. A task starts in an empty directory, so the local file must be the one intended.
+ */
+function localProgram(
   [program = '']: readonly string[],
   { input = [] }: RunOptions,
 ): string | undefined {
   const path = posix.normalize(program);
   if (!program.includes('/') || path.startsWith('/') || path.startsWith('../')) return undefined;
   const isSent = input.some((flag) => {
-    const place = posix.normalize(splitInput(flag, existsSync).path);
-    return place === '.' || path === place || path.startsWith(`${place.replace(/\/$/, '')}/`);
+    const destination = posix.normalize(splitInput(flag, existsSync).path);
+    return (
+      destination === '.' ||
+      path === destination ||
+      path.startsWith(`${destination.replace(/\/$/, '')}/`)
+    );
   });
   if (isSent) return undefined;
   return isFile(program) ? path : undefined;
@@ -164,7 +180,7 @@ function isFile(path: string): boolean {
   return statSync(path, { throwIfNoEntry: false })?.isFile() ?? false;
 }
 
-/** An image in a file is sent along: `../images/site.tar` is then the input `./site.tar`. */
+/** An image file is uploaded as an input: `../images/site.tar` becomes `./site.tar`. */
 function imageFile(image = ''): { readonly name: string; readonly input: string } | undefined {
   if (!/^\.{0,2}\//.test(image)) return undefined;
   const name = basename(image);
@@ -187,7 +203,7 @@ export async function readEnvironment(
 ): Promise<Record<string, string>> {
   const fromFiles: Record<string, string> = {};
   for (const path of options.envFrom ?? []) {
-    const bytes = await readGiven(path, '--env-from: the file');
+    const bytes = await readGiven(path, 'the --env-from file');
     Object.assign(fromFiles, parseVariables(bytes, path));
   }
   return taskEnvironment(options.env ?? [], fromFiles, cli.env);

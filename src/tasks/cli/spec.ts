@@ -1,3 +1,4 @@
+/** Converts the flags of `muster run` to a task spec. */
 import { basename } from 'node:path';
 import { parseEnv } from 'node:util';
 import { notPossible } from '../../cli/command.ts';
@@ -8,7 +9,7 @@ import type { AfterEnd, FileRef, IsolationName, PriorityName, TaskSpec } from '.
 import type { ScheduleView } from '../schedules/api.ts';
 import { plainGlob } from './outputs.ts';
 
-/** The flags of `muster run`, as commander gives them. */
+/** The parsed flags of `muster run`. */
 export interface RunOptions {
   readonly node?: string;
   readonly tag?: readonly string[];
@@ -67,72 +68,83 @@ export interface RunOptions {
   readonly queueIfUnsatisfiable?: boolean;
 }
 
-/** The fields that have a value; undefined when none has. */
-function some<T extends object>(fields: T): { [K in keyof T]: NonNullable<T[K]> } | undefined {
+/** Returns the fields that are not undefined, or undefined if there are none. */
+function definedFields<T extends object>(
+  fields: T,
+): { [K in keyof T]: NonNullable<T[K]> } | undefined {
   const given = Object.entries(fields).filter(([, value]) => value !== undefined);
-  // Only fields without a value were left out.
+  // Only undefined fields were removed.
   return given.length === 0 ? undefined : (Object.fromEntries(given) as never);
 }
 
-/** A comment, an empty line, or a variable, whose quoted value may go on over lines. */
+/** Matches a comment, an empty line, or an assignment whose quoted value may span lines. */
 const environmentLine =
   /^[ \t]*(#.*|(export[ \t]+)?[A-Za-z_][\w.-]*[ \t]*=[ \t]*("[^"]*".*|'[^']*'.*|`[^`]*`.*|.*))?$/gm;
 
-/** In `a#b`, a password perhaps, begins no comment; but the parser cuts it there unless it has quotes. */
+/**
+ * Quotes a value such as `a#b` (perhaps a password), which `parseEnv` would truncate at the `#`.
+ */
 function keepHash(line: string): string {
   const [, start, rest = ''] = /^([^=]*=[ \t]*)([^"'`\s].*)$/.exec(line) ?? [];
   const comment = rest.search(/\s#/);
   const value = (comment === -1 ? rest : rest.slice(0, comment)).trimEnd();
   const quote = ["'", '`', '"'].find((mark) => !value.includes(mark));
-  const isKept = start === undefined || !value.includes('#') || quote === undefined;
-  return isKept ? line : `${start}${quote}${value}${quote}`;
+  const isUnchanged = start === undefined || !value.includes('#') || quote === undefined;
+  return isUnchanged ? line : `${start}${quote}${value}${quote}`;
 }
 
-/** The variables of a file for `--env-from`. Throws INVALID_ARGUMENT for a line that sets none. */
+/** Parses an `--env-from` file. Throws INVALID_ARGUMENT for a line that is not an assignment. */
 export function parseVariables(bytes: Uint8Array, path: string): NodeJS.Dict<string> {
   const text = textOf(bytes, path);
   const rest = text.replace(environmentLine, (known) => known.replace(/[^\n]/g, ''));
   const wrong = rest.split('\n').findIndex((line) => line.trim() !== '');
   if (wrong === -1) return parseEnv(text.replace(environmentLine, keepHash));
-  // Not the line itself: such files hold secrets.
-  throw new MusterError('INVALID_ARGUMENT', '--env-from: a line of the file sets no variable', {
+  // Report only the line number, because these files contain secrets.
+  throw new MusterError('INVALID_ARGUMENT', '--env-from: invalid line in the file', {
     details: `${path} line ${wrong + 1}`,
-    suggestion: 'write NAME=VALUE, or # before a comment',
+    suggestion: 'use NAME=VALUE, or start a comment with #',
   });
 }
 
-/** Without the mark that some editors put before it. */
+/** Decodes UTF-8 and strips a byte order mark. */
 function textOf(bytes: Uint8Array, path: string): string {
   try {
     return new TextDecoder('utf-8', { fatal: true }).decode(bytes);
   } catch {
     const isUtf16 = [0xfffe, 0xfeff].includes(((bytes[0] ?? 0) << 8) | (bytes[1] ?? 0));
-    throw new MusterError('INVALID_ARGUMENT', '--env-from: the file is no UTF-8', {
-      details: `${path} ${isUtf16 ? 'is UTF-16' : 'has other letters, perhaps of Latin-1'}`,
+    throw new MusterError('INVALID_ARGUMENT', '--env-from: the file is not valid UTF-8', {
+      details: `${path} ${isUtf16 ? 'is UTF-16' : 'uses another encoding, perhaps Latin-1'}`,
       suggestion: `iconv -f ${isUtf16 ? 'UTF-16' : 'LATIN1'} -t UTF-8 FILE`,
     });
   }
 }
 
-/** Variables of `--env NAME=VALUE` and `--env NAME`, on top of those of files. Throws INVALID_ARGUMENT. */
+/**
+ * Merges `--env NAME=VALUE` and `--env NAME` over the variables from files. Throws
+ * INVALID_ARGUMENT.
+ */
 export function taskEnvironment(
   flags: readonly string[],
   fromFiles: Readonly<Record<string, string>>,
-  callers: Environment,
+  callerEnv: Environment,
 ): Record<string, string> {
   const result: Record<string, string> = { ...fromFiles };
   for (const flag of flags) {
     const equals = flag.indexOf('=');
     const name = equals < 0 ? flag : flag.slice(0, equals);
-    const value = equals < 0 ? callers[name] : flag.slice(equals + 1);
+    const value = equals < 0 ? callerEnv[name] : flag.slice(equals + 1);
     if (!/^[A-Za-z_][A-Za-z0-9_]*$/.test(name)) {
-      throw new MusterError('INVALID_ARGUMENT', `--env: '${name}' is not the name of a variable`, {
-        details: 'a name has letters, digits and _, and does not begin with a digit',
-        suggestion: 'write --env NAME=VALUE, or --env NAME to pass on the one here',
-      });
+      throw new MusterError(
+        'INVALID_ARGUMENT',
+        `--env: invalid environment variable name '${name}'`,
+        {
+          details: 'a name consists of letters, digits and _, and must not start with a digit',
+          suggestion: 'use --env NAME=VALUE, or --env NAME to pass on your own value',
+        },
+      );
     }
     if (value === undefined) {
-      throw new MusterError('INVALID_ARGUMENT', `--env: there is no variable ${name} here`, {
+      throw new MusterError('INVALID_ARGUMENT', `--env: environment variable ${name} is not set`, {
         suggestion: `give it a value: --env ${name}=…`,
       });
     }
@@ -141,7 +153,7 @@ export function taskEnvironment(
   return result;
 }
 
-/** What each flag adds: a name, and its value. */
+/** Builds a record from repeated flags, each parsed to a key and a value. */
 function recordOf<Value>(
   flags: readonly string[],
   parse: (flag: string) => readonly [string, Value],
@@ -149,20 +161,23 @@ function recordOf<Value>(
   return Object.fromEntries(flags.map(parse));
 }
 
-/** `NAME`, `NAME=VARIABLE`, `NAME=/run/secrets/FILE`, `NAME=FILE`: with a dot or a dash it is no variable. */
+/**
+ * Parses `NAME`, `NAME=VARIABLE`, `NAME=/run/secrets/FILE` or `NAME=FILE`. A target that is not a
+ * valid variable name, such as one with a dot or dash, is a file.
+ */
 function secretsOf(flags: readonly string[]): Record<string, string> {
   return recordOf(flags, (flag) => {
-    const [, name = '', place = name] = /^([^=]*)(?:=(.*))?$/s.exec(flag) ?? [];
-    if (/^[A-Za-z_]\w*$/.test(place) || place.startsWith('/')) return [name, place];
-    return [name, `/run/secrets/${place}`];
+    const [, name = '', target = name] = /^([^=]*)(?:=(.*))?$/s.exec(flag) ?? [];
+    if (/^[A-Za-z_]\w*$/.test(target) || target.startsWith('/')) return [name, target];
+    return [name, `/run/secrets/${target}`];
   });
 }
 
-/** `TASK`, `TASK:any`: without a word, it has to complete. */
+/** Parses `TASK` or `TASK:ok|any|failed`. The default is `ok`. */
 function afterOf(flags: readonly string[]): NonNullable<TaskSpec['after']> {
   return recordOf(flags, (flag) => {
     const [, id = flag, end = 'ok'] = /^(.+):(ok|any|failed)$/.exec(flag) ?? [];
-    // The pattern names all there are.
+    // The pattern matches only the values of `AfterEnd`.
     return [id, end as AfterEnd];
   });
 }
@@ -172,37 +187,38 @@ function volumesOf(flags: readonly string[]): Record<string, string> {
     const [, name, path] = /^([^:/]+):(\/.*)$/s.exec(flag) ?? [];
     if (name !== undefined && path !== undefined) return [name, path];
     throw notPossible('--volume', flag, {
-      details: 'a volume has a name, and an absolute path for the program; no folder of a machine',
-      suggestion: 'write --volume data:/data',
+      details:
+        'expected a volume name and an absolute mount path; for a host directory, use --mount',
+      suggestion: 'use the form --volume data:/data',
     });
   });
 }
 
-/** `/mnt/models`, or with where the program finds it: `/mnt/models:/models`. */
+/** Parses `/mnt/models`, or `/mnt/models:/models` with a different path inside the task. */
 function mountsOf(flags: readonly string[]): Record<string, string> {
   return recordOf(flags, (flag) => {
-    const [, path, place = path] = /^(\/[^:]*?)\/*(?::(\/.*))?$/s.exec(flag) ?? [];
-    if (path !== undefined && place !== undefined) return [path, place];
+    const [, path, target = path] = /^(\/[^:]*?)\/*(?::(\/.*))?$/s.exec(flag) ?? [];
+    if (path !== undefined && target !== undefined) return [path, target];
     throw notPossible('--mount', flag, {
-      details: 'it takes the path of a folder that the owner of a machine shares: muster shares',
-      suggestion: 'write --mount /mnt/models, or --mount /mnt/models:/models',
+      details: 'expected the absolute path of a shared directory; see: muster shares',
+      suggestion: 'use --mount /mnt/models or --mount /mnt/models:/models',
     });
   });
 }
 
-/** `db:5432`; without a port that of HTTP. */
+/** Parses `db:5432`. The default port is 80. */
 function linksOf(texts: readonly string[]): Record<string, number> {
   return recordOf(texts, (text) => {
     const [, name, digits = '80'] = /^([a-z0-9-]+)(?::(\d{1,5}))?$/.exec(text) ?? [];
     const port = Number(digits);
     if (name !== undefined && port >= 1 && port <= 65_535) return [name, port];
     throw notPossible('--link', text, {
-      suggestion: 'name a service, and the port at which it is to be reached: --link db:5432',
+      suggestion: 'use a service name and a port, for example: --link db:5432',
     });
   });
 }
 
-/** `http` or `8080`, or both: `admin=8081`. */
+/** Parses a name (`http`), a number (`8080`) or both (`admin=8081`). */
 export function portsOf(
   texts: readonly string[],
   flag = '--port',
@@ -212,15 +228,15 @@ export function portsOf(
     const number = Number(digits);
     if ((name ?? digits) === undefined || number > 65_535 || number === 0) {
       throw notPossible(flag, text, {
-        details: 'a port has a name (small letters, digits), or a number up to 65535, or both',
-        suggestion: `write ${flag} http, ${flag} 8080, or ${flag} admin=8081`,
+        details: 'expected a name (lowercase letters and digits), a number up to 65535, or both',
+        suggestion: `use ${flag} http, ${flag} 8080 or ${flag} admin=8081`,
       });
     }
     return [name ?? `port_${digits}`, digits === undefined ? {} : { number }];
   });
 }
 
-/** What `muster run` asks for. The server checks the values; here they only find their place. */
+/** Maps the flags to spec fields. The server validates the values. */
 export function taskSpec(
   command: readonly string[],
   options: RunOptions,
@@ -232,7 +248,7 @@ export function taskSpec(
 ): TaskSpec {
   const fields = {
     name: options.name,
-    env: some(deps.env),
+    env: definedFields(deps.env),
     secrets: options.secret && secretsOf(options.secret),
     volumes: options.volume && volumesOf(options.volume),
     mounts: options.mount && mountsOf(options.mount),
@@ -248,7 +264,7 @@ export function taskSpec(
     outputs:
       localFlags(options.output).length > 0 ? localFlags(options.output).map(plainGlob) : undefined,
     ...memoryFields(options),
-    resources: some({
+    resources: definedFields({
       cpus: options.cpus,
       memory_bytes: options.memory,
       disk_bytes: options.disk,
@@ -256,8 +272,8 @@ export function taskSpec(
       gpu_memory_bytes: options.gpuMemory,
       gpu_compute_capability: options.gpuCapability,
     }),
-    limits: some({ pids: options.pids }),
-    requirements: some({
+    limits: definedFields({ pids: options.pids }),
+    requirements: definedFields({
       node: options.node,
       platform: options.platform,
       architecture: options.arch,
@@ -278,36 +294,38 @@ export function taskSpec(
     replace_after_ms: options.replaceAfter,
     queue_if_unsatisfiable: options.queueIfUnsatisfiable,
   };
-  return { command: [...command], ...some(fields) };
+  return { command: [...command], ...definedFields(fields) };
 }
 
 const mark = 'mem:';
-const isOfMemory = (flag: string) => flag.startsWith(mark);
+const isMemoryFlag = (flag: string) => flag.startsWith(mark);
 
-/** Of `--input` or `--output`, what is about files here. */
+/**
+ * Returns the `--input` or `--output` values that refer to local files rather than remote memory.
+ */
 export function localFlags(flags: readonly string[] = []): readonly string[] {
-  return flags.filter((flag) => !isOfMemory(flag));
+  return flags.filter((flag) => !isMemoryFlag(flag));
 }
 
-/** `--input mem:HANDLE[:PATH]` and `--output mem:PATH`. */
+/** Parses `--input mem:HANDLE[:PATH]` and `--output mem:PATH`. */
 function memoryFields(options: {
   readonly input?: readonly string[];
   readonly output?: readonly string[];
 }): Pick<TaskSpec, 'memory_inputs' | 'memory_outputs'> {
-  const inputs = (options.input ?? []).filter(isOfMemory).map((flag) => {
+  const inputs = (options.input ?? []).filter(isMemoryFlag).map((flag) => {
     const [handle = '', ...path] = flag.slice(mark.length).split(':');
     if (parseHandle(handle) !== undefined) {
       return [path.join(':') || basename(handle), handle.toLowerCase()] as const;
     }
-    throw new MusterError('INVALID_ARGUMENT', '--input: this is no handle of memory', {
+    throw new MusterError('INVALID_ARGUMENT', '--input: invalid memory handle', {
       details: `'${handle.slice(0, 64)}' should be 16 hexadecimal digits`,
-      suggestion: 'write --input mem:HANDLE:PATH; see: muster mem list',
+      suggestion: 'use --input mem:HANDLE:PATH; see: muster mem list',
     });
   });
-  const outputs = (options.output ?? []).filter(isOfMemory);
+  const outputs = (options.output ?? []).filter(isMemoryFlag);
   if (outputs.includes(mark))
-    throw new MusterError('INVALID_ARGUMENT', '--output: which file is to be left in memory?', {
-      suggestion: 'write --output mem:PATH, with its path in the work folder',
+    throw new MusterError('INVALID_ARGUMENT', '--output: mem: requires a path', {
+      suggestion: 'use --output mem:PATH, with a path in the work directory',
     });
   return {
     ...(inputs.length > 0 && { memory_inputs: Object.fromEntries(inputs) }),

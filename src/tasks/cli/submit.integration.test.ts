@@ -1,3 +1,4 @@
+/** Tests parsing of task files. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { MusterError } from '../../lib/errors.ts';
@@ -16,7 +17,7 @@ env = { A = "1" }
 timeout_ms = 5
 `;
 
-test('a file has the words of flags and of the API, and tasks by name', async () => {
+test('a task file can mix flag names and API fields, with tasks keyed by name', async () => {
   const [prepare, train, ...others] = await readJobs('x.toml', toml);
   assert.deepEqual(others, []);
   assert.deepEqual(prepare, {
@@ -24,7 +25,7 @@ test('a file has the words of flags and of the API, and tasks by name', async ()
     command: ['sh', '-c', 'make data > x'],
     options: { name: 'prepare' },
   });
-  // The tables of the parser have no prototype.
+  // The TOML parser returns objects without a prototype.
   assert.deepEqual(JSON.parse(JSON.stringify(train)), {
     spec: { env: { A: '1' }, timeout_ms: 5 },
     command: ['python3', 'train.py'],
@@ -38,7 +39,7 @@ test('a file has the words of flags and of the API, and tasks by name', async ()
   });
 });
 
-test('a list, one value, and a value a line are files of tasks, too', async () => {
+test('a task file can be a list, a single task or JSON Lines', async () => {
   const commands = async (path: string, text: string) =>
     (await readJobs(path, text)).map(({ command }) => command[0]);
   assert.deepEqual(await commands('-', '{"command":["a"]}'), ['a']);
@@ -54,7 +55,7 @@ test('a list, one value, and a value a line are files of tasks, too', async () =
   assert.deepEqual(await commands('x.yml', '- command: [x]'), ['x']);
 });
 
-test('what no task has is named with its line, and with what was meant', async () => {
+test('errors name the line and suggest a correction', async () => {
   const problem = async (path: string, text: string) => {
     const error: unknown = await readJobs(path, text).then(
       () => undefined,
@@ -64,12 +65,12 @@ test('what no task has is named with its line, and with what was meant', async (
     return [error.details, error.suggestion];
   };
   assert.deepEqual(await problem('x.toml', `${toml}memry = "1g"\n`), [
-    'x.toml: line 12: a task has no "memry"',
+    'x.toml: line 12: unknown key "memry"',
     'did you mean memory?',
   ]);
   const yaml = 'a:\n  command: x\n  resorces: {cpus: 1}\n';
   assert.deepEqual(await problem('x.yaml', yaml), [
-    'x.yaml: line 3: a task has no "resorces"',
+    'x.yaml: line 3: unknown key "resorces"',
     'did you mean resources?',
   ]);
   assert.match(
@@ -86,7 +87,7 @@ test('what no task has is named with its line, and with what was meant', async (
   for (const [path, text, line] of later) {
     assert.match((await problem(path, text))[0] ?? '', new RegExp(`line ${line}: `), text);
   }
-  assert.match((await problem('x.json', '{"command":3}'))[0] ?? '', /line 1: a command is/);
+  assert.match((await problem('x.json', '{"command":3}'))[0] ?? '', /line 1: command must be/);
   for (const [path, text] of [
     ['x.json', '{'],
     ['x.json', '[]'],

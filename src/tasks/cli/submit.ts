@@ -1,3 +1,6 @@
+/**
+ * Handler for `muster submit`, and the parser for task files in JSON, JSON Lines, YAML and TOML.
+ */
 import type { Command } from 'commander';
 import { parse as parseToml, TomlError } from 'smol-toml';
 import type { Cli } from '../../cli/cli.ts';
@@ -14,22 +17,22 @@ import { prepareSpec } from './run.ts';
 import { defineInputs, defineOutcome, definePlace, defineResources } from './run-commands.ts';
 import type { RunOptions } from './spec.ts';
 
-/** Of a request's size, what the envelope of a batch takes. */
+/** Request size limit, minus an allowance for the batch envelope. */
 const batchBytesMax = limits.requestBytesMax - 1024;
 
-/** Submits the tasks of a file or of stdin, in batches, and prints their ids in the order of the file. */
+/** Submits the tasks from a file or stdin in batches, and prints their IDs in file order. */
 export async function submitTasks(
   cli: Cli,
   [file = '-']: readonly string[],
   { idempotencyKey: key }: { readonly idempotencyKey?: string },
 ): Promise<void> {
-  if (file === '-' && isAttended(cli)) await cli.note('type or paste the tasks, then Ctrl-D');
-  const text = file === '-' ? readStdin() : readGiven(file, 'the file with the tasks');
+  if (file === '-' && isAttended(cli)) await cli.note('enter the tasks as JSON, then press Ctrl-D');
+  const text = file === '-' ? readStdin() : readGiven(file, 'the task file');
   const specs: TaskSpec[] = [];
   for (const { spec, command, options } of await readJobs(file, String(await text))) {
     specs.push({ ...(await prepareSpec(cli, command, options, false)), ...spec });
   }
-  // Each after those that it names, since these may be in an earlier batch.
+  // Submit dependencies first, because they may fall into an earlier batch.
   const order = inOrder(specs);
   const client = await cli.client();
   const bar = showProgress(cli, 'submitting', specs.length, String);
@@ -37,7 +40,7 @@ export async function submitTasks(
   const idOf = new Map<string, string>();
   try {
     for (const batch of batches(order.map((at) => specs[at] ?? { command: [] }))) {
-      // A key stands for one request.
+      // An idempotency key identifies one request, so each batch needs its own.
       const options = key === undefined ? {} : { idempotencyKey: `${key}/${ids.length}` };
       const submitted = await client.submitTasks(
         batch.map((spec) => withIds(spec, idOf)),
@@ -60,7 +63,7 @@ export async function submitTasks(
   }
 }
 
-/** What it runs after may have been submitted already, and has an id then. */
+/** Replaces the names of already submitted dependencies with their IDs. */
 function withIds(spec: TaskSpec, idOf: ReadonlyMap<string, string>): TaskSpec {
   if (spec.after === undefined || idOf.size === 0) return spec;
   const after = Object.entries(spec.after).map(
@@ -69,7 +72,7 @@ function withIds(spec: TaskSpec, idOf: ReadonlyMap<string, string>): TaskSpec {
   return { ...spec, after: Object.fromEntries(after) };
 }
 
-/** In order, each within the bounds of one request. */
+/** Splits the specs, in order, into batches that fit in one request. */
 function* batches(specs: readonly TaskSpec[]): Generator<readonly TaskSpec[]> {
   let batch: TaskSpec[] = [];
   let bytes = 0;
@@ -92,7 +95,7 @@ function* batches(specs: readonly TaskSpec[]): Generator<readonly TaskSpec[]> {
 function partlySubmitted(cause: unknown, done: number, total: number): MusterError {
   return reworded(cause, {
     message: `${toMusterError(cause).message}; ${done} of ${total} tasks were submitted`,
-    suggestion: 'the ids printed are of the first tasks: correct the rest and submit only that',
+    suggestion: 'the printed IDs were submitted; fix the remaining tasks and submit only those',
   });
 }
 
@@ -107,7 +110,7 @@ async function printIds(cli: Cli, ids: readonly string[]): Promise<void> {
   );
 }
 
-/** A task of a file: words of the API as they are, and those of `muster run`. */
+/** A task from a file: API fields in `spec`, and `muster run` flags in `options`. */
 interface Job {
   readonly spec: Partial<TaskSpec>;
   readonly command: readonly string[];
@@ -120,13 +123,13 @@ interface Source {
 }
 
 /**
- * The tasks of a file, in its order: JSON, one JSON value a line, YAML or TOML, by its ending. They are a
- * list, or have names. Throws INVALID_ARGUMENT with the line.
+ * Parses a task file, choosing JSON, JSON Lines, YAML or TOML by its extension. The tasks are a
+ * list or a table keyed by name. Throws INVALID_ARGUMENT with the line number.
  */
 export async function readJobs(path: string, text: string): Promise<readonly Job[]> {
   if (text.startsWith('#!')) {
     const program = path.includes('/') ? path : `./${path}`;
-    throw new MusterError('INVALID_ARGUMENT', 'this is a program, and no list of tasks', {
+    throw new MusterError('INVALID_ARGUMENT', 'this file is a script, not a task file', {
       details: path,
       suggestion: `to run it: muster run --detach ${shellWords([program])}`,
     });
@@ -134,7 +137,7 @@ export async function readJobs(path: string, text: string): Promise<readonly Job
   const source = { path, text };
   const values = await parse(source);
   const jobs = values.flatMap((value) => tasksIn(value));
-  if (jobs.length === 0) throw invalid(path, 'there is no task in it');
+  if (jobs.length === 0) throw invalid(path, 'the file contains no tasks');
   const flags = flagsOf();
   return jobs.map((job) => readJob(source, job, flags));
 }
@@ -176,7 +179,7 @@ function isFields(value: unknown): value is Fields {
   return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
-/** One task, a list of them, or a table by name; also as `tasks`. */
+/** Accepts one task, a list, or a table keyed by name, optionally under a `tasks` key. */
 function tasksIn(value: unknown): readonly Fields[] {
   if (Array.isArray(value)) return value.filter(isFields);
   if (!isFields(value)) return [];
@@ -188,15 +191,15 @@ function tasksIn(value: unknown): readonly Fields[] {
   return isTask ? [value] : named;
 }
 
-/** What `muster run` understands of one task. */
+/** Returns the `muster run` flags that a task file may use as keys. */
 function flagsOf(): ReadonlyMap<string, Command['options'][number]> {
   const command = new MusterCommand();
   for (const define of [definePlace, defineResources, defineInputs, defineOutcome]) define(command);
-  const notOfFiles = ['detach', 'output-dir', 'idempotency-key', 'at'];
+  const commandLineOnly = ['detach', 'output-dir', 'idempotency-key', 'at'];
   const all = command.options.map(
     (option) => [(option.long ?? '').replace('--', ''), option] as const,
   );
-  return new Map(all.filter(([name]) => !notOfFiles.includes(name)));
+  return new Map(all.filter(([name]) => !commandLineOnly.includes(name)));
 }
 
 function readJob(source: Source, fields: Fields, flags: ReturnType<typeof flagsOf>): Job {
@@ -212,21 +215,21 @@ function readJob(source: Source, fields: Fields, flags: ReturnType<typeof flagsO
     } else if (flag === undefined) throw unknownKey(source, key, value, flags);
     else options[flag.attributeName()] = valueOf(source, key, flag, value);
   }
-  // The server checks what words of the API mean, and each flag has read its own.
+  // The server validates the API fields, and each flag has parsed its own value.
   return { spec, command, options };
 }
 
-/** A line is for the shell. */
+/** A string command runs in a shell. */
 function wordsOf(source: Source, value: unknown): readonly string[] {
   if (typeof value === 'string') return ['sh', '-c', value];
   if (Array.isArray(value) && value.every((word) => typeof word === 'string')) return value;
   throw invalid(
     source.path,
-    `line ${lineOf(source, 'command', value)}: a command is a text, or a list of texts`,
+    `line ${lineOf(source, 'command', value)}: command must be a string or a list of strings`,
   );
 }
 
-/** As if it had been typed behind its flag, once for each of a list. */
+/** Parses a value as its flag would. A list is treated as a repeated flag. */
 function valueOf(
   source: Source,
   key: string,
@@ -237,8 +240,8 @@ function valueOf(
   const texts = Array.isArray(value) ? value.map(String) : [String(value)];
   try {
     return texts.reduce<unknown>(
-      // Its own last answer, as commander hands it over.
-      (earlier, text) => (flag.parseArg ? flag.parseArg(text, earlier as string) : text),
+      // commander passes the parser its own previous result.
+      (previous, text) => (flag.parseArg ? flag.parseArg(text, previous as string) : text),
       undefined,
     );
   } catch (error) {
@@ -258,14 +261,15 @@ function unknownKey(
   const known = ['command', ...Object.keys(TaskSpec.properties), ...flags.keys()];
   return invalid(
     source.path,
-    `line ${lineOf(source, key, value)}: a task has no ${JSON.stringify(key.slice(0, 64))}`,
-    suggestionFor(key, known, 'it has what muster run has as flags: muster run --help'),
+    `line ${lineOf(source, key, value)}: unknown key ${JSON.stringify(key.slice(0, 64))}`,
+    suggestionFor(key, known, 'the keys are the flags of muster run; see: muster run --help'),
   );
 }
 
 /**
- * Of the first key that is written like this with this value: an earlier task may have another. Where the
- * value is written in a way of its own, of the first such key.
+ * Finds the line of the first occurrence of this key with this value, because an earlier task may
+ * use the same key. Falls back to the first occurrence of the key if the value is written
+ * differently.
  */
 function lineOf({ text }: Source, key: string, value: unknown): number {
   const escaped = (part: unknown) => {
@@ -280,7 +284,7 @@ function lineOf({ text }: Source, key: string, value: unknown): number {
 }
 
 function invalid(path: string, details: string, suggestion?: string): MusterError {
-  return new MusterError('INVALID_ARGUMENT', 'the file with the tasks cannot be read', {
+  return new MusterError('INVALID_ARGUMENT', 'invalid task file', {
     details: `${path}: ${details}`,
     suggestion: suggestion ?? 'see the examples in docs/guides/job-arrays.md',
   });

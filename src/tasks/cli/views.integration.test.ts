@@ -1,10 +1,11 @@
+/** Tests the task table. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { testTask } from '../../cluster/inventory/testing/top-data.ts';
 import type { TaskView } from '../api/tasks.ts';
 import { taskListView } from './views.ts';
 
-test('a task took as long as its node says, however late that was heard of', () => {
+test('a task’s run time is the one its node measured, however late it was reported', () => {
   const startedAt = Date.parse('2026-01-01T00:00:00.000Z');
   const column = taskListView(startedAt + 9000).columns.find(({ key }) => key === 'execution_ms');
   const time = (of: Partial<TaskView>) => column?.text?.({ ...testTask(1), ...of });

@@ -1,3 +1,4 @@
+/** Table views for tasks and attempts. */
 import type { Tone } from '../../cli/output.ts';
 import {
   ago,
@@ -15,7 +16,7 @@ import { formatSize } from '../../lib/size.ts';
 import type { AttemptView, TaskView } from '../api/tasks.ts';
 import { progressOf, type TaskState } from '../model/states.ts';
 
-/** What is told of a task that has ended. */
+/** The fields shown for a task that has ended. */
 export type TaskEnd = Pick<TaskView, 'id' | 'state' | 'node' | 'exit_code' | 'signal' | 'reason'>;
 
 const tones: Readonly<Record<TaskState, Tone>> = {
@@ -29,31 +30,31 @@ const tones: Readonly<Record<TaskState, Tone>> = {
   timeout: 'danger',
 };
 
-/** The exit status, or the signal that took its place. */
+/** The exit code, or the signal that killed the task. */
 function exitText({ exit_code, signal }: Pick<TaskView, 'exit_code' | 'signal'>): string {
   if (exit_code !== null) return String(exit_code);
   return signal ?? '-';
 }
 
-/** As its node measured it; while it runs, since its start. */
+/** The run time measured by the node, or the time since the start for a running task. */
 function runTime({ state, started_at, execution_ms }: TaskView, wallNow: number): string {
   if (execution_ms !== null) return formatDuration(execution_ms);
   if (state !== 'running' || started_at === null) return '-';
   return formatDuration(wallNow - Date.parse(started_at));
 }
 
-/** Enough to tell tasks apart. */
+/** Length of the ID prefix shown in tables; long enough to be unique in practice. */
 const shownIdLength = 8;
 
-/** As people type it: the beginning of an id is one, too. */
+/** Returns a short ID that commands accept: an ID prefix, or the job array and index. */
 function shownId({ id: whole, group, index }: TaskView): string {
   return group === null || index === null ? whole.slice(0, shownIdLength) : elementId(group, index);
 }
 
 const state = {
   text: ({ state: now, reason }: TaskEnd) => {
-    const share = progressOf(reason);
-    return now === 'running' && share !== '' ? `running ${share}` : now;
+    const progress = progressOf(reason);
+    return now === 'running' && progress !== '' ? `running ${progress}` : now;
   },
   tone: (task: TaskEnd) => tones[task.state],
 };
@@ -64,7 +65,7 @@ const command: Fields<TaskView>['command'] = {
   mayShrink: true,
 };
 
-/** @param wallNow wall-clock ms: ages are told from it */
+/** @param wallNow Wall-clock time in milliseconds, from which ages are computed. */
 export function taskListView(wallNow = Date.now()): View<TaskView> {
   return {
     id: (task) => task.id,
@@ -74,7 +75,7 @@ export function taskListView(wallNow = Date.now()): View<TaskView> {
       node: { mayShrink: true },
       attempt: { align: 'right', isExtra: true },
       exit_code: exitCode,
-      created_at: { title: 'created', as: (made) => ago(made, wallNow), isExtra: true },
+      created_at: { title: 'created', as: (createdAt) => ago(createdAt, wallNow), isExtra: true },
       execution_ms: { title: 'time', text: (task) => runTime(task, wallNow), align: 'right' },
       name: { mayShrink: true },
       command,
@@ -82,7 +83,7 @@ export function taskListView(wallNow = Date.now()): View<TaskView> {
   };
 }
 
-/** How a task that was waited for has ended. */
+/** View of the final state of tasks. */
 export const taskEndView: View<TaskEnd> = {
   id: (task) => task.id,
   columns: columnsOf<TaskEnd>({
@@ -122,11 +123,11 @@ export const taskView = viewOf<TaskView>('id', {
     ({ usage }) => usage ?? {},
     columnsOf<NonNullable<TaskView['usage']>>({
       memory_peak_bytes: { title: 'memory peak', as: formatSize },
-      oom_kills: { title: 'killed for memory', value: (usage) => usage.oom_kills ?? 0 },
+      oom_kills: { title: 'OOM kills', value: (usage) => usage.oom_kills ?? 0 },
       cpu_ms: { title: 'cpu time', as: formatDuration },
     }),
   ),
-  // In its state, its id and its node, or below.
+  // Shown as part of other fields, or in the table of attempts.
   signal: [],
   group: [],
   index: [],

@@ -1,3 +1,4 @@
+/** Handlers for `muster schedules`, `run --every` and `run --at`. */
 import { Cron } from 'croner';
 import { type Cli, listing } from '../../cli/cli.ts';
 import { viewOf } from '../../cli/render/column.ts';
@@ -10,25 +11,26 @@ import type { ScheduleView } from './api.ts';
 
 type Arguments = readonly string[];
 
-/** Of whoever types: a schedule goes by their clock, wherever the cluster is. */
-const ownZone = () => Intl.DateTimeFormat().resolvedOptions().timeZone;
+/** The default time zone is the user's, wherever the cluster is. */
+const localZone = () => Intl.DateTimeFormat().resolvedOptions().timeZone;
 
-/** `muster run --every`. */
+/** Handles `muster run --every`. */
 export async function createSchedule(cli: Cli, spec: TaskSpec, options: RunOptions): Promise<void> {
-  const { every: cron = '', zone = ownZone(), overlap, missed } = options;
-  const wanted = { cron, zone, ...(overlap && { overlap }), ...(missed && { missed }) };
-  const schedule = await cli.request('POST /schedules', { spec, ...wanted });
+  const { every: cron = '', zone = localZone(), overlap, missed } = options;
+  const timing = { cron, zone, ...(overlap && { overlap }), ...(missed && { missed }) };
+  const schedule = await cli.request('POST /schedules', { spec, ...timing });
   if (cli.format === 'table') await cli.out.write(`${schedule.id}\n`);
   else await cli.showOne(scheduleView, schedule);
   const next = schedule.next_at === null ? 'never' : localTime(schedule.next_at, schedule.zone);
-  tell(cli, `muster: it starts first on ${next}, by the clock of ${schedule.zone}`);
+  tell(cli, `muster: first run: ${next} (${schedule.zone})`);
 }
 
 /**
- * The moment that `--at` names, ISO 8601: `02:00`, the next time that it is two o'clock, or
- * `2026-12-24 18:00`. Throws INVALID_ARGUMENT, also for what is past.
+ * Converts the value of `--at` to an ISO 8601 timestamp. `02:00` means the next occurrence of that
+ * time; `2026-12-24 18:00` is absolute. Throws INVALID_ARGUMENT if the time is invalid or in the
+ * past.
  */
-export function startTime(text: string, zone = ownZone()): string {
+export function startTime(text: string, zone = localZone()): string {
   const [, hour, minute] = /^(\d{1,2}):(\d{2})$/.exec(text) ?? [];
   const isDay = /^\d{4}-\d{2}-\d{2}[ T]\d{2}:\d{2}(:\d{2})?$/.test(text);
   const day = text.replace(' ', 'T').replace(/T\d{2}:\d{2}$/, '$&:00');
@@ -40,14 +42,18 @@ export function startTime(text: string, zone = ownZone()): string {
         : new Cron(pattern, { paused: true, timezone: zone }).nextRun();
     if (next !== null && next.getTime() > Date.now()) return next.toISOString();
   } catch {
-    // It is no time.
+    // Reported below as an invalid time.
   }
-  throw new MusterError('INVALID_ARGUMENT', `--at: '${text.slice(0, 64)}' is no time to come`, {
-    suggestion: "write 02:00, '2026-12-24 18:00', or 2026-12-24T18:00:00Z",
-  });
+  throw new MusterError(
+    'INVALID_ARGUMENT',
+    `--at: '${text.slice(0, 64)}' is not a valid future time`,
+    {
+      suggestion: "use 02:00, '2026-12-24 18:00' or 2026-12-24T18:00:00Z",
+    },
+  );
 }
 
-/** Prints the id of the task, as `muster run --detach` does. */
+/** Runs a schedule now and prints the task ID, as `muster run --detach` does. */
 export async function runSchedule(cli: Cli, [id = '']: Arguments): Promise<void> {
   const schedule = await cli.request('POST /schedules/:id/run', { id });
   if (cli.format === 'table') await cli.out.write(`${schedule.last_task_id ?? ''}\n`);
@@ -55,9 +61,13 @@ export async function runSchedule(cli: Cli, [id = '']: Arguments): Promise<void>
 }
 
 export const changeSchedule =
-  (how: 'pause' | 'resume') =>
+  (action: 'pause' | 'resume') =>
   async (cli: Cli, [id = '']: Arguments): Promise<void> => {
-    await cli.showList(scheduleView, [await cli.request(`POST /schedules/:id/${how}`, { id })], '');
+    await cli.showList(
+      scheduleView,
+      [await cli.request(`POST /schedules/:id/${action}`, { id })],
+      '',
+    );
   };
 
 export async function removeSchedule(cli: Cli, ids: Arguments): Promise<void> {
@@ -67,7 +77,7 @@ export async function removeSchedule(cli: Cli, ids: Arguments): Promise<void> {
 const scheduleView = viewOf<ScheduleView>('id', {
   id: {},
   name: { mayShrink: true },
-  cron: { title: 'when' },
+  cron: { title: 'schedule' },
   zone: {},
   next_at: { title: 'next', text: nextText },
   runs: { align: 'right' },
@@ -92,13 +102,16 @@ export const listSchedules = listing(
   "no schedules; try: muster run --every '0 3 * * *' -- ./backup.sh",
 );
 
-/** By the clock of the schedule. */
+/** Formats the next run in the schedule's time zone. */
 function nextText({ next_at: nextAt, is_paused: isPaused, zone }: ScheduleView): string {
   if (nextAt === null) return isPaused ? 'paused' : 'never';
   return localTime(nextAt, zone);
 }
 
-/** `Thu 24 Dec 18:00`. @param time ISO 8601 */
+/**
+ * Formats a time as `Thu 24 Dec 18:00`.
+ * @param time An ISO 8601 timestamp.
+ */
 function localTime(time: string, zone: string | undefined): string {
   const options = { weekday: 'short', day: 'numeric', month: 'short' } as const;
   const clock = { hour: '2-digit', minute: '2-digit', hourCycle: 'h23', timeZone: zone } as const;

@@ -124,7 +124,7 @@ test('what concerns the machine, its files or its keyboard does not exist for gu
     ['services', 'update', 'x', '--image', './package.json'],
   ]) {
     const { stderr } = await muster(admin, ...argv);
-    assert.match(stderr, /no files of yours|no such service/, argv.join(' '));
+    assert.match(stderr, /local files cannot be uploaded|no such service/, argv.join(' '));
   }
   assert.match((await muster(admin, 'shell', 'first')).stderr, /unknown command 'shell'/);
   assert.doesNotMatch((await muster(admin, '--help')).stdout, /\bdown\b|backup|^  service /m);
@@ -235,6 +235,6 @@ test('a door that stops leaves a task alone that is followed, and says so', asyn
   let printed = '';
   for await (const { data } of events) printed += data;
   await stopped;
-  assert.match(printed, /this node is stopping.*a task that was followed goes on/);
+  assert.match(printed, /this node is stopping.*a task that you were following keeps running/);
   assert.equal((await cluster.store.task(id))?.cancelReason, null);
 });

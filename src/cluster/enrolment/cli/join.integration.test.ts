@@ -1,3 +1,4 @@
+/** Tests the discovery messages of `muster join`. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { runCli } from '../../../cli/testing/run-cli.ts';
@@ -5,7 +6,7 @@ import { whyNothing } from './join.ts';
 
 const none = { enabled: true, clusters: [] };
 
-test('why nothing is heard names each interface, and what is wrong with it', () => {
+test('the discovery summary names each interface and any problem with it', () => {
   const eth0 = { name: 'eth0', addresses: ['192.168.1.7', 'fe80::1'], used: true, reason: null };
   const docker0 = {
     name: 'docker0',
@@ -15,7 +16,7 @@ test('why nothing is heard names each interface, and what is wrong with it', () 
   };
   assert.equal(
     whyNothing({ ...none, interfaces: [eth0, docker0] }),
-    'listened on eth0 (192.168.1.7); left out docker0: it is a bridge without a physical NIC',
+    'listened on eth0 (192.168.1.7); skipped docker0: it is a bridge without a physical NIC',
   );
   assert.equal(
     whyNothing({ ...none, interfaces: [{ ...eth0, reason: 'the system refused' }] }),
@@ -28,7 +29,7 @@ test('why nothing is heard names each interface, and what is wrong with it', () 
   assert.match(whyNothing({ ...none, enabled: false, interfaces: [] }), /beacon\.enabled/);
 });
 
-test('whom to join must be said where nobody can be asked', async () => {
+test('join requires a target when it cannot prompt', async () => {
   const { code, stderr } = await runCli(['join']);
   assert.equal(code, 2);
   assert.match(stderr, /muster join ADDRESS, muster join CODE, or --yes/);

@@ -1,3 +1,4 @@
+/** Handler for `muster join`, including interactive cluster discovery. */
 import type { Cli } from '../../../cli/cli.ts';
 import { ask, confirm, isAttended } from '../../../cli/prompt.ts';
 import { daemonArguments } from '../../../daemon/cli/launch.ts';
@@ -7,19 +8,19 @@ import { printable } from '../../../lib/printable.ts';
 import type { DiscoveryView } from '../../discovery/api.ts';
 import type { DiscoveredClusterView } from '../../discovery/model/unknown-peers.ts';
 
-/** An approval is given by a person; the request itself expires earlier. */
+/** Long enough for a manual approval. The join request itself expires sooner. */
 const joinTimeoutMs = 30 * 60_000;
-const invitation = '`muster nodes invite` on a node of the cluster shows a code';
+const joinCodeHint = 'To get a join code, run `muster nodes invite` on a node of the cluster';
 
 type JoinOptions = Readonly<Record<string, unknown>> & { readonly yes?: boolean };
 
 export async function join(
   cli: Cli,
-  [named]: readonly string[],
+  [argument]: readonly string[],
   options: JoinOptions,
 ): Promise<number> {
   const args = daemonArguments(options);
-  const target = named ?? (cli.env['MUSTER_JOIN'] || (await choose(cli, args, options)));
+  const target = argument ?? (cli.env['MUSTER_JOIN'] || (await chooseCluster(cli, args, options)));
   if (target === undefined) return 1;
   return startNode(cli, options, {
     args: ['--join', ...args],
@@ -29,77 +30,81 @@ export async function join(
 }
 
 /**
- * Whom to ask: listens for clusters and lets a person choose. What is heard is not authenticated; the six
- * digits that both sides show afterwards are what tells the right cluster. Undefined: nobody.
+ * Discovers clusters and lets the user choose one. Returns the address or join code, or undefined
+ * if the user cancels. Beacons are unauthenticated; the six-digit code shown on both sides verifies
+ * the cluster.
  */
-async function choose(
+async function chooseCluster(
   cli: Cli,
   args: readonly string[],
   options: JoinOptions,
 ): Promise<string | undefined> {
-  const isSure = options.yes === true;
-  if (!isSure && !isAttended(cli)) {
-    throw new MusterError('INVALID_ARGUMENT', 'whom to join was not said', {
-      details: 'nobody can be asked here',
-      suggestion: 'muster join ADDRESS, muster join CODE, or --yes for the only cluster heard',
+  const skipPrompt = options.yes === true;
+  if (!skipPrompt && !isAttended(cli)) {
+    throw new MusterError('INVALID_ARGUMENT', 'no cluster address or join code given', {
+      details: 'cannot prompt for one without a terminal',
+      suggestion:
+        'use muster join ADDRESS, muster join CODE, or --yes to join the only cluster found',
     });
   }
   const { discover } = await cli.daemonCode.commands();
-  await cli.note('Listening for clusters on this network …');
+  await cli.note('Searching for clusters on this network …');
   const shown = new Set<string>();
   const found = await discover(args, ({ clusters }) => {
     for (const cluster of clusters) {
       const key = `${cluster.id} ${cluster.address}`;
       if (shown.has(key)) continue;
       shown.add(key);
-      // A terminal that is gone ends the command at its next output.
-      cli.note(`  heard ${clusterText(cluster)}`).catch(() => {});
+      // If the terminal has closed, the command's next write reports it.
+      cli.note(`  found ${clusterText(cluster)}`).catch(() => {});
     }
   });
   const { clusters } = found;
   const [first] = clusters;
-  if (first === undefined) return nothingHeard(cli, found);
-  if (clusters.length > 1) return isSure ? severalHeard(clusters) : pick(cli, clusters);
-  const question = `Ask ${clusterText(first)} to let this machine in?`;
-  return isSure || (await confirm(cli, question, false)) ? first.address : undefined;
+  if (first === undefined) return handleNoCluster(cli, found);
+  if (clusters.length > 1)
+    return skipPrompt ? throwMultipleClusters(clusters) : pick(cli, clusters);
+  const question = `Request to join ${clusterText(first)}?`;
+  return skipPrompt || (await confirm(cli, question, false)) ? first.address : undefined;
 }
 
-/** By its number; who has a code or an address may give that instead. */
+/** Prompts for a cluster by number. A join code or address is accepted too. */
 async function pick(
   cli: Cli,
   clusters: readonly DiscoveredClusterView[],
 ): Promise<string | undefined> {
   const lines = clusters.map((cluster, i) => `  ${i + 1}  ${clusterText(cluster)}`);
   await cli.note(['', ...lines, ''].join('\n'));
-  const answer = await ask(`Which one? [1-${clusters.length}] `);
+  const answer = await ask(`Select a cluster [1-${clusters.length}]: `);
   if (answer === '') {
-    await cli.note('nothing was done');
+    await cli.note('cancelled; no changes were made');
     return undefined;
   }
   if (!/^\d{1,3}$/.test(answer)) return answer;
   const chosen = clusters[Number(answer) - 1];
   if (chosen !== undefined) return chosen.address;
-  throw new MusterError('INVALID_ARGUMENT', `there is no number ${answer} in the list`);
+  throw new MusterError('INVALID_ARGUMENT', `invalid selection ${answer}: it is not in the list`);
 }
 
-async function nothingHeard(cli: Cli, found: DiscoveryView): Promise<string | undefined> {
+async function handleNoCluster(cli: Cli, found: DiscoveryView): Promise<string | undefined> {
   const why = whyNothing(found);
   if (!isAttended(cli)) {
-    throw new MusterError('NOT_FOUND', 'no cluster is heard on this network', {
+    throw new MusterError('NOT_FOUND', 'no cluster found on this network', {
       details: why,
-      suggestion: 'muster join ADDRESS|CODE; and see: muster doctor',
+      suggestion:
+        'use muster join ADDRESS or muster join CODE; to diagnose discovery, run: muster doctor',
     });
   }
   await cli.note(
-    `No cluster is heard: ${why}.\nIs one up, and is it on this network? ${invitation}.`,
+    `No cluster found: ${why}.\nCheck that one is running on this network. ${joinCodeHint}.`,
   );
-  const answer = await ask('Join code, or address of a node: ');
+  const answer = await ask('Join code or node address: ');
   return answer || undefined;
 }
 
-/** Where it was listened, and where not. Exported for its test. */
+/** Describes which interfaces were used for discovery, and why others were not. */
 export function whyNothing({ enabled, interfaces }: DiscoveryView): string {
-  if (!enabled) return 'beacons are switched off by the setting beacon.enabled';
+  if (!enabled) return 'beacons are disabled by the beacon.enabled setting';
   const used = interfaces.filter((one) => one.used);
   const listened = used.map(({ name, addresses, reason }) =>
     reason === null ? `${name} (${addresses[0] ?? 'no address'})` : `${name}: ${reason}`,
@@ -107,23 +112,23 @@ export function whyNothing({ enabled, interfaces }: DiscoveryView): string {
   const others = interfaces
     .filter((one) => !one.used)
     .map(({ name, reason }) => `${name}: ${reason ?? 'not used'}`);
-  const without = others.length > 0 ? `; left out ${others.join(', ')}` : '';
+  const skipped = others.length > 0 ? `; skipped ${others.join(', ')}` : '';
   return printable(
     used.length > 0
-      ? `listened on ${listened.join(', ')}${without}`
-      : `there is no network interface to listen on${without}`,
+      ? `listened on ${listened.join(', ')}${skipped}`
+      : `there is no network interface to listen on${skipped}`,
   );
 }
 
-function severalHeard(clusters: readonly DiscoveredClusterView[]): never {
-  throw new MusterError('CONFLICT', 'several clusters are heard on this network', {
+function throwMultipleClusters(clusters: readonly DiscoveredClusterView[]): never {
+  throw new MusterError('CONFLICT', 'multiple clusters found on this network', {
     details: clusters.map(clusterText).join('; '),
-    suggestion: 'name one by its address: muster join ADDRESS',
+    suggestion: 'select one by address: muster join ADDRESS',
   });
 }
 
-/** `home (3f2a91bc) by nas at 192.168.1.5:7443, 2 nodes` */
+/** Formats a cluster: `home (3f2a91bc) via nas at 192.168.1.5:7443, 2 nodes`. */
 function clusterText({ id, name, node, address, nodes }: DiscoveredClusterView): string {
-  const count = nodes === 1 ? '' : `, ${nodes} nodes heard`;
-  return printable(`${name} (${id.slice(0, 8)}) by ${node} at ${address}${count}`);
+  const count = nodes === 1 ? '' : `, ${nodes} nodes`;
+  return printable(`${name} (${id.slice(0, 8)}) via ${node} at ${address}${count}`);
 }

@@ -1,3 +1,4 @@
+/** Tests the output of `muster gpus` and `muster nodes metrics`. */
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { askCli } from '../../../cli/testing/run-cli.ts';
@@ -68,20 +69,20 @@ async function serving(t: TestContext, data: unknown): Promise<string> {
   return node.home;
 }
 
-test('the table of GPUs says how each is, and by whom it is used', async (t) => {
+test('the GPU table shows each GPU’s state and users', async (t) => {
   const home = await serving(t, [busy]);
   const { stdout } = await askCli(['gpus'], { home });
   assert.equal(
     stdout,
     [
-      'NODE  GPU  MODEL                   STATE       MEMORY  USE   TEMP  POWER  PCIE     NIC   CLOCK  USED BY              UUID',
-      'rig     0  GeForce RTX 2080 SUPER  ok     1 GiB/8 GiB  8 %  88 °C   98 W  3.0 x 4  2.5G  ✓      t1, Xorg (8, 1 MiB)  GPU-0',
+      'NODE  GPU  MODEL                   STATE       MEMORY  UTIL   TEMP  POWER  PCIE     NIC   CLOCK  USED BY              UUID',
+      'rig     0  GeForce RTX 2080 SUPER  ok     1 GiB/8 GiB   8 %  88 °C   98 W  3.0 x 4  2.5G  ✓      t1, Xorg (8, 1 MiB)  GPU-0',
       '',
     ].join('\n'),
   );
 });
 
-test('what a card or its driver says cannot do anything to a terminal or a spreadsheet', async (t) => {
+test('text from a GPU or its driver cannot inject escape sequences or formulas', async (t) => {
   const home = await serving(t, [lost]);
   for (const format of ['table', 'json', 'csv', 'tsv']) {
     const { stdout } = await askCli(['gpus', '--format', format], { home });
@@ -92,13 +93,13 @@ test('what a card or its driver says cannot do anything to a terminal or a sprea
   assert.match(stdout, /lost: GPU is lost\\x1b\[2J/);
 });
 
-test('metrics are summed up, with what every task uses', async (t) => {
+test('metrics are summarised, followed by per-task usage', async (t) => {
   const home = await serving(t, measured);
   const { stdout } = await askCli(['metrics', 'rig'], { home });
   assert.equal(
     stdout,
     [
-      'MEASURE         NOW    LEAST     MEAN     MOST',
+      'METRIC          NOW      MIN     MEAN      MAX',
       'cpu usage      20 %     10 %     15 %     20 %',
       'network in  3 KiB/s  1 KiB/s  2 KiB/s  3 KiB/s',
       '',

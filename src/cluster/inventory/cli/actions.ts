@@ -1,3 +1,4 @@
+/** Handlers for `muster gpus` and `muster nodes metrics`. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Cli } from '../../../cli/cli.ts';
 import { type Fields, viewOf } from '../../../cli/render/column.ts';
@@ -14,7 +15,7 @@ const followMs = 1000;
 export async function listGpus(cli: Cli, _: Arguments, { node }: { node?: string }): Promise<void> {
   const client = await cli.client();
   const gpus = await client.all('GET /gpus', { node });
-  await cli.showList(gpuListView, gpus, 'no node has a GPU that its system shows');
+  await cli.showList(gpuListView, gpus, 'no GPUs detected on any node');
 }
 
 export async function showMetrics(
@@ -28,25 +29,25 @@ export async function showMetrics(
   if (cli.format === 'json') {
     return cli.writeJson(first);
   }
-  await cli.showList(metricListView, metricRows(first), 'nothing was measured yet');
+  await cli.showList(metricListView, metricRows(first), 'no metrics collected yet');
   if (cli.format !== 'table' || cli.quiet || first.loads.length === 0) return;
   await cli.out.write('\n');
   await cli.showList(loadListView, first.loads, '');
 }
 
-/** Until the person, or the reader of the output, ends it. */
+/** Prints a line every second until interrupted or the output is closed. */
 async function followMetrics(cli: Cli, read: () => Promise<NodeMetricsView>): Promise<void> {
   const isText = cli.format === 'table';
-  if (isText) await cli.out.write(`${followedTitle}\n`);
+  if (isText) await cli.out.write(`${followHeader}\n`);
   for (;;) {
     const view = await read();
-    const line = isText ? followedLine(view) : JSON.stringify({ ...view.metrics, node: view.node });
+    const line = isText ? followLine(view) : JSON.stringify({ ...view.metrics, node: view.node });
     await cli.out.write(`${line}\n`);
     await delay(followMs);
   }
 }
 
-/** One series in the words of a table. */
+/** Summary of one metric series. */
 interface MetricRow {
   readonly name: MetricName;
   readonly now: number | null;
@@ -55,43 +56,47 @@ interface MetricRow {
   readonly most: number;
 }
 
-const share = (value: number | undefined) => (value === undefined ? '-' : `${value.toFixed(1)} %`);
+const percent = (value: number | undefined) =>
+  value === undefined ? '-' : `${value.toFixed(1)} %`;
 const size = (value: number | undefined) => (value === undefined ? '-' : formatSize(value));
 
-/** What was measured in the last 15 minutes. */
+/** Summarises the samples of the last 15 minutes. */
 function metricRows({ recent }: NodeMetricsView): readonly MetricRow[] {
   return metricNames.flatMap((name) => {
     const points = recent.series[name] ?? [];
-    const known = points.filter((value) => value !== null);
-    if (known.length === 0) return [];
-    const mean = known.reduce((sum, value) => sum + value, 0) / known.length;
+    const samples = points.filter((value) => value !== null);
+    if (samples.length === 0) return [];
+    const mean = samples.reduce((sum, value) => sum + value, 0) / samples.length;
     const now = points.at(-1) ?? null;
-    return [{ name, now, least: Math.min(...known), mean, most: Math.max(...known) }];
+    return [{ name, now, least: Math.min(...samples), mean, most: Math.max(...samples) }];
   });
 }
 
-function numberOf(key: 'now' | 'least' | 'mean' | 'most'): Fields<MetricRow>['now'] {
-  return { text: (row) => valueText(row.name, row[key]), align: 'right' };
+function statField(
+  key: 'now' | 'least' | 'mean' | 'most',
+  title: string = key,
+): Fields<MetricRow>['now'] {
+  return { title, text: (row) => valueText(row.name, row[key]), align: 'right' };
 }
 
 const metricListView = viewOf<MetricRow>('name', {
-  name: { title: 'measure', as: nameText },
-  now: numberOf('now'),
-  least: numberOf('least'),
-  mean: numberOf('mean'),
-  most: numberOf('most'),
+  name: { title: 'metric', as: nameText },
+  now: statField('now'),
+  least: statField('least', 'min'),
+  mean: statField('mean'),
+  most: statField('most', 'max'),
 });
 
-/** What runs on the node, and what it uses. */
+/** Resource usage of the attempts running on the node. */
 const loadListView = viewOf<AttemptLoad>('task_id', {
   task_id: { title: 'task' },
   attempt: { align: 'right' },
-  cpu_percent: { title: 'cpu', as: share, align: 'right' },
+  cpu_percent: { title: 'cpu', as: percent, align: 'right' },
   cpu_ms: [],
   memory_bytes: { title: 'memory', as: formatSize, align: 'right' },
 });
 
-/** `network_in_bytes_per_s` as `network in`. */
+/** Shortens a metric name: `network_in_bytes_per_s` becomes `network in`. */
 function nameText(name: MetricName): string {
   return name.replace(/_(bytes|percent)(_per_s)?$/, '').replaceAll('_', ' ');
 }
@@ -102,29 +107,29 @@ function valueText(name: MetricName, value: number | null): string {
   if (name.endsWith('_bytes')) return formatSize(value);
   const shown = String(Math.round(value * 10) / 10);
   if (name.endsWith('temperature')) return `${shown} °C`;
-  const isShare = /(usage|utilization|percent|battery)$|^pressure/.test(name);
-  return isShare ? `${shown} %` : shown;
+  const isPercent = /(usage|utilization|percent|battery)$|^pressure/.test(name);
+  return isPercent ? `${shown} %` : shown;
 }
 
-const followed = [
-  ['cpu', (view) => share(view.metrics.cpu_usage)],
-  ['memory', (view) => share(view.metrics.memory_usage)],
+const followColumns = [
+  ['cpu', (view) => percent(view.metrics.cpu_usage)],
+  ['memory', (view) => percent(view.metrics.memory_usage)],
   ['load', (view) => view.metrics.load_average?.[0]?.toFixed(2) ?? '-'],
   ['net in/s', (view) => size(view.metrics.network_in_bytes_per_s)],
   ['net out/s', (view) => size(view.metrics.network_out_bytes_per_s)],
-  ['disk in/s', (view) => size(view.metrics.disk_read_bytes_per_s)],
-  ['disk out/s', (view) => size(view.metrics.disk_write_bytes_per_s)],
+  ['disk rd/s', (view) => size(view.metrics.disk_read_bytes_per_s)],
+  ['disk wr/s', (view) => size(view.metrics.disk_write_bytes_per_s)],
   ['temp', (view) => view.metrics.temperature?.toFixed(0) ?? '-'],
   ['tasks', (view) => String(view.loads.length)],
 ] as const satisfies readonly (readonly [string, (view: NodeMetricsView) => string])[];
 
-const followedWidth = 10;
+const followColumnWidth = 10;
 
-/** The head of the lines that follow a node. */
-const followedTitle = followed
-  .map(([title]) => title.toUpperCase().padStart(followedWidth))
+/** Header line for `--follow`. */
+const followHeader = followColumns
+  .map(([title]) => title.toUpperCase().padStart(followColumnWidth))
   .join(' ');
 
-function followedLine(view: NodeMetricsView): string {
-  return followed.map(([, text]) => text(view).padStart(followedWidth)).join(' ');
+function followLine(view: NodeMetricsView): string {
+  return followColumns.map(([, text]) => text(view).padStart(followColumnWidth)).join(' ');
 }

@@ -1,27 +1,28 @@
+/** Command definitions for live resource monitoring. */
 import { type LeafOptions, leaf, type MusterCommand, type Run } from '../../../cli/command.ts';
 import { topIntervals, topSorts } from './top-view.ts';
 
-/** The machines of the cluster, live: `top`, `gpus`, `metrics`. */
+/** Defines `top`, `gpus` and the hidden shortcut `metrics`. */
 export function define(program: MusterCommand, run: Run): void {
   const actions = () => import('./actions.ts');
 
-  leaf(program, 'top', 'watch nodes, GPUs and tasks in the terminal', [
-    ['muster top', 'live, until q; / filters, s sorts, 1 2 3 choose'],
-    ['muster top --sort use --filter rig', 'the busiest first, of one machine'],
-    ['muster top --once', 'one picture; so does any output that is no terminal'],
+  leaf(program, 'top', 'show a live view of nodes, GPUs and tasks', [
+    ['muster top', 'q quits, / filters, s sorts, 1 2 3 select a section'],
+    ['muster top --sort use --filter rig', 'one node, busiest first'],
+    ['muster top --once', 'print one snapshot (automatic without a terminal)'],
   ])
-    .duration('--interval <duration>', 'time between two looks (default: 2s)', topIntervals)
-    .choice('--sort <sort>', 'what comes first (default: name)', topSorts)
-    .option('--filter <text>', 'only what has this text in it')
-    .option('--once', 'one picture, then end')
+    .duration('--interval <duration>', 'refresh interval (default: 2s)', topIntervals)
+    .choice('--sort <sort>', 'sort order (default: name)', topSorts)
+    .option('--filter <text>', 'show only rows that contain this text')
+    .option('--once', 'print one snapshot and exit')
     .guestAction(run(async () => (await import('./top.ts')).showTop));
 
-  leaf(program, 'gpus', 'list the GPUs of all machines, and who uses them', [
-    ['muster gpus', 'all of them, live'],
-    ['muster gpus --node rig', 'those of one node'],
-    ['muster gpus --format json', 'with their processes, for programs'],
+  leaf(program, 'gpus', 'list the cluster’s GPUs and their usage', [
+    ['muster gpus', 'all GPUs'],
+    ['muster gpus --node rig', 'the GPUs of one node'],
+    ['muster gpus --format json', 'includes processes'],
   ])
-    .option('--node <node>', 'only those of this node')
+    .option('--node <node>', 'show only this node’s GPUs')
     .guestAction(run(async () => (await actions()).listGpus));
 
   defineMetrics(program, run, { isHidden: true });
@@ -32,14 +33,14 @@ export function defineMetrics(parent: MusterCommand, run: Run, options?: LeafOpt
   leaf(
     parent,
     'metrics <node>',
-    'show how a node is doing, and was in the last 15 minutes',
+    'show a node’s metrics for the last 15 minutes',
     [
-      ['muster nodes metrics nas', 'now, with least, mean and most of 15 minutes'],
-      ['muster nodes metrics nas --follow', 'a line for every second, until Ctrl+C'],
-      ['muster nodes metrics nas --format json', 'every point, and the last day thinned'],
+      ['muster nodes metrics nas', 'current, minimum, mean and maximum'],
+      ['muster nodes metrics nas --follow', 'one line per second until Ctrl-C'],
+      ['muster nodes metrics nas --format json', 'all samples, plus the last day downsampled'],
     ],
     options,
   )
-    .option('-f, --follow', 'keep going')
+    .option('-f, --follow', 'print new samples every second')
     .guestAction(run(async () => (await import('./actions.ts')).showMetrics));
 }

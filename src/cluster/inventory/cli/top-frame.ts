@@ -1,3 +1,4 @@
+/** Renders one frame of `muster top` from a cluster snapshot and the view state. */
 import type { Paint, Tone } from '../../../cli/output.ts';
 import { ago, type Column } from '../../../cli/render/column.ts';
 import { tableText } from '../../../cli/render/table.ts';
@@ -12,36 +13,36 @@ import type { GpuView, NodeView } from '../../nodes/api.ts';
 import { nodeListView } from '../../nodes/cli/views.ts';
 import type { TopSection, TopSort, TopView } from './top-view.ts';
 
-/** What was read of the cluster. */
+/** A snapshot of the cluster. */
 export interface TopData {
   readonly status: StatusView;
   readonly nodes: readonly NodeView[];
   readonly gpus: readonly GpuView[];
-  /** Those that run or are about to, the newest first. */
+  /** Running and assigned tasks, newest first. */
   readonly tasks: readonly TaskView[];
-  /** Wall-clock ms when it was read. */
+  /** Wall-clock time of the snapshot, in milliseconds. */
   readonly at: number;
-  /** Why the last reading failed, these being older; null: it did not. */
+  /** Error message if the latest refresh failed and this data is stale; otherwise null. */
   readonly problem: string | null;
 }
 
 interface TopSize {
   readonly columns: number;
-  /** Lines of the terminal; Infinity: all rows are shown, and no keys. */
+  /** Terminal height. Infinity shows all rows and omits the key hints. */
   readonly lines: number;
 }
 
-/** A list of the frame, as it is to be shown. */
+/** One table of the frame, filtered and sorted. */
 interface Section {
   readonly name: TopSection;
   readonly count: number;
-  /** Its lines with so many rows, from a row on: the header, then the rows. */
+  /** Renders the header and `count` rows, starting at row `from`. */
   lines(from: number, count: number): readonly string[];
-  /** Says that there are so many more rows. */
+  /** Renders the line that reports `count` more rows. */
   more(count: number): string;
 }
 
-/** One picture of the cluster: at most `size.lines` lines of at most `size.columns` columns. */
+/** Renders a frame of at most `size.lines` lines and `size.columns` columns. */
 export function topFrame(
   data: TopData,
   view: TopView,
@@ -52,13 +53,16 @@ export function topFrame(
   const sections = sectionsOf(data, view, size.columns, paint);
   const head = [headline(data, size.columns, paint)];
   const foot = isWhole ? [] : [footer(view, size.columns, paint)];
-  const room = size.lines - head.length - foot.length;
+  const availableLines = size.lines - head.length - foot.length;
   const body = isWhole
     ? sections.flatMap((section) => ['', ...section.lines(0, section.count)])
-    : fitted(sections, view.offset, room);
-  const gap = isWhole ? 0 : Math.max(0, room - body.length);
+    : fitSections(sections, view.offset, availableLines);
+  const gap = isWhole ? 0 : Math.max(0, availableLines - body.length);
   const blank = Array.from({ length: gap }, () => '');
-  return [...head, ...body.slice(0, Math.max(0, room)), ...blank, ...foot].slice(0, size.lines);
+  return [...head, ...body.slice(0, Math.max(0, availableLines)), ...blank, ...foot].slice(
+    0,
+    size.lines,
+  );
 }
 
 function sectionsOf(
@@ -99,12 +103,12 @@ function sectionOf<Row>(
   options: Omit<TopView, 'only'> & { readonly columns: number; readonly paint: Paint },
 ): Section {
   const { filter, sort, isReversed, columns: width, paint } = options;
-  const wanted = filter.toLowerCase();
+  const selection = filter.toLowerCase();
   const found = rows.filter((row) =>
     columns.some(({ value }) =>
       String(value(row) ?? '')
         .toLowerCase()
-        .includes(wanted),
+        .includes(selection),
     ),
   );
   const by = sorts[sort];
@@ -123,24 +127,28 @@ function compare(one: string | number, other: string | number): number {
   return compareNames(String(one), String(other));
 }
 
-/** A table that is never wider than the terminal: columns of less importance are left out. */
+/** Renders a table that fits the terminal, dropping less important columns as needed. */
 function tableLines<Row>(
   columns: readonly TopColumn<Row>[],
   rows: readonly Row[],
   width: number,
   paint: Paint,
 ): readonly string[] {
-  const wanted = columns.filter(({ from = 0 }) => width >= from);
-  for (let count = wanted.length; count > 0; count--) {
-    const text = tableText(wanted.slice(0, count), rows, { paint, width });
+  const selection = columns.filter(({ from = 0 }) => width >= from);
+  for (let count = selection.length; count > 0; count--) {
+    const text = tableText(selection.slice(0, count), rows, { paint, width });
     if (text !== null) return text.trimEnd().split('\n');
   }
   return ['…'];
 }
 
-/** Every section gets its rows, or its share of the lines. */
-function fitted(sections: readonly Section[], offset: number, room: number): readonly string[] {
-  let left = room;
+/** Divides the available lines fairly among the sections; small sections are shown in full. */
+function fitSections(
+  sections: readonly Section[],
+  offset: number,
+  availableLines: number,
+): readonly string[] {
+  let left = availableLines;
   const shares = new Map<Section, number>();
   const byNeed = sections.toSorted((a, b) => a.count - b.count);
   for (const [at, section] of byNeed.entries()) {
@@ -149,26 +157,26 @@ function fitted(sections: readonly Section[], offset: number, room: number): rea
     left -= share;
   }
   return sections.flatMap((section) =>
-    cutSection(section, sections.length === 1 ? offset : 0, shares.get(section) ?? 0),
+    truncateSection(section, sections.length === 1 ? offset : 0, shares.get(section) ?? 0),
   );
 }
 
-/** The blank line before a section, and its header. */
+/** Lines per section besides its rows: a blank line and the header. */
 const overhead = 2;
 
-function cutSection(section: Section, offset: number, share: number): readonly string[] {
-  const room = share - overhead;
-  if (room < 1) return [];
-  const from = Math.min(offset, Math.max(0, section.count - room));
-  const isCut = section.count - from > room;
-  const lines = section.lines(from, isCut ? room - 1 : room);
-  const rest = section.count - from - (room - 1);
-  return ['', ...lines, ...(isCut ? [section.more(rest)] : [])];
+function truncateSection(section: Section, offset: number, share: number): readonly string[] {
+  const availableLines = share - overhead;
+  if (availableLines < 1) return [];
+  const from = Math.min(offset, Math.max(0, section.count - availableLines));
+  const isTruncated = section.count - from > availableLines;
+  const lines = section.lines(from, isTruncated ? availableLines - 1 : availableLines);
+  const rest = section.count - from - (availableLines - 1);
+  return ['', ...lines, ...(isTruncated ? [section.more(rest)] : [])];
 }
 
 function headline({ status, at, problem }: TopData, columns: number, paint: Paint): string {
   if (problem !== null) {
-    const text = `▲ ${printable(problem)}; these are the values of ${clockTime(at)}`;
+    const text = `▲ ${printable(problem)}; showing data from ${clockTime(at)}`;
     return paint('danger', truncateText(text, Math.max(1, columns)));
   }
   const { cluster, nodes, tasks, resources, alerts } = status;
@@ -197,27 +205,27 @@ function footer({ sort, isReversed, filter, isTyping }: TopView, columns: number
   return paint('off', truncateText(text, Math.max(1, columns)));
 }
 
-/** A column, the less important ones with the width that a terminal has to have for them. */
+/** A column that is shown only if the terminal is at least `from` columns wide. */
 interface TopColumn<Row> extends Column<Row> {
   readonly from?: number;
 }
 
 const barWidth = 10;
-const barFrom = 100;
+const barMinColumns = 100;
 const highPercent = 75;
 const fullPercent = 90;
-const hotGpu = 85;
+const gpuHotCelsius = 85;
 
 function percentTone(value: number | null | undefined): Tone {
   if (value === null || value === undefined || value < highPercent) return 'plain';
   return value < fullPercent ? 'warning' : 'danger';
 }
 
-/** `45 %`, with a bar where there is room. */
+/** Formats a percentage such as `45 %`, with a bar on wide terminals. */
 function percentText(value: number | null | undefined, columns: number): string {
   if (value === null || value === undefined) return '-';
   const number = `${Math.round(value)} %`.padStart('100 %'.length);
-  if (columns < barFrom) return number;
+  if (columns < barMinColumns) return number;
   const full = Math.min(barWidth, Math.max(0, Math.round((value / 100) * barWidth)));
   return `[${'|'.repeat(full)}${' '.repeat(barWidth - full)}] ${number}`;
 }
@@ -266,7 +274,7 @@ function nodeColumns(columns: number, wallNow: number): readonly TopColumn<NodeV
       align: 'right',
       from: 84,
     },
-    { key: 'because', value: (node) => node.cause, mayShrink: true, from: 110 },
+    { key: 'reason', value: (node) => node.cause, mayShrink: true, from: 110 },
   ];
 }
 
@@ -274,14 +282,14 @@ function gpuColumns(columns: number): readonly TopColumn<GpuView>[] {
   return [
     { key: 'gpu', value: (gpu) => `${gpu.node}/${gpu.id}`, mayShrink: true },
     { key: 'model', value: (gpu) => gpu.model, mayShrink: true, from: 60 },
-    percentColumn('use', columns, (gpu) => gpu.utilization ?? null),
+    percentColumn('util', columns, (gpu) => gpu.utilization ?? null),
     percentColumn('memory', columns, gpuMemoryPercent),
-    { key: 'of', value: gpuMemoryText, align: 'right', from: 72 },
+    { key: 'total', value: gpuMemoryText, align: 'right', from: 72 },
     {
       key: 'temp',
       value: (gpu) => gpu.temperature ?? null,
       text: ({ temperature }) => (temperature === undefined ? '-' : `${temperature} °C`),
-      tone: ({ temperature = 0 }) => (temperature > hotGpu ? 'danger' : 'plain'),
+      tone: ({ temperature = 0 }) => (temperature > gpuHotCelsius ? 'danger' : 'plain'),
       align: 'right',
     },
     {
@@ -303,7 +311,7 @@ function gpuMemoryText({ memory_total_bytes: total }: GpuView): string {
   return total === undefined ? '-' : formatSize(total);
 }
 
-/** Tasks, and how many other programs there are. */
+/** Lists the tasks that reserved the GPU, then the other processes that use it. */
 function gpuUsers({ reserved_by: holders, processes = [] }: GpuView): string {
   const tasks = holders.map(({ task_id: id }) => id.slice(0, 8));
   const others = processes.filter(({ task_id: id }) => id === undefined).map(({ name }) => name);
@@ -321,7 +329,7 @@ function taskColumns(wallNow: number): readonly TopColumn<TaskView>[] {
     { key: 'node', value: (task) => task.node, mayShrink: true },
     { key: 'owner', value: (task) => task.owner, mayShrink: true, from: 84 },
     {
-      key: 'since',
+      key: 'age',
       value: (task) => task.started_at ?? task.created_at,
       text: (task) => ago(task.started_at ?? task.created_at, wallNow).replace(' ago', ''),
       align: 'right',

@@ -1,3 +1,4 @@
+/** Tests `muster top` in a pseudo-terminal. */
 import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -22,7 +23,7 @@ async function startNode(t: TestContext): Promise<string> {
   return node.home;
 }
 
-/** `muster top` in a terminal of 100 × 24. */
+/** Starts `muster top` in a 100 × 24 terminal. */
 function startTop(home: string, ...flags: readonly string[]) {
   const words = shellWords([...musterProgram, 'top', ...flags]);
   const line = `stty cols 100 rows 24; ${words}; stty -a | grep -o -- '-\\?icanon'; echo ended $?`;
@@ -32,17 +33,17 @@ function startTop(home: string, ...flags: readonly string[]) {
   const waiting = new Set<() => void>();
   child.stdout.setEncoding('utf8').on('data', (text: string) => {
     shown += text.replaceAll('\u001b', '^');
-    for (const look of waiting) look();
+    for (const check of waiting) check();
   });
   const until = (pattern: RegExp) =>
     new Promise<void>((resolve) => {
-      const look = () => {
+      const check = () => {
         if (!pattern.test(shown)) return;
-        waiting.delete(look);
+        waiting.delete(check);
         resolve();
       };
-      waiting.add(look);
-      look();
+      waiting.add(check);
+      check();
     });
   return { child, until, shown: () => shown };
 }
@@ -51,25 +52,21 @@ for (const [key, name] of [
   ['q', 'q'],
   ['\u0003', 'Ctrl-C'],
 ] as const) {
-  test(
-    `top draws, obeys keys, and ${name} gives the terminal back as it was`,
-    options,
-    async (t) => {
-      const top = startTop(await startNode(t), '--interval', '300ms', '--no-color');
-      const ended = once(top.child, 'close');
-      await top.until(/\^\[\?1049h\^\[\?25l[\s\S]*n2 +online[\s\S]*q quit/);
-      top.child.stdin.write('/n1\r');
-      await top.until(/filter: n1/);
-      top.child.stdin.write('1');
-      await top.until(/\^\[H[^H]*NAME[^H]*n1 [^H]*q quit/);
-      top.child.stdin.write(key);
-      await ended;
-      assert.match(top.shown(), /\^\[\?25h\^\[\?1049licanon\r\nended 0/);
-    },
-  );
+  test(`top draws, handles keys, and restores the terminal on ${name}`, options, async (t) => {
+    const top = startTop(await startNode(t), '--interval', '300ms', '--no-color');
+    const ended = once(top.child, 'close');
+    await top.until(/\^\[\?1049h\^\[\?25l[\s\S]*n2 +online[\s\S]*q quit/);
+    top.child.stdin.write('/n1\r');
+    await top.until(/filter: n1/);
+    top.child.stdin.write('1');
+    await top.until(/\^\[H[^H]*NAME[^H]*n1 [^H]*q quit/);
+    top.child.stdin.write(key);
+    await ended;
+    assert.match(top.shown(), /\^\[\?25h\^\[\?1049licanon\r\nended 0/);
+  });
 }
 
-test('without a terminal top prints one picture, and JSON has all of it', async (t) => {
+test('without a terminal top prints one snapshot, and JSON contains all data', async (t) => {
   const home = await startNode(t);
   const { stdout, code } = await runCli(['top'], { home });
   assert.equal(code, 0);

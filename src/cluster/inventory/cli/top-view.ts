@@ -1,13 +1,15 @@
-/** What a person has chosen to see of `muster top`. */
+/** View state of `muster top` and its key bindings. */
+
+/** The user's choice of section, sort order, filter and scroll position. */
 export interface TopView {
   readonly only: TopSection | null;
   readonly sort: TopSort;
   readonly isReversed: boolean;
-  /** Rows without this text are left out. */
+  /** Only rows that contain this text are shown. */
   readonly filter: string;
-  /** The filter is being typed. */
+  /** Key presses currently edit the filter. */
   readonly isTyping: boolean;
-  /** Rows passed over where one section is all there is. */
+  /** Scroll offset in rows. Applies only when a single section is shown. */
   readonly offset: number;
 }
 
@@ -17,7 +19,7 @@ export type TopSection = (typeof topSections)[number];
 export const topSorts = ['name', 'use', 'memory', 'tasks'] as const;
 export type TopSort = (typeof topSorts)[number];
 
-/** Each look costs the controller something. */
+/** Allowed refresh intervals. The minimum limits the load on the controller. */
 export const topIntervals = { minMs: 250, maxMs: 3_600_000 } as const;
 
 export const firstTopView: TopView = {
@@ -35,19 +37,19 @@ const controlC = '\u0003';
 const backspaces = new Set(['\u007f', '\b']);
 const pageStep = 10;
 
-/** Keys of one piece of terminal input: characters, and escape sequences as one key each. */
+/** Splits a chunk of terminal input into keys. An escape sequence is one key. */
 export function keysIn(input: string): readonly string[] {
-  // oxlint-disable-next-line eslint/no-control-regex -- it is what terminals send
+  // oxlint-disable-next-line eslint/no-control-regex -- matches terminal escape sequences
   return input.match(/\u001b\[[0-9;]*[A-Za-z~]|\u001bO[A-Z]|[\s\S]/gu) ?? [];
 }
 
-/** What a key does; null: it ends the program. */
+/** Applies a key press. Returns the new view, or null to quit. */
 export function pressed(view: TopView, key: string): TopView | null {
   if (key === controlC) return null;
-  return view.isTyping ? typed(view, key) : commanded(view, key);
+  return view.isTyping ? applyFilterKey(view, key) : applyCommandKey(view, key);
 }
 
-function typed(view: TopView, key: string): TopView {
+function applyFilterKey(view: TopView, key: string): TopView {
   if (key === '\r' || key === '\n') return { ...view, isTyping: false };
   if (key === escape) return { ...view, isTyping: false, filter: '' };
   if (backspaces.has(key)) return { ...view, filter: view.filter.slice(0, -1) };
@@ -55,7 +57,7 @@ function typed(view: TopView, key: string): TopView {
   return { ...view, filter: view.filter + key, offset: 0 };
 }
 
-function commanded(view: TopView, key: string): TopView | null {
+function applyCommandKey(view: TopView, key: string): TopView | null {
   switch (key) {
     case 'q':
     case 'Q':

@@ -1,3 +1,4 @@
+/** Tests the frame layout and key bindings of `muster top`. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { stripVTControlCharacters } from 'node:util';
@@ -18,7 +19,7 @@ function after(...keys: readonly string[]): TopView | null {
   );
 }
 
-test('whatever the terminal and the choice, a frame fits it, and nothing of a name reaches it', () => {
+test('a frame fits any terminal size and view, and escapes control characters in names', () => {
   const view = fc.record({
     only: fc.constantFrom(null, ...topSections),
     sort: fc.constantFrom(...topSorts),
@@ -32,12 +33,15 @@ test('whatever the terminal and the choice, a frame fits it, and nothing of a na
     lines: fc.integer({ min: 1, max: 60 }),
   });
   fc.assert(
-    fc.property(view, size, fc.nat(30), fc.nat(30), (chosen, room, nodes, tasks) => {
-      const frame = topFrame(testTopData(nodes, tasks), chosen, room, colored);
-      assert.ok(frame.length <= room.lines);
+    fc.property(view, size, fc.nat(30), fc.nat(30), (chosen, terminal, nodes, tasks) => {
+      const frame = topFrame(testTopData(nodes, tasks), chosen, terminal, colored);
+      assert.ok(frame.length <= terminal.lines);
       for (const line of frame) {
         const shown = stripVTControlCharacters(line);
-        assert.ok(textWidth(shown) <= room.columns, `${shown.length} of ${room.columns}: ${shown}`);
+        assert.ok(
+          textWidth(shown) <= terminal.columns,
+          `${shown.length} of ${terminal.columns}: ${shown}`,
+        );
         assert.doesNotMatch(shown, /[\p{Cc}\u202e]/u);
       }
     }),
@@ -45,24 +49,24 @@ test('whatever the terminal and the choice, a frame fits it, and nothing of a na
   );
 });
 
-test('there is a line for the cluster, then nodes, GPUs and tasks, then the keys', () => {
+test('a frame has a summary line, then nodes, GPUs, tasks and key hints', () => {
   const frame = topFrame(testTopData(2, 2), firstTopView, { columns: 120, lines: 20 }, plain);
   assert.equal(frame.length, 20);
   assert.match(frame[0] ?? '', /^home.* · 3 of 3 nodes online · 3 GPUs · 5 tasks .* · ▲ 2 alerts/);
   assert.match(frame[2] ?? '', /^NAME +STATE +CPU +MEMORY +TASKS/);
   assert.match(frame[4] ?? '', /^n1 +online +\[\|\|\|\|      \] +37 %/);
-  assert.match(frame[6] ?? '', /^GPU +MODEL +USE/);
+  assert.match(frame[6] ?? '', /^GPU +MODEL +UTIL/);
   assert.match(frame[10] ?? '', /^TASK +STATE +NODE/);
   assert.match(frame[19] ?? '', /^q quit/);
 });
 
-test('a narrow terminal has the columns that matter, without bars', () => {
+test('a narrow terminal shows only the main columns, without bars', () => {
   const frame = topFrame(testTopData(2, 0), firstTopView, { columns: 44, lines: 12 }, plain);
   assert.match(frame[2] ?? '', /^NAME +STATE +CPU +MEMORY +TASKS$/);
   assert.match(frame[4] ?? '', /^n1 +online +37 % +63 % +2$/);
 });
 
-test('what does not fit is counted, and one section alone can be scrolled', () => {
+test('hidden rows are counted, and a single section can be scrolled', () => {
   const data = testTopData(30, 30);
   const all = topFrame(data, firstTopView, { columns: 100, lines: 24 }, plain);
   assert.equal(all.filter((line) => /^… \d+ more (nodes|gpus|tasks)$/.test(line)).length, 3);
@@ -76,7 +80,7 @@ test('what does not fit is counted, and one section alone can be scrolled', () =
   assert.match(end.at(-2) ?? '', /^n29 /);
 });
 
-test('rows are sorted and filtered as chosen', () => {
+test('rows follow the selected sort order and filter', () => {
   const data = testTopData(4, 0);
   const names = (view: TopView | null) =>
     topFrame(
@@ -92,7 +96,7 @@ test('rows are sorted and filtered as chosen', () => {
   assert.deepEqual(names(after('/', 'n', '3', '\u007f', '\u001b')), ['n0', 'n1', 'n2', 'n3']);
 });
 
-test('keys are read one by one, q types in a filter and ends otherwise, and Ctrl-C always ends', () => {
+test('input is split into keys; q quits except in the filter, and Ctrl-C always quits', () => {
   assert.deepEqual(keysIn('ab\u001b[A\u001b[6~q\u001b'), [
     'a',
     'b',
@@ -109,9 +113,9 @@ test('keys are read one by one, q types in a filter and ends otherwise, and Ctrl
   assert.equal(after('j', 'j', '\u001b[A')?.offset, 1);
 });
 
-test('a lost connection is said, and the last values stay', () => {
+test('a lost connection is reported and the last data stays visible', () => {
   const data = { ...testTopData(1, 0), problem: 'nothing\u001b answers' };
   const frame = topFrame(data, firstTopView, { columns: 100, lines: 10 }, plain);
-  assert.match(frame[0] ?? '', /^▲ nothing\\x1b answers; these are the values of \d\d:\d\d:\d\d$/);
+  assert.match(frame[0] ?? '', /^▲ nothing\\x1b answers; showing data from \d\d:\d\d:\d\d$/);
   assert.match(frame[3] ?? '', /^n0 /);
 });

@@ -1,3 +1,4 @@
+/** Handler for `muster top`: the refresh loop and full-screen terminal handling. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Cli } from '../../../cli/cli.ts';
 import { onInterrupt } from '../../../cli/environment.ts';
@@ -9,10 +10,10 @@ import { firstTopView, keysIn, pressed, type TopSort, type TopView } from './top
 
 const intervalDefaultMs = 2000;
 const tasksMax = 1000;
-/** Of a frame that goes to no terminal. */
+/** Frame width when the output is not a terminal. */
 const plainColumns = 120;
 
-/** The cluster, live, until `q`; where there is no terminal, one picture of it. */
+/** Shows a live view until the user quits, or a single snapshot if there is no terminal. */
 export async function showTop(
   cli: Cli,
   _: readonly string[],
@@ -53,7 +54,7 @@ interface TopStart {
   readonly intervalMs: number;
 }
 
-/** Reads and draws until a key, or a signal, ends it. */
+/** Refreshes and redraws until the user quits or a signal arrives. */
 class Top {
   readonly #cli: Cli;
   readonly #client: MusterClient;
@@ -62,7 +63,7 @@ class Top {
   #data: TopData;
   #view: TopView;
   #timer: NodeJS.Timeout | undefined;
-  #isOver = false;
+  #isStopped = false;
 
   constructor(cli: Cli, client: MusterClient, { data, view, intervalMs }: TopStart) {
     this.#cli = cli;
@@ -85,50 +86,50 @@ class Top {
     });
     try {
       this.#draw(screen);
-      this.#readLater(screen);
+      this.#scheduleRefresh(screen);
       await this.#ended.promise;
     } finally {
-      this.#isOver = true;
+      this.#isStopped = true;
       clearTimeout(this.#timer);
       await screen.close();
     }
   }
 
   #end(): void {
-    this.#isOver = true;
+    this.#isStopped = true;
     this.#ended.resolve();
   }
 
   #draw(screen: Screen): void {
-    if (this.#isOver) return;
+    if (this.#isStopped) return;
     const frame = topFrame(this.#data, this.#view, screen.size, this.#cli.paint);
     screen.draw(frame).catch((error: unknown) => this.#ended.reject(error));
   }
 
-  #readLater(screen: Screen): void {
-    if (this.#isOver) return;
+  #scheduleRefresh(screen: Screen): void {
+    if (this.#isStopped) return;
     this.#timer = setTimeout(() => {
       void this.#read().then(() => {
         this.#draw(screen);
-        this.#readLater(screen);
+        this.#scheduleRefresh(screen);
       });
     }, this.#intervalMs);
   }
 
-  /** Never rejects. */
+  /** Fetches a new snapshot. Never rejects. */
   async #read(): Promise<void> {
     try {
       this.#data = await readData(this.#client);
     } catch (error) {
-      // The last values stay: people look at them to see what was.
+      // Keep showing the last snapshot, which helps to diagnose the outage.
       this.#data = { ...this.#data, problem: toMusterError(error).message };
     }
   }
 }
 
-const haltedMs = 1000;
+const restoreTimeoutMs = 1000;
 const alternateScreen = '\u001b[?1049h\u001b[?25l';
-const usualScreen = '\u001b[?25h\u001b[?1049l';
+const normalScreen = '\u001b[?25h\u001b[?1049l';
 const home = '\u001b[H';
 const clearLine = '\u001b[K';
 const clearBelow = '\u001b[J';
@@ -136,27 +137,29 @@ const clearBelow = '\u001b[J';
 export interface ScreenHandlers {
   pressed(key: string): void;
   resized(): void;
-  /** A signal, or the end of the input. */
+  /** Called on a signal or at the end of input. */
   ended(): void;
 }
 
-/** The whole terminal of this process, until `close`; then its former content is back, whatever happens. */
+/**
+ * Takes over the terminal with the alternate screen, and restores it on `close` or process exit.
+ */
 export class Screen {
   readonly #out: Output;
-  readonly #stops: (() => void)[] = [];
+  readonly #cleanups: (() => void)[] = [];
 
-  constructor(out: Output, { pressed: hear, resized, ended }: ScreenHandlers) {
+  constructor(out: Output, { pressed: onKey, resized, ended }: ScreenHandlers) {
     this.#out = out;
     const { stdin, stdout } = process;
     const onData = (text: string) => {
-      for (const key of keysIn(text)) hear(key);
+      for (const key of keysIn(text)) onKey(key);
     };
-    // Also when the process ends otherwise: a terminal without a cursor is no use to anybody.
-    const restore = () => stdout.write(usualScreen);
+    // Restore on any exit, or the terminal would be left without a cursor.
+    const restore = () => stdout.write(normalScreen);
     process.once('exit', restore);
     stdout.on('resize', resized);
     stdin.setRawMode(true).setEncoding('utf8').on('data', onData).on('end', ended).resume();
-    this.#stops.push(onInterrupt(null, ended), () => {
+    this.#cleanups.push(onInterrupt(null, ended), () => {
       stdin.off('data', onData).off('end', ended).setRawMode(false).pause();
       stdout.off('resize', resized);
       process.off('exit', restore);
@@ -174,10 +177,10 @@ export class Screen {
     await this.#out.write(`${home}${text}${clearBelow}`);
   }
 
-  /** Behind all that was drawn, unless the terminal is halted (Ctrl-S): nobody waits for that for ever. */
+  /** Restores the terminal after pending writes. Times out if output is suspended with Ctrl-S. */
   async close(): Promise<void> {
-    const written = this.#out.write(usualScreen).catch(() => undefined);
-    await Promise.race([written, delay(haltedMs, undefined, { ref: false })]);
-    for (const stop of this.#stops.splice(0)) stop();
+    const written = this.#out.write(normalScreen).catch(() => undefined);
+    await Promise.race([written, delay(restoreTimeoutMs, undefined, { ref: false })]);
+    for (const stop of this.#cleanups.splice(0)) stop();
   }
 }

@@ -1,3 +1,4 @@
+/** Handlers for `muster lend` and `muster shares`. */
 import { resolve } from 'node:path';
 import type { Cli } from '../../../cli/cli.ts';
 import { columnsOf, columnsWithin, type View } from '../../../cli/render/column.ts';
@@ -9,36 +10,40 @@ import { lentText, nextChangeText } from '../../nodes/cli/views.ts';
 import type { LendingChange, LendingRules } from '../model/rules.ts';
 
 type Arguments = readonly string[];
-interface OfNode {
+interface NodeFlag {
   readonly node?: string;
 }
 
-export async function showLending(cli: Cli, _: Arguments, { node }: OfNode): Promise<void> {
+export async function showLending(cli: Cli, _: Arguments, { node }: NodeFlag): Promise<void> {
   if (node === undefined) {
-    const own = await (await cli.localClient()).request('GET /node/lending');
-    return await cli.showOne(lendingView, own);
+    const local = await (await cli.localClient()).request('GET /node/lending');
+    return await cli.showOne(lendingView, local);
   }
   const { name, lending } = await cli.request('GET /nodes/:id', { id: node });
   if (lending !== null) return await cli.showOne(lendingView, lending);
-  throw new MusterError('UNAVAILABLE', `${name} has not said how it is lent`, {
-    suggestion: 'was it ever connected? see: muster nodes show',
+  throw new MusterError('UNAVAILABLE', `${name} has not reported its lending state`, {
+    suggestion: 'it may never have connected; see: muster nodes show',
   });
 }
 
-export async function lendOn(cli: Cli, _: Arguments, { node }: OfNode): Promise<void> {
-  await change(cli, { is_on: true }, node);
+export async function lendOn(cli: Cli, _: Arguments, { node }: NodeFlag): Promise<void> {
+  await changeLending(cli, { is_on: true }, node);
 }
 
 export async function lendOff(
   cli: Cli,
   _: Arguments,
-  { for: forMs, node }: OfNode & { readonly for?: number },
+  { for: forMs, node }: NodeFlag & { readonly for?: number },
 ): Promise<void> {
-  await change(cli, { is_on: false, ...(forMs !== undefined && { off_for_ms: forMs }) }, node);
+  await changeLending(
+    cli,
+    { is_on: false, ...(forMs !== undefined && { off_for_ms: forMs }) },
+    node,
+  );
 }
 
-/** What commander made of the flags. */
-interface RuleFlags extends OfNode {
+/** Parsed flags of `lend set`. */
+interface RuleFlags extends NodeFlag {
   readonly hours?: string;
   readonly idle?: number | 'off';
   readonly mains?: 'on' | 'off';
@@ -52,7 +57,7 @@ interface RuleFlags extends OfNode {
 
 export async function setLending(cli: Cli, _: Arguments, flags: RuleFlags): Promise<void> {
   const { hours, idle, mains, battery, temperature, cpus, memory, whenClosed, admins } = flags;
-  const wanted: LendingChange = {
+  const update: LendingChange = {
     ...(hours !== undefined && { hours: hours === 'always' ? null : hours }),
     ...(idle !== undefined && { idle_ms: numberOf(idle) }),
     ...(mains !== undefined && { mains_only: mains === 'on' }),
@@ -63,15 +68,15 @@ export async function setLending(cli: Cli, _: Arguments, flags: RuleFlags): Prom
     ...(whenClosed !== undefined && { when_closed: whenClosed }),
     ...(admins !== undefined && { admins: admins === 'on' }),
   };
-  if (Object.keys(wanted).length === 0) {
-    throw new MusterError('INVALID_ARGUMENT', 'say what to change of the rules', {
-      suggestion: "e.g. muster lend set --hours '19:00-07:00'; all flags: muster lend set --help",
+  if (Object.keys(update).length === 0) {
+    throw new MusterError('INVALID_ARGUMENT', 'no lending rule specified', {
+      suggestion: "for example: muster lend set --hours '19:00-07:00'; see: muster lend set --help",
     });
   }
-  await change(cli, wanted, flags.node);
+  await changeLending(cli, update, flags.node);
 }
 
-/** The word beside the numbers says that there is no such rule. */
+/** Converts the keywords `off` and `all` to null, which removes the rule. */
 function numberOf(value: number | string): number | null {
   return typeof value === 'number' ? value : null;
 }
@@ -80,8 +85,8 @@ export async function share(cli: Cli, [directory]: Arguments): Promise<void> {
   const client = await cli.localClient();
   const { directories: before = [] } = (await client.request('GET /node/lending')).rules;
   if (directory === undefined) return await showDirectories(cli, before);
-  const wanted = [...before, resolve(directory)];
-  const { rules } = await client.request('POST /node/lending', { directories: wanted });
+  const update = [...before, resolve(directory)];
+  const { rules } = await client.request('POST /node/lending', { directories: update });
   await showDirectories(cli, rules.directories ?? []);
 }
 
@@ -90,8 +95,8 @@ export async function unshare(cli: Cli, [directory = '']: Arguments): Promise<vo
   const { directories: before = [] } = (await client.request('GET /node/lending')).rules;
   const path = resolve(directory);
   if (!before.includes(path)) {
-    throw new MusterError('NOT_FOUND', `the folder ${path} is not shared`, {
-      details: `shared are: ${before.join(', ') || 'none'}`,
+    throw new MusterError('NOT_FOUND', `the directory ${path} is not shared`, {
+      details: `shared directories: ${before.join(', ') || 'none'}`,
     });
   }
   const directories = before.filter((one) => one !== path);
@@ -100,42 +105,46 @@ export async function unshare(cli: Cli, [directory = '']: Arguments): Promise<vo
 }
 
 async function showDirectories(cli: Cli, directories: readonly string[]): Promise<void> {
-  const view = { id: (path: string) => path, columns: [{ key: 'directory', value: String }] };
+  const view = {
+    id: (path: string) => path,
+    columns: [{ key: 'directory', value: String }],
+  };
   await cli.showList(
     view,
     directories,
-    'no folder is shared; share one: muster shares create /mnt/models',
+    'no shared directories; share one with: muster shares create /mnt/models',
   );
 }
 
-async function change(cli: Cli, wanted: LendingChange, node?: string): Promise<void> {
+async function changeLending(cli: Cli, update: LendingChange, node?: string): Promise<void> {
   if (node === undefined) {
-    const own = await (await cli.localClient()).request('POST /node/lending', wanted);
-    return await cli.showOne(lendingView, own);
+    const local = await (await cli.localClient()).request('POST /node/lending', update);
+    return await cli.showOne(lendingView, local);
   }
   await cli.showOne(
     lendingView,
-    await cli.request('POST /nodes/:id/lending', { id: node, ...wanted }),
+    await cli.request('POST /nodes/:id/lending', { id: node, ...update }),
   );
 }
 
 type Rules = LendingView['rules'];
 const onOff = (value: boolean) => (value ? 'on' : 'off');
 
-/** The rules of an owner, in the words of the flags that set them. */
+/** Columns for the lending rules, named after the flags that set them. */
 const ruleColumns = columnsOf<Rules>({
   hours: { none: 'always' },
   idle_ms: {
     title: 'idle',
-    as: (ms) => `when nobody used it for ${formatDuration(ms)}`,
+    as: (ms) => `after ${formatDuration(ms)} of inactivity`,
     none: 'off',
   },
   mains_only: { title: 'mains', as: onOff },
-  battery_min: { title: 'battery', as: (least) => `at least ${least} %`, none: 'off' },
-  temperature_max: { title: 'temperature', as: (most) => `at most ${most} °C`, none: 'off' },
+  battery_min: { title: 'battery', as: (min) => `at least ${min} %`, none: 'off' },
+  temperature_max: { title: 'temperature', as: (max) => `at most ${max} °C`, none: 'off' },
   when_closed: {},
   admins: { as: onOff },
   directories: {
+    title: 'shares',
     value: ({ directories }) => directories?.join(' ') ?? '',
     text: ({ directories }) => directories?.join(', ') || 'none',
   },
@@ -145,7 +154,7 @@ const lendingView: View<LendingView> = {
   id: ({ is_open: isOpen }) => onOff(isOpen),
   columns: columnsOf<LendingView>({
     is_open: {
-      title: 'lent',
+      title: 'lending',
       text: lentText,
       tone: ({ is_open: isOpen }) => (isOpen ? 'ok' : 'warning'),
     },

@@ -1,3 +1,4 @@
+/** Command definitions for lending rules and shared directories. */
 import {
   group,
   type LeafOptions,
@@ -12,39 +13,39 @@ import { parseSize } from '../../../lib/size.ts';
 import { closingWays } from '../model/rules.ts';
 
 const onOff = ['on', 'off'];
-const nodeFlag = ['--node <node>', 'another machine, whose owner lets admins do this'] as const;
+const nodeFlag = ['--node <node>', 'apply to another node, if its owner allows admins to'] as const;
 
-/** `muster lend`: when and how much of this machine tasks may have. */
+/** Defines `lend` and `shares`. */
 export function define(program: MusterCommand, run: Run): void {
-  const lend = group(program, 'lend', 'when, and how much of this machine, tasks may have');
+  const lend = group(program, 'lend', 'control when and how much of this machine tasks may use');
   const actions = () => import('./actions.ts');
 
   leaf(
     lend,
     'show',
-    'show how this machine is lent',
+    'show the lending state and rules',
     [
-      ['muster lend', 'now, by which rules, and when that changes'],
-      ['muster lend show --node nas', 'another one'],
+      ['muster lend', 'current state, rules and next change'],
+      ['muster lend show --node nas', 'for another node'],
     ],
     { isDefault: true },
   )
-    .option('--node <node>', 'another machine')
+    .option('--node <node>', 'show another node')
     .action(run(async () => (await actions()).showLending));
 
-  leaf(lend, 'off', 'take no new tasks from now on', [
-    ['muster lend off', 'until: muster lend on'],
-    ['muster lend off --for 2h', 'and then as before'],
+  leaf(lend, 'off', 'stop accepting new tasks on this machine', [
+    ['muster lend off', 'undo with: muster lend on'],
+    ['muster lend off --for 2h', 'resume automatically after two hours'],
   ])
-    .duration('--for <duration>', 'lend it again after so long', {
+    .duration('--for <duration>', 'resume lending after this time', {
       minMs: 60_000,
       maxMs: limits.timeoutMsMax,
     })
     .option(...nodeFlag)
     .action(run(async () => (await actions()).lendOff));
 
-  leaf(lend, 'on', 'lend this machine again, when its other rules allow it', [
-    ['muster lend on', 'ends: muster lend off'],
+  leaf(lend, 'on', 'resume lending, subject to the lending rules', [
+    ['muster lend on', 'undo muster lend off'],
   ])
     .option(...nodeFlag)
     .action(run(async () => (await actions()).lendOn));
@@ -56,7 +57,7 @@ export function define(program: MusterCommand, run: Run): void {
 
 /** `muster shares`, and its hidden shortcuts `share` and `unshare`. */
 function defineShares(program: MusterCommand, run: Run): void {
-  const shares = group(program, 'shares', 'directories on this machine that tasks may mount');
+  const shares = group(program, 'shares', 'manage the directories that tasks may mount');
   const actions = () => import('./actions.ts');
   const defineCreate = (parent: MusterCommand, usage: string, options?: LeafOptions) =>
     leaf(
@@ -87,38 +88,48 @@ function defineShares(program: MusterCommand, run: Run): void {
 }
 
 function defineRules(lend: MusterCommand, run: Run): void {
-  leaf(lend, 'set', 'change the rules; what is not named stays', [
-    ["muster lend set --hours '19:00-07:00'", 'at night only'],
-    ["muster lend set --hours 'mon-fri 19:00-07:00, sat-sun'", 'and at weekends'],
-    ['muster lend set --idle 10m --when-closed return', 'when nobody uses it; tasks go elsewhere'],
-    ['muster lend set --mains on --battery 50', 'a laptop'],
-    ['muster lend set --cpus 2 --memory 4g', 'only a part of it'],
-    ['muster lend set --hours always --idle off --cpus all', 'without these rules'],
+  leaf(lend, 'set', 'change the lending rules; omitted rules are unchanged', [
+    ["muster lend set --hours '19:00-07:00'", 'only at night'],
+    ["muster lend set --hours 'mon-fri 19:00-07:00, sat-sun'", 'weeknights and weekends'],
+    [
+      'muster lend set --idle 10m --when-closed return',
+      'only while idle; otherwise reschedule tasks',
+    ],
+    ['muster lend set --mains on --battery 50', 'for a laptop'],
+    ['muster lend set --cpus 2 --memory 4g', 'lend only part of the machine'],
+    ['muster lend set --hours always --idle off --cpus all', 'remove these rules'],
   ])
-    .option('--hours <times>', 'when, in the time of this machine; or always')
-    .valueOrWord('--idle <duration>', 'when nobody has used it for so long; or off', {
+    .option('--hours <times>', 'lend during these hours (local time), or "always"')
+    .valueOrWord('--idle <duration>', 'lend after this much user inactivity, or "off"', {
       word: 'off',
       parse: parseDuration,
     })
-    .choice('--mains <on|off>', 'not while it runs on its battery', onOff)
-    .valueOrWord('--battery <percent>', 'with at least so much charge; or off', {
+    .choice('--mains <on|off>', 'lend only on mains power', onOff)
+    .valueOrWord('--battery <percent>', 'minimum battery charge, or "off"', {
       word: 'off',
       parse: numeric,
     })
-    .valueOrWord('--temperature <degrees>', 'while its processor has at most so many °C; or off', {
+    .valueOrWord('--temperature <degrees>', 'maximum CPU temperature in °C, or "off"', {
       word: 'off',
       parse: numeric,
     })
-    .valueOrWord('--cpus <n>', 'so many CPUs; or all', { word: 'all', parse: numeric })
-    .valueOrWord('--memory <size>', 'so much memory; or all', { word: 'all', parse: parseSize })
-    .choice('--when-closed <way>', 'of tasks that run: finish, or return', closingWays)
-    .choice('--admins <on|off>', 'may admins of the cluster do this, too?', onOff)
+    .valueOrWord('--cpus <n>', 'number of CPUs to lend, or "all"', { word: 'all', parse: numeric })
+    .valueOrWord('--memory <size>', 'amount of memory to lend, or "all"', {
+      word: 'all',
+      parse: parseSize,
+    })
+    .choice(
+      '--when-closed <policy>',
+      'let running tasks finish, or return them to the queue',
+      closingWays,
+    )
+    .choice('--admins <on|off>', 'allow cluster admins to change these rules', onOff)
     .option(...nodeFlag)
     .action(run(async () => (await import('./actions.ts')).setLending));
 }
 
-/** The door says which numbers make sense. */
+/** Parses a number. The API server validates its range. */
 function numeric(text: string): number {
   if (/^\d{1,9}(\.\d{1,3})?$/.test(text)) return Number(text);
-  throw new MusterError('INVALID_ARGUMENT', `'${text.slice(0, 64)}' is no number`);
+  throw new MusterError('INVALID_ARGUMENT', `'${text.slice(0, 64)}' is not a number`);
 }

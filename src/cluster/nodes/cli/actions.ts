@@ -1,3 +1,4 @@
+/** Handlers for `muster nodes`. */
 import { localRoles, localRoleText } from '../../../accounts/model/roles.ts';
 import { type Cli, listing, showing } from '../../../cli/cli.ts';
 import { confirm, isAttended } from '../../../cli/prompt.ts';
@@ -29,10 +30,10 @@ export async function listNodes(
   const client = await cli.client();
   if (options.watch) return watchNodes(cli, client, options);
   const nodes = await client.all('GET /nodes', { state, role, where });
-  await cli.showList(nodeListView, nodes, 'no such nodes');
+  await cli.showList(nodeListView, nodes, 'no matching nodes');
 }
 
-/** Until the person, or the reader of the output, ends it. */
+/** Reprints the list on every change until interrupted or the output is closed. */
 async function watchNodes(
   cli: Cli,
   client: MusterClient,
@@ -40,23 +41,25 @@ async function watchNodes(
 ): Promise<void> {
   let before = '';
   for await (const { nodes, knownBy } of client.followDevices()) {
-    const wanted = nodes
+    const selected = nodes
       .filter((node) => state === undefined || node.state === state)
       .filter((node) => role === undefined || node.roles.includes(role))
       .toSorted((a, b) => compareNames(a.name, b.name));
-    const shown = cli.format === 'json' ? renderJsonLine(wanted) : shownText(wanted);
+    const shown = cli.format === 'json' ? renderJsonLine(selected) : shownText(selected);
     if (shown === before) continue;
     before = shown;
-    // From the top of the terminal, over what stood there.
+    // Clear the screen and draw from the top.
     if (cli.format === 'table' && cli.out.isTty) await cli.out.write('\x1b[H\x1b[J');
     if (knownBy !== null)
-      await cli.note(`no controller answers: this is what ${printable(knownBy)} knows`);
+      await cli.note(
+        `the controller is unreachable; showing the local view of ${printable(knownBy)}`,
+      );
     if (cli.format === 'json') await cli.out.write(shown);
-    else await cli.showList(nodeListView, wanted, 'no such nodes');
+    else await cli.showList(nodeListView, selected, 'no matching nodes');
   }
 }
 
-/** What of the nodes the list shows: when it is the same, there is nothing new to show. */
+/** Serialises the displayed cells, to detect whether the table has changed. */
 function shownText(nodes: readonly NodeView[]): string {
   const columns = nodeListView.columns;
   return JSON.stringify(
@@ -78,47 +81,49 @@ export async function inviteNode(
   await cli.showOne(joinCodeView, code);
   if (cli.format !== 'table' || cli.quiet) return;
   await cli.note(
-    'paste the command into a shell of the next machine; where there is no Muster yet, the long line',
+    'run COMMAND on the new machine, or INSTALL COMMAND if Muster is not installed there',
   );
 }
 
-/** The request meant: by id or name, or the only one there is. */
-async function findRequest(client: MusterClient, wanted?: string): Promise<JoinRequestView> {
+/** Finds a join request by ID or name, or the only pending one if `selected` is absent. */
+async function findRequest(client: MusterClient, selected?: string): Promise<JoinRequestView> {
   const requests = await client.request('GET /nodes/requests');
-  const found = requests.filter(({ id, name }) => !wanted || id === wanted || name === wanted);
+  const found = requests.filter(
+    ({ id, name }) => !selected || id === selected || name === selected,
+  );
   const [first] = found;
   if (first && found.length === 1) return first;
   const names = found.map(({ id, name }) => `${name} (${id})`).join(', ');
   if (first) {
-    throw new MusterError('CONFLICT', 'several machines ask to be let in', {
+    throw new MusterError('CONFLICT', 'multiple join requests match', {
       details: names,
-      suggestion: 'name one by its id, after comparing the digits',
+      suggestion: 'compare the verification digits, then select a request by ID',
     });
   }
-  throw new MusterError('NOT_FOUND', 'there is no such request', {
-    details: wanted
-      ? `nobody called '${wanted.slice(0, limits.nodeNameLengthMax)}' asks to be let in`
-      : 'nobody asks to be let in',
-    suggestion: 'on the other machine: muster join ADDRESS; then here: muster nodes requests',
+  throw new MusterError('NOT_FOUND', 'join request not found', {
+    details: selected
+      ? `no pending request from '${selected.slice(0, limits.nodeNameLengthMax)}'`
+      : 'there are no pending requests',
+    suggestion: 'run muster join ADDRESS on the new machine, then muster nodes requests here',
   });
 }
 
 export async function approveRequest(
   cli: Cli,
-  [wanted]: Arguments,
+  [selected]: Arguments,
   options: { digits?: string; yes?: boolean; localRole?: LocalRole },
 ): Promise<number> {
   const client = await cli.client();
-  const request = await findRequest(client, wanted);
+  const request = await findRequest(client, selected);
   const digits = options.digits?.replaceAll(/\s/g, '');
   const localRole = options.localRole ?? defaultLocalRole;
   if (digits === undefined && !options.yes) {
-    const who = `${printable(request.name)} at ${printable(request.address)}`;
+    const machine = `${printable(request.name)} at ${printable(request.address)}`;
     const question =
-      `${who} shows the digits ${digitsText(request.digits)}. ` +
-      `People there may then ${localRoleText[localRole]} (--local-role). Let it in?`;
-    // A name that was typed is an answer; that there is only one is none.
-    if (wanted === undefined && !isAttended(cli)) throw unnamed(request);
+      `${machine} should show the verification digits ${digitsText(request.digits)}. ` +
+      `Its local users will be able to ${localRoleText[localRole]} (--local-role). Approve?`;
+    // Without a prompt, require an explicit name: being the only request is not consent.
+    if (selected === undefined && !isAttended(cli)) throw requestNotNamed(request);
     if (!(await confirm(cli, question, true))) return 1;
   }
   const approved = await client.request('POST /nodes/requests/:id/approve', {
@@ -130,16 +135,16 @@ export async function approveRequest(
   return 0;
 }
 
-function unnamed({ id, name, digits }: JoinRequestView): MusterError {
-  return new MusterError('INVALID_ARGUMENT', 'say which machine to let in', {
-    details: `${name} (${id}) asks, and shows the digits ${digitsText(digits)}`,
-    suggestion: `after comparing the digits: muster nodes approve ${name}`,
+function requestNotNamed({ id, name, digits }: JoinRequestView): MusterError {
+  return new MusterError('INVALID_ARGUMENT', 'specify which join request to approve', {
+    details: `${name} (${id}) is waiting, with verification digits ${digitsText(digits)}`,
+    suggestion: `compare the digits, then run: muster nodes approve ${name}`,
   });
 }
 
-export async function denyRequest(cli: Cli, [wanted]: Arguments): Promise<void> {
+export async function denyRequest(cli: Cli, [selected]: Arguments): Promise<void> {
   const client = await cli.client();
-  const request = await findRequest(client, wanted);
+  const request = await findRequest(client, selected);
   await cli.showOne(
     joinRequestView,
     await client.request('POST /nodes/requests/:id/deny', { id: request.id }),
@@ -157,22 +162,22 @@ export async function labelNode(cli: Cli, [name = '', ...labels]: Arguments): Pr
   await showChanged(cli, node);
 }
 
-/** People know the rest of it. */
+/** Shows the updated node as a single table row, or in full for other formats. */
 async function showChanged(cli: Cli, node: NodeView): Promise<void> {
   if (cli.format === 'table') return await cli.showList(nodeListView, [node], '');
   await cli.showOne(nodeView, node);
 }
 
-export async function renameNode(cli: Cli, [former = '', name = '']: Arguments): Promise<void> {
-  const node = await cli.request('POST /nodes/:id/name', { id: former, name });
+export async function renameNode(cli: Cli, [oldName = '', name = '']: Arguments): Promise<void> {
+  const node = await cli.request('POST /nodes/:id/name', { id: oldName, name });
   await cli.showOne(nodeView, node);
 }
 
-export async function setLocalRole(cli: Cli, [name = '', wanted]: Arguments): Promise<void> {
-  const role = localRoles.find((one) => one === wanted);
+export async function setLocalRole(cli: Cli, [name = '', selected]: Arguments): Promise<void> {
+  const role = localRoles.find((one) => one === selected);
   if (role === undefined) {
-    throw new MusterError('INVALID_ARGUMENT', 'there is no such role', {
-      details: `one of ${localRoles.join(', ')}`,
+    throw new MusterError('INVALID_ARGUMENT', 'unknown local role', {
+      details: `expected one of ${localRoles.join(', ')}`,
     });
   }
   const set = await cli.request('POST /nodes/:id/local-role', { id: name, local_role: role });
@@ -185,7 +190,7 @@ export async function removeNode(
   options: { yes?: boolean },
 ): Promise<number> {
   const node = await cli.request('GET /nodes/:id', { id: name });
-  const question = `Put ${printable(node.name)} out of the cluster? It must join again to come back.`;
+  const question = `Remove ${printable(node.name)} from the cluster? It will have to join again to return.`;
   if (!options.yes && !(await confirm(cli, question, true))) return 1;
   await cli.showOne(nodeView, await cli.request('DELETE /nodes/:id', { id: node.id }));
   return 0;
@@ -195,12 +200,12 @@ export const showNode = showing(machineView, (cli, id) => cli.request('GET /node
 export const listRequests = listing(
   joinRequestView,
   (cli) => cli.request('GET /nodes/requests'),
-  'nobody asks to be let in',
+  'no pending join requests',
 );
 
 const localRole = {
-  title: 'people there may',
-  as: (role: LocalRole) => localRoleText[role],
+  title: 'local role',
+  as: (role: LocalRole) => `${role} (local users may ${localRoleText[role]})`,
 } as const;
 
 const joinCodeView = viewOf<JoinCodeView>('code', {
@@ -208,7 +213,7 @@ const joinCodeView = viewOf<JoinCodeView>('code', {
   code: {},
   command: {},
   local_role: localRole,
-  install_command: { title: 'without muster' },
+  install_command: { title: 'install command' },
   expires_at: { title: 'expires', as: fromNow },
 });
 
@@ -225,7 +230,7 @@ const openJoinCodeView = viewOf<ActiveJoinCodeView>('id', {
 export const listInvites = listing(
   openJoinCodeView,
   (cli) => cli.request('GET /join/codes'),
-  'no code lets a machine in; make one with: muster nodes invite',
+  'no active join codes; create one with: muster nodes invite',
 );
 export const endInvite = showing(openJoinCodeView, (cli, id) =>
   cli.request('DELETE /join/codes/:id', { id }),

@@ -1,3 +1,4 @@
+/** Command definitions for managing nodes and enrolment. */
 import { Option } from 'commander';
 import { localRoles } from '../../../accounts/model/roles.ts';
 import { choiceOption, group, leaf, type MusterCommand, type Run } from '../../../cli/command.ts';
@@ -5,124 +6,116 @@ import { limits } from '../../../lib/limits.ts';
 import { defineMetrics } from '../../inventory/cli/commands.ts';
 import { nodeStates } from '../model/liveness.ts';
 
-/** A node that was removed is in no list. */
+/** Removed nodes are never listed. */
 const shownStates = nodeStates.filter((state) => state !== 'removed');
 const newRoleNames = ['worker', 'gateway', 'memory'];
 const roleNames = ['controller', ...newRoleNames];
 
-/** `muster nodes`: the machines of the cluster, who may join and who must leave. */
+/** Defines `nodes`. */
 export function define(program: MusterCommand, run: Run): void {
-  const nodes = group(program, 'nodes', 'the machines of the cluster');
+  const nodes = group(program, 'nodes', 'manage nodes');
   const actions = () => import('./actions.ts');
 
-  leaf(nodes, 'list', 'list the nodes', [
-    ['muster nodes list', 'all of them'],
-    ['muster nodes list --state offline', 'those that are away'],
-    ["muster nodes list --on 'vram>8g os:debian'", 'by what they are and have'],
-    ['muster nodes list --watch', 'as they change; ctrl-c ends it'],
-    ['muster nodes list --format json', 'everything about them, for programs'],
+  leaf(nodes, 'list', 'list nodes', [
+    ['muster nodes list', 'all nodes'],
+    ['muster nodes list --state offline', 'only offline nodes'],
+    ["muster nodes list --on 'vram>8g os:debian'", 'filter by node selector'],
+    ['muster nodes list --watch', 'update on every change until Ctrl-C'],
+    ['muster nodes list --format json', 'all fields, machine-readable'],
   ])
-    .choice('--state <state>', 'only those in this state', shownStates)
-    .choice('--role <role>', 'only those with this role', roleNames)
-    .option('--on <where>', 'only those where a task with this --on may run')
-    .addOption(
-      new Option('-w, --watch', 'show them again whenever something about them changes').conflicts(
-        'on',
-      ),
-    )
+    .choice('--state <state>', 'show only nodes in this state', shownStates)
+    .choice('--role <role>', 'show only nodes with this role', roleNames)
+    .option('--on <selector>', 'show only nodes that match this node selector')
+    .addOption(new Option('-w, --watch', 'update the list whenever a node changes').conflicts('on'))
     .guestAction(run(async () => (await actions()).listNodes));
 
-  leaf(nodes, 'show <node>', 'show everything about a node', [
-    ['muster nodes show nas', 'by name; the id works too'],
+  leaf(nodes, 'show <node>', 'show a node’s details', [
+    ['muster nodes show nas', 'by name or ID'],
   ]).guestAction(run(async () => (await actions()).showNode));
 
   defineMetrics(nodes, run);
 
   defineJoining(nodes, run);
 
-  leaf(nodes, 'drain <node>', 'give a node no new work; what runs there goes on', [
-    ['muster nodes drain laptop', 'before a restart of the machine'],
+  leaf(nodes, 'drain <node>', 'stop scheduling new tasks on a node; running tasks continue', [
+    ['muster nodes drain laptop', 'for example, before a reboot'],
   ]).guestAction(run(async () => (await actions()).setDraining(true)));
 
-  leaf(nodes, 'undrain <node>', 'give a drained node work again', [
-    ['muster nodes undrain laptop', 'the opposite of drain'],
+  leaf(nodes, 'undrain <node>', 'resume scheduling on a drained node', [
+    ['muster nodes undrain laptop', 'undo muster nodes drain'],
   ]).guestAction(run(async () => (await actions()).setDraining(false)));
+
+  leaf(nodes, 'label <node> <labels...>', 'set or remove node labels, for use in node selectors', [
+    ['muster nodes label nas rack=2 ssd=yes', 'then: muster run --on rack=2 -- COMMAND'],
+    ['muster nodes label nas ssd=', 'an empty value removes the label'],
+  ]).guestAction(run(async () => (await actions()).labelNode));
+
+  leaf(nodes, 'rename <node> <name>', 'rename a node', [
+    ['muster nodes rename n2 rig', 'running tasks are not affected'],
+  ]).guestAction(run(async () => (await actions()).renameNode));
 
   leaf(
     nodes,
-    'label <node> <labels...>',
-    'write labels on a node, for tasks and people to find it',
-    [
-      ['muster nodes label nas rack=2 ssd=yes', 'then: muster run --on rack=2 -- COMMAND'],
-      ['muster nodes label nas ssd=', 'takes it off'],
-    ],
-  ).guestAction(run(async () => (await actions()).labelNode));
+    'local-role <node> <role>',
+    'set the role of a node’s local users, with immediate effect',
+    [['muster nodes local-role laptop operator', `one of ${localRoles.join(', ')}`]],
+  ).guestAction(run(async () => (await actions()).setLocalRole));
 
-  leaf(nodes, 'rename <node> <name>', 'call a node something else', [
-    ['muster nodes rename n2 rig', 'everywhere, and for good; what runs there goes on'],
-  ]).guestAction(run(async () => (await actions()).renameNode));
-
-  leaf(nodes, 'local-role <node> <role>', 'change what users on that machine may do, at once', [
-    ['muster nodes local-role laptop operator', `one of ${localRoles.join(', ')}`],
-  ]).guestAction(run(async () => (await actions()).setLocalRole));
-
-  leaf(nodes, 'remove <node>', 'put a node out of the cluster and revoke its certificate', [
-    ['muster nodes remove laptop', 'asks before it does'],
-    ['muster nodes remove laptop --yes', 'does not ask'],
+  leaf(nodes, 'remove <node>', 'remove a node from the cluster and revoke its certificate', [
+    ['muster nodes remove laptop', 'prompt for confirmation'],
+    ['muster nodes remove laptop --yes', 'skip the prompt'],
   ])
-    .option('-y, --yes', 'do not ask')
+    .option('-y, --yes', 'skip the confirmation prompt')
     .guestAction(run(async () => (await actions()).removeNode));
 }
 
 function localRoleOption(): Option {
-  const description = 'what users on that machine may do (default: submitter, for their own tasks)';
+  const description =
+    'role of the node’s local users (default: submitter, who manage their own tasks)';
   return choiceOption('--local-role <role>', description, [...localRoles]);
 }
 
-/** Join codes, and machines that ask to be let in. */
+/** Defines the commands for join codes and join requests. */
 function defineJoining(nodes: MusterCommand, run: Run): void {
   const actions = () => import('./actions.ts');
 
-  leaf(nodes, 'invite', 'make a code that lets one machine join', [
-    ['muster nodes invite', 'prints what to type on the other machine; valid for 10 minutes'],
-    ['muster nodes invite --ttl 1h --role worker', 'longer, for a node that only works'],
-    ['muster nodes invite --quiet', 'the code alone'],
+  leaf(nodes, 'invite', 'create a single-use join code', [
+    ['muster nodes invite', 'print the command for the new machine; valid for 10 minutes'],
+    ['muster nodes invite --ttl 1h --role worker', 'valid for an hour, for a worker-only node'],
+    ['muster nodes invite --quiet', 'print only the code'],
   ])
     .duration('--ttl <duration>', 'how long the code is valid (default: 10m)', {
       minMs: 1000,
       maxMs: limits.joinCodeMsMax,
     })
-    .choices('--role <role>', 'role of the node (default: worker and memory)', newRoleNames)
+    .choices('--role <role>', 'roles of the new node (default: worker and memory)', newRoleNames)
     .addOption(localRoleOption())
     .guestAction(run(async () => (await actions()).inviteNode));
 
-  leaf(nodes, 'invites', 'list the codes that still let a machine join', [
-    ['muster nodes invites', 'without the codes themselves: they are shown once'],
+  leaf(nodes, 'invites', 'list active join codes', [
+    ['muster nodes invites', 'the secret codes are not shown'],
   ]).guestAction(run(async () => (await actions()).listInvites));
 
-  leaf(nodes, 'uninvite <id>', 'end a code before it expires', [
-    ['muster nodes uninvite 0123456789', 'by its id in: muster nodes invites'],
+  leaf(nodes, 'uninvite <id>', 'revoke a join code', [
+    ['muster nodes uninvite 0123456789', 'use the ID from: muster nodes invites'],
   ]).guestAction(run(async () => (await actions()).endInvite));
 
-  leaf(nodes, 'requests', 'list the machines that ask to be let in', [
-    ['muster nodes requests', 'with the six digits that both sides show'],
+  leaf(nodes, 'requests', 'list pending join requests', [
+    ['muster nodes requests', 'includes the six verification digits'],
   ]).guestAction(run(async () => (await actions()).listRequests));
 
-  leaf(nodes, 'approve [request]', 'let a machine in that asks for it', [
-    ['muster nodes approve', 'the only one that asks, after comparing the digits'],
-    ['muster nodes approve laptop', 'by its name or the id of the request'],
-    ['muster nodes approve laptop --digits 123456', 'only if these are the digits it shows'],
-    [
-      'muster nodes approve nas --local-role admin',
-      'whoever sits at it is an admin of the cluster',
-    ],
+  leaf(nodes, 'approve [request]', 'approve a join request', [
+    ['muster nodes approve', 'approve the only request, after comparing the digits'],
+    ['muster nodes approve laptop', 'by node name or request ID'],
+    ['muster nodes approve laptop --digits 123456', 'approve only if the digits match'],
+    ['muster nodes approve nas --local-role admin', 'make its local users cluster admins'],
   ])
     .addOption(localRoleOption())
-    .option('--digits <digits>', 'the six digits that the other machine shows')
-    .option('-y, --yes', 'do not ask')
+    .option('--digits <digits>', 'the six verification digits shown on the joining machine')
+    .option('-y, --yes', 'skip the confirmation prompt')
     .guestAction(run(async () => (await actions()).approveRequest));
 
-  leaf(nodes, 'deny <request>', 'refuse a machine that asks to be let in', [
-    ['muster nodes deny laptop', 'by its name or the id of the request'],
+  leaf(nodes, 'deny <request>', 'deny a join request', [
+    ['muster nodes deny laptop', 'by node name or request ID'],
   ]).guestAction(run(async () => (await actions()).denyRequest));
 }

@@ -1,3 +1,4 @@
+/** Table views for nodes, GPUs and join requests. */
 import type { Tone } from '../../../cli/output.ts';
 import {
   type Column,
@@ -28,16 +29,16 @@ const tones: Readonly<Record<NodeState, Tone>> = {
 
 const stateField = {
   text: stateText,
-  tone: (node: NodeView) => (node.draining || isWithheld(node) ? 'warning' : tones[node.state]),
+  tone: (node: NodeView) => (node.draining || isNotLending(node) ? 'warning' : tones[node.state]),
 };
 
 function stateText(node: NodeView): string {
-  const notes = [node.draining && 'draining', isWithheld(node) && 'not lent'];
+  const notes = [node.draining && 'draining', isNotLending(node) && 'not lending'];
   return [node.state, ...notes].filter((note) => note !== false).join(', ');
 }
 
-/** Its owner does not lend it now; of a node that is away that says nothing. */
-function isWithheld({ state: now, lending }: NodeView): boolean {
+/** Whether the node is online but not lending. The lending state of an offline node is stale. */
+function isNotLending({ state: now, lending }: NodeView): boolean {
   return now === 'online' && lending?.is_open === false;
 }
 
@@ -74,17 +75,18 @@ const nodeFields: Fields<NodeView> = {
   id: {},
   name: { mayShrink: true },
   state: stateField,
-  cause: { title: 'because' },
+  cause: { title: 'reason' },
   draining: { as: yesNo },
   lending: [
     {
       key: 'lent',
+      title: 'lending',
       value: ({ lending }) => lending?.is_open ?? null,
       text: ({ lending }) => (lending === null ? '-' : lentText(lending)),
     },
     {
       key: 'lending_changes_at',
-      title: 'lending changes',
+      title: 'next lending change',
       value: ({ lending }) => lending?.next_change_at ?? null,
       text: ({ lending }) => (lending === null ? '-' : nextChangeText(lending)),
     },
@@ -111,7 +113,7 @@ const nodeFields: Fields<NodeView> = {
   },
   last_seen_at: { as: timeAndAge },
   joined_at: { as: timeAndAge },
-  // What the machine says of itself has more of these: see `machineView`.
+  // `machineView` shows these in more detail, from the node's own report.
   gateway_port: [],
   os: [],
   gpu_count: [],
@@ -137,25 +139,25 @@ export const joinRequestView = viewOf<JoinRequestView>('id', {
   requested_at: [],
 });
 
-/** Six digits as both sides show them: `123 456`. */
+/** Formats the verification digits as both sides show them: `123 456`. */
 export function digitsText(digits: string | null): string {
   return digits === null ? '-' : digits.replace(/^(\d{3})(\d{3})$/, '$1 $2');
 }
 
-/** `until 07:00`, `again at mon 19:00`: when the clock changes how a machine is lent. */
+/** Describes the next scheduled lending change, such as `stops in 2h (…)`. */
 export function nextChangeText(lending: LendingView): string {
   const { next_change_at: next, is_open: isOpen } = lending;
   if (next === null) return '-';
-  return `${isOpen ? 'not any more' : 'lent again'} ${fromNow(next)} (${next})`;
+  return `${isOpen ? 'stops' : 'resumes'} ${fromNow(next)} (${next})`;
 }
 
-/** `yes`, or why not. */
+/** Returns `yes`, or `no` with the reasons. */
 export function lentText({ is_open: isOpen, reasons }: LendingView): string {
   return isOpen ? 'yes' : `no: ${reasons.join('; ')}`;
 }
 
-/** °C from which a GPU slows itself down, or soon will. */
-const hotGpu = 85;
+/** Temperature in °C at which a GPU is at or near thermal throttling. */
+const gpuHotCelsius = 85;
 
 const percent = (value: number): string => `${Math.round(value)} %`;
 
@@ -183,11 +185,11 @@ export const gpuListView: View<GpuView> = {
       mayShrink: true,
     },
     memory_used_bytes: { title: 'memory', text: memoryText, align: 'right' },
-    utilization: { title: 'use', as: percent, align: 'right' },
+    utilization: { title: 'util', as: percent, align: 'right' },
     temperature: {
       title: 'temp',
       as: (degrees) => `${degrees} °C`,
-      tone: ({ temperature = 0 }) => (temperature >= hotGpu ? 'danger' : 'plain'),
+      tone: ({ temperature = 0 }) => (temperature >= gpuHotCelsius ? 'danger' : 'plain'),
       align: 'right',
     },
     power_watts: { title: 'power', as: (watts) => `${Math.round(watts)} W`, align: 'right' },
@@ -211,9 +213,9 @@ export const gpuListView: View<GpuView> = {
 };
 
 function clockText(driftS: number | null): string {
-  const isRight = clockIsRight(driftS);
-  if (driftS === null || isRight === null) return '?';
-  return isRight ? '✓' : `✗ ${driftS.toFixed(1)} s`;
+  const isInSync = clockIsRight(driftS);
+  if (driftS === null || isInSync === null) return '?';
+  return isInSync ? '✓' : `✗ ${driftS.toFixed(1)} s`;
 }
 
 function memoryText({ memory_used_bytes: used, memory_total_bytes: total }: GpuView): string {
@@ -221,7 +223,7 @@ function memoryText({ memory_used_bytes: used, memory_total_bytes: total }: GpuV
   return `${used === undefined ? '?' : formatSize(used)}/${formatSize(total)}`;
 }
 
-/** Whoever reserved it, and the other programs on it. */
+/** Lists the tasks that reserved the GPU, then the other processes that use it. */
 function usersText({ reserved_by: holders, processes = [] }: GpuView): string {
   const tasks = holders.map(({ task_id: id }) => id);
   const others = processes
@@ -254,15 +256,15 @@ function cpuText({ model, sockets, cores, threads }: Machine['cpu']): string {
 }
 
 function diskText({ name, model, size_bytes: size, kind }: Machine['disks'][number]): string {
-  const about = model === undefined ? '' : ` ${model}`;
-  return `${name}${about} ${formatSize(size)} ${kind}`;
+  const modelText = model === undefined ? '' : ` ${model}`;
+  return `${name}${modelText} ${formatSize(size)} ${kind}`;
 }
 
 function interfaceText(nic: Machine['interfaces'][number]): string {
-  const { name, kind, is_up: isUp, speed_mbps: speed, speed_max_mbps: most } = nic;
-  const limit = most !== undefined && speed !== undefined && speed < most;
+  const { name, kind, is_up: isUp, speed_mbps: speed, speed_max_mbps: maxSpeed } = nic;
+  const limit = maxSpeed !== undefined && speed !== undefined && speed < maxSpeed;
   const rate = speed === undefined ? '' : ` ${speedLabel(speed)}`;
-  return `${name} ${kind}${rate}${limit ? ` of ${speedLabel(most)}` : ''}${isUp ? '' : ' down'}`;
+  return `${name} ${kind}${rate}${limit ? ` of ${speedLabel(maxSpeed)}` : ''}${isUp ? '' : ' down'}`;
 }
 
 type Metrics = NodeDetailView['metrics'];
@@ -279,16 +281,16 @@ const liveColumns = columnsOf<Metrics>({
   battery: [{ key: 'power', value: powerText }],
   uptime: { as: (seconds) => formatDuration(seconds * 1000) },
   clock_drift_s: { title: 'clock drift', as: (seconds) => `${seconds} s` },
-  muster: { title: 'Muster itself', value: ownText },
+  muster: { title: 'Muster overhead', value: overheadText },
 });
 
-/** Everything about one node: what is on record, what the machine is, how it is doing. */
+/** Detailed view of a node: its record, hardware profile and current metrics. */
 export const machineView = viewOf<NodeDetailView>('name', {
   ...nodeFields,
   machine: profileColumns,
   metrics: columnsWithin(({ metrics }) => metrics, liveColumns),
   gpus: { value: ({ gpus }) => gpus.map(gpuText).join(', ') },
-  // `muster nodes metrics` has them.
+  // Shown by `muster nodes metrics`.
   loads: [],
 });
 
@@ -298,10 +300,11 @@ function powerText({ battery, mains }: Metrics): string | null {
   return [...source, ...charge].join(', ') || null;
 }
 
-function ownText({ muster }: Metrics): string | null {
+function overheadText({ muster }: Metrics): string | null {
   if (!muster) return null;
   const traffic = muster.network_bytes_per_s;
-  const network = traffic === undefined ? '' : `, about ${formatSize(traffic)}/s of network`;
+  const network =
+    traffic === undefined ? '' : `, about ${formatSize(traffic)}/s of network traffic`;
   return `${muster.cpu_percent} % of a core, ${formatSize(muster.memory_bytes)}${network}`;
 }
 
@@ -309,10 +312,10 @@ function gpuText(gpu: GpuView): string {
   return `${gpu.id}: ${gpu.model} ${memoryText(gpu)} ${gpuStateText(gpu)}`;
 }
 
-/** A clock that is further off counts as wrong: CoreLink's rule. */
+/** Maximum tolerated clock drift in seconds, as in CoreLink. */
 const driftMaxS = 5;
 
-/** Is a clock with this drift right? Null: it is not known. */
+/** Whether the drift is within tolerance, or null if it is unknown. */
 export function clockIsRight(driftS: number | null): boolean | null {
   return driftS === null ? null : Math.abs(driftS) <= driftMaxS;
 }

@@ -1,3 +1,4 @@
+/** Tests `muster nodes list --watch`. */
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { runCli } from '../../../cli/testing/run-cli.ts';
@@ -6,9 +7,9 @@ import { sendError, startTestNode } from '../../../client/testing/fake-node.ts';
 const columns = ['id', 'name', 'state', 'roles', 'cpu_usage'];
 const tables = { nodes: { columns, rows: [['n1', 'nas', 'online', ['worker'], 5]] } };
 const busier = { nodes: { changed: { cpu_usage: { values: [80] } } } };
-const gone = { nodes: { changed: { state: { values: ['offline'] } } } };
+const offline = { nodes: { changed: { state: { values: ['offline'] } } } };
 
-/** A node that streams this once, and then wants no more of us. */
+/** Starts a fake node that streams these events once and rejects the reconnection. */
 async function setup(t: TestContext, snapshot: object, ...updates: readonly object[]) {
   let calls = 0;
   const node = await startTestNode((_, response) => {
@@ -27,8 +28,8 @@ async function setup(t: TestContext, snapshot: object, ...updates: readonly obje
   return node;
 }
 
-test('nodes are listed again when something shown has changed, and only then', async (t) => {
-  const { home, seen } = await setup(t, { at: '', tables }, busier, gone);
+test('the list is reprinted only when a displayed value changes', async (t) => {
+  const { home, seen } = await setup(t, { at: '', tables }, busier, offline);
   const { stdout, code } = await runCli(['nodes', 'list', '--watch'], { home });
   assert.deepEqual(
     stdout.match(/nas +\w+/g)?.map((line) => line.split(/ +/)),
@@ -41,7 +42,7 @@ test('nodes are listed again when something shown has changed, and only then', a
   assert.notEqual(code, 0);
 });
 
-test('as JSON every change is a line with all nodes', async (t) => {
+test('with --format json, every change prints one line with all nodes', async (t) => {
   const { home } = await setup(t, { at: '', tables }, busier);
   const { stdout } = await runCli(['nodes', 'list', '--watch', '--format', 'json'], { home });
   const lines = stdout.trimEnd().split('\n');
@@ -51,8 +52,8 @@ test('as JSON every change is a line with all nodes', async (t) => {
   );
 });
 
-test('it says when a node shows only what it knows itself', async (t) => {
+test('a note is printed when the data is a node’s local view', async (t) => {
   const { home } = await setup(t, { at: '', known_by: 'pi\u001b[2J', tables });
   const { stderr } = await runCli(['nodes', 'list', '--watch'], { home });
-  assert.match(stderr, /no controller answers: this is what pi\\x1b\[2J knows/);
+  assert.match(stderr, /the controller is unreachable; showing the local view of pi\\x1b\[2J/);
 });

@@ -1,3 +1,4 @@
+/** Tests `muster ca` against a real node and real trust stores. */
 import assert from 'node:assert/strict';
 import { execFile, execFileSync, spawnSync } from 'node:child_process';
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
@@ -16,7 +17,7 @@ const isMissing = (program: string): string | false =>
 const noCertutil = isMissing('certutil');
 const noSystem = isRoot
   ? isMissing('update-ca-certificates')
-  : 'only root may change what the system trusts';
+  : 'changing the system trust store requires root';
 let cluster: TestCluster;
 let directory: string;
 let caFile: string;
@@ -32,11 +33,11 @@ after(async () => {
   await rm(directory, { recursive: true });
 });
 
-/** The command line for the test's cluster, as a person whose home is `home`. */
+/** Runs the CLI against the test cluster with HOME set to `home`. */
 const muster = (line: string, home = directory) =>
   runCli(line.split(' '), { home: cluster.home, env: { HOME: home } });
 
-test('the CA is shown with what people compare, and printed as it is', async () => {
+test('ca show prints the subject and fingerprint, or the PEM unchanged', async () => {
   const shown = await muster('ca show');
   assert.equal(shown.code, 0, shown.stderr);
   assert.match(shown.stdout, /Muster CA/);
@@ -47,7 +48,7 @@ test('the CA is shown with what people compare, and printed as it is', async () 
   assert.match(pem, /BEGIN CERTIFICATE/);
 });
 
-test('only the certificate of a CA is taken', async () => {
+test('ca trust accepts only a single CA certificate', async () => {
   const files = {
     'node.pem': cluster.member.membership.certificate_pem,
     'two.pem': `${cluster.caPem}\n${cluster.caPem}`,
@@ -61,10 +62,10 @@ test('only the certificate of a CA is taken', async () => {
   }
   const missing = await muster('ca trust --yes --file /no/such/file');
   assert.equal(missing.code, 2);
-  assert.match(missing.stderr, /--file: the file cannot be read[\s\S]*ENOENT/);
+  assert.match(missing.stderr, /cannot read the --file argument[\s\S]*ENOENT/);
 });
 
-test('nothing is changed where nobody can be asked, unless --yes says so', {
+test('without a terminal, ca trust changes nothing unless --yes is given', {
   skip: noCertutil,
 }, async () => {
   const home = await mkdtemp(join(directory, 'home-'));
@@ -75,7 +76,7 @@ test('nothing is changed where nobody can be asked, unless --yes says so', {
   assert.deepEqual(await namesIn(join(home, '.pki/nssdb')), []);
 });
 
-test('browsers trust the CA for websites only, and no longer when it is removed', {
+test('browsers trust the CA for TLS servers only, until it is removed', {
   skip: noCertutil,
 }, async () => {
   const home = await mkdtemp(join(directory, 'home-'));
@@ -89,8 +90,8 @@ test('browsers trust the CA for websites only, and no longer when it is removed'
   const trust = (...flags: readonly string[]) =>
     inNamespace(home, 'ca', 'trust', '--yes', ...flags);
   const { stderr } = await trust();
-  assert.match(stderr, /Chromium trusts it/);
-  assert.match(stderr, /Firefox trusts it[\s\S]*started again/);
+  assert.match(stderr, /Chromium trusts the CA/);
+  assert.match(stderr, /Firefox trusts the CA[\s\S]*Restart Firefox/);
   for (const store of stores) {
     const [line] = await namesIn(store);
     assert.match(line ?? '', /^muster-[0-9a-f]{16} +C,, *$/);
@@ -102,7 +103,7 @@ test('browsers trust the CA for websites only, and no longer when it is removed'
   for (const store of stores) assert.deepEqual(await namesIn(store), []);
 });
 
-test('the CA is replaced only when somebody says yes', async () => {
+test('ca regen requires confirmation and a valid overlap', async () => {
   const refused = await muster('ca regen');
   assert.equal(refused.code, 2);
   assert.match(refused.stderr, /stays trusted for 30d[\s\S]*--yes/);
@@ -110,13 +111,13 @@ test('the CA is replaced only when somebody says yes', async () => {
   assert.equal(both.code, 2);
   for (const overlap of ['91d', '59m']) {
     const { stderr } = await muster(`ca regen --overlap ${overlap} --yes`);
-    assert.match(stderr, /it takes 1h to 90d/, overlap);
+    assert.match(stderr, /expected 1h to 90d/, overlap);
   }
   const nothing = await muster('ca retire --yes');
   assert.match(nothing.stderr, /only one CA is trusted/);
 });
 
-test('browsers learn a new CA beside the old one, and forget that when it is retired', {
+test('browsers trust both CAs during a rotation, and drop the old one once it is retired', {
   skip: noCertutil,
 }, async () => {
   const home = await mkdtemp(join(directory, 'home-'));
@@ -129,7 +130,7 @@ test('browsers learn a new CA beside the old one, and forget that when it is ret
   const [old] = await names();
   assert.equal((await muster('ca regen --yes --overlap 7d')).code, 0);
   const shown = await muster('ca show');
-  // Seven days less the moment since.
+  // Slightly less than seven days may remain.
   assert.match(shown.stdout, /overlap: [0-9a-f]{16}… also trusted until .* \(in (7d|6d 23h)\)/);
   const both = await names();
   assert.equal(both.length, 2);
@@ -141,7 +142,7 @@ test('browsers learn a new CA beside the old one, and forget that when it is ret
   );
 });
 
-test('the system trusts the CA, and what it has signed, until it is removed', {
+test('the system trusts certificates issued by the CA until it is removed', {
   skip: noSystem,
 }, async () => {
   const leaf = join(directory, 'leaf.pem');
@@ -158,7 +159,7 @@ test('the system trusts the CA, and what it has signed, until it is removed', {
   ].join('\n');
   const { stdout, stderr } = await run(
     'unshare',
-    ['--mount', 'sh', '-c', `${ownStores()}\n${script}\ntrue`],
+    ['--mount', 'sh', '-c', `${privateStoreScript()}\n${script}\ntrue`],
     {
       env: cliEnvironment({ home: cluster.home, env: { HOME: directory } }),
     },
@@ -169,10 +170,10 @@ test('the system trusts the CA, and what it has signed, until it is removed', {
 });
 
 /**
- * Whatever changes the system's certificates changes others of its own. They are few: the system's program
- * takes a while for each.
+ * Shell script that mounts a private system trust store, so that the real one is not changed. It
+ * keeps only one certificate, because update-ca-certificates is slow per certificate.
  */
-const ownStores = () =>
+const privateStoreScript = () =>
   [
     'set -e',
     `scratch=$(mktemp -d -p ${directory})`,
@@ -185,22 +186,22 @@ const ownStores = () =>
     'set +e',
   ].join('\n');
 
-/** As root the command would change the system's certificates: those of a namespace, then. */
+/** Runs the CLI, in a mount namespace when root, to protect the real system trust store. */
 async function inNamespace(home: string, ...args: readonly string[]) {
   const env = cliEnvironment({ home: cluster.home, env: { HOME: home } });
   const command = [...musterProgram, ...args];
   if (!isRoot) return await run(command[0] ?? '', command.slice(1), { env });
-  const script = `${ownStores()}\nexec "$@"`;
+  const script = `${privateStoreScript()}\nexec "$@"`;
   return await run('unshare', ['--mount', 'sh', '-c', script, 'sh', ...command], { env });
 }
 
-/** An empty store, as a browser makes it. */
+/** Creates an empty NSS database, as a browser would. */
 async function newStore(store: string): Promise<void> {
   await mkdir(store, { recursive: true });
   execFileSync('certutil', ['-N', '--empty-password', '-d', `sql:${store}`]);
 }
 
-/** The certificates in a store, with what they are trusted for. */
+/** Lists Muster's certificates in an NSS database, with their trust flags. */
 async function namesIn(store: string): Promise<readonly string[]> {
   const { stdout } = await run('certutil', ['-L', '-d', `sql:${store}`]);
   return stdout.split('\n').filter((line) => line.startsWith('muster-'));

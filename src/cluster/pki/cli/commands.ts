@@ -1,34 +1,27 @@
+/** Command definitions for the cluster's certificate authority. */
 import { durationOption, group, leaf, type MusterCommand, type Run } from '../../../cli/command.ts';
 import { caOverlapMsMax, caOverlapMsMin } from '../model/ca-rotation.ts';
 
 const fileFlag = '--file <file>';
-const fileAbout = 'a PEM file instead of the CA of the node here; - for stdin';
+const fileDescription = 'use this PEM file instead of the cluster’s CA; - reads stdin';
 
-/** The cluster's certificate authority: `ca`. */
+/** Defines `ca`. */
 export function define(program: MusterCommand, run: Run): void {
   const actions = () => import('./actions.ts');
-  const ca = group(program, 'ca', 'the certificate authority of the cluster');
+  const ca = group(program, 'ca', 'manage the cluster’s certificate authority (CA)');
 
-  leaf(
-    ca,
-    'show',
-    'show the CA: name, fingerprint, what trusts it, and how it stands with replacing it',
-    [
-      ['muster ca show', 'to compare the fingerprint'],
-      ['muster ca show --pem > ca.pem', 'the certificate itself, which is no secret'],
-    ],
-  )
+  leaf(ca, 'show', 'show the CA’s subject, fingerprint, trust stores and rotation status', [
+    ['muster ca show', 'check the fingerprint'],
+    ['muster ca show --pem > ca.pem', 'export the public certificate'],
+  ])
     .option('--pem', 'print only the certificate')
-    .option(fileFlag, fileAbout)
+    .option(fileFlag, fileDescription)
     .action(run(async () => (await actions()).showAuthority));
 
-  leaf(ca, 'regen', 'replace the CA while the cluster runs; asks first', [
-    [
-      'muster ca regen',
-      'nothing stops, and who knows only the old CA has 30 days to learn the new one',
-    ],
-    ['muster ca regen --overlap 7d', 'less time'],
-    ['muster ca regen --compromised', 'its key was stolen: the old CA counts for nothing any more'],
+  leaf(ca, 'regen', 'rotate the CA without downtime', [
+    ['muster ca regen', 'the old CA stays trusted for 30 days'],
+    ['muster ca regen --overlap 7d', 'a shorter overlap'],
+    ['muster ca regen --compromised', 'distrust the old CA immediately'],
   ])
     .addOption(
       durationOption('--overlap <duration>', 'how long the old CA stays trusted (default: 30d)', {
@@ -36,23 +29,23 @@ export function define(program: MusterCommand, run: Run): void {
         maxMs: caOverlapMsMax,
       }).conflicts('compromised'),
     )
-    .option('--compromised', 'the key was stolen: nodes that are away have to join again')
-    .option('--yes', 'do not ask')
+    .option('--compromised', 'the CA key was compromised; offline nodes must join again')
+    .option('--yes', 'skip the confirmation prompt')
     .action(run(async () => (await actions()).replaceAuthority));
 
-  leaf(ca, 'retire', 'trust the old CA no longer, before its time is over; asks first', [
-    ['muster ca retire', 'once `muster ca show` has nothing left to do'],
+  leaf(ca, 'retire', 'stop trusting the old CA before the overlap ends', [
+    ['muster ca retire', 'once `muster ca show` lists no next steps'],
   ])
-    .option('--yes', 'do not ask')
+    .option('--yes', 'skip the confirmation prompt')
     .action(run(async () => (await actions()).retireAuthorities));
 
-  leaf(ca, 'trust', 'let browsers and programs of this machine trust the CA; asks first', [
-    ['sudo muster ca trust', 'the whole machine'],
-    ['muster ca trust', 'Firefox and Chromium of this user'],
-    ['muster ca trust --remove', 'undo it'],
+  leaf(ca, 'trust', 'add the CA to this machine’s system and browser trust stores', [
+    ['sudo muster ca trust', 'the system trust store'],
+    ['muster ca trust', 'your Firefox and Chromium profiles'],
+    ['muster ca trust --remove', 'remove the CA again'],
   ])
-    .option('--remove', 'trust it no longer')
-    .option(fileFlag, fileAbout)
-    .option('--yes', 'do not ask')
+    .option('--remove', 'remove the CA from the trust stores')
+    .option(fileFlag, fileDescription)
+    .option('--yes', 'skip the confirmation prompt')
     .action(run(async () => (await actions()).trustAuthority));
 }

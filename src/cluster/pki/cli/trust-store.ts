@@ -1,3 +1,4 @@
+/** Adds and removes a CA certificate in the system trust store and in browsers' NSS databases. */
 import { execFile } from 'node:child_process';
 import type { X509Certificate } from 'node:crypto';
 import { mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
@@ -9,65 +10,71 @@ import { parseCertificates } from '../../../client/trust.ts';
 import { MusterError, succeeds } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
 
-/** What it takes to find a CA in a store. */
+/** The fields that identify a CA in a trust store. */
 type StoredAuthority = Pick<AuthorityCertificate, 'storeName'> &
   Partial<Pick<AuthorityCertificate, 'pem'>>;
 
-/** A store of certificates that programs of this machine trust. */
+/** A store of trusted CA certificates on this machine. */
 export interface TrustStore {
-  /** For people: `the system`, `Firefox`. */
+  /** Display name, such as `the system` or `Firefox`. */
   readonly name: string;
-  /** The folder that is changed. */
+  /** The store's directory. */
   readonly place: string;
-  /** Only root may change it. */
+  /** Whether changing the store requires root. */
   readonly needsRoot: boolean;
-  /** With the certificate: exactly this one. */
+  /**
+   * Whether the store contains the CA. If `pem` is given, the system store also compares the
+   * content.
+   */
   has(authority: StoredAuthority): Promise<boolean>;
-  /** Both reject with INTERNAL, with what the tool of the store said, or as files do. */
+  /** `add` and `remove` reject with a file system error, or with INTERNAL and the tool's stderr. */
   add(authority: AuthorityCertificate): Promise<void>;
   remove(authority: StoredAuthority): Promise<void>;
 }
 
 const run = promisify(execFile);
 const timeoutMs = 120_000;
-const saidLengthMax = 500;
+const stderrLengthMax = 500;
 
-/** Runs a tool of a store to its end. Rejects with INTERNAL. */
+/** Runs a trust store tool and returns its stdout. Rejects with INTERNAL. */
 async function runTool(program: string, args: readonly string[]): Promise<string> {
   try {
     return (await run(program, args, { timeout: timeoutMs, env: toolEnvironment() })).stdout;
   } catch (error) {
-    const said = error instanceof Error && 'stderr' in error ? String(error.stderr) : '';
-    throw new MusterError('INTERNAL', `${program} has failed`, {
-      details: printable(said.trim().slice(-saidLengthMax) || String(error)),
-      suggestion: 'run it by hand to see more',
+    const stderr = error instanceof Error && 'stderr' in error ? String(error.stderr) : '';
+    throw new MusterError('INTERNAL', `${program} failed`, {
+      details: printable(stderr.trim().slice(-stderrLengthMax) || String(error)),
+      suggestion: 'run it manually to see its full output',
       cause: error,
     });
   }
 }
 
-/** They stand in folders that are not on everybody's PATH. */
+/** The tools are in sbin directories, which are not on every user's PATH. */
 function toolEnvironment(): Record<string, string> {
   const { PATH = '', HOME = '' } = process.env;
   return { PATH: `${PATH}:/usr/sbin:/sbin`, HOME, LC_ALL: 'C' };
 }
 
 interface Layout {
-  /** Where administrators put certificates to trust. */
+  /** Directory for locally added CA certificates. */
   readonly directory: string;
   readonly extension: string;
-  /** What then makes all programs see them. */
+  /** Commands that rebuild the system bundle after a change. */
   readonly add: readonly [program: string, ...args: readonly string[]];
   readonly remove: readonly [program: string, ...args: readonly string[]];
 }
 
-/** Debian, Ubuntu and Alpine; Fedora and its kin; Arch; openSUSE. The first whose folder is there counts. */
+/**
+ * In order: Debian, Ubuntu and Alpine; Fedora and RHEL; Arch; openSUSE. The first that exists is
+ * used.
+ */
 const layouts: readonly Layout[] = [
   {
     directory: '/usr/local/share/ca-certificates',
     extension: 'crt',
     add: ['update-ca-certificates'],
-    // Without it the links to a file that is gone stay.
+    // Without `--fresh`, symlinks to the removed file remain.
     remove: ['update-ca-certificates', '--fresh'],
   },
   {
@@ -92,7 +99,7 @@ const layouts: readonly Layout[] = [
 
 const publicFileMode = 0o644;
 
-/** The store of this system, if it is one of the known kinds. */
+/** Returns the system trust store, or undefined on an unknown distribution. */
 export async function findSystemStore(): Promise<TrustStore | undefined> {
   for (const layout of layouts) {
     const found = await stat(layout.directory).catch(() => undefined);
@@ -125,8 +132,8 @@ function systemStore({ directory, extension, add, remove }: Layout): TrustStore 
 }
 
 /**
- * Below a home. Chromium since 146 and Firefox since 147 have them in the XDG folders, unless the older
- * ones are there.
+ * Paths relative to the user's home. Chromium 146+ and Firefox 147+ use the XDG directories
+ * instead, unless these older ones exist.
  */
 const chromiumDirectories = [
   '.pki/nssdb',
@@ -139,16 +146,16 @@ const firefoxDirectories = [
   '.var/app/org.mozilla.firefox/.mozilla/firefox',
   '.var/app/org.mozilla.firefox/config/mozilla/firefox',
 ];
-/** The file of such a store, in the form of the last fifteen years. */
+/** The certificate database in NSS's SQLite format. */
 const storeFile = 'cert9.db';
 const profilesMax = 32;
 
-/** The stores of Firefox and Chromium that are there: both have NSS's, and do not ask the system. */
+/** Finds the NSS databases of Firefox and Chromium, which do not use the system trust store. */
 export async function findBrowserStores(env: Environment): Promise<readonly TrustStore[]> {
   const home = env['HOME'] || homedir();
   const data = env['XDG_DATA_HOME'] || '.local/share';
   const config = env['XDG_CONFIG_HOME'] || '.config';
-  // An absolute path stays as it is.
+  // `resolve` leaves an absolute path unchanged.
   const inHome = (directory: string) => resolve(home, directory);
   const chromium = [...chromiumDirectories, join(data, 'pki/nssdb')].map(inHome);
   const firefox = [...firefoxDirectories, join(config, 'mozilla/firefox')].map(inHome);
@@ -165,9 +172,9 @@ export async function findBrowserStores(env: Environment): Promise<readonly Trus
   return stores.flat();
 }
 
-/** Without it the stores of browsers cannot be changed. */
+/** Whether certutil, which is needed to change NSS databases, is installed. */
 export async function hasCertutil(): Promise<boolean> {
-  // To show its help counts as a failure, too, but not as this one.
+  // `certutil -H` exits with a non-zero code too, so only ENOENT means that it is missing.
   return await runTool('certutil', ['-H']).then(
     () => true,
     (error: unknown) => !String(error instanceof Error && error.cause).includes('ENOENT'),
@@ -188,7 +195,7 @@ function nssStore(name: string, directory: string): TrustStore {
       try {
         const file = join(scratch, 'ca.pem');
         await writeFile(file, pem);
-        // C: a CA that is trusted for servers, and for nothing else.
+        // `C,,` trusts the CA for TLS servers only.
         await call('-A', '-t', 'C,,', '-n', storeName, '-i', file);
       } finally {
         await rm(scratch, { recursive: true });
@@ -208,29 +215,30 @@ async function isStore(directory: string): Promise<boolean> {
   return file?.isFile() === true;
 }
 
-/** The certificate of a cluster's CA, as people and stores of certificates know it. */
+/** A parsed cluster CA certificate. */
 export interface AuthorityCertificate {
   readonly pem: string;
-  /** Its common name, e.g. `Muster CA home`. Made elsewhere: show it with `printable`. */
+  /** Common name, e.g. `Muster CA home`. Untrusted input: display it with `printable`. */
   readonly subject: string;
-  /** SHA-256 of its DER, lower-case hex. */
+  /** SHA-256 of the DER encoding, in lower-case hex. */
   readonly fingerprint: string;
   readonly validFrom: Date;
   readonly validTo: Date;
-  /** In stores: made of the fingerprint alone, never of what somebody else wrote. */
+  /** Name in trust stores. Derived only from the fingerprint, never from untrusted text. */
   readonly storeName: string;
 }
 
 /**
- * @param where the text comes from, for people
- * @throws INVALID_CONFIG (no certificate), INVALID_ARGUMENT (not that of one CA)
+ * Parses a PEM text that must contain exactly one self-signed CA certificate.
+ * @param where The source of the text, for error messages.
+ * @throws INVALID_CONFIG if there is no certificate; INVALID_ARGUMENT if it is not a single CA.
  */
 export function readAuthority(pem: string, where: string): AuthorityCertificate {
   const [certificate, ...others] = parseCertificates(pem, where);
   if (certificate === undefined || others.length > 0 || !isAuthority(certificate)) {
-    throw new MusterError('INVALID_ARGUMENT', 'this is not the certificate of one CA', {
+    throw new MusterError('INVALID_ARGUMENT', 'expected exactly one CA certificate', {
       details: where,
-      suggestion: 'give the file that a node serves at /ca.pem',
+      suggestion: 'use the file that a node serves at /ca.pem',
     });
   }
   const fingerprint = certificate.fingerprint256.replaceAll(':', '').toLowerCase();
@@ -244,7 +252,10 @@ export function readAuthority(pem: string, where: string): AuthorityCertificate 
   };
 }
 
-/** @param fingerprint lower-case hex */
+/**
+ * Returns a CA's name in trust stores.
+ * @param fingerprint Lower-case hex.
+ */
 export function storeNameOf(fingerprint: string): string {
   return `muster-${fingerprint.slice(0, 16)}`;
 }
@@ -253,7 +264,7 @@ function isAuthority(certificate: X509Certificate): boolean {
   return certificate.ca && certificate.checkIssued(certificate);
 }
 
-/** As people compare it: pairs of digits. */
+/** Formats a fingerprint as colon-separated upper-case hex pairs. */
 export function fingerprintText(fingerprint: string): string {
   return (fingerprint.toUpperCase().match(/../g) ?? []).join(':');
 }

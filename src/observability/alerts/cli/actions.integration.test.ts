@@ -1,3 +1,4 @@
+/** Tests `muster alerts` against a fake node, and `muster logs` without one. */
 import assert from 'node:assert/strict';
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -24,7 +25,7 @@ const firing: AlertView = {
   note: 'new fan',
   is_silenced: true,
 };
-const over: AlertView = {
+const resolved: AlertView = {
   ...firing,
   id: '16',
   state: 'resolved',
@@ -32,8 +33,10 @@ const over: AlertView = {
   resolution: 'GPU 0 of rig has 60 °C',
 };
 
-test('alerts alone lists them, what they say cannot reach the terminal, and quiet is ids', async (t) => {
-  const node = await startTestNode((_, response) => sendData(response, [firing, over, over]));
+test('alerts lists by default, escapes control characters, and prints IDs with --quiet', async (t) => {
+  const node = await startTestNode((_, response) =>
+    sendData(response, [firing, resolved, resolved]),
+  );
   t.after(() => node.close());
   const { stdout, code } = await askCli(['alerts', '-n', '1'], { home: node.home });
   assert.equal(code, 0);
@@ -46,11 +49,18 @@ test('alerts alone lists them, what they say cannot reach the terminal, and quie
   assert.equal(quiet.stdout, '17\n');
 });
 
-test('what is asked of a rule, an alert and a silence is sent, and nothing else', async (t) => {
+test('rule, ack and silence commands send only their own fields', async (t) => {
   const node = await startTestNode(({ url }, response) => {
     const name = url.pathname.split('/').at(-1);
     const rule = { name: 'gpu_hot', description: 'x', enabled: true, threshold: 80, unit: '°C' };
-    const silence = { id: 'a', rule: null, node: 'nas', by: 'x', note: null, until: over.since };
+    const silence = {
+      id: 'a',
+      rule: null,
+      node: 'nas',
+      by: 'x',
+      note: null,
+      until: resolved.since,
+    };
     if (name === 'gpu_hot') return sendData(response, { ...rule, hold_ms: 120_000 });
     sendData(response, name === 'silences' ? silence : firing);
   });
@@ -89,16 +99,16 @@ test('what is asked of a rule, an alert and a silence is sent, and nothing else'
   }
 });
 
-test('a trial that a channel did not take ends with 1', async (t) => {
-  const trial = { channel: 'email', target: 'ann@example.org', ok: false, error: 'no post' };
-  const node = await startTestNode((_, response) => sendData(response, [trial]));
+test('alerts test exits with 1 if a channel fails', async (t) => {
+  const result = { channel: 'email', target: 'ann@example.org', ok: false, error: 'no post' };
+  const node = await startTestNode((_, response) => sendData(response, [result]));
   t.after(() => node.close());
   const { stdout, code } = await askCli(['alerts', 'test'], { home: node.home });
   assert.equal(code, 1);
   assert.match(stdout, /email +ann@example\.org +no +no post/);
 });
 
-test('the log of a daemon that is down is read from its file, the rest of a command line is checked', async (t) => {
+test('logs reads a stopped daemon’s log file and rejects invalid flag combinations', async (t) => {
   const home = await mkdtemp(join(tmpdir(), 'cli-logs-'));
   t.after(() => rm(home, { recursive: true }));
   const absent = await askCli(['logs'], { home });
@@ -113,7 +123,7 @@ test('the log of a daemon that is down is read from its file, the rest of a comm
     stdout,
     '2026-01-01T00:00:01.000Z  warn   m1\\x1b  node=a\n2026-01-01T00:00:02.000Z  error  m2\\x1b  node=a\n',
   );
-  assert.match(stderr, /no node is running here/);
+  assert.match(stderr, /the local node is not running/);
   for (const args of [
     ['01hf3k', '--level', 'info'],
     ['--attempt', '1'],

@@ -1,3 +1,4 @@
+/** Handlers for `muster alerts`. */
 import { type Cli, listing, showing } from '../../../cli/cli.ts';
 import type { Tone } from '../../../cli/output.ts';
 import { ago, columnsOf, type Fields, fromNow, viewOf, yesNo } from '../../../cli/render/column.ts';
@@ -9,7 +10,8 @@ import type { AlertRuleName } from '../model/rules.ts';
 
 type Arguments = readonly string[];
 
-const noChannels = 'nobody is told: set alerts.webhook, alerts.email_to or alerts.command';
+const noChannels =
+  'no notification channels; set alerts.webhook, alerts.email_to or alerts.command';
 const limitDefault = 20;
 
 export async function listAlerts(
@@ -19,8 +21,8 @@ export async function listAlerts(
 ): Promise<void> {
   const all = await cli.request('GET /alerts');
   const open = all.filter(({ state }) => state === 'firing' || (!firing && state === 'pending'));
-  const over = firing ? [] : all.filter(({ state }) => state === 'resolved').slice(0, limit);
-  await cli.showList(alertListView, [...open, ...over], 'nothing is wrong, nor was');
+  const resolved = firing ? [] : all.filter(({ state }) => state === 'resolved').slice(0, limit);
+  await cli.showList(alertListView, [...open, ...resolved], 'no alerts');
 }
 
 export async function acknowledgeAlert(
@@ -45,15 +47,15 @@ export async function changeRule(
   };
   const isChange = Object.keys(change).length > 0;
   if (isChange === reset || (on && off)) {
-    throw new MusterError('INVALID_ARGUMENT', 'say what to change of the rule', {
-      suggestion: 'with --threshold, --for, --on or --off; or --reset alone',
+    throw new MusterError('INVALID_ARGUMENT', 'missing or conflicting flags for the rule', {
+      suggestion: 'use --threshold, --for, --on or --off, or use --reset on its own',
     });
   }
-  // The node says which there are.
-  const wanted = name as AlertRuleName;
+  // The node validates the rule name.
+  const ruleName = name as AlertRuleName;
   const rule = reset
-    ? await cli.request('DELETE /alerts/rules/:name', { name: wanted })
-    : await cli.request('POST /alerts/rules/:name', { name: wanted, ...change });
+    ? await cli.request('DELETE /alerts/rules/:name', { name: ruleName })
+    : await cli.request('POST /alerts/rules/:name', { name: ruleName, ...change });
   await cli.showOne(alertRuleView, rule);
 }
 
@@ -62,17 +64,19 @@ export async function silence(
   _: Arguments,
   options: { for: number; rule?: AlertRuleName; node?: string; note?: string },
 ): Promise<void> {
-  // The flags of every command are among them.
+  // `options` also contains the global flags, which must not be sent.
   const { for: forMs, node, rule, note } = options;
-  const made = await cli.request('POST /alerts/silences', { for_ms: forMs, node, rule, note });
-  await cli.showOne(silenceView, made);
+  const created = await cli.request('POST /alerts/silences', { for_ms: forMs, node, rule, note });
+  await cli.showOne(silenceView, created);
 }
 
-/** Ends with 1 when a channel did not take the message. */
+/**
+ * Sends a test notification through every channel. Returns 1 if any fails or none is configured.
+ */
 export async function testChannels(cli: Cli): Promise<number> {
-  const trials = await cli.request('POST /alerts/test');
-  await cli.showList(alertTrialView, trials, noChannels);
-  return trials.length > 0 && trials.every(({ ok }) => ok) ? 0 : 1;
+  const results = await cli.request('POST /alerts/test');
+  await cli.showList(alertTrialView, results, noChannels);
+  return results.length > 0 && results.every(({ ok }) => ok) ? 0 : 1;
 }
 
 function alertTone({ state, acknowledged_by: by, is_silenced: isSilenced }: AlertView): Tone {
@@ -87,24 +91,24 @@ function stateText({ state, acknowledged_by: by, is_silenced: isSilenced }: Aler
   return [state, ...marks].join(', ');
 }
 
-const listed = {
+const listFields = {
   id: { align: 'right' },
   state: { text: stateText, tone: alertTone },
   rule: {},
   node: { mayShrink: true },
   since: { as: ago },
-  resolved_at: { title: 'over', as: ago },
-  text: { title: 'what', mayShrink: true },
+  resolved_at: { title: 'resolved', as: ago },
+  text: { title: 'description', mayShrink: true },
 } satisfies Partial<Fields<AlertView>>;
-const alertListView = { id: ({ id }: AlertView) => id, columns: columnsOf<AlertView>(listed) };
+const alertListView = { id: ({ id }: AlertView) => id, columns: columnsOf<AlertView>(listFields) };
 
-/** One alert with all there is to say about it. */
+/** Detailed view of one alert. */
 const alertView = viewOf<AlertView>('id', {
-  ...listed,
+  ...listFields,
   resolution: {},
-  acknowledged_by: { title: 'looked after by' },
+  acknowledged_by: { title: 'acknowledged by' },
   note: {},
-  // Told by the state and by the text.
+  // The state and description columns already convey these.
   is_silenced: [],
   acknowledged_at: [],
   fired_at: [],
@@ -115,12 +119,12 @@ const alertView = viewOf<AlertView>('id', {
 const alertRuleView = viewOf<AlertRuleView>('name', {
   name: {},
   enabled: {
-    title: 'is',
+    title: 'state',
     as: (isOn) => (isOn ? 'on' : 'off'),
     tone: ({ enabled }) => (enabled ? 'ok' : 'off'),
   },
   threshold: {
-    title: 'above',
+    title: 'threshold',
     text: ({ threshold, unit }) => (threshold === null ? '-' : `${threshold} ${unit ?? ''}`),
     align: 'right',
   },
@@ -149,7 +153,7 @@ const silenceView = viewOf<SilenceView>('id', {
 export const listSilences = listing(
   silenceView,
   (cli) => cli.request('GET /alerts/silences'),
-  'nothing is silenced',
+  'no active silences',
 );
 export const endSilence = showing(silenceView, (cli, id) =>
   cli.request('DELETE /alerts/silences/:id', { id }),

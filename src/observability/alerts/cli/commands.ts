@@ -1,3 +1,4 @@
+/** Command definitions for alerts, alert rules, silences and notification channels. */
 import {
   durationOption,
   group,
@@ -9,9 +10,9 @@ import {
 import { limits } from '../../../lib/limits.ts';
 import { alertRuleNames } from '../model/rules.ts';
 
-/** `muster alerts`: what is wrong, who is told, and when. */
+/** Defines `alerts`. */
 export function define(program: MusterCommand, run: Run): void {
-  const alerts = group(program, 'alerts', 'what is wrong in the cluster, and who is told of it');
+  const alerts = group(program, 'alerts', 'manage alerts and notifications');
   defineReading(alerts, run);
   defineRules(alerts, run);
   defineSilences(alerts, run);
@@ -24,36 +25,36 @@ function defineReading(alerts: MusterCommand, run: Run): void {
   leaf(
     alerts,
     'list',
-    'list alerts: what fires, what may soon, what did',
+    'list firing, pending and resolved alerts',
     [
-      ['muster alerts', 'the same, shorter'],
-      ['muster alerts list --firing', 'only what is wrong now'],
-      ['muster alerts list -n 500 --format csv', 'the whole history, for a spreadsheet'],
+      ['muster alerts', 'same as muster alerts list'],
+      ['muster alerts list --firing', 'only firing alerts'],
+      ['muster alerts list -n 500 --format csv', 'export the history for a spreadsheet'],
     ],
     { isDefault: true },
   )
-    .option('--firing', 'only what fires')
-    .number('-n, --limit <n>', 'so many that are over (default: 20)', {
+    .option('--firing', 'show only firing alerts')
+    .number('-n, --limit <n>', 'number of resolved alerts to show (default: 20)', {
       min: 0,
       max: limits.alertsKeptMax,
     })
     .guestAction(run(async () => (await actions()).listAlerts));
 
-  leaf(alerts, 'ack <alert>', 'say that somebody looks after an alert', [
-    ['muster alerts ack 17', 'it is only told when it is over'],
-    ['muster alerts ack 17 --note "new fan on Friday"', 'for the others'],
+  leaf(alerts, 'ack <alert>', 'acknowledge an alert', [
+    ['muster alerts ack 17', 'no more notifications until it resolves'],
+    ['muster alerts ack 17 --note "new fan on Friday"', 'add a note for other users'],
   ])
-    .option('--note <note>', 'what to tell the others')
+    .option('--note <note>', 'note shown with the alert')
     .guestAction(run(async () => (await actions()).acknowledgeAlert));
 }
 
 function defineRules(alerts: MusterCommand, run: Run): void {
   const actions = () => import('./actions.ts');
 
-  const rules = group(alerts, 'rules', 'conditions that raise an alert');
+  const rules = group(alerts, 'rules', 'manage alert rules');
 
-  leaf(rules, 'list', 'list the rules: what is an alert, after how long', [
-    ['muster alerts rules list', 'as they are in force'],
+  leaf(rules, 'list', 'list alert rules with their thresholds and durations', [
+    ['muster alerts rules list', 'the current settings'],
   ]).guestAction(run(async () => (await actions()).listRules));
 
   defineSetRule(rules, run, 'set');
@@ -64,23 +65,23 @@ function defineSetRule(parent: MusterCommand, run: Run, name: string, options?: 
   leaf(
     parent,
     `${name} <rule>`,
-    'change a rule',
+    'change an alert rule',
     [
       [
         'muster alerts rules set gpu_hot --threshold 80 --for 2m',
-        'hotter than 80 °C for two minutes',
+        'fire after two minutes above 80 °C',
       ],
-      ['muster alerts rules set tasks_failed --threshold 0', 'at every task that fails'],
-      ['muster alerts rules set clock_drift --off', 'not at all'],
-      ['muster alerts rules set gpu_hot --reset', 'as it was at first'],
+      ['muster alerts rules set tasks_failed --threshold 0', 'fire on every failed task'],
+      ['muster alerts rules set clock_drift --off', 'disable the rule'],
+      ['muster alerts rules set gpu_hot --reset', 'restore the defaults'],
     ],
     options,
   )
-    .number('--threshold <n>', 'above it is bad', numbers)
-    .duration('--for <duration>', 'bad for this long before it is an alert')
-    .option('--on', 'look at it')
-    .option('--off', 'do not')
-    .option('--reset', 'as it was at first')
+    .number('--threshold <n>', 'fire when the value exceeds this threshold', numbers)
+    .duration('--for <duration>', 'how long the condition must hold before the alert fires')
+    .option('--on', 'enable the rule')
+    .option('--off', 'disable the rule')
+    .option('--reset', 'restore the rule’s defaults')
     .guestAction(run(async () => (await import('./actions.ts')).changeRule));
 }
 
@@ -88,8 +89,8 @@ const numbers = { min: 0, max: 1e9, fractions: true };
 
 function defineSilences(alerts: MusterCommand, run: Run): void {
   const silences = group(alerts, 'silences', 'suppress alert notifications for a period');
-  leaf(silences, 'list', 'list what nobody is told of for now', [
-    ['muster alerts silences list', 'with how long'],
+  leaf(silences, 'list', 'list active silences', [
+    ['muster alerts silences list', 'includes their end times'],
   ]).guestAction(run(async () => (await import('./actions.ts')).listSilences));
   defineCreateSilence(silences, run, 'create');
   defineRemoveSilence(silences, run, 'remove');
@@ -106,17 +107,19 @@ function defineCreateSilence(
   leaf(
     parent,
     name,
-    'tell nobody for a while',
+    'suppress notifications for a period',
     [
-      ['muster alerts silences create --node nas --for 2h', 'while it is repaired'],
+      ['muster alerts silences create --node nas --for 2h', 'during maintenance'],
       ['muster alerts silences create --rule gpu_hot --for 1d --note "heat wave"', 'on all nodes'],
     ],
     options,
   )
-    .addOption(durationOption('--for <duration>', 'for how long, e.g. 2h').makeOptionMandatory())
-    .option('--node <node>', 'only of this node')
-    .choice('--rule <rule>', 'only of this rule', alertRuleNames)
-    .option('--note <note>', 'why')
+    .addOption(
+      durationOption('--for <duration>', 'duration of the silence, e.g. 2h').makeOptionMandatory(),
+    )
+    .option('--node <node>', 'silence only this node’s alerts')
+    .choice('--rule <rule>', 'silence only this rule', alertRuleNames)
+    .option('--note <note>', 'reason for the silence')
     .guestAction(run(async () => (await import('./actions.ts')).silence));
 }
 
@@ -129,8 +132,8 @@ function defineRemoveSilence(
   leaf(
     parent,
     `${name} <silence>`,
-    'end a silence',
-    [['muster alerts silences remove 0a1b2c3d', 'by its id in the list']],
+    'remove a silence',
+    [['muster alerts silences remove 0a1b2c3d', 'use the ID from: muster alerts silences']],
     options,
   ).guestAction(run(async () => (await import('./actions.ts')).endSilence));
 }
@@ -138,11 +141,11 @@ function defineRemoveSilence(
 function defineChannels(alerts: MusterCommand, run: Run): void {
   const actions = () => import('./actions.ts');
 
-  leaf(alerts, 'channels', 'list the ways by which people are told, and how they do', [
-    ['muster alerts channels', 'they are set in muster.toml of the controller'],
+  leaf(alerts, 'channels', 'list notification channels and their delivery status', [
+    ['muster alerts channels', 'configure them in the controller’s muster.toml'],
   ]).guestAction(run(async () => (await actions()).listChannels));
 
-  leaf(alerts, 'test', 'send a trial message through every channel', [
-    ['muster alerts test', 'ends with 1 when one of them does not take it'],
+  leaf(alerts, 'test', 'send a test notification through every channel', [
+    ['muster alerts test', 'exits with 1 if any channel fails'],
   ]).guestAction(run(async () => (await actions()).testChannels));
 }

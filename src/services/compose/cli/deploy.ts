@@ -1,3 +1,4 @@
+/** Handler for `muster deploy -f`, which deploys a Compose file. */
 import { readFile } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
 import type { Cli } from '../../../cli/cli.ts';
@@ -14,8 +15,8 @@ import { projectOf } from './project.ts';
 import { type ComposeFile, readCompose } from './read.ts';
 
 /**
- * `muster deploy -f compose.yaml`: each service once those that it needs are ready.
- * @param names of those that are wanted; none: all that have no profile
+ * Deploys the services in dependency order, waiting for each to become ready.
+ * @param names The services to deploy. If empty, all services without a profile.
  */
 export async function deployCompose(
   cli: Cli,
@@ -25,35 +26,35 @@ export async function deployCompose(
 ): Promise<number> {
   const directory = dirname(resolve(path));
   const text = (await readGiven(path)).toString();
-  const beside = await readFile(resolve(directory, '.env')).catch(() => Buffer.alloc(0));
-  const env = { ...parseVariables(beside, '.env'), ...cli.env };
+  const dotEnv = await readFile(resolve(directory, '.env')).catch(() => Buffer.alloc(0));
+  const env = { ...parseVariables(dotEnv, '.env'), ...cli.env };
   const file = readCompose(text, path, env);
-  const wanted = wantedOf(file, names);
-  // All that can be wrong here, before anything is changed there.
+  const selected = selectServices(file, names);
+  // Validate everything before changing the cluster.
   const project = await projectOf(file.name, directory, env);
   const services = [];
-  for (const service of wanted) {
+  for (const service of selected) {
     const spec = await specOf(cli, service, directory);
     services.push({ name: service.name, spec, ...countOf(service.replicas) });
   }
-  const secrets = await readSecrets(file, wanted, { directory, env });
+  const secrets = await readSecrets(file, selected, { directory, env });
   const client = await cli.client();
   const check = { project, services, secrets: [...secrets.keys()], adopt };
   const { adopt: adopted } = await client.request('POST /services/check-project', check);
   for (const [name, value] of secrets) await client.request('POST /secrets', { name, value });
-  for (const note of wanted.flatMap(loopbackNotes)) await cli.note(note);
+  for (const note of selected.flatMap(loopbackNotes)) await cli.note(note);
   const deployed: ServiceView[] = [];
   const problems: string[] = [];
   for (const planned of services) {
     const { name } = planned;
-    const wish = { ...planned, project, adopt: adopted.includes(name) };
-    const first = await client.request('POST /services', wish);
+    const body = { ...planned, project, adopt: adopted.includes(name) };
+    const first = await client.request('POST /services', body);
     const { service, problem } = detach
       ? { service: first, problem: null }
       : await untilReady(cli, client, first);
     deployed.push(service);
     if (problem !== null) problems.push(`${name}: ${problem}`);
-    // What comes after it may need it.
+    // Later services may depend on this one.
     if (problem !== null) break;
   }
   await cli.showList(serviceListView, deployed, 'no services');
@@ -71,22 +72,25 @@ function loopbackNotes({ name, spec, loopbackPorts }: ComposeService): string[] 
   );
 }
 
-/** In the order of the file, with all that they need. */
-function wantedOf({ services }: ComposeFile, names: readonly string[]): readonly ComposeService[] {
+/** Returns the selected services and their transitive dependencies, in deployment order. */
+function selectServices(
+  { services }: ComposeFile,
+  names: readonly string[],
+): readonly ComposeService[] {
   const unknown = names.find((name) => !services.some((service) => service.name === name));
   if (unknown !== undefined) {
-    throw new MusterError('NOT_FOUND', `the file has no service ${unknown}`, {
-      details: `there are: ${services.map(({ name }) => name).join(', ')}`,
+    throw new MusterError('NOT_FOUND', `service ${unknown} is not defined in the file`, {
+      details: `defined services: ${services.map(({ name }) => name).join(', ')}`,
     });
   }
   const first =
     names.length > 0 ? names : services.filter((it) => !it.isOptional).map((it) => it.name);
-  const wanted = new Set(first);
-  // Each stands behind those that it needs.
+  const selected = new Set(first);
+  // Services follow their dependencies in the list, so one reverse pass is enough.
   for (const { name, needs } of services.toReversed()) {
-    if (wanted.has(name)) for (const need of needs.keys()) wanted.add(need);
+    if (selected.has(name)) for (const need of needs.keys()) selected.add(need);
   }
-  return services.filter(({ name }) => wanted.has(name));
+  return services.filter(({ name }) => selected.has(name));
 }
 
 async function specOf(cli: Cli, service: ComposeService, directory: string): Promise<TaskSpec> {
@@ -104,7 +108,7 @@ async function specOf(cli: Cli, service: ComposeService, directory: string): Pro
   return { ...words, ...spec, env: variables };
 }
 
-/** Those whose values the file says where to find. */
+/** Reads the values of the secrets that have a `file` or `environment` source. */
 async function readSecrets(
   { secrets }: ComposeFile,
   services: readonly ComposeService[],
@@ -120,7 +124,7 @@ async function readSecrets(
     if (value !== undefined) values.set(name, value);
     else if (variable !== undefined) {
       throw new MusterError('INVALID_ARGUMENT', `the secret ${name} has no value`, {
-        details: `there is no variable ${variable} here`,
+        details: `the environment variable ${variable} is not set`,
       });
     }
   }

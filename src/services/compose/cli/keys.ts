@@ -1,3 +1,7 @@
+/**
+ * The supported keys of a Compose service, how each maps to a task spec, and variable
+ * interpolation.
+ */
 import { BlockList, isIP } from 'node:net';
 import type { Environment } from '../../../cli/environment.ts';
 import { splitWords } from '../../../lib/command-text.ts';
@@ -7,52 +11,53 @@ import { parseSize } from '../../../lib/size.ts';
 import type { TaskSpec } from '../../../tasks/model/spec.ts';
 import type { Place } from './read.ts';
 
-/** A service of a Compose file, as far as it was read. */
+/** A Compose service, filled in as its keys are parsed. */
 export interface ComposeService {
   readonly name: string;
   readonly at: Place;
   entrypoint: readonly string[];
   command: readonly string[];
   replicas: number | 'each' | undefined;
-  /** Files with variables. */
+  /** Paths from `env_file`. */
   readonly envFiles: string[];
-  /** Undefined: as it is here. */
+  /** An undefined value is taken from the CLI's environment. */
   readonly env: Record<string, string | undefined>;
-  /** By name, where the file says so. */
+  /** Dependencies by name, each with its position in the file. */
   readonly needs: Map<string, Place>;
-  /** It has a profile: it starts only when it is asked for. */
+  /** The service has a profile, so it is deployed only when named. */
   isOptional: boolean;
   /** Container ports that the file binds to a loopback address, with that address. */
   readonly loopbackPorts: Map<number, string>;
   spec: Omit<TaskSpec, 'command'>;
 }
 
-/** What a key of a service does. */
+/** Definition of one supported service key. */
 interface Key {
-  /** For the documentation. */
+  /** Description for the generated documentation. */
   readonly about: string;
-  /** Absent: it has no meaning here, and does no harm. */
+  /** Absent if the key is accepted but ignored. */
   readonly read?: (at: Place, service: ComposeService) => void;
 }
 
-const none = (why: string): Key => ({ about: `no effect: ${why}` });
+const ignored = (reason: string): Key => ({ about: `ignored:  ${reason}` });
 
-/** Every key that a service may have; any other is refused. */
+/** All supported service keys. Any other key is rejected. */
 export const serviceKeys: Readonly<Record<string, Key>> = {
   image: {
-    about: 'the image that it runs in, where the nodes can run images',
+    about: 'the container image; requires a node that can run images',
     read: (at, { spec }) => void Object.assign(spec, { image: at.text() }),
   },
   command: {
-    about: 'program and arguments, as a list or a line; no shell is involved',
+    about: 'the command and its arguments, as a list or a string; it is not run in a shell',
     read: (at, service) => void (service.command = wordsOf(at)),
   },
   entrypoint: {
-    about: 'stands before `command`, instead of what the image has for that',
+    about: 'overrides the image’s entrypoint and precedes `command`',
     read: (at, service) => void (service.entrypoint = wordsOf(at)),
   },
   environment: {
-    about: 'a list or a map; a name without a value passes on the variable from here',
+    about:
+      'a list or a map; a name without a value is taken from the environment of `muster deploy`',
     read: (at, { env }) => {
       if (at.isMap) {
         for (const one of at.fields()) env[one.key] = one.value === null ? undefined : one.text();
@@ -70,16 +75,17 @@ export const serviceKeys: Readonly<Record<string, Key>> = {
   },
   ports: {
     about:
-      'the port in the container, over TCP; the one of the host does not count, since the service is opened at its own name. A port that is bound to a loopback address (`127.0.0.1:8080:80`, `host_ip: ::1`) is private, as with `expose`',
+      'TCP container ports. The host port is ignored, because the service is reached by its hostname. A port that is bound to a loopback address (`127.0.0.1:8080:80`, `host_ip: ::1`) is private, as with `expose`',
     read: readPorts,
   },
   volumes: {
     about:
-      'named volumes, which only one service may use; folders of the host are refused, and so are nested mounts',
+      'named volumes, each used by one service; bind mounts, read-only volumes and nested mounts are rejected',
     read: readVolumes,
   },
   secrets: {
-    about: 'files below `/run/secrets`; one from a file or a variable is set anew with each deploy',
+    about:
+      'mounted under `/run/secrets`; a secret with a `file` or `environment` source is updated on every deploy',
     read: readSecrets,
   },
   healthcheck: {
@@ -88,45 +94,47 @@ export const serviceKeys: Readonly<Record<string, Key>> = {
   },
   deploy: {
     about:
-      '`replicas`, `mode`, and `cpus` and `memory` of `resources.limits`; how it is updated is always the same',
+      '`replicas`, `mode`, and `cpus` and `memory` in `resources.limits`; update and restart settings are ignored',
     read: readDeploy,
   },
   scale: {
-    about: 'as `deploy.replicas`',
+    about: 'same as `deploy.replicas`',
     read: (at, service) => void (service.replicas = at.number()),
   },
   cpus: {
-    about: 'CPUs reserved, and its limit',
+    about: 'CPU reservation and limit',
     read: (at, { spec }) => void (spec.resources = { ...spec.resources, cpus: at.number() }),
   },
-  mem_limit: { about: 'memory reserved, and its limit', read: readMemory },
+  mem_limit: { about: 'memory reservation and limit', read: readMemory },
   depends_on: {
     about:
-      'these are ready before it starts, and it reaches them by their names, at the first of their `ports`',
+      'dependencies are ready before the service starts, and are reachable by name on their first port',
     read: (at, { needs }) => {
       if (at.isMap) for (const one of at.fields()) needs.set(one.key, one);
       else for (const one of at.items()) needs.set(one.text(), one);
     },
   },
   restart: {
-    about: 'any but `no`: a service always begins again',
+    about: 'any value except `no`, because services are always restarted',
     read: (at) => {
       if (at.text() === 'no' || at.value === false) {
-        at.problem('a service always begins again; what runs once is for: muster run');
+        at.problem(
+          '"no" is not supported: services always restart; for a one-off task, use muster run',
+        );
       }
     },
   },
   stop_grace_period: {
-    about: 'time to end in peace',
+    about: 'grace period between SIGTERM and SIGKILL',
     read: (at, { spec }) => void (spec.grace_ms = durationOf(at)),
   },
   profiles: {
-    about: 'it starts only when it is named: `muster deploy -f compose.yaml NAME`',
+    about: 'the service is deployed only when named: `muster deploy -f compose.yaml NAME`',
     read: (at, service) => void (service.isOptional = at.items().length > 0),
   },
   expose: {
     about:
-      'private ports, which have no gateway route and are reachable only through a link. If a well-known image such as `postgres` lists no port, its usual port is added as a private port',
+      'private ports, which have no gateway route and are reachable only through a link. If a well-known image such as `postgres` lists no port, its default port is added as a private port',
     read: (at, { spec }) => {
       for (const one of at.items()) {
         const number = portOf(one, one.text());
@@ -135,24 +143,24 @@ export const serviceKeys: Readonly<Record<string, Key>> = {
     },
   },
   working_dir: {
-    about: 'where its command begins',
+    about: 'working directory of the command',
     read: (at, { spec }) => void (spec.workdir = at.text()),
   },
-  container_name: none('replicas have the name of the service'),
-  hostname: none('a program sees the name of its machine'),
-  init: none('every program has one'),
-  labels: none('nothing reads them'),
-  logging: none('see `muster services logs`'),
-  networks: none('all services are in one'),
-  pull_policy: none('a node fetches an image that it lacks'),
-  stdin_open: none('a service reads nothing'),
-  tty: none('a service has no terminal'),
+  container_name: ignored('replicas are named after the service'),
+  hostname: ignored('the service sees its node’s hostname'),
+  init: ignored('every container already has an init process'),
+  labels: ignored('Muster does not use container labels'),
+  logging: ignored('use `muster services logs`'),
+  networks: ignored('all services share one network'),
+  pull_policy: ignored('a node pulls an image only if it is missing'),
+  stdin_open: ignored('services have no stdin'),
+  tty: ignored('services have no terminal'),
 };
 
 function wordsOf(at: Place): readonly string[] {
   if (Array.isArray(at.value)) return at.items().map((one) => one.text());
   const words = at.value === null ? [] : splitWords(at.text());
-  if (words === null) at.problem('a quote has no end');
+  if (words === null) at.problem('unterminated quote');
   return words ?? [];
 }
 
@@ -184,12 +192,12 @@ function readPorts(at: Place, { spec, loopbackPorts }: ComposeService): void {
   if (Object.keys(ports).length > 0) spec.ports = { ...ports, ...spec.ports, ...ports };
 }
 
-/** The host address in the short syntax. In `127.0.0.1:80`, the address is in place of the host port. */
+/** Extracts the host address from the short syntax. In `127.0.0.1:80` it replaces the host port. */
 function hostIpOf(text: string): string {
   return text.replace(/(?:^|:)[^:]*$/, '').replace(/(?:^|:)[\d-]*$/, '');
 }
 
-/** Reports an invalid address as a problem, so that a typing error cannot make a port public. */
+/** Reports an invalid address as a problem, so that a typo cannot make a port public. */
 function isLoopback(at: Place, host: string): boolean {
   const address = host.replace(/^\[(.*)\]$/, '$1');
   const family = isIP(address);
@@ -214,11 +222,13 @@ export function withPort(ports: Ports | undefined, number: number, isPrivate: bo
 function portOf(at: Place, text: string): number | undefined {
   const number = Number(/^(?:.*:)?(\d{1,5})(?:\/tcp)?$/.exec(text)?.[1]);
   if (number >= 1 && number <= 65_535) return number;
-  at.problem('one TCP port is needed here, e.g. 8080:80');
+  at.problem('expected a single TCP port, e.g. 8080:80');
   return undefined;
 }
 
-/** Where images of Docker Hub listen: files for Compose need not say it of what only services use. */
+/**
+ * Default ports of common Docker Hub images. Compose files often omit ports that only services use.
+ */
 const knownPorts: Readonly<Record<string, number>> = {
   elasticsearch: 9200,
   influxdb: 8086,
@@ -247,7 +257,7 @@ function readVolumes(at: Place, { spec }: ComposeService): void {
       : one.text();
     const [, name = '', path = ''] = /^([A-Za-z0-9][\w.-]*):(\/[^:]*)(?::rw)?$/.exec(text) ?? [];
     if (name === '' || fields.get('read_only')?.value === true) {
-      one.problem('only a named volume that it may write is possible, e.g. data:/data');
+      one.problem('only writable named volumes (data:/data) are supported, not bind mounts');
     } else spec.volumes[name] = path;
   }
   if (Object.keys(spec.volumes).length === 0) delete spec.volumes;
@@ -283,16 +293,17 @@ function readHealth(at: Place, { spec }: ComposeService): void {
           words.join(' '),
         );
       const [kind = '', ...rest] = words;
-      // Asked by the node, which needs no program in the image for that.
+      // Convert curl and wget checks to an HTTP check by the node, which needs no tool in the
+      // image.
       if (path) health.http = path[1] ?? '/';
       else if (!Array.isArray(one.value)) health.command = ['sh', '-c', kind];
       else if (kind === 'CMD-SHELL') health.command = ['sh', '-c', rest.join(' ')];
       else if (kind === 'CMD' && rest.length > 0) health.command = rest;
-      else if (kind !== 'NONE') one.problem('it begins with CMD, CMD-SHELL or NONE');
+      else if (kind !== 'NONE') one.problem('must start with CMD, CMD-SHELL or NONE');
     } else if (Object.hasOwn(healthFields, one.key)) {
-      // It has just been looked up.
+      // `Object.hasOwn` has just checked the key.
       health[healthFields[one.key as keyof typeof healthFields]] = durationOf(one);
-    } else one.problem('this is not supported');
+    } else one.problem('unsupported key');
   }
   if (Object.keys(health).length > 0) spec.health = health;
 }
@@ -303,7 +314,7 @@ function readDeploy(at: Place, service: ComposeService): void {
     else if (one.key === 'mode') readMode(one, service);
     else if (one.key === 'resources') readResources(one, service);
     else if (!['labels', 'restart_policy', 'update_config', 'rollback_config'].includes(one.key)) {
-      one.problem('this is not supported');
+      one.problem('unsupported key');
     }
   }
 }
@@ -311,19 +322,19 @@ function readDeploy(at: Place, service: ComposeService): void {
 function readMode(at: Place, service: ComposeService): void {
   const mode = at.text();
   if (mode === 'global') service.replicas = 'each';
-  else if (mode !== 'replicated') at.problem('it is replicated or global');
+  else if (mode !== 'replicated') at.problem('expected replicated or global');
 }
 
 function readResources(at: Place, service: ComposeService): void {
   for (const kind of at.fields()) {
-    // What is limited is reserved, too.
+    // Ignore reservations: Muster always reserves the limit.
     if (kind.key === 'reservations' && kind.fields().every(({ key }) => key !== 'devices'))
       continue;
     for (const one of kind.fields()) {
       const key = { cpus: 'cpus', memory: 'mem_limit' }[one.key];
       const read = key !== undefined && kind.key === 'limits' ? serviceKeys[key]?.read : undefined;
       if (read) read(one, service);
-      else one.problem('this is not supported');
+      else one.problem('unsupported key');
     }
   }
 }
@@ -331,17 +342,17 @@ function readResources(at: Place, service: ComposeService): void {
 const reference =
   /\$(?:(\$)|([A-Za-z_]\w*)|\{([A-Za-z_]\w*)(?:(:?[-?+])((?:[^{}]|\{[^{}]*\})*))?\})/g;
 
-/** `$NAME`, `${NAME:-default}`, `${NAME:?why}` and `$$`, as Compose reads them. */
+/** Expands `$NAME`, `${NAME:-default}`, `${NAME:?message}` and `$$` as Docker Compose does. */
 export function interpolate(text: string, env: Environment): string {
   return text.replace(reference, (_, dollar?: string, plain?: string, ...others: string[]) => {
     if (dollar !== undefined) return '$';
-    const [braced = '', how, other = ''] = others;
+    const [braced = '', operator, other = ''] = others;
     const value = env[plain ?? braced];
-    const isThere = how?.startsWith(':') ? Boolean(value) : value !== undefined;
-    if (how?.endsWith('+')) return isThere ? interpolate(other, env) : '';
-    if (isThere) return value ?? '';
-    if (how?.endsWith('-')) return interpolate(other, env);
-    if (how === undefined) return '';
-    throw new MusterError('INVALID_ARGUMENT', `the variable ${braced} is needed: ${other}`);
+    const isSet = operator?.startsWith(':') ? Boolean(value) : value !== undefined;
+    if (operator?.endsWith('+')) return isSet ? interpolate(other, env) : '';
+    if (isSet) return value ?? '';
+    if (operator?.endsWith('-')) return interpolate(other, env);
+    if (operator === undefined) return '';
+    throw new MusterError('INVALID_ARGUMENT', `required variable ${braced} is not set: ${other}`);
   });
 }

@@ -1,3 +1,4 @@
+/** Tests parsing and validation of Compose files. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { MusterError } from '../../../lib/errors.ts';
@@ -6,7 +7,7 @@ import { readCompose } from './read.ts';
 
 const read = (text: string, env = {}) => readCompose(text, 'compose.yaml', env);
 
-/** What is said of each line. */
+/** Returns the problems reported for the file, one per line. */
 function problems(text: string): readonly string[] {
   try {
     read(text);
@@ -42,7 +43,7 @@ secrets:
   key: { external: true }
 `;
 
-test('services come after those that they need, as specs of tasks', () => {
+test('services are converted to task specs in dependency order', () => {
   const { services, secrets } = read(shop);
   const [db, web] = services;
   assert.deepEqual([services.length, db?.name, db?.command], [2, 'db', ['./db', '$HOME']]);
@@ -60,7 +61,7 @@ test('services come after those that they need, as specs of tasks', () => {
   assert.deepEqual(Object.fromEntries(secrets), { password: { file: './password' }, key: {} });
 });
 
-test('who needs a service finds it at the port that it exposes, or is known for', () => {
+test('a dependency is linked on its exposed port or its image’s default port', () => {
   const { services } = read(`
 services:
   blog: { image: wordpress, expose: [9000], ports: [8080:80], depends_on: [db, cache], working_dir: /srv }
@@ -75,7 +76,7 @@ services:
   assert.equal(specs.get('alone')?.ports, undefined);
 });
 
-test('what cannot be done is named with its line, all at once', () => {
+test('all problems are reported together, with line numbers', () => {
   const text = `services:
   a:
     command: x
@@ -95,36 +96,37 @@ test('what cannot be done is named with its line, all at once', () => {
     build: .
 `;
   assert.deepEqual(problems(text), [
-    'line 4: services.a.privileged: this is not supported',
-    'line 7: services.a.volumes.1: only a named volume that it may write is possible, e.g. data:/data',
-    'line 9: services.a.healthchek: this is not supported; is healthcheck meant?',
-    'line 10: services.b: it has no command',
-    'line 10: services.b: the volume data is used by a, and only one service can',
-    'line 11: services.b.command: a quote has no end',
-    'line 12: services.b.restart: a service always begins again; what runs once is for: muster run',
-    'line 13: services.b.depends_on.0: a needs this one itself',
-    'line 13: services.b.depends_on.1: there is no service c',
-    'line 15: services.b.ports.0: one TCP port is needed here, e.g. 8080:80',
+    'line 4: services.a.privileged: unsupported key',
+    'line 7: services.a.volumes.1: only writable named volumes (data:/data) are supported, not bind mounts',
+    'line 9: services.a.healthchek: unsupported key; did you mean healthcheck?',
+    'line 10: services.b: image or command is required',
+    'line 10: services.b: the volume data is already used by a and cannot be shared',
+    'line 11: services.b.command: unterminated quote',
+    'line 12: services.b.restart: "no" is not supported: services always restart; ' +
+      'for a one-off task, use muster run',
+    'line 13: services.b.depends_on.0: circular dependency on a',
+    'line 13: services.b.depends_on.1: undefined service c',
+    'line 15: services.b.ports.0: expected a single TCP port, e.g. 8080:80',
     'and 3 more',
   ]);
 });
 
-test('what is no YAML, or would fill the memory, is refused', () => {
+test('invalid YAML, empty files and alias bombs are rejected', () => {
   assert.match(problems('services:\n  a: [1')[0] ?? '', /^line 2: /);
-  assert.deepEqual(problems(''), ['line 1: there are no services']);
+  assert.deepEqual(problems(''), ['line 1: no services are defined']);
   assert.deepEqual(problems('services: 5'), [
-    'line 1: services: keys with values are needed here',
-    'line 1: there are no services',
+    'line 1: services: expected a mapping',
+    'line 1: no services are defined',
   ]);
   const bomb = Array.from({ length: 30 }, (_, at) => `  - &a${at + 1} [*a${at}, *a${at}]`);
   assert.match(problems(`x-a:\n  - &a0 [x]\n${bomb.join('\n')}`)[0] ?? '', /alias/);
 });
 
-test('variables are read as Compose does it', () => {
+test('variables are interpolated as in Docker Compose', () => {
   const env = { A: '1', EMPTY: '' };
   const text = '$A ${A} $$A ${EMPTY:-x} ${EMPTY-x} ${NO:-${A}} ${A:+y} ${NO} 5$';
   assert.equal(interpolate(text, env), '1 1 $A x  1 y  5$');
-  assert.throws(() => interpolate('${NO:?say it}', env), /the variable NO is needed: say it/);
+  assert.throws(() => interpolate('${NO:?say it}', env), /required variable NO is not set: say it/);
 });
 
 test('exposed ports, well-known ports and loopback bindings are private', () => {

@@ -1,3 +1,4 @@
+/** Parses and validates a Compose file, collecting errors with their line numbers. */
 import {
   type Document,
   isAlias,
@@ -14,11 +15,13 @@ import { mostSimilar } from '../../../lib/compare-names.ts';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import { type ComposeService, interpolate, knownPortOf, serviceKeys, withPort } from './keys.ts';
 
-/** Problems that are told at once. */
-const problemsToldMax = 10;
+/** Maximum number of problems listed in one error. */
+const problemsListedMax = 10;
 const serviceName = /^[a-z0-9]([a-z0-9-]*[a-z0-9])?$/;
 
-/** Where the value of a secret comes from; neither: it is in the cluster. */
+/**
+ * The source of a secret's value. If neither is set, the secret must already exist in the cluster.
+ */
 interface ComposeSecret {
   readonly file?: string;
   readonly variable?: string;
@@ -27,15 +30,15 @@ interface ComposeSecret {
 export interface ComposeFile {
   /** The top-level `name`, if the file has one. */
   readonly name: string | undefined;
-  /** Each after those that it needs. */
+  /** In dependency order. */
   readonly services: readonly ComposeService[];
   readonly secrets: ReadonlyMap<string, ComposeSecret>;
 }
 
 /**
- * What a Compose file asks for. Rejects with INVALID_ARGUMENT that names every line which Muster could not do
- * as it says.
- * @param env for `${NAME}` in the file
+ * Parses a Compose file. Throws INVALID_ARGUMENT, listing the lines that are invalid or
+ * unsupported.
+ * @param env Variables for `${NAME}` interpolation.
  */
 export function readCompose(text: string, path: string, env: Environment): ComposeFile {
   const lines = new LineCounter();
@@ -44,7 +47,7 @@ export function readCompose(text: string, path: string, env: Environment): Compo
   for (const { message, pos } of document.errors) {
     source.problems.push({ line: lines.linePos(pos[0]).line, text: message });
   }
-  refuseProblems(source, path);
+  throwIfProblems(source, path);
   visit(document, {
     Scalar(key, node) {
       if (key === 'key' || typeof node.value !== 'string') return;
@@ -60,21 +63,23 @@ export function readCompose(text: string, path: string, env: Environment): Compo
   try {
     value = document.toJS();
   } catch {
-    source.problems.push({ line: 1, text: 'an alias in it stands for far too much' });
+    source.problems.push({ line: 1, text: 'excessive YAML alias expansion' });
   }
   const file = readFile(new Place(source, value));
-  refuseProblems(source, path);
+  throwIfProblems(source, path);
   return file;
 }
 
-function refuseProblems({ problems }: ComposeSource, path: string): void {
+function throwIfProblems({ problems }: ComposeSource, path: string): void {
   if (problems.length === 0) return;
   const sorted = problems.toSorted((a, b) => a.line - b.line);
-  const told = sorted.slice(0, problemsToldMax).map(({ line, text }) => `line ${line}: ${text}`);
-  if (sorted.length > told.length) told.push(`and ${sorted.length - told.length} more`);
-  throw new MusterError('INVALID_ARGUMENT', `${path} cannot be deployed as it is`, {
-    details: told.join('\n  '),
-    suggestion: 'change these lines; what works stands in docs/reference/compose.md',
+  const listed = sorted
+    .slice(0, problemsListedMax)
+    .map(({ line, text }) => `line ${line}: ${text}`);
+  if (sorted.length > listed.length) listed.push(`and ${sorted.length - listed.length} more`);
+  throw new MusterError('INVALID_ARGUMENT', `cannot deploy ${path}`, {
+    details: listed.join('\n  '),
+    suggestion: 'fix these lines; see docs/reference/compose.md for the supported keys',
   });
 }
 
@@ -88,26 +93,27 @@ function readFile(root: Place): ComposeFile {
     else if (part.key === 'secrets') {
       for (const one of part.fields()) secrets.set(one.key, readSecret(one));
     } else if (part.key === 'volumes') {
-      for (const one of part.fields()) refuseOthers(one, ['driver', 'external', 'labels', 'name']);
-    } else if (!/^(version|networks|x-.*)$/.test(part.key)) part.problem('this is not supported');
+      for (const one of part.fields())
+        rejectUnknownKeys(one, ['driver', 'external', 'labels', 'name']);
+    } else if (!/^(version|networks|x-.*)$/.test(part.key)) part.problem('unsupported key');
   }
-  if (services.length === 0) root.problem('there are no services');
-  checkTogether(services, secrets);
-  for (const service of services) openIfNeeded(service, services);
-  for (const service of services) linkToNeeded(service, services);
-  return { name, services: inOrder(services), secrets };
+  if (services.length === 0) root.problem('no services are defined');
+  checkReferences(services, secrets);
+  for (const service of services) addDefaultPort(service, services);
+  for (const service of services) linkDependencies(service, services);
+  return { name, services: sortByDependency(services), secrets };
 }
 
 function readSecret(at: Place): ComposeSecret {
-  refuseOthers(at, ['environment', 'external', 'file', 'name']);
+  rejectUnknownKeys(at, ['environment', 'external', 'file', 'name']);
   const fields = new Map(at.fields().map((field) => [field.key, field]));
   const file = fields.get('file')?.text();
   const variable = fields.get('environment')?.text();
   return { ...(file !== undefined && { file }), ...(variable !== undefined && { variable }) };
 }
 
-function refuseOthers(at: Place, known: readonly string[]): void {
-  for (const one of at.fields()) if (!known.includes(one.key)) one.problem('this is not supported');
+function rejectUnknownKeys(at: Place, known: readonly string[]): void {
+  for (const one of at.fields()) if (!known.includes(one.key)) one.problem('unsupported key');
 }
 
 function readService(at: Place): ComposeService {
@@ -125,7 +131,7 @@ function readService(at: Place): ComposeService {
     spec: {},
   };
   if (!serviceName.test(at.key)) {
-    at.problem('a service is called by small letters, digits and dashes: it is also a host name');
+    at.problem('a service name must be a valid hostname: lowercase letters, digits and dashes');
   }
   for (const one of at.fields()) {
     if (one.key.startsWith('x-')) continue;
@@ -133,58 +139,59 @@ function readService(at: Place): ComposeService {
     if (key !== undefined) key.read?.(one, service);
     else {
       const similar = mostSimilar(one.key, Object.keys(serviceKeys));
-      one.problem(`this is not supported${similar === undefined ? '' : `; is ${similar} meant?`}`);
+      one.problem(`unsupported key${similar === undefined ? '' : `; did you mean ${similar}?`}`);
     }
   }
   const words = [...service.entrypoint, ...service.command];
-  if (words.length === 0 && !('image' in service.spec)) at.problem('it has no command');
+  if (words.length === 0 && !('image' in service.spec)) at.problem('image or command is required');
   return service;
 }
 
-/** Others reach it by a port that it has, said or not. */
-function openIfNeeded({ name, spec }: ComposeService, all: readonly ComposeService[]): void {
+/** Gives a dependency that lists no ports the default port of its image, as a private port. */
+function addDefaultPort({ name, spec }: ComposeService, all: readonly ComposeService[]): void {
   const number = knownPortOf(spec.image);
   const isNeeded = all.some(({ needs }) => needs.has(name));
   if (!isNeeded || spec.ports !== undefined || number === undefined) return;
   spec.ports = withPort({}, number, true);
 }
 
-/** Those that it needs are reached by their names, as in the network of Compose. */
-function linkToNeeded({ needs, spec }: ComposeService, all: readonly ComposeService[]): void {
-  const own = Object.values(spec.ports ?? {}).map(({ number }) => number);
+/** Links a service to its dependencies, so that it reaches them by name as on a Compose network. */
+function linkDependencies({ needs, spec }: ComposeService, all: readonly ComposeService[]): void {
+  const localPorts = Object.values(spec.ports ?? {}).map(({ number }) => number);
   const links = all.flatMap(({ name, spec: other }) => {
     const [port] = Object.values(other.ports ?? {}).map(({ number }) => number);
-    const isReached = needs.has(name) && port !== undefined && !own.includes(port);
+    const isReached = needs.has(name) && port !== undefined && !localPorts.includes(port);
     return isReached ? [[name, port] as const] : [];
   });
   if (links.length > 0) spec.links = Object.fromEntries(links);
 }
 
-function checkTogether(
+function checkReferences(
   services: readonly ComposeService[],
   secrets: ReadonlyMap<string, ComposeSecret>,
 ): void {
   const users = new Map<string, string>();
   for (const { name, at, spec } of services) {
     for (const secret of Object.keys(spec.secrets ?? {})) {
-      if (!secrets.has(secret)) at.problem(`the secret ${secret} is not among the secrets`);
+      if (!secrets.has(secret))
+        at.problem(`the secret ${secret} is not defined in the top-level secrets`);
     }
     for (const volume of Object.keys(spec.volumes ?? {})) {
       const other = users.get(volume);
       if (other === undefined) users.set(volume, name);
-      else at.problem(`the volume ${volume} is used by ${other}, and only one service can`);
+      else at.problem(`the volume ${volume} is already used by ${other} and cannot be shared`);
     }
   }
 }
 
-/** Each after those that it needs, else as they stand in the file. */
-function inOrder(services: readonly ComposeService[]): readonly ComposeService[] {
+/** Sorts services topologically, otherwise keeping the file's order. */
+function sortByDependency(services: readonly ComposeService[]): readonly ComposeService[] {
   const sorted = new Set<ComposeService>();
   const add = (service: ComposeService, path: readonly ComposeService[]) => {
     for (const [name, need] of service.needs) {
       const found = services.find((one) => one.name === name);
-      if (found === undefined) need.problem(`there is no service ${name}`);
-      else if (path.includes(found)) need.problem(`${name} needs this one itself`);
+      if (found === undefined) need.problem(`undefined service ${name}`);
+      else if (path.includes(found)) need.problem(`circular dependency on ${name}`);
       else if (!sorted.has(found)) add(found, [...path, found]);
     }
     sorted.add(service);
@@ -193,7 +200,7 @@ function inOrder(services: readonly ComposeService[]): readonly ComposeService[]
   return [...sorted];
 }
 
-/** A file that is being read, with all that is wrong in it. */
+/** The document being parsed and the problems found so far. */
 interface ComposeSource {
   readonly document: Document;
   readonly lines: LineCounter;
@@ -202,7 +209,7 @@ interface ComposeSource {
 
 type Path = readonly (string | number)[];
 
-/** A value in a YAML file, which knows where it stands. What is not as it should be becomes a problem. */
+/** A YAML value with its position. Accessors record a problem if the value has the wrong type. */
 export class Place {
   readonly #source: ComposeSource;
   readonly #path: Path;
@@ -214,7 +221,7 @@ export class Place {
     this.value = value;
   }
 
-  /** Its key, or its number in a list. */
+  /** The value's key, or its index in a list. */
   get key(): string {
     return String(this.#path.at(-1) ?? '');
   }
@@ -225,7 +232,7 @@ export class Place {
     this.#source.problems.push({ line, text: where === '' ? text : `${where}: ${text}` });
   }
 
-  /** What `read` gives; what it throws becomes a problem. */
+  /** Returns the result of `read`, or records its error as a problem and returns undefined. */
   try<Result>(read: () => Result): Result | undefined {
     try {
       return read();
@@ -242,13 +249,13 @@ export class Place {
   fields(): readonly Place[] {
     if (this.value === null || this.value === undefined) return [];
     if (!this.isMap) {
-      this.problem('keys with values are needed here');
+      this.problem('expected a mapping');
       return [];
     }
     return Object.entries(this.value).map(([key, value]) => this.#inner(key, value));
   }
 
-  /** The items of a list; a single value counts as one. */
+  /** Returns the items of a list. A single value is treated as a list of one. */
   items(): readonly Place[] {
     if (!Array.isArray(this.value)) return this.value === null ? [] : [this];
     return this.value.map((value: unknown, index) => this.#inner(index, value));
@@ -262,19 +269,19 @@ export class Place {
     const { value } = this;
     if (typeof value === 'string') return value;
     if (typeof value === 'number' || typeof value === 'boolean') return String(value);
-    this.problem('a text is needed here');
+    this.problem('expected a string');
     return '';
   }
 
   number(): number {
     const text = this.text();
     if (/^\d+(\.\d+)?$/.test(text)) return Number(text);
-    this.problem('a number is needed here');
+    this.problem('expected a number');
     return 0;
   }
 }
 
-/** Of the key, or of the last one on the way there that the file itself has. */
+/** Returns the line of the key at `path`, or of its nearest ancestor that appears in the file. */
 function lineOf({ document, lines }: ComposeSource, path: Path): number {
   let node: unknown = document.contents;
   let line = 1;

@@ -1,3 +1,4 @@
+/** Tests the Caddy, HAProxy and Kubernetes exports. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -18,7 +19,7 @@ const plan = {
 };
 const env = { ...process.env, PATH: systemPath() };
 
-/** Has the proxy itself read the text, with its files in a folder of the test. */
+/** Validates the configuration with the real proxy, using files in a temporary directory. */
 function check(
   t: TestContext,
   text: string,
@@ -31,8 +32,19 @@ function check(
   const key = join(directory, 'key.pem');
   const ca = join(directory, 'muster-ca.pem');
   const curve = ['-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256'];
-  const made = ['req', '-x509', '-nodes', ...curve, '-subj', '/CN=x', '-keyout', key, '-out', ca];
-  execFileSync('openssl', made, { stdio: 'ignore' });
+  const opensslArgs = [
+    'req',
+    '-x509',
+    '-nodes',
+    ...curve,
+    '-subj',
+    '/CN=x',
+    '-keyout',
+    key,
+    '-out',
+    ca,
+  ];
+  execFileSync('openssl', opensslArgs, { stdio: 'ignore' });
   const both = execFileSync('cat', [key, ca]);
   writeFileSync(join(directory, 'certs', 'all.pem'), both);
   const file = join(directory, 'config');
@@ -46,13 +58,13 @@ function check(
   }
 }
 
-test('Caddy takes what is written for it', (t) => {
+test('Caddy accepts the generated Caddyfile', (t) => {
   const text = caddyfile(plan);
   assert.match(text, /^1-db\.example\.org \{$/m);
   check(t, text, '/etc/caddy', ['caddy', 'validate', '--adapter', 'caddyfile', '--config']);
 });
 
-test('HAProxy takes what is written for it', (t) => {
+test('HAProxy accepts the generated configuration', (t) => {
   const text = haproxyConfig(plan);
   assert.match(text, /sni str\(web\.local\)/);
   check(t, text, '/etc/haproxy', ['haproxy', '-c', '-f']);
@@ -86,7 +98,7 @@ const service: ServiceView = {
   },
 };
 
-test('a service becomes what Kubernetes calls so, with its files, secrets and port', () => {
+test('a service maps to Kubernetes objects with its volumes, secrets and ports', () => {
   const text = kubernetesObjects(service, 'example.org');
   const objects = parseAllDocuments(text).map((document) => document.toJS());
   const kinds = ['StatefulSet', 'Service', 'Ingress'];
@@ -95,7 +107,7 @@ test('a service becomes what Kubernetes calls so, with its files, secrets and po
     kinds,
   );
   const pod = objects[0].spec.template.spec;
-  // As the types of Kubernetes have it.
+  // The manifest was generated from this type.
   const container = pod.containers[0] as Container;
   assert.deepEqual(container.args, ['serve', '8080', '8080', '$PORTER', '$$(x)']);
   assert.deepEqual(container.resources?.limits, { cpu: '0.5', memory: String(2 ** 30) });
@@ -111,7 +123,7 @@ test('a service becomes what Kubernetes calls so, with its files, secrets and po
   assert.equal(objects[0].spec.volumeClaimTemplates[0].metadata.name, 'data');
   assert.equal(objects[2].spec.rules[0].host, 'web.example.org');
 
-  const asked = {
+  const database = {
     ...service,
     spec: {
       image: 'postgres:17',
@@ -120,12 +132,12 @@ test('a service becomes what Kubernetes calls so, with its files, secrets and po
       health: { command: ['pg_isready'] },
     },
   };
-  const linked = kubernetesObjects(asked, undefined, [5432, 80, 5432]);
-  const [other, reached] = parseAllDocuments(linked).map((document) => document.toJS());
+  const linked = kubernetesObjects(database, undefined, [5432, 80, 5432]);
+  const [other, kubernetesService] = parseAllDocuments(linked).map((document) => document.toJS());
   const { readinessProbe } = other.spec.template.spec.containers[0];
   assert.deepEqual(readinessProbe.exec, { command: ['pg_isready'] });
-  // Who links to it at a port finds it there.
-  const [{ port: first }, { port: second }, { port: link }] = reached.spec.ports;
+  // The Service also listens on the ports that other services link to.
+  const [{ port: first }, { port: second }, { port: link }] = kubernetesService.spec.ports;
   assert.deepEqual([first, second, link], [80, 9000, 5432]);
 });
 

@@ -1,3 +1,4 @@
+/** Handler for `muster services export`, and generators for Caddy and HAProxy configuration. */
 import type { Cli } from '../../../cli/cli.ts';
 import type { MusterClient } from '../../../client/muster-client.ts';
 import { addressText } from '../../../cluster/gossip/model/swim/address.ts';
@@ -9,22 +10,22 @@ export interface ExportOptions {
   readonly domain?: string;
 }
 
-/** Prints what another program is to know of the services: of those that are named, or of all. */
+/** Prints the named services, or all of them, in the selected format. */
 export async function exportServices(
   cli: Cli,
   names: readonly string[],
   { format, domain }: ExportOptions,
 ): Promise<void> {
   if (domain !== undefined && !/^([a-z0-9-]+\.)*[a-z0-9-]+$/i.test(domain)) {
-    throw new MusterError('INVALID_ARGUMENT', `--domain: '${domain.slice(0, 64)}' is no domain`, {
-      suggestion: 'write --domain example.org',
+    throw new MusterError('INVALID_ARGUMENT', `--domain: invalid domain '${domain.slice(0, 64)}'`, {
+      suggestion: 'use the form --domain example.org',
     });
   }
   const client = await cli.client();
-  const wanted =
+  const selected =
     names.length > 0 ? names : (await client.all('GET /services')).map(({ name }) => name);
   const services = await Promise.all(
-    wanted.map((id) => client.request('GET /services/:id', { id })),
+    selected.map((id) => client.request('GET /services/:id', { id })),
   );
   const text =
     format === 'kubernetes'
@@ -40,9 +41,13 @@ async function forProxy(
   domain: string | undefined,
 ): Promise<string> {
   if (domain === undefined) {
-    throw new MusterError('INVALID_ARGUMENT', 'a proxy needs the domain that people type', {
-      suggestion: `muster services export --format ${format} --domain example.org`,
-    });
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      '--domain is required for a reverse proxy configuration',
+      {
+        suggestion: `muster services export --format ${format} --domain example.org`,
+      },
+    );
   }
   const names = services.filter(({ url }) => url !== null).map(({ name }) => name);
   const nodes = await client.all('GET /nodes');
@@ -50,8 +55,8 @@ async function forProxy(
     host === null || port === null || state === 'removed' ? [] : addressText({ host, port }),
   );
   if (names.length === 0 || gateways.length === 0) {
-    throw new MusterError('NOT_FOUND', 'no service can be opened now', {
-      details: 'a proxy leads to services with a port, through nodes that are there',
+    throw new MusterError('NOT_FOUND', 'no reachable services to export', {
+      details: 'a reverse proxy needs a service with a public port and a node that runs a gateway',
       suggestion: 'see: muster services list',
     });
   }
@@ -64,13 +69,13 @@ async function forKubernetes(
   domain: string | undefined,
 ): Promise<string> {
   const { kubernetesObjects } = await import('./kubernetes.ts');
-  const isPossible = ({ spec }: ServiceView) =>
+  const isExportable = ({ spec }: ServiceView) =>
     spec?.image !== undefined && !spec.image.startsWith('./');
   for (const service of services) {
-    if (isPossible(service)) continue;
-    await cli.note(`${service.name} is left out: Kubernetes runs images of registries only`);
+    if (isExportable(service)) continue;
+    await cli.note(`skipped ${service.name}: Kubernetes can only run images from a registry`);
   }
-  const exported = services.filter(isPossible);
+  const exported = services.filter(isExportable);
   const linkedAt = (name: string) => exported.flatMap(({ spec }) => spec?.links?.[name] ?? []);
   const linkedBy = (name: string) =>
     exported.filter(({ spec }) => Object.hasOwn(spec?.links ?? {}, name)).map((one) => one.name);
@@ -79,23 +84,23 @@ async function forKubernetes(
     .join('');
 }
 
-/** What a proxy in front of the cluster is to know. */
+/** Input for generating the configuration of a reverse proxy in front of the cluster. */
 export interface ProxyPlan {
-  /** Of the services that it opens. */
+  /** Names of the services to expose. */
   readonly names: readonly string[];
-  /** Where people look for them: `example.org` makes `web.example.org`. */
+  /** Public domain: with `example.org`, service `web` is served at `web.example.org`. */
   readonly domain: string;
-  /** `host:port` of each gateway that can be reached. */
+  /** `host:port` of each gateway. */
   readonly gateways: readonly string[];
 }
 
-const about = (program: string, { domain }: ProxyPlan, directory: string) =>
-  `# Services of Muster for the internet, as they are now: nodes that join later are to be added.
-# Made by: muster services export --format ${program} --domain ${domain}
-# The CA of the cluster has to be there: muster ca show --pem > ${directory}/muster-ca.pem
+const headerComment = (program: string, { domain }: ProxyPlan, directory: string) =>
+  `# Exposes Muster services to the internet. Regenerate this file when nodes or services change.
+# Generated by: muster services export --format ${program} --domain ${domain}
+# Install the cluster CA first: muster ca show --pem > ${directory}/muster-ca.pem
 `;
 
-/** A Caddyfile. Caddy gets the certificates for visitors by itself. */
+/** Generates a Caddyfile. Caddy obtains the public certificates automatically. */
 export function caddyfile(plan: ProxyPlan): string {
   const directory = '/etc/caddy';
   const sites = plan.names.map(
@@ -113,10 +118,10 @@ ${name}.${plan.domain} {
 }
 `,
   );
-  return about('caddy', plan, directory) + sites.join('');
+  return headerComment('caddy', plan, directory) + sites.join('');
 }
 
-/** A haproxy.cfg. */
+/** Generates a haproxy.cfg. */
 export function haproxyConfig(plan: ProxyPlan): string {
   const directory = '/etc/haproxy';
   const rules = plan.names.map(
@@ -134,7 +139,7 @@ backend ${name}
 	option redispatch
 ${servers.join('')}`;
   });
-  return `${about('haproxy', plan, directory)}# Certificates for visitors, each with its key in one file, stand in ${directory}/certs
+  return `${headerComment('haproxy', plan, directory)}# Put the public certificates in ${directory}/certs, each in one file with its key.
 
 global
 	maxconn 10000
@@ -147,7 +152,7 @@ defaults
 	timeout tunnel 1h
 	timeout http-request 30s
 
-frontend visitors
+frontend public
 	bind :80
 	bind :443 ssl crt ${directory}/certs alpn h2,http/1.1
 	http-request redirect scheme https unless { ssl_fc }

@@ -1,3 +1,4 @@
+/** Converts a service to Kubernetes manifests. */
 import type { Deployment, StatefulSet } from 'kubernetes-types/apps/v1.js';
 import type {
   Container,
@@ -14,17 +15,17 @@ import type { ServiceView } from '../../api.ts';
 
 type Spec = NonNullable<ServiceView['spec']>;
 
-/** Where a program listens that would have been told a free port. */
+/** First port number used for named ports, to which Muster would assign a free port. */
 const firstPort = 8080;
 const secretDirectory = '/run/secrets/';
 
 /**
- * A service as objects of Kubernetes, in YAML. Its secrets have to be there, each with its value below
- * the key `value`.
- * @param service with its spec, which has an image
- * @param domain absent: nobody outside reaches it
- * @param linkedAt ports at which other services reach it by its name
- * @param linkedBy names of the services that link to it, which may reach its private ports
+ * Returns the service's manifests as YAML. Each secret must already exist in Kubernetes, with its
+ * value under the key `value`.
+ * @param service Must include its spec, which must have an image.
+ * @param domain Domain for the Ingress. If absent, no Ingress is generated.
+ * @param linkedAt Ports on which other services link to this one.
+ * @param linkedBy Names of the services that link to this one, which may reach its private ports.
  */
 export function kubernetesObjects(
   service: ServiceView,
@@ -33,7 +34,7 @@ export function kubernetesObjects(
   linkedBy: readonly string[] = [],
 ): string {
   const { name, spec, replicas } = service;
-  if (spec === undefined) throw new Error('the service came without its spec');
+  if (spec === undefined) throw new Error('the service has no spec');
   const labels = { app: name };
   const ports = portsOf(spec);
   const entry = ports.find(({ isPrivate }) => !isPrivate);
@@ -50,18 +51,18 @@ export function kubernetesObjects(
           nodeSelector: { 'kubernetes.io/arch': architectureOf(spec.requirements.architecture) },
         }),
         containers: [containerOf(name, spec, ports)],
-        ...some('volumes', secretVolumesOf(spec)),
+        ...ifNotEmpty('volumes', secretVolumesOf(spec)),
       },
     },
   };
-  const about = { apiVersion: 'apps/v1' as const, metadata: { name, labels } };
+  const common = { apiVersion: 'apps/v1' as const, metadata: { name, labels } };
   const claims = Object.keys(spec.volumes ?? {}).map(claimOf);
   const objects = [
-    // Each replica has volumes of its own.
+    // Volumes need a StatefulSet, which gives each replica its own claims.
     claims.length === 0
-      ? ({ ...about, kind: 'Deployment', spec: pod } satisfies Deployment)
+      ? ({ ...common, kind: 'Deployment', spec: pod } satisfies Deployment)
       : ({
-          ...about,
+          ...common,
           kind: 'StatefulSet',
           spec: { serviceName: name, ...pod, volumeClaimTemplates: claims },
         } satisfies StatefulSet),
@@ -111,8 +112,8 @@ function containerOf(name: string, spec: Spec, ports: readonly NamedPort[]): Con
   return {
     name,
     image,
-    ...some('command', entrypoint),
-    ...some(
+    ...ifNotEmpty('command', entrypoint),
+    ...ifNotEmpty(
       'args',
       command.map((word) => known.reduce(withPort, word.replaceAll('$(', '$$$$('))),
     ),
@@ -121,17 +122,17 @@ function containerOf(name: string, spec: Spec, ports: readonly NamedPort[]): Con
       ...Object.entries(spec.env ?? {}).map(([variable, value]) => ({ name: variable, value })),
       ...secretVariablesOf(spec),
     ],
-    ...some(
+    ...ifNotEmpty(
       'ports',
       ports.map((port) => ({ name: portName(port), containerPort: port.number })),
     ),
     ...(Object.keys(limits).length > 0 && { resources: { limits } }),
     ...(first !== undefined && { readinessProbe: probeOf(spec, first) }),
-    ...some('volumeMounts', mounts),
+    ...ifNotEmpty('volumeMounts', mounts),
   };
 }
 
-/** `$PORT` and `${PORT}`, as Muster fills them in. */
+/** Substitutes `$PORT` and `${PORT}`, as Muster does. */
 function withPort(word: string, [variable, value]: readonly [string, string]): string {
   return word.replaceAll(new RegExp(`\\$(?:${variable}\\b|\\{${variable}\\})`, 'g'), value);
 }
@@ -178,10 +179,10 @@ function serviceOf(
   ports: readonly NamedPort[],
   linkedAt: readonly number[],
 ): Service {
-  const shown = ports.map((port) => {
+  const declared = ports.map((port) => {
     return { name: portName(port), port: servicePortOf(port, ports), targetPort: port.number };
   });
-  const others = new Set(linkedAt.filter((port) => !shown.some((one) => one.port === port)));
+  const others = new Set(linkedAt.filter((port) => !declared.some((one) => one.port === port)));
   const linked = [...others].map((port) => {
     const target = ports.find(({ number }) => number === port) ?? ports[0];
     return { name: `link-${port}`, port, targetPort: target?.number ?? port };
@@ -190,7 +191,7 @@ function serviceOf(
     apiVersion: 'v1',
     kind: 'Service',
     metadata: { name },
-    spec: { selector: { ...selector }, ports: [...shown, ...linked] },
+    spec: { selector: { ...selector }, ports: [...declared, ...linked] },
   };
 }
 
@@ -238,12 +239,12 @@ function ingressOf(name: string, domain: string, port: number): Ingress {
   };
 }
 
-/** Names there are small letters, digits and dashes. */
+/** Converts text to a Kubernetes name: lowercase letters, digits and dashes. */
 function nameOf(text: string): string {
   return text.toLowerCase().replace(/[^a-z0-9-]/g, '-');
 }
 
-/** At most 15 characters. */
+/** Kubernetes limits port names to 15 characters. */
 function portName({ name }: NamedPort): string {
   return nameOf(name).slice(0, 15).replace(/-$/, '');
 }
@@ -252,7 +253,7 @@ function architectureOf(name: string): string {
   return name === 'x64' ? 'amd64' : name;
 }
 
-function some<Name extends string, Item>(name: Name, items: readonly Item[]) {
-  // The key is the one of the type.
+function ifNotEmpty<Name extends string, Item>(name: Name, items: readonly Item[]) {
+  // TypeScript widens the computed key to `string`.
   return (items.length === 0 ? {} : { [name]: [...items] }) as { [Key in Name]?: Item[] };
 }

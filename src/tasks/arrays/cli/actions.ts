@@ -1,3 +1,4 @@
+/** Handlers for job arrays: `muster map`, `run --array`, `run --each` and `muster groups`. */
 import type { InputOf } from '../../../api.ts';
 import { type Cli, commandName, listing, showing } from '../../../cli/cli.ts';
 import type { Tone } from '../../../cli/output.ts';
@@ -20,28 +21,24 @@ import { filledIn, hasPlaceholder, shellCommand } from '../model/template.ts';
 import { followGroup, readGroup } from './follow-array.ts';
 
 type Arguments = readonly string[];
-type Wanted = InputOf<'POST /groups'>;
+type ArrayRequest = InputOf<'POST /groups'>;
 
 const listMark = ':::';
-/** Groups above a list of tasks. */
+/** Maximum number of job arrays shown above a task list. */
 const newestMax = 10;
 
-/** `muster run --array` and `--each`. */
+/** Handles `muster run --array` and `--each`. */
 export async function runMany(cli: Cli, command: Arguments, options: RunOptions): Promise<number> {
   const { array, each = false } = options;
-  if (array !== undefined && each)
-    throw invalid('--array and --each: only one of them is possible');
+  if (array !== undefined && each) throw invalid('--array and --each cannot be used together');
   if (options.every !== undefined) {
     throw invalid(
-      '--every: a schedule starts one task',
-      'have that one start the others: muster run --array …',
+      '--every cannot be used with a job array: a schedule starts a single task',
+      'schedule a task that submits the array: muster run --array …',
     );
   }
   if (options.stdin) {
-    throw invalid(
-      '--stdin: many tasks cannot read one standard input',
-      'send a file: --input FILE',
-    );
+    throw invalid('--stdin cannot be used with a job array', 'upload a file instead: --input FILE');
   }
   const spec = await prepareSpec(cli, command, options, false);
   return await submit(
@@ -57,16 +54,15 @@ interface MapOptions extends RunOptions {
   readonly quote?: boolean;
 }
 
-/** `muster map`: a task for each line of stdin, or for each word behind `:::`. */
+/** Handles `muster map`: one task per line of stdin, or per argument after `:::`. */
 export async function map(cli: Cli, words: Arguments, options: MapOptions): Promise<number> {
   if (options.array !== undefined) return await mapNumbers(cli, words, options);
   const mark = words.indexOf(listMark);
   const command = mark < 0 ? words : words.slice(0, mark);
   const texts = mark < 0 ? await readList(cli, options) : words.slice(mark + 1);
-  if (texts.includes(listMark))
-    throw invalid(`there is more than one list: write ${listMark} once`);
+  if (texts.includes(listMark)) throw invalid(`only one list is supported: use ${listMark} once`);
   if (texts.length === 0) {
-    await cli.note('muster: the list is empty: nothing to do');
+    await cli.note('muster: the list is empty; nothing to do');
     return 0;
   }
   const { input = [], output } = options;
@@ -77,29 +73,29 @@ export async function map(cli: Cli, words: Arguments, options: MapOptions): Prom
     { ...options, input: common },
     false,
   );
-  const own = input.filter(hasPlaceholder);
-  const files = own.length === 0 ? [] : await sendInputs(cli, own, texts);
+  const perItem = input.filter(hasPlaceholder);
+  const files = perItem.length === 0 ? [] : await sendInputs(cli, perItem, texts);
   const items = texts.map((text, at) => ({ text, ...(files[at] && { inputs: files[at] }) }));
-  // As they are written: what is in braces is no path yet.
+  // Pass the patterns unchanged: they are not paths until their placeholders are filled in.
   const outputs = output && { outputs: [...output] };
   return await submit(cli, { spec: { ...spec, ...outputs }, items }, options);
 }
 
 async function mapNumbers(cli: Cli, words: Arguments, options: MapOptions): Promise<number> {
   if (words.includes(listMark) || options.argFile !== undefined) {
-    throw invalid('--array and a list: only one of them is possible');
+    throw invalid('--array cannot be used with a list of items');
   }
   if (words.length === 0 || words.some(hasPlaceholder)) {
     throw invalid(
-      '--array has numbers, and no items to put into the command',
-      "the number is in $MUSTER_INDEX: muster map --array 1-9 'echo $MUSTER_INDEX'",
+      '--array requires a command without {} placeholders',
+      "use $MUSTER_INDEX instead: muster map --array 1-9 'echo $MUSTER_INDEX'",
     );
   }
   const command = options.quote ? words : ['sh', '-c', words.join(' ')];
   return await runMany(cli, command, options);
 }
 
-/** As GNU parallel does: the words are a line for the shell, and without one each item is. */
+/** As in GNU parallel, the words form a shell command. Without any, each item is the command. */
 function commandOf(words: Arguments, { quote = false }: MapOptions): string[] {
   if (words.length === 0) return ['sh', '-c', '{}'];
   const whole = words.some(hasPlaceholder) ? words : [...words, '{}'];
@@ -107,10 +103,11 @@ function commandOf(words: Arguments, { quote = false }: MapOptions): string[] {
 }
 
 async function readList(cli: Cli, { argFile, null: isNull }: MapOptions): Promise<Arguments> {
-  if (cli.guest !== null) throw invalid(`name the items: muster map COMMAND ${listMark} a b c`);
+  if (cli.guest !== null)
+    throw invalid(`pass the items as arguments: muster map COMMAND ${listMark} a b c`);
   if (argFile === undefined && isAttended(cli)) {
     await cli.note(
-      `type or paste the items, one a line, then Ctrl-D; or name them behind ${listMark}`,
+      `enter one item per line, then press Ctrl-D; or pass the items after ${listMark}`,
     );
   }
   const bytes = await (argFile === undefined ? readStdin() : readGiven(argFile));
@@ -123,11 +120,11 @@ function utf8(bytes: Uint8Array): string {
   try {
     return new TextDecoder('utf-8', { fatal: true }).decode(bytes);
   } catch {
-    throw invalid('the list is no UTF-8', 'convert it: iconv -f LATIN1 -t UTF-8 FILE');
+    throw invalid('the list is not valid UTF-8', 'convert it: iconv -f LATIN1 -t UTF-8 FILE');
   }
 }
 
-/** Sends the files of each item; without a place of its own, each has that of its name here. */
+/** Uploads each item's input files. A file without an explicit destination keeps its local path. */
 async function sendInputs(
   cli: Cli,
   templates: Arguments,
@@ -150,7 +147,7 @@ async function sendInputs(
 
 async function submit(
   cli: Cli,
-  wanted: Pick<Wanted, 'spec' | 'array' | 'items' | 'each_node'>,
+  selection: Pick<ArrayRequest, 'spec' | 'array' | 'items' | 'each_node'>,
   options: RunOptions,
 ): Promise<number> {
   const { output = [], outputDir: directory = '.', keepOrder = false, detach } = options;
@@ -158,7 +155,7 @@ async function submit(
   if (hasFiles && !detach) await prepareDirectory(directory);
   const client = await cli.client();
   const group = await client.submitGroup({
-    ...wanted,
+    ...selection,
     ...(options.maxRunning !== undefined && { max_running: options.maxRunning }),
     ...(options.failFast && { fail_fast: true }),
     ...(options.idempotencyKey !== undefined && { idempotency_key: options.idempotencyKey }),
@@ -166,37 +163,39 @@ async function submit(
   if (detach) {
     if (cli.format === 'table') await cli.out.write(`${group.id}\n`);
     else await cli.showOne(groupView, group);
-    if (hasFiles) tell(cli, `muster: its files: ${fetchHint(group.id)} --follow`);
+    if (hasFiles) tell(cli, `muster: fetch the outputs with: ${fetchHint(group.id)} --follow`);
     return 0;
   }
   const files = hasFiles ? { files: { patterns: [], directory } } : {};
   const followed = followGroup(cli, client, group, { keepOrder, ...files });
-  // Whoever reads this may press Ctrl-C, which is heeded from now on.
+  // Print this only after `followGroup` has installed its Ctrl-C handler.
   tell(cli, `muster: ${group.id} has ${group.count} tasks`);
   return await followed;
 }
 
-/** Those like this stand above a list of tasks. False: there are none. */
+/** Prints the newest matching job arrays above a task list. Returns false if there are none. */
 export async function showNewestGroups(
   cli: Cli,
   client: MusterClient,
-  wanted: { readonly state?: Arguments; readonly owner?: string; readonly name?: string },
+  selection: { readonly state?: Arguments; readonly owner?: string; readonly name?: string },
 ): Promise<boolean> {
-  const { state, owner, name } = wanted;
+  const { state, owner, name } = selection;
   const { items } = await client.first('GET /groups', {}, newestMax);
-  const like = items.filter(
+  const matching = items.filter(
     (group) =>
       (state === undefined || state.includes(group.state)) &&
       (owner === undefined || owner === group.owner) &&
       (name === undefined || name === group.name),
   );
-  if (like.length === 0) return false;
-  await cli.showList(groupListView, like, '');
+  if (matching.length === 0) return false;
+  await cli.showList(groupListView, matching, '');
   await cli.out.write('\n');
   return true;
 }
 
-/** What the elements of a group wrote: what there is, or all of it as it comes. */
+/**
+ * Prints the output of a job array's tasks: what exists so far or, with `follow`, until they end.
+ */
 export async function groupLogs(cli: Cli, id: string, follow = false): Promise<void> {
   const client = await cli.client();
   const { ended_at: endedAt } = await client.request('GET /groups/:id', { id });
@@ -217,41 +216,45 @@ export async function fetchGroup(
   const read = { files, isSilent: true, isOnce: !follow };
   const group = await readGroup(cli, await cli.client(), id, read);
   if (fetched > 0) return;
-  throw new MusterError('NOT_FOUND', `no task of ${id} has such output files`, {
-    details: `${group.done} of ${group.count} have completed; only files named with --output are kept`,
+  throw new MusterError('NOT_FOUND', `no matching output files in job array ${id}`, {
+    details: `${group.done} of ${group.count} tasks completed; only files declared with --output are kept`,
     suggestion:
       group.ended_at === null
-        ? `wait for them: ${fetchHint(id)} --follow`
-        : `see what they wrote: ${commandName()} tasks logs ${id}`,
+        ? `wait for the tasks: ${fetchHint(id)} --follow`
+        : `check their output: ${commandName()} tasks logs ${id}`,
   });
 }
 
-/** Rejects with TIMEOUT. @param deadline on the clock of `performance` */
+/**
+ * Waits for a job array to end. Rejects with TIMEOUT.
+ * @param deadline A `performance.now()` time.
+ */
 export async function waitForGroup(
   client: MusterClient,
   id: string,
   deadline: number,
 ): Promise<TaskEnd> {
-  // A node that has answered once may restart meanwhile.
+  // Fail fast if the node is unreachable now; later requests are retried, because it may be
+  // restarting.
   await client.request('GET /groups/:id/wait', { id, timeout_ms: 0 });
   for (;;) {
     const leftMs = Math.max(0, deadline - performance.now());
-    const asked = { id, timeout_ms: Math.min(20_000, Math.ceil(leftMs)) };
-    const wait = () => client.request('GET /groups/:id/wait', asked);
+    const query = { id, timeout_ms: Math.min(20_000, Math.ceil(leftMs)) };
+    const wait = () => client.request('GET /groups/:id/wait', query);
     const group = await patiently(wait, id, leftMs);
     if (group.ended_at !== null) return endOfGroup(group);
     if (performance.now() < deadline) continue;
-    throw new MusterError('TIMEOUT', 'a group of tasks has not ended in time', {
+    throw new MusterError('TIMEOUT', 'timed out waiting for the job array', {
       details: `${group.done} of ${group.count} tasks of ${group.id} have completed`,
       suggestion: `see: ${commandName()} groups show ${group.id}`,
     });
   }
 }
 
-/** A line among those of tasks. */
+/** Summarises a job array as a row of the task result table. */
 export function endOfGroup({ id, state, reason, done, count }: GroupView): TaskEnd {
-  const told = reason ?? `${done} of ${count} have completed`;
-  return { id, state, node: null, exit_code: null, signal: null, reason: told };
+  const summary = reason ?? `${done} of ${count} tasks completed`;
+  return { id, state, node: null, exit_code: null, signal: null, reason: summary };
 }
 
 function invalid(message: string, suggestion?: string): MusterError {
@@ -274,7 +277,7 @@ const counts = {
   running: { align: 'right' },
 } as const;
 const left: Fields<GroupView>['remaining_ms'] = {
-  title: 'left',
+  title: 'time left',
   as: (ms) => formatDuration(Math.ceil(ms / 1000) * 1000),
   align: 'right',
 };
@@ -299,7 +302,7 @@ const groupListView = {
 export const listGroups = listing(
   groupListView,
   async (cli) => (await cli.client()).all('GET /groups'),
-  "no groups; try: muster map 'echo {}' ::: a b c",
+  "no job arrays; try: muster map 'echo {}' ::: a b c",
 );
 
 const groupView = viewOf<GroupView>('id', {

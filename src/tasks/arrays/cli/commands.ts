@@ -1,3 +1,4 @@
+/** Command definitions for job arrays and schedules. */
 import { group, leaf, type MusterCommand, type Run } from '../../../cli/command.ts';
 import { defineSubmit } from '../../cli/commands.ts';
 import {
@@ -10,47 +11,62 @@ import {
 } from '../../cli/run-commands.ts';
 
 function defineSchedules(program: MusterCommand, run: Run): void {
-  const schedules = group(program, 'schedules', 'tasks that start again and again');
+  const schedules = group(program, 'schedules', 'manage recurring tasks');
   const actions = () => import('../../schedules/cli.ts');
-  const examples = [
-    ['muster schedules list', 'when each is due, and how its last run ended'],
-  ] as const;
-  leaf(schedules, 'list', 'list the schedules', examples, { isDefault: true }).guestAction(
+  const examples = [['muster schedules list', 'next run and last result']] as const;
+  leaf(schedules, 'list', 'list schedules', examples, { isDefault: true }).guestAction(
     run(async () => (await actions()).listSchedules),
   );
   const changes = [
-    ['pause', 'start nothing more, and keep it', 'until: muster schedules resume s3'],
-    ['resume', 'go on with a paused schedule', 'what was due meanwhile is not made up for'],
+    ['pause', 'pause a schedule', 'undo with: muster schedules resume s3'],
+    ['resume', 'resume a paused schedule', 'missed runs are skipped'],
   ] as const;
-  for (const [how, does, more] of changes) {
-    leaf(schedules, `${how} <schedule>`, does, [[`muster schedules ${how} s3`, more]]).guestAction(
-      run(async () => (await actions()).changeSchedule(how)),
-    );
+  for (const [action, summary, explanation] of changes) {
+    leaf(schedules, `${action} <schedule>`, summary, [
+      [`muster schedules ${action} s3`, explanation],
+    ]).guestAction(run(async () => (await actions()).changeSchedule(action)));
   }
-  leaf(schedules, 'run <schedule>', 'start a run now, and print its id', [
-    ['muster logs --follow $(muster schedules run s3)', 'the next one is due as before'],
+  leaf(schedules, 'run <schedule>', 'run a schedule now and print the task ID', [
+    ['muster logs --follow $(muster schedules run s3)', 'the next run is unaffected'],
   ]).guestAction(run(async () => (await actions()).runSchedule));
-  leaf(schedules, 'remove <schedule...>', 'delete schedules; what runs goes on', [
-    ['muster schedules remove s3', 'for a new one: muster run --every …'],
+  leaf(schedules, 'remove <schedule...>', 'remove schedules; running tasks continue', [
+    ['muster schedules remove s3', 'create one with: muster run --every …'],
   ]).guestAction(run(async () => (await actions()).removeSchedule));
 }
 
-/** `muster map`, `muster groups`, `muster schedules`: many tasks by one command. */
+/** Defines `map`, `submit`, `schedules` and `groups`. */
 export function define(program: MusterCommand, run: Run): void {
-  const map = leaf(program, 'map [command...]', 'run a command for each item of a list', [
-    ["muster map 'convert {} {.}.png' ::: *.jpg", 'as GNU parallel: {} {.} {/} {//} {/.} {#}'],
-    ["muster map 'wc -l {}' --input {} < files.txt", 'with the file of each line sent along'],
-    ["muster map --input {} --output {.}.png 'convert {} {.}.png' < photos.txt", 'and one fetched'],
-    ['muster map -j 4 --keep-order ./check < hosts.txt', 'four at once; output in order'],
-    ['muster map < commands.txt', 'each line is a command'],
-    ["muster map --array 1-1000 './sweep.sh $MUSTER_INDEX'", 'without a list: by numbers alone'],
-  ]).passThroughOptions();
+  const map = leaf(
+    program,
+    'map [command...]',
+    'run a command for each item of a list, as a job array',
+    [
+      [
+        "muster map 'convert {} {.}.png' ::: *.jpg",
+        'GNU parallel placeholders: {} {.} {/} {//} {/.} {#}',
+      ],
+      ["muster map 'wc -l {}' --input {} < files.txt", 'upload each item’s file'],
+      [
+        "muster map --input {} --output {.}.png 'convert {} {.}.png' < photos.txt",
+        'and download each result',
+      ],
+      ['muster map -j 4 --keep-order ./check < hosts.txt', 'four at a time, output in order'],
+      ['muster map < commands.txt', 'run each line as a command'],
+      [
+        "muster map --array 1-1000 './sweep.sh $MUSTER_INDEX'",
+        'use an index range instead of a list',
+      ],
+    ],
+  ).passThroughOptions();
   map
-    .optionsGroup('The list:')
-    .option('-a, --arg-file <file>', 'read it from this file (default: stdin, or what follows :::)')
-    .option('-0, --null', 'its items end with a NUL, as those of find -print0')
+    .optionsGroup('Items:')
+    .option(
+      '-a, --arg-file <file>',
+      'read the items from this file (default: stdin, or the arguments after :::)',
+    )
+    .option('-0, --null', 'items are separated by NUL, as from find -print0')
     .addOption(arrayOption())
-    .option('--quote', 'run the words as they are, without a shell');
+    .option('--quote', 'run the command directly, without a shell');
   defineMany(map);
   definePlace(map);
   defineResources(map);
@@ -71,13 +87,13 @@ export function define(program: MusterCommand, run: Run): void {
   const groups = group(
     program,
     'groups',
-    'many tasks under one id: arrays, lists, one per machine',
+    'inspect job arrays (from map, run --array and run --each)',
   );
   const actions = () => import('./actions.ts');
-  leaf(groups, 'list', 'list groups of tasks, the newest first', [
-    ['muster groups list', 'how far each is, and how long it will take'],
+  leaf(groups, 'list', 'list job arrays, newest first', [
+    ['muster groups list', 'progress and estimated time remaining'],
   ]).guestAction(run(async () => (await actions()).listGroups));
-  leaf(groups, 'show <group>', 'show everything about a group of tasks', [
-    ['muster groups show g12', 'its tasks are in: muster tasks list --group g12'],
+  leaf(groups, 'show <group>', 'show a job array’s details', [
+    ['muster groups show g12', 'list its tasks with: muster tasks list --group g12'],
   ]).guestAction(run(async () => (await actions()).showGroup));
 }

@@ -1,3 +1,4 @@
+/** Follows a job array: prints each task's output as it ends, fetches files and handles Ctrl-C. */
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { Readable } from 'node:stream';
@@ -16,35 +17,35 @@ import { fetchOutputs, plainGlob, prepareDirectory, selectOutputs } from '../../
 import { notStarted } from '../../model/states.ts';
 import type { GroupResultView, GroupView } from '../api.ts';
 
-/** One question waits so long for the next result. */
+/** Long-poll timeout for the next result. */
 const waitMs = 20_000;
-/** Between two tries while no controller answers. */
-const againMs = 1000;
-/** Failures that are told each; all of them are counted at the end. */
+/** Retry delay while the controller is unreachable. */
+const retryDelayMs = 1000;
+/** Number of failures that are reported individually. The final summary counts all of them. */
 const noticesMax = 10;
 
 export interface FilesWanted {
-  /** None: what was asked for when it was submitted. */
+  /** Globs to fetch. If empty, the outputs declared at submission. */
   readonly patterns: readonly string[];
   readonly directory: string;
-  /** Told how many have come with each task. */
+  /** Called with the number of files fetched for each task. */
   readonly onFiles?: (count: number) => void;
 }
 
 export interface GroupFollowing {
-  /** In the order of the elements, not in that in which they end. */
+  /** Print results in index order instead of completion order. */
   readonly keepOrder?: boolean;
-  /** Fetches these as they come; absent: none. */
+  /** Files to fetch as tasks end. If absent, none are fetched. */
   readonly files?: FilesWanted;
-  /** Prints nothing of what they wrote. */
+  /** Do not print the tasks' output. */
   readonly isSilent?: boolean;
-  /** Only what there is now. */
+  /** Read only the results that exist now, without waiting. */
   readonly isOnce?: boolean;
 }
 
 /**
- * Prints what the elements of a group wrote, each in one piece once it has ended, and fetches their files.
- * Resolves with the group as it was then.
+ * Prints the output of each task of a job array once it has ended, without interleaving, and
+ * fetches its files. Resolves with the array's last known state.
  */
 export async function readGroup(
   cli: Cli,
@@ -62,7 +63,7 @@ export async function readGroup(
   try {
     for (;;) {
       const timeout_ms = isOnce ? 0 : waitMs;
-      const answer = await client
+      const response = await client
         .request('GET /groups/:id/results', { id, order, after, timeout_ms })
         .catch((error: unknown) => {
           const { code } = toMusterError(error);
@@ -71,11 +72,11 @@ export async function readGroup(
           return null;
         });
       if (signal?.aborted) throw new MusterError('UNAVAILABLE', 'left');
-      if (answer === null) {
-        await delay(againMs);
+      if (response === null) {
+        await delay(retryDelayMs);
         continue;
       }
-      const { group, results } = answer;
+      const { group, results } = response;
       bar ??= { count: showProgress(cli, id, group.count, String), shown: 0 };
       for (const result of results) {
         await bar.count.end();
@@ -96,9 +97,9 @@ export async function readGroup(
 }
 
 /**
- * Stays with a group until it ends. Ctrl-C asks a person whether to cancel it or to leave it running; where
- * nobody can be asked it cancels, and a second one does not wait for the end. Resolves with the exit code: 1
- * unless all have completed.
+ * Follows a job array until it ends. At a terminal, Ctrl-C prompts whether to cancel or detach;
+ * otherwise it cancels, and a second Ctrl-C exits without waiting. Resolves with the exit code,
+ * which is 1 unless all tasks completed.
  */
 export async function followGroup(
   cli: Cli,
@@ -106,28 +107,28 @@ export async function followGroup(
   { id }: Pick<GroupView, 'id'>,
   options: GroupFollowing,
 ): Promise<number> {
-  const left = new AbortController();
+  const detached = new AbortController();
   let interrupted: NodeJS.Signals | undefined;
   const cancel = () => client.request('POST /groups/:id/cancel', { id }).catch(() => {});
-  const leaving = Promise.withResolvers<'left'>();
-  const leave = () => {
-    left.abort();
-    leaving.resolve('left');
+  const detaching = Promise.withResolvers<'left'>();
+  const detach = () => {
+    detached.abort();
+    detaching.resolve('left');
   };
-  const release = watchInterrupts(cli, id, leave, (signal) => {
+  const release = watchInterrupts(cli, id, detach, (signal) => {
     interrupted = signal;
     void cancel();
   });
   try {
-    const reading = readGroup(cli, client, id, options, left.signal);
-    const group = await Promise.race([reading, leaving.promise]);
+    const reading = readGroup(cli, client, id, options, detached.signal);
+    const group = await Promise.race([reading, detaching.promise]);
     if (group === 'left') {
       reading.catch(() => {});
-      const what = interrupted === undefined ? 'left; it goes on' : 'left, while it is cancelled';
+      const what = `detached; the job array ${interrupted === undefined ? 'keeps running' : 'is being cancelled'}`;
       await cli.note(`muster: ${what}; follow it with: ${commandName()} tasks logs ${id} --follow`);
       return signalExitCode('SIGINT');
     }
-    await tellEnd(cli, group);
+    await printSummary(cli, group);
     if (interrupted !== undefined) return signalExitCode(interrupted);
     return group.state === 'completed' ? 0 : 1;
   } catch (error) {
@@ -140,47 +141,50 @@ export async function followGroup(
   }
 }
 
-/** Returns how to stop that. */
+/** Installs the interrupt handler. Returns a function that removes it. */
 function watchInterrupts(
   cli: Cli,
   id: string,
-  leave: () => void,
+  detach: () => void,
   cancel: (signal: NodeJS.Signals) => void,
 ): () => void {
-  const over = new AbortController();
-  let isAsking = false;
+  const finished = new AbortController();
+  let isPrompting = false;
   let isCancelled = false;
   const stop = (signal: NodeJS.Signals) => {
     isCancelled = true;
-    tell(cli, `muster: cancelling ${id}; once more not to wait for its end`);
+    tell(cli, `muster: cancelling ${id}; press Ctrl-C again to exit without waiting`);
     cancel(signal);
   };
-  const askWhat = async () => {
-    isAsking = true;
-    const question = `\nmuster: cancel all of ${id}? [Y/n] (n: it goes on without you) `;
-    const answer = await ask(question, over.signal);
-    isAsking = false;
-    if (over.signal.aborted) return;
-    if (/^n/i.test(answer)) leave();
+  const promptCancel = async () => {
+    isPrompting = true;
+    const question = `\nmuster: cancel all tasks of ${id}? [Y/n] (n: detach and leave them running) `;
+    const response = await ask(question, finished.signal);
+    isPrompting = false;
+    if (finished.signal.aborted) return;
+    if (/^n/i.test(response)) detach();
     else stop('SIGINT');
   };
   const release = onInterrupt(cli.guest, (signal) => {
-    if (isCancelled) leave();
+    if (isCancelled) detach();
     else if (signal !== 'SIGINT' || !isAttended(cli)) stop(signal);
-    else if (!isAsking) void askWhat();
+    else if (!isPrompting) void promptCancel();
   });
   return () => {
-    over.abort();
+    finished.abort();
     release();
   };
 }
 
-async function tellEnd(cli: Cli, { id, state, count, done, failed }: GroupView): Promise<void> {
+async function printSummary(
+  cli: Cli,
+  { id, state, count, done, failed }: GroupView,
+): Promise<void> {
   if (state === 'completed') return;
   const rest = count - done - failed;
-  const others = rest > 0 ? `, ${rest} did not run to their end` : '';
+  const others = rest > 0 ? `, ${rest} did not finish` : '';
   await cli.note(
-    `muster: ${failed} of ${count} failed${others}; run them again with: ${commandName()} tasks retry ${id}`,
+    `muster: ${failed} of ${count} failed${others}; retry them with: ${commandName()} tasks retry ${id}`,
   );
 }
 
@@ -191,7 +195,7 @@ async function printResult(
   isPrefixed: boolean,
 ): Promise<void> {
   const prefix = isPrefixed ? `${task.node ?? '?'}: ` : '';
-  // What its sandbox has written says less.
+  // The reason is more informative than the sandbox's own error output.
   if (task.reason?.startsWith(notStarted)) {
     return await cli.err.write(`${prefix}${printable(task.reason)}\n`);
   }
@@ -201,7 +205,7 @@ async function printResult(
   ] as const;
   for (const [stream, { size_bytes: size, tail_base64: tail }, output] of streams) {
     const bytes = Buffer.from(tail, 'base64');
-    // Of a long one only the end travels with the result.
+    // The result includes only the tail of long output.
     const content =
       bytes.length >= size ? Readable.from([bytes]) : await client.readLog(task.id, { stream });
     await copy(content, output, prefix);
@@ -210,7 +214,7 @@ async function printResult(
 
 async function copy(content: Readable, output: Output, prefix: string): Promise<void> {
   if (prefix === '') {
-    // A body without an encoding yields buffers.
+    // Without an encoding, the body yields buffers.
     for await (const chunk of content) await output.writeOfTask(chunk as Buffer);
     return;
   }
@@ -219,7 +223,9 @@ async function copy(content: Readable, output: Output, prefix: string): Promise<
   }
 }
 
-/** Into a folder of its own, where those of others may have the same names. */
+/**
+ * Fetches a task's files, into a subdirectory if their names could collide with other tasks' files.
+ */
 async function fetchFilesOf(
   cli: Cli,
   client: MusterClient,
@@ -228,11 +234,12 @@ async function fetchFilesOf(
   { patterns, directory, onFiles }: FilesWanted,
 ): Promise<void> {
   if (task.outputs.length === 0) return;
-  const asked = async () => (await client.request('GET /tasks/:id', { id: task.id })).spec?.outputs;
-  const globs = (patterns.length > 0 ? patterns : ((await asked()) ?? [])).map(plainGlob);
+  const declaredOutputs = async () =>
+    (await client.request('GET /tasks/:id', { id: task.id })).spec?.outputs;
+  const globs = (patterns.length > 0 ? patterns : ((await declaredOutputs()) ?? [])).map(plainGlob);
   const { files } = selectOutputs(task.outputs, globs);
-  const own = { name: '', node: task.node ?? '', index: String(task.index ?? '') };
-  const into = join(directory, own[filesBy]);
+  const subdirectories = { name: '', node: task.node ?? '', index: String(task.index ?? '') };
+  const into = join(directory, subdirectories[filesBy]);
   await prepareDirectory(into);
   await fetchOutputs(cli, client, task.id, { files, directory: into, globs });
   onFiles?.(files.length);

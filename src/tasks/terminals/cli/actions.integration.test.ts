@@ -1,3 +1,4 @@
+/** Tests output that the CLI prints only on a terminal. */
 import assert from 'node:assert/strict';
 import { execFile, spawnSync } from 'node:child_process';
 import { test } from 'node:test';
@@ -8,28 +9,28 @@ import { cliEnvironment } from '../../../cli/testing/run-cli.ts';
 import { sendData, sendEvent, startTestNode } from '../../../client/testing/fake-node.ts';
 import { shellWords } from '../../../lib/command-text.ts';
 
-/** What only a person at a terminal sees. `script` makes the terminal. */
+/** These tests use script(1) to create a pseudo-terminal. */
 const options = { skip: spawnSync('script', ['--version']).error ? 'script is missing' : false };
 
-/** Everything a terminal of that many columns shows, stdout and stderr together. */
+/** Runs the CLI in a terminal of the given width and returns its combined stdout and stderr. */
 async function inTerminal(
   home: string,
   columns: number,
   args: readonly string[],
-  hear: (output: string) => void = () => {},
+  onOutput: (output: string) => void = () => {},
 ): Promise<string> {
   const line = `stty cols ${columns}; ${shellWords([...musterProgram, ...args])}`;
   const env = { ...cliEnvironment({ home }), TERM: 'xterm', SHELL: '/bin/sh' };
   const run = promisify(execFile)('script', ['-qec', line, '/dev/null'], { env });
   run.child.stdin?.end();
-  run.child.stdout?.on('data', (output) => hear(String(output)));
+  run.child.stdout?.on('data', (output) => onOutput(String(output)));
   return (await run).stdout.replaceAll('\r', '');
 }
 
 const id = '01hf3kzzzzzzzzzzzzzz';
 const key = { id: 'k1', name: 'a-key-with-a-long-name', role: 'viewer', created_at: '2026-01-01' };
 
-test('a table fits the terminal, and colours are there', options, async (t) => {
+test('a table fits the terminal and is coloured', options, async (t) => {
   const node = await startTestNode((_, response) =>
     sendData(response, [{ ...key, expires_at: null }]),
   );
@@ -37,14 +38,14 @@ test('a table fits the terminal, and colours are there', options, async (t) => {
   const wide = await inTerminal(node.home, 80, ['keys', 'list']);
   assert.ok(wide.startsWith('\x1b[1mID\x1b[22m  '));
   assert.match(wide, /\nk1 {2}a-key-with-a-long-name {2}viewer/);
-  const narrow = await inTerminal(node.home, 48, ['keys', 'list', '--no-color']);
+  const narrow = await inTerminal(node.home, 51, ['keys', 'list', '--no-color']);
   assert.match(narrow, /^ID {2}NAME .*\nk1 {2}a-key-wit… {2}viewer/);
   const folded = await inTerminal(node.home, 30, ['keys', 'list', '--no-color']);
   assert.match(folded, /^ID +k1\nNAME +a-key-with-a-long/);
 });
 
-test('a task that waits says why, once', options, async (t) => {
-  let said = '';
+test('a queued task prints once why it is waiting', options, async (t) => {
+  let printed = '';
   const node = await startTestNode(({ url, method }, response) => {
     if (method === 'POST') return sendData(response, { id, state: 'queued' });
     if (url.pathname.endsWith('/why')) {
@@ -57,9 +58,9 @@ test('a task that waits says why, once', options, async (t) => {
       return;
     }
     sendEvent(response, 'state', { state: 'queued', attempt: 0, node: null, reason: null });
-    // The task goes on once it was said why it waits: of one that has ended, nobody wants to know.
+    // End the task only after the explanation has been printed; an ended task is not explained.
     const timer = setInterval(() => {
-      if (!said.endsWith('\n')) return;
+      if (!printed.endsWith('\n')) return;
       clearInterval(timer);
       sendEvent(response, 'end', { id, state: 'completed', exit_code: 0, outputs: [] });
       response.end();
@@ -67,12 +68,12 @@ test('a task that waits says why, once', options, async (t) => {
   });
   t.after(() => node.close());
   const shown = await inTerminal(node.home, 80, ['run', '--', 'x'], (output) => {
-    said += output;
+    printed += output;
   });
-  assert.equal(shown, 'muster: it waits: no node is \\x1bfree\n');
+  assert.equal(shown, 'muster: waiting: no node is \\x1bfree\n');
 });
 
-test('a progress line says how much, how far and how long, within the terminal', () => {
+test('a progress line shows the percentage, amounts and remaining time, and fits the terminal', () => {
   const state = { label: 'sending', done: 25, total: 100, elapsedMs: 2000, unit: String };
   assert.equal(
     progressLine(state, 80),

@@ -1,3 +1,4 @@
+/** Connects the user's terminal to a remote one, for `attach`, `shell` and `run -t`. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Cli } from '../../../cli/cli.ts';
 import type { RemoteTerminal, TerminalTarget } from '../../../client/terminal-client.ts';
@@ -5,68 +6,72 @@ import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import { showCut, signalExitCode } from '../../cli/notices.ts';
 import type { RunOptions } from '../../cli/spec.ts';
 
-/** Between two tries to get back to a terminal. */
-const againMs = 1000;
+/** Delay between attempts to reconnect to a terminal. */
+const reconnectDelayMs = 1000;
 
-/** What the end of the input is on a terminal: Ctrl-D. */
+/** Ctrl-D, which signals end of input on a terminal. */
 const endOfInput = Uint8Array.of(4);
 
-/** A terminal in the running attempt of a task; ends with the exit code of its command. */
+/** Opens a terminal in a task's running attempt. Returns the exit code of its command. */
 export async function attach(
   cli: Cli,
   [task = '', ...command]: readonly string[],
 ): Promise<number> {
-  return await sitAt(cli, { task }, command);
+  return await runTerminal(cli, { task }, command);
 }
 
-/** A terminal on a node. */
+/** Opens a terminal on a node. */
 export async function openShell(
   cli: Cli,
   [node = '', ...command]: readonly string[],
 ): Promise<number> {
-  return await sitAt(cli, { node }, command);
+  return await runTerminal(cli, { node }, command);
 }
 
-/** A task without a terminal is passed its input and output as they are. */
+/** Validates `-t`: it needs a single task and, unless detached, a terminal on stdin. */
 export function requireTerminal({ detach, array, each, every }: RunOptions): void {
   if (array || each || every !== undefined) {
-    throw new MusterError('INVALID_ARGUMENT', '-t is for one task, at which somebody sits');
+    throw new MusterError('INVALID_ARGUMENT', '-t cannot be used with job arrays or schedules');
   }
   if (detach || process.stdin.isTTY) return;
-  throw new MusterError('INVALID_ARGUMENT', '-t needs a terminal, and stdin is none', {
-    suggestion: 'leave -t out: what comes through a pipe or of a file is sent to the task as it is',
+  throw new MusterError('INVALID_ARGUMENT', '-t requires stdin to be a terminal', {
+    suggestion: 'omit -t to send a pipe or file to the task as its stdin',
   });
 }
 
 /**
- * Sits at the terminal that the task is for until the task is over, however often the connection is cut.
- * Resolves with false when the controller says that it has been idle too long.
+ * Stays attached to the task's terminal until the task ends, reconnecting as needed. Resolves with
+ * false if the controller closes the session for being idle.
  */
-export async function sitAtTask(cli: Cli, task: string, over: AbortSignal): Promise<boolean> {
+export async function sitAtTask(
+  cli: Cli,
+  task: string,
+  abortSignal: AbortSignal,
+): Promise<boolean> {
   const show = showCut(cli);
-  while (!over.aborted) {
+  while (!abortSignal.aborted) {
     try {
-      await sitAt(cli, { task }, [], over);
+      await runTerminal(cli, { task }, [], abortSignal);
       return true;
     } catch (error) {
       const known = toMusterError(error);
       if (known.code === 'TIMEOUT') return false;
-      // Another attempt of it is on its way, or it is just ending.
+      // CONFLICT means that the task is between attempts or is ending.
       if (known.code !== 'CONFLICT') show(known);
     }
-    await delay(againMs, undefined, { signal: over }).catch(() => {});
+    await delay(reconnectDelayMs, undefined, { signal: abortSignal }).catch(() => {});
   }
   return true;
 }
 
-async function sitAt(
+async function runTerminal(
   cli: Cli,
   target: TerminalTarget['target'],
   command: readonly string[],
-  over?: AbortSignal,
+  abortSignal?: AbortSignal,
 ): Promise<number> {
   const { stdout } = process;
-  // What stands after the first argument is handed on as it was typed, with the `--` before it.
+  // commander passes everything after the first argument through, including a leading `--`.
   const words = command[0] === '--' ? command.slice(1) : command;
   const client = await cli.client();
   const terminal = await client.terminals.open({
@@ -75,33 +80,35 @@ async function sitAt(
     ...size(),
     shown: (bytes) => cli.out.write(bytes),
   });
-  const letGo = takeKeyboard(terminal);
+  const releaseKeyboard = captureKeyboard(terminal);
   const resized = () => {
     const { columns, rows } = size();
     terminal.resize(columns, rows);
   };
   stdout.on('resize', resized);
   const close = () => terminal.close();
-  over?.addEventListener('abort', close);
+  abortSignal?.addEventListener('abort', close);
   try {
     const { exit_code: exitCode, signal } = await terminal.ended;
     return exitCode ?? signalExitCode(signal ?? '');
   } finally {
     stdout.off('resize', resized);
-    over?.removeEventListener('abort', close);
-    letGo();
+    abortSignal?.removeEventListener('abort', close);
+    releaseKeyboard();
     terminal.close();
   }
 }
 
-/** No terminal has none, and one that nobody gave a size has 0 by 0. */
+/** The terminal size, or 80 × 24 if there is no terminal or its size is unset. */
 function size(): { readonly columns: number; readonly rows: number } {
   const { columns, rows } = process.stdout;
   return { columns: columns || 80, rows: rows || 24 };
 }
 
-/** Every key goes to the terminal, also Ctrl-C. Returns how to get the keyboard back. */
-function takeKeyboard(terminal: RemoteTerminal): () => void {
+/**
+ * Forwards every key, including Ctrl-C, to the remote terminal. Returns a function that stops this.
+ */
+function captureKeyboard(terminal: RemoteTerminal): () => void {
   const { stdin } = process;
   const isTty = stdin.isTTY;
   if (isTty) stdin.setRawMode(true);

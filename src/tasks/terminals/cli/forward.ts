@@ -1,3 +1,4 @@
+/** Handler for `muster forward`, which forwards a local port to a service or task. */
 import { once } from 'node:events';
 import { createServer, type Socket } from 'node:net';
 import type { Cli } from '../../../cli/cli.ts';
@@ -8,23 +9,25 @@ import { signalExitCode } from '../../cli/notices.ts';
 
 const host = '127.0.0.1';
 
-/** Listens here, and carries each connection to a replica, in turns, until Ctrl-C. */
+/**
+ * Listens on loopback and forwards connections to the replicas in round-robin order, until Ctrl-C.
+ */
 export async function forward(
   cli: Cli,
   [name = '', local = '0']: readonly string[],
   { port }: { readonly port?: string },
 ): Promise<number> {
-  const wanted = /^\d{1,5}$/.test(local) ? Number(local) : Number.NaN;
-  if (!(wanted <= 65_535)) {
-    throw new MusterError('INVALID_ARGUMENT', `'${local.slice(0, 64)}' is no port`, {
+  const localPort = /^\d{1,5}$/.test(local) ? Number(local) : Number.NaN;
+  if (!(localPort <= 65_535)) {
+    throw new MusterError('INVALID_ARGUMENT', `invalid port '${local.slice(0, 64)}'`, {
       suggestion: `muster forward ${name} 8080`,
     });
   }
   const client = await cli.client();
-  // Whether there is such a thing at all is said at once.
+  // Fail immediately if the service or task does not exist.
   await targetsOf(client, name);
   let turn = 0;
-  const carry = async (connection: Socket) => {
+  const forwardConnection = async (connection: Socket) => {
     try {
       const targets = await targetsOf(client, name);
       const target = targets[turn++ % targets.length] ?? name;
@@ -35,25 +38,31 @@ export async function forward(
       connection.destroy();
     }
   };
-  const server = createServer({ allowHalfOpen: true }, (connection) => void carry(connection));
+  const server = createServer(
+    { allowHalfOpen: true },
+    (connection) => void forwardConnection(connection),
+  );
   server.maxConnections = limits.connectionsMax / 2;
-  server.listen(wanted, host);
+  server.listen(localPort, host);
   await once(server, 'listening').catch((error: unknown) => {
-    throw new MusterError('UNAVAILABLE', `port ${wanted} of this machine cannot be opened`, {
+    throw new MusterError('UNAVAILABLE', `cannot listen on local port ${localPort}`, {
       details: toMusterError(error).details ?? '',
-      suggestion: `choose another one: muster forward ${name} 8080`,
+      suggestion: `choose another port: muster forward ${name} 8080`,
     });
   });
   const address = server.address();
-  const opened = typeof address === 'object' && address !== null ? address.port : wanted;
-  await cli.out.write(`${host}:${opened}\n`);
-  await cli.note(`leads to ${name} until ctrl-c`);
+  const boundPort = typeof address === 'object' && address !== null ? address.port : localPort;
+  await cli.out.write(`${host}:${boundPort}\n`);
+  await cli.note(`forwarding to ${name}; press Ctrl-C to stop`);
   await once(process, 'SIGINT');
   server.close();
   return signalExitCode('SIGINT');
 }
 
-/** The replicas of a service that are ready; of a task, itself. Rejects with NOT_FOUND. */
+/**
+ * Returns the task IDs of a service's ready replicas, or the named task's ID. Rejects with
+ * NOT_FOUND.
+ */
 async function targetsOf(client: MusterClient, name: string): Promise<readonly string[]> {
   try {
     const { tasks = [] } = await client.request('GET /services/:id', { id: name });
