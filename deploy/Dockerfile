@@ -2,7 +2,7 @@
 #
 #   docker build -f deploy/Dockerfile -t muster .
 #
-# How to run it, and what does not work in a container: docs/guides/operating.md.
+# How to run it, and what does not work in a container: docs/getting-started/install.md.
 
 FROM node:24-bookworm-slim AS build
 WORKDIR /build

@@ -16,7 +16,7 @@ export function metricsPage(): string {
     '# Metrics',
     '',
     'For Prometheus, at `/metrics` and `/text/metrics` of every node (a node that is no controller passes the',
-    'request on), with the key of a viewer: [operating.md](../guides/operating.md#prometheus-and-grafana). Counters start from 0 with the',
+    'request on), with the key of a viewer: [monitoring.md](../guides/monitoring.md#prometheus-and-grafana). Counters start from 0 with the',
     'controller. What a node measured is shown while the node is online; what is not measured is absent.',
     'There is one series for each node, GPU and route, never one for a task.',
     '',
