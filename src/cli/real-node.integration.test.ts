@@ -101,7 +101,7 @@ test('a second node in the same data directory is rejected, but up --detach is i
   assert.equal(code, 1);
   assert.match(
     stderr,
-    /^ERROR: a node already runs.*\nCode: CONFLICT\n.*\nSuggestion: .*muster down/,
+    /^ERROR: a node is already running.*\nCode: CONFLICT\n.*\nSuggestion: .*muster down/,
   );
 });
 
@@ -124,7 +124,7 @@ test('a node shuts down cleanly with a low file descriptor limit and idle connec
   }
   assert.equal((await muster('down', few)).code, 0);
   const log = await readFile(join(few.home, 'logs', 'muster.log'), 'utf8');
-  assert.doesNotMatch(log, /something kept it/);
+  assert.doesNotMatch(log, /forcing exit/);
 });
 
 test('an invalid daemon flag exits with 2, also with --detach', async () => {

@@ -1,5 +1,5 @@
 /**
- * What `import … from 'musterd'` gives: a typed client of a cluster.
+ * Entry point of the `musterd` package: a typed client for the Muster API.
  *
  *     const client = await connect({ server: 'https://192.168.1.10:7443', apiKey });
  *     const task = await client.submitTask({ command: ['uname', '-a'] });

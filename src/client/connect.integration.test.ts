@@ -1,3 +1,4 @@
+/** Tests for server address parsing and CA verification in `connect`. */
 import 'reflect-metadata';
 import assert from 'node:assert/strict';
 import { createHash, webcrypto } from 'node:crypto';
@@ -38,7 +39,7 @@ async function makeAuthority(name: string): Promise<Authority> {
   return { certificate, keys, pem: certificate.toString('pem'), apiKey };
 }
 
-/** A certificate by one CA for the key of another. */
+/** Creates a cross-signed certificate: `by` signs the public key of `to`. */
 async function linkOf(by: Authority, to: Authority, isCa = true): Promise<string> {
   const link = await x509.X509CertificateGenerator.create({
     subject: to.certificate.subject,
@@ -51,7 +52,10 @@ async function linkOf(by: Authority, to: Authority, isCa = true): Promise<string
   return link.toString('pem');
 }
 
-/** An HTTPS server that has a certificate for `host` of this CA, and serves some CA at /ca.pem. */
+/**
+ * Starts an HTTPS server with a certificate for `host` from `authority`. It serves `served` at
+ * /ca.pem.
+ */
 async function startServer(
   t: TestContext,
   authority: Authority,
@@ -90,42 +94,47 @@ async function startServer(
   return { server: `https://127.0.0.1:${address.port}`, authorizations };
 }
 
-const own = await makeAuthority('own');
+const clusterCa = await makeAuthority('own');
 const foreign = await makeAuthority('foreign');
-const refused = (error: unknown) =>
+const isUnauthenticated = (error: unknown) =>
   error instanceof MusterError && error.code === 'UNAUTHENTICATED' && !!error.suggestion;
 
-test('an address and a key are enough: the CA is fetched and compared with the key', async (t) => {
-  const { server, authorizations } = await startServer(t, own, own.pem, 'nas.lab');
-  const client = await connect({ server, apiKey: own.apiKey });
+test('connect fetches the CA and verifies it against the API key', async (t) => {
+  const { server, authorizations } = await startServer(t, clusterCa, clusterCa.pem, 'nas.lab');
+  const client = await connect({ server, apiKey: clusterCa.apiKey });
   t.after(() => client.close());
   assert.deepEqual(await client.request('GET /cluster'), { id: 'c1' });
-  assert.deepEqual(authorizations, [undefined, `Bearer ${own.apiKey}`]);
+  assert.deepEqual(authorizations, [undefined, `Bearer ${clusterCa.apiKey}`]);
 });
 
-test('a server with another CA never sees the key', async (t) => {
+test('the API key is never sent to a server with a different CA', async (t) => {
   const { server, authorizations } = await startServer(t, foreign, foreign.pem, 'nas.lab');
-  await assert.rejects(connect({ server, apiKey: own.apiKey }), refused);
+  await assert.rejects(connect({ server, apiKey: clusterCa.apiKey }), isUnauthenticated);
   assert.deepEqual(authorizations, [undefined, undefined]);
 });
 
-test('a key still finds its cluster when each CA since has vouched for the next', async (t) => {
+test('an API key still works after CA rotations that form a cross-signed chain', async (t) => {
   const second = await makeAuthority('second');
   const third = await makeAuthority('third');
-  const history = [second.pem, await linkOf(second, third), own.pem, await linkOf(own, second)];
+  const history = [
+    second.pem,
+    await linkOf(second, third),
+    clusterCa.pem,
+    await linkOf(clusterCa, second),
+  ];
   const { server } = await startServer(t, third, third.pem, 'nas.lab', history.join('\n'));
-  const client = await connect({ server, apiKey: own.apiKey });
+  const client = await connect({ server, apiKey: clusterCa.apiKey });
   t.after(() => client.close());
   assert.deepEqual(await client.request('GET /cluster'), { id: 'c1' });
 });
 
-test('a history that does not lead from the CA of the key to the one of now convinces nobody', async (t) => {
+test('a CA history with no chain from the pinned CA to the current CA is rejected', async (t) => {
   const histories = {
-    'no link': [own.pem],
-    'a link to another CA': [own.pem, await linkOf(own, await makeAuthority('other'))],
-    'a link by another CA': [own.pem, await linkOf(foreign, foreign)],
-    // As every node of the cluster has one, for a key of its own.
-    'a certificate of a node': [own.pem, await linkOf(own, foreign, false)],
+    'no link': [clusterCa.pem],
+    'a link to another CA': [clusterCa.pem, await linkOf(clusterCa, await makeAuthority('other'))],
+    'a link by another CA': [clusterCa.pem, await linkOf(foreign, foreign)],
+    // Every node has such a certificate for its own key.
+    'a certificate of a node': [clusterCa.pem, await linkOf(clusterCa, foreign, false)],
   };
   for (const [what, history] of Object.entries(histories)) {
     const { server, authorizations } = await startServer(
@@ -135,16 +144,16 @@ test('a history that does not lead from the CA of the key to the one of now conv
       'nas.lab',
       history.join('\n'),
     );
-    await assert.rejects(connect({ server, apiKey: own.apiKey }), refused, what);
+    await assert.rejects(connect({ server, apiKey: clusterCa.apiKey }), isUnauthenticated, what);
     assert.deepEqual(authorizations, [undefined, undefined], what);
   }
 });
 
-test('a server that shows our CA but has a certificate of another never sees the key', async (t) => {
-  const { server, authorizations } = await startServer(t, foreign, own.pem, 'nas.lab');
-  const client = await connect({ server, apiKey: own.apiKey });
+test('the API key is never sent to a server that serves our CA but has a foreign certificate', async (t) => {
+  const { server, authorizations } = await startServer(t, foreign, clusterCa.pem, 'nas.lab');
+  const client = await connect({ server, apiKey: clusterCa.apiKey });
   t.after(() => client.close());
-  await assert.rejects(client.request('GET /cluster'), refused);
+  await assert.rejects(client.request('GET /cluster'), isUnauthenticated);
   assert.deepEqual(authorizations, [undefined]);
 });
 
@@ -153,21 +162,21 @@ test('MUSTER_CA_FILE is trusted, with host names compared unless it is the clust
   t.after(() => rm(directory, { recursive: true }));
   const caFile = join(directory, 'ca.pem');
 
-  await writeFile(caFile, own.pem);
-  const cluster = await startServer(t, own, '', 'nas.lab');
-  const client = await connect({ server: cluster.server, apiKey: own.apiKey, caFile });
+  await writeFile(caFile, clusterCa.pem);
+  const cluster = await startServer(t, clusterCa, '', 'nas.lab');
+  const client = await connect({ server: cluster.server, apiKey: clusterCa.apiKey, caFile });
   t.after(() => client.close());
   assert.deepEqual(await client.request('GET /cluster'), { id: 'c1' });
 
   await writeFile(caFile, foreign.pem);
   const proxy = await startServer(t, foreign, '', 'proxy.lab');
-  const misnamed = await connect({ server: proxy.server, apiKey: own.apiKey, caFile });
+  const misnamed = await connect({ server: proxy.server, apiKey: clusterCa.apiKey, caFile });
   t.after(() => misnamed.close());
-  await assert.rejects(misnamed.request('GET /cluster'), refused);
+  await assert.rejects(misnamed.request('GET /cluster'), isUnauthenticated);
   const local = await startServer(t, foreign, '', 'localhost');
   const named = await connect({
     server: local.server.replace('127.0.0.1', 'localhost'),
-    apiKey: own.apiKey,
+    apiKey: clusterCa.apiKey,
     caFile,
   });
   t.after(() => named.close());
@@ -179,19 +188,22 @@ test('a CA file that is missing or holds no certificate is a configuration error
   t.after(() => rm(directory, { recursive: true }));
   await writeFile(join(directory, 'bad.pem'), 'hello');
   for (const caFile of [join(directory, 'none.pem'), join(directory, 'bad.pem'), directory]) {
-    await assert.rejects(connect({ server: 'https://127.0.0.1:1', apiKey: own.apiKey, caFile }), {
-      code: 'INVALID_CONFIG',
-    });
+    await assert.rejects(
+      connect({ server: 'https://127.0.0.1:1', apiKey: clusterCa.apiKey, caFile }),
+      {
+        code: 'INVALID_CONFIG',
+      },
+    );
   }
 });
 
-test('what is not an API key is refused before anything is sent', async () => {
-  for (const apiKey of ['', 'hello', `${own.apiKey}x`, 'mk1___']) {
-    await assert.rejects(connect({ server: 'https://127.0.0.1:1', apiKey }), refused);
+test('a malformed API key is rejected before any request is sent', async () => {
+  for (const apiKey of ['', 'hello', `${clusterCa.apiKey}x`, 'mk1___']) {
+    await assert.rejects(connect({ server: 'https://127.0.0.1:1', apiKey }), isUnauthenticated);
   }
 });
 
-test('a server may be written with or without scheme and port', () => {
+test('the scheme and port of a server address are optional', () => {
   const cases: readonly (readonly [string, string])[] = [
     ['nas', 'https://nas:7443'],
     ['192.168.1.10', 'https://192.168.1.10:7443'],

@@ -1,3 +1,7 @@
+/**
+ * Creates a client for the local node or a remote cluster, and resolves the default connection
+ * settings.
+ */
 import { accessSync, constants, existsSync } from 'node:fs';
 import type { Duplex } from 'node:stream';
 import { parseApiKey } from '../accounts/model/api-key.ts';
@@ -13,9 +17,9 @@ import { findLogin, readLogins } from './logins.ts';
 import { MusterClient } from './muster-client.ts';
 import { type Endpoint, Transport } from './transport.ts';
 
-/** The local node's socket, or any node of a cluster by its address and an API key. */
+/** Either the local node's Unix socket, or the address of any node and an API key. */
 export type ConnectOptions = {
-  /** How long an answer may take; default: a minute. */
+  /** Response timeout. Defaults to one minute. */
   readonly timeoutMs?: number;
 } & (
   | { readonly socketPath: string }
@@ -23,23 +27,23 @@ export type ConnectOptions = {
       /** `https://nas:7443`, or `nas:7443`, or `nas`. */
       readonly server: string;
       readonly apiKey: string;
-      /** PEM file to trust instead of the CA whose fingerprint the key carries. */
+      /** PEM file to trust instead of the CA whose fingerprint is embedded in the API key. */
       readonly caFile?: string;
     }
 );
 
-/** `https://host:port` of what people type. Throws INVALID_CONFIG. */
+/** Normalises a user-supplied address to `https://host:port`. Throws INVALID_CONFIG. */
 export function serverOrigin(server: string): string {
   const text = server.includes('://') ? server : `https://${server}`;
   const url = URL.parse(text);
   const isPlain = url?.pathname === '/' && url.search === '' && url.username === '';
   if (url?.protocol !== 'https:' || !isPlain) {
-    throw new MusterError('INVALID_CONFIG', 'this is not the address of a node', {
+    throw new MusterError('INVALID_CONFIG', 'invalid server address', {
       details: `MUSTER_SERVER is '${server}'`,
-      suggestion: 'write https://HOST:PORT, e.g. https://192.168.1.10:7443',
+      suggestion: 'use the form https://HOST:PORT, e.g. https://192.168.1.10:7443',
     });
   }
-  // URL drops https' own port; where none was written, a node's own is meant.
+  // `URL` drops an explicit :443. Use Muster's default port only if no port was given.
   if (url.port === '' && !/:443\/?$/.test(text)) url.port = String(defaultHttpsPort);
   return url.origin;
 }
@@ -47,15 +51,18 @@ export function serverOrigin(server: string): string {
 function keyFingerprint(apiKey: string): Uint8Array {
   const parsed = parseApiKey(apiKey);
   if (parsed.ok) return parsed.value.caFingerprint;
-  throw new MusterError('UNAUTHENTICATED', 'this is not an API key', {
+  throw new MusterError('UNAUTHENTICATED', 'invalid API key format', {
     details: parsed.problem,
-    suggestion: 'make one with: muster keys create; then set MUSTER_API_KEY',
+    suggestion: 'create a key with `muster keys create`, then set MUSTER_API_KEY',
   });
 }
 
-/** What a server's certificate must be signed by, and whether its host name matters. */
+/**
+ * Returns the CA that must have signed the server's certificate, and whether to skip the host name
+ * check.
+ */
 async function trust(origin: string, options: { apiKey: string; caFile?: string }) {
-  // Whoever asks the node here needs no certificates.
+  // Imported lazily because local connections need no certificates.
   const { fetchClusterCa, hasFingerprint, parseCertificates } = await import('./trust.ts');
   const fingerprint = keyFingerprint(options.apiKey);
   if (options.caFile === undefined) {
@@ -63,17 +70,17 @@ async function trust(origin: string, options: { apiKey: string; caFile?: string 
   }
   const { readFile } = await import('node:fs/promises');
   const pem = await readFile(options.caFile, 'utf8').catch((error: unknown) => {
-    throw new MusterError('INVALID_CONFIG', 'the file of the CA cannot be read', {
+    throw new MusterError('INVALID_CONFIG', 'cannot read the CA file', {
       details: toMusterError(error).details ?? options.caFile ?? '',
       suggestion: 'check MUSTER_CA_FILE',
     });
   });
   const certificates = parseCertificates(pem, options.caFile);
-  const own = certificates.find((certificate) => hasFingerprint(certificate, fingerprint));
-  return own ? { ca: own.toString(), anyHost: true } : { ca: pem, anyHost: false };
+  const local = certificates.find((certificate) => hasFingerprint(certificate, fingerprint));
+  return local ? { ca: local.toString(), anyHost: true } : { ca: pem, anyHost: false };
 }
 
-function isOpen(socketPath: string): boolean {
+function isWritable(socketPath: string): boolean {
   try {
     accessSync(socketPath, constants.W_OK);
     return true;
@@ -83,9 +90,10 @@ function isOpen(socketPath: string): boolean {
 }
 
 /**
- * What the command line goes by: the cluster that is named, `MUSTER_SERVER` with `MUSTER_API_KEY`, the node
- * here, or where there is none the cluster of `muster login`. Throws UNAUTHENTICATED when there is no key,
- * NOT_FOUND, INVALID_CONFIG.
+ * Resolves the connection settings that the CLI uses, in order of precedence: the named cluster,
+ * `MUSTER_SERVER` with `MUSTER_API_KEY`, the local node, and the current cluster from `muster
+ * login`.
+ * @throws UNAUTHENTICATED if there is no API key, NOT_FOUND or INVALID_CONFIG.
  */
 export function usualOptions(
   env: Readonly<Record<string, string | undefined>>,
@@ -96,52 +104,57 @@ export function usualOptions(
   const server = env['MUSTER_SERVER'];
   if (!server) {
     const home = musterHome(env, uid);
-    const own = { socketPath: nodeSocketPath(home) };
-    // Also while it is down: commands must not go elsewhere because of that.
-    if (env['MUSTER_HOME'] || existsSync(membershipPath(home))) return own;
+    const local = { socketPath: nodeSocketPath(home) };
+    // Use the local node even while it is down, so that commands never go to another cluster by
+    // accident.
+    if (env['MUSTER_HOME'] || existsSync(membershipPath(home))) return local;
     const logins = readLogins(env);
     const isSignedIn = logins.current !== '';
-    // Who may not use the node of root is told so, unless there is another way.
-    if (existsSync(groupSocketPath) && (!isSignedIn || isOpen(groupSocketPath))) {
+    // Without access to root's node, prefer a saved login. If there is none, connect anyway so that
+    // the user sees the permission error.
+    if (existsSync(groupSocketPath) && (!isSignedIn || isWritable(groupSocketPath))) {
       return { socketPath: groupSocketPath };
     }
-    return isSignedIn ? findLogin(logins, logins.current) : own;
+    return isSignedIn ? findLogin(logins, logins.current) : local;
   }
   const apiKey = env['MUSTER_API_KEY'];
   if (!apiKey) {
-    throw new MusterError('UNAUTHENTICATED', 'there is no API key for the server', {
-      details: 'MUSTER_SERVER is set, MUSTER_API_KEY is not',
-      suggestion: 'make a key on a node of the cluster: muster keys create',
+    throw new MusterError('UNAUTHENTICATED', 'no API key is set for the server', {
+      details: 'MUSTER_SERVER is set but MUSTER_API_KEY is not',
+      suggestion: 'create a key on any node of the cluster: muster keys create',
     });
   }
   const caFile = env['MUSTER_CA_FILE'];
   return { server, apiKey, ...(caFile ? { caFile } : {}) };
 }
 
-/** A client over connections that are made here, and on which it is known who calls. */
+/** Creates a client over in-process connections whose caller is already authenticated. */
 export function connectOver(open: () => Duplex): MusterClient {
   return new MusterClient(new Transport({ origin: 'http://localhost', open }));
 }
 
 /**
- * A client of the local node or of a cluster; by default as the command line finds it. Over HTTPS the
- * server must have a certificate of the cluster's CA; its host name is not compared then, because nodes are
- * reached by changing addresses.
- * Rejects with INVALID_CONFIG, UNAUTHENTICATED (another cluster), UNAVAILABLE, TIMEOUT.
+ * Creates a client for the local node or a remote cluster, by default with the same settings as the
+ * CLI.
+ *
+ * Over HTTPS, the server's certificate must be signed by the cluster's CA. The host name is not
+ * checked in that case, because node addresses change.
+ * @throws INVALID_CONFIG, UNAUTHENTICATED (the server belongs to another cluster), UNAVAILABLE or
+ *   TIMEOUT.
  */
 export async function connect(
-  // oxlint-disable-next-line eslint/no-restricted-properties -- who says nothing means where it runs
+  // oxlint-disable-next-line eslint/no-restricted-properties -- defaults come from the environment
   options: ConnectOptions = usualOptions(process.env, process.getuid?.()),
 ): Promise<MusterClient> {
-  const patience = options.timeoutMs === undefined ? {} : { answerMs: options.timeoutMs };
+  const timeout = options.timeoutMs === undefined ? {} : { answerMs: options.timeoutMs };
   if ('socketPath' in options) {
     const { socketPath } = options;
-    return new MusterClient(new Transport({ origin: 'http://localhost', socketPath, ...patience }));
+    return new MusterClient(new Transport({ origin: 'http://localhost', socketPath, ...timeout }));
   }
   const origin = serverOrigin(options.server);
   const endpoint: Endpoint = {
     origin,
-    ...patience,
+    ...timeout,
     apiKey: options.apiKey,
     tls: await trust(origin, options),
   };

@@ -1,3 +1,4 @@
+/** Converts network, HTTP and file system failures in the client to `MusterError`. */
 import { existsSync } from 'node:fs';
 import { groupSocketPath, rootHome } from '../lib/data-directory.ts';
 import {
@@ -10,19 +11,21 @@ import {
 import { printable } from '../lib/printable.ts';
 import { tlsError } from '../lib/tls-errors.ts';
 
-type Meaning = readonly [code: ErrorCode, message: string, suggestion: string];
+type ErrorMapping = readonly [code: ErrorCode, message: string, suggestion: string];
 
 const tryAgain = 'check the network, then try again';
-const cut: Meaning = ['UNAVAILABLE', 'the connection was cut', tryAgain];
-/** Errors of `HttpConnections` and the system that say more than INTERNAL. */
-const networkFailures: Readonly<Record<string, Meaning>> = {
+const connectionReset: ErrorMapping = ['UNAVAILABLE', 'the connection was lost', tryAgain];
+/**
+ * Error codes from `HttpConnections` and the OS that map to something more specific than INTERNAL.
+ */
+const networkFailures: Readonly<Record<string, ErrorMapping>> = {
   CONNECT_TIMEOUT: ['TIMEOUT', 'the connection timed out', tryAgain],
-  ANSWER_TIMEOUT: ['TIMEOUT', 'the server did not answer in time', tryAgain],
-  PAUSE_TIMEOUT: ['TIMEOUT', 'the server stopped sending', tryAgain],
-  ECONNRESET: cut,
-  EPIPE: cut,
-  CLIENT_CLOSED: ['UNAVAILABLE', 'the client was closed', 'make a new one'],
-  EAI_AGAIN: ['UNAVAILABLE', 'the host name cannot be resolved now', tryAgain],
+  ANSWER_TIMEOUT: ['TIMEOUT', 'the server did not respond in time', tryAgain],
+  PAUSE_TIMEOUT: ['TIMEOUT', 'the server stopped sending data', tryAgain],
+  ECONNRESET: connectionReset,
+  EPIPE: connectionReset,
+  CLIENT_CLOSED: ['UNAVAILABLE', 'the client was closed', 'create a new client'],
+  EAI_AGAIN: ['UNAVAILABLE', 'temporary failure in host name resolution', tryAgain],
 };
 
 function systemCode(error: unknown): string {
@@ -31,17 +34,20 @@ function systemCode(error: unknown): string {
     : '';
 }
 
-/** What a failed request means. Aborts by the caller's own signal stay as they are. */
-export function networkFailure(error: unknown, where: string): unknown {
+/**
+ * Converts a request failure to a `MusterError`. Aborts by the caller's signal are returned
+ * unchanged.
+ */
+export function networkFailure(error: unknown, target: string): unknown {
   if (error instanceof MusterError) return error;
   if (error instanceof Error && error.name === 'AbortError') return error;
   const known = networkFailures[systemCode(error)];
-  const foreign = error instanceof Error ? error.message : String(error);
+  const originalMessage = error instanceof Error ? error.message : String(error);
   const { code, message, details, suggestion } = known
-    ? { code: known[0], message: known[1], details: foreign, suggestion: known[2] }
+    ? { code: known[0], message: known[1], details: originalMessage, suggestion: known[2] }
     : (tlsError(error) ?? toMusterError(error));
   return new MusterError(code, message, {
-    details: details ? `${where}: ${printable(details)}` : where,
+    details: details ? `${target}: ${printable(details)}` : target,
     suggestion,
     cause: error,
   });
@@ -49,20 +55,20 @@ export function networkFailure(error: unknown, where: string): unknown {
 
 const timeoutCodes = ['ANSWER_TIMEOUT', 'PAUSE_TIMEOUT'];
 
-/** Was the connection cut after the request had been sent? */
+/** Returns whether the connection was lost after the request was sent. */
 export function wasCut(error: unknown): boolean {
   return error instanceof MusterError && ['ECONNRESET', 'EPIPE'].includes(systemCode(error.cause));
 }
 
-/** Was the request sent, and its answer never came? */
+/** Returns whether the request was sent but no complete response arrived. */
 export function isCutOff(error: unknown): boolean {
-  const isLate = error instanceof MusterError && timeoutCodes.includes(systemCode(error.cause));
-  return isLate || wasCut(error);
+  const isTimeout = error instanceof MusterError && timeoutCodes.includes(systemCode(error.cause));
+  return isTimeout || wasCut(error);
 }
 
 /**
- * The error of a change whose request was sent and whose answer never came: nobody can say whether it was
- * made. Other errors stay as they are.
+ * Rewords the error of a mutating request whose response was lost, since the change may or may not
+ * have been applied. Other errors are returned unchanged.
  */
 export function unknownOutcome(error: unknown, what: string, suggestion: string): unknown {
   if (!(error instanceof MusterError) || !isCutOff(error)) return error;
@@ -70,18 +76,18 @@ export function unknownOutcome(error: unknown, what: string, suggestion: string)
 }
 
 /**
- * A request over the local socket that failed: no socket, or nobody listens on it, means that no node
- * runs here.
+ * Converts a failure on the local socket to a `MusterError`. A missing socket or a refused
+ * connection means that no node is running.
  */
 export function localFailure(error: unknown, socketPath: string): unknown {
   const code = systemCode(error);
   if (code === 'ENOENT' || code === 'ECONNREFUSED' || code === 'ENOTDIR') {
-    // oxlint-disable-next-line eslint/no-restricted-properties -- whose node it can be
+    // oxlint-disable-next-line eslint/no-restricted-properties -- the hint depends on the current user
     if (process.getuid?.() !== 0 && existsSync(rootHome)) {
-      return new MusterError('UNAVAILABLE', 'no Muster node of yours is running here', {
-        details: `nothing listens on ${socketPath}; but root has a node here, in ${rootHome}`,
+      return new MusterError('UNAVAILABLE', 'no Muster node is running here for this user', {
+        details: `nothing listens on ${socketPath}, but root has a node in ${rootHome}`,
         suggestion:
-          'use sudo, or let a group of the system use it: socket_group in its muster.toml',
+          "use sudo, or give a Unix group access with socket_group in that node's muster.toml",
         cause: error,
       });
     }
@@ -92,12 +98,12 @@ export function localFailure(error: unknown, socketPath: string): unknown {
     });
   }
   if (code === 'EACCES' || code === 'EPERM') {
-    return new MusterError('PERMISSION_DENIED', 'the node here belongs to another user', {
-      details: `the system refused access to ${socketPath}`,
+    return new MusterError('PERMISSION_DENIED', 'the local node belongs to another user', {
+      details: `permission denied on ${socketPath}`,
       suggestion:
         socketPath === groupSocketPath
-          ? 'join the group that may use it (socket_group in its muster.toml), and sign in anew'
-          : 'run as the user who started the node, or with a key: muster login',
+          ? "join the group set by socket_group in the node's muster.toml, then log in again"
+          : 'run as the user who started the node, or use an API key: muster login',
       cause: error,
     });
   }
@@ -118,15 +124,18 @@ function isErrorCode(text: unknown): text is ErrorCode {
 const textOr = (value: unknown, fallback: string): string =>
   typeof value === 'string' && value !== '' ? value : fallback;
 
-/** The error in an answer that is not a success; also when it comes from a proxy and is no envelope. */
-export function answerFailure(httpStatus: number, body: string, where: string): MusterError {
+/**
+ * Builds the error for an unsuccessful response, including a proxy's response with no error
+ * envelope.
+ */
+export function answerFailure(httpStatus: number, body: string, target: string): MusterError {
   let envelope: Partial<Record<string, unknown>> = {};
   try {
     const parsed: unknown = JSON.parse(body);
-    // Only read through checks on each field.
+    // Each field is type-checked before use.
     if (typeof parsed === 'object' && parsed !== null) envelope = parsed;
   } catch {
-    // Not JSON: the status says what there is to say.
+    // Not JSON: fall back to the HTTP status.
   }
   const fallback =
     statusCodes.get(httpStatus) ?? (httpStatus < 500 ? 'INVALID_ARGUMENT' : 'INTERNAL');
@@ -134,31 +143,31 @@ export function answerFailure(httpStatus: number, body: string, where: string): 
   const isEnvelope = typeof envelope['message'] === 'string';
   const details = isEnvelope
     ? textOr(envelope['details'], '')
-    : `${where} answered ${httpStatus}: ${printable(body.slice(0, 200))}`;
+    : `${target} returned HTTP ${httpStatus}: ${printable(body.slice(0, 200))}`;
   const suggestion = textOr(envelope['suggestion'], isEnvelope ? '' : 'is this a Muster node?');
-  return new MusterError(code, textOr(envelope['message'], 'the request was refused'), {
+  return new MusterError(code, textOr(envelope['message'], 'the request was rejected'), {
     ...(details ? { details } : {}),
     ...(suggestion ? { suggestion } : {}),
   });
 }
 
-/** What went wrong with a local file or folder. */
+/** Converts an error from accessing a local file or directory to a `MusterError`. */
 export function fileError(error: unknown, local: string | Buffer): MusterError {
   const code = error instanceof Error && 'code' in error ? error.code : '';
   if (code === 'ENOENT') {
-    return new MusterError('NOT_FOUND', 'there is no such file', { details: String(local) });
+    return new MusterError('NOT_FOUND', 'no such file', { details: String(local) });
   }
   if (code === 'ELOOP') {
     const details = String(local);
-    return new MusterError('INVALID_ARGUMENT', 'symbolic links go round in circles', { details });
+    return new MusterError('INVALID_ARGUMENT', 'too many levels of symbolic links', { details });
   }
-  // A socket.
+  // Opening a socket fails with ENXIO.
   return code === 'ENXIO' ? noFile(local) : toMusterError(error);
 }
 
-/** What is neither a file nor a folder. */
+/** Builds the error for an input that is neither a regular file nor a directory. */
 export function noFile(local: string | Buffer): MusterError {
-  return new MusterError('INVALID_ARGUMENT', 'an input must be a file or a folder of files', {
+  return new MusterError('INVALID_ARGUMENT', 'an input must be a regular file or a directory', {
     details: `${local} is neither`,
   });
 }

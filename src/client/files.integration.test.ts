@@ -1,3 +1,4 @@
+/** Tests for uploading input files and saving output files. */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { createReadStream } from 'node:fs';
@@ -46,7 +47,7 @@ async function setup(t: TestContext) {
   return { client, node, stored, directory: await makeDirectory(t) };
 }
 
-test('a file is described, sent once, and not sent again', async (t) => {
+test('a file is hashed and uploaded only once', async (t) => {
   const { client, node, stored, directory } = await setup(t);
   const path = join(directory, 'data.csv');
   const text = 'x'.repeat(3 << 20);
@@ -64,7 +65,7 @@ test('a file is described, sent once, and not sent again', async (t) => {
   );
 });
 
-test('an empty file is a file', async (t) => {
+test('an empty file can be uploaded', async (t) => {
   const { client, stored, directory } = await setup(t);
   const path = join(directory, 'empty');
   await writeFile(path, '');
@@ -88,14 +89,14 @@ test('a file that grew or shrank since it was hashed is a CONFLICT', async (t) =
   }
 });
 
-test('what is no readable file is refused by name', async (t) => {
+test('missing files, directories and devices are rejected as inputs', async (t) => {
   const directory = await makeDirectory(t);
   await assert.rejects(describeFile(join(directory, 'none'), 'x'), { code: 'NOT_FOUND' });
   await assert.rejects(describeFile(directory, 'x'), { code: 'INVALID_ARGUMENT' });
   await assert.rejects(describeFile('/dev/zero', 'x'), { code: 'INVALID_ARGUMENT' });
 });
 
-test('an output is written with its mode, over an older file of that name', async (t) => {
+test('an output is written with its mode and replaces an existing file', async (t) => {
   const directory = await makeDirectory(t);
   await mkdir(join(directory, 'out'));
   await writeFile(join(directory, 'out/a.sh'), 'old');
@@ -105,7 +106,7 @@ test('an output is written with its mode, over an older file of that name', asyn
   assert.equal((await stat(target)).mode & 0o7777, 0o755);
 });
 
-test('a full disk is named by the folder that was to hold the file', {
+test('a disk-full error names the destination directory', {
   skip: whyNoSmallDisks,
 }, async (t) => {
   const disk = createSmallDisk(1);
@@ -117,14 +118,14 @@ test('a full disk is named by the folder that was to hold the file', {
   });
 });
 
-test('an output has the name that its task gave it, byte by byte', async (t) => {
+test('output file names are preserved byte for byte', async (t) => {
   const directory = await makeDirectory(t);
   await saveOutput(opens('x'), ref('d\\xE9/a\\x5Cb\\xFF', 'x'), directory);
   const path = Buffer.from(`${directory}/d\xe9/a\\b\xff`, 'latin1');
   assert.equal(await readFile(path, 'utf8'), 'x');
 });
 
-test('an archive of outputs is taken apart, and only what is wanted of it is written', async (t) => {
+test('only the selected files are extracted from an output archive', async (t) => {
   const from = await makeDirectory(t);
   const to = await makeDirectory(t);
   const produced = [];
@@ -152,26 +153,26 @@ test('an archive of outputs is taken apart, and only what is wanted of it is wri
   }
   const other = { ...file, sha256: sha256('other') };
   await assert.rejects(saveOutputs(read, other, to, { isWanted }), { code: 'INTERNAL' });
-  const cut = async () => createReadStream(archive, { end: 2000 });
-  await assert.rejects(saveOutputs(cut, file, to, { isWanted }), { code: 'INTERNAL' });
+  const truncated = async () => createReadStream(archive, { end: 2000 });
+  await assert.rejects(saveOutputs(truncated, file, to, { isWanted }), { code: 'INTERNAL' });
 });
 
-test('what is nothing but zeros takes no room', async (t) => {
+test('runs of zeros are written as holes in a sparse file', async (t) => {
   const directory = await makeDirectory(t);
   const text = `begin${'\0'.repeat(8 << 20)}end`;
-  const pieces = async () =>
+  const chunks = async () =>
     Readable.from(
       Buffer.from(text)
         .toString('latin1')
         .match(/.{1,65536}/gs) ?? [],
       { objectMode: false },
     );
-  const target = await saveOutput(pieces, ref('image', text), directory);
+  const target = await saveOutput(chunks, ref('image', text), directory);
   assert.equal(await readFile(target, 'latin1'), text);
   assert.ok((await stat(target)).blocks * 512 < 1 << 20);
 });
 
-test('damaged, short and endless outputs leave the older file as it was', async (t) => {
+test('corrupt, truncated and oversized outputs leave the existing file unchanged', async (t) => {
   const directory = await makeDirectory(t);
   await writeFile(join(directory, 'a'), 'old');
   for (const bytes of ['nEw', 'ne', 'new and more', '']) {
@@ -183,34 +184,34 @@ test('damaged, short and endless outputs leave the older file as it was', async 
   assert.equal(await readFile(join(directory, 'a'), 'utf8'), 'old');
 });
 
-test('a server that falls silent in the middle of a file is no defect of Muster', async (t) => {
+test('a stalled download is reported as TIMEOUT, not as an internal error', async (t) => {
   const directory = await makeDirectory(t);
   const content = Readable.from(
     (async function* () {
       yield Buffer.from('ab');
-      throw new HttpFailure('PAUSE_TIMEOUT', 'the rest of the answer did not come');
+      throw new HttpFailure('PAUSE_TIMEOUT', 'the response body stalled');
     })(),
   );
   const saved = saveOutput(async () => content, ref('a', 'abcd'), directory);
-  await assert.rejects(saved, { code: 'TIMEOUT', message: 'the server stopped sending' });
+  await assert.rejects(saved, { code: 'TIMEOUT', message: 'the server stopped sending data' });
   assert.deepEqual(await readdir(directory), []);
 });
 
-test('an output that is no longer wanted leaves nothing', async (t) => {
+test('an aborted download leaves no files behind', async (t) => {
   const directory = await makeDirectory(t);
-  const ending = new AbortController();
+  const controller = new AbortController();
   const endless = new Readable({ read() {} });
   endless.push('part');
-  const onBytes = () => ending.abort();
+  const onBytes = () => controller.abort();
   const saving = saveOutput(async () => endless, ref('a', 'whole'), directory, {
     onBytes,
-    signal: ending.signal,
+    signal: controller.signal,
   });
   await assert.rejects(saving);
   assert.deepEqual(await readdir(directory), []);
 });
 
-test('no path leads out of the folder', async (t) => {
+test('an output path cannot escape the destination directory', async (t) => {
   const outside = await makeDirectory(t);
   const directory = await makeDirectory(t);
   await symlink(outside, join(directory, 'link'));
@@ -239,13 +240,13 @@ test('no path leads out of the folder', async (t) => {
       path,
     );
   }
-  // A link in the file's own place is replaced, not followed.
+  // A symbolic link at the destination itself is replaced, not followed.
   await saveOutput(opens('x'), ref('file', 'x'), directory);
   assert.equal(await readFile(join(directory, 'file'), 'utf8'), 'x');
   assert.deepEqual(await readdir(outside), []);
 });
 
-test('whatever the path, a file is written inside or refused', async (t) => {
+test('any output path is either written inside the destination or rejected', async (t) => {
   const outer = await makeDirectory(t);
   const directory = join(outer, 'inner');
   await mkdir(directory);

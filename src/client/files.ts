@@ -1,3 +1,4 @@
+/** Uploads task input files and downloads output files, verifying their sizes and hashes. */
 import { createHash, randomBytes } from 'node:crypto';
 import { constants } from 'node:fs';
 import { chmod, type FileHandle, lstat, mkdir, open, realpath, rename, rm } from 'node:fs/promises';
@@ -13,16 +14,16 @@ import { fileError, networkFailure, noFile } from './errors.ts';
 import { HttpFailure } from './http-connections.ts';
 import type { MusterClient } from './muster-client.ts';
 
-/** Told of every piece that went through. */
+/** Progress callback, called with the size of each transferred chunk. */
 export type OnBytes = (count: number) => void;
 
 /**
- * What a local file is as a task's input: its hash, size and mode.
- * Rejects with NOT_FOUND, PERMISSION_DENIED, INVALID_ARGUMENT (no regular file), PAYLOAD_TOO_LARGE.
- * @param path where it shall stand in the work folder
+ * Returns the hash, size and mode of a local file for use as a task input.
+ * @param path Destination path in the work directory.
+ * @throws NOT_FOUND, PERMISSION_DENIED, INVALID_ARGUMENT (not a regular file) or PAYLOAD_TOO_LARGE.
  */
 export async function describeFile(local: string | Buffer, path: string): Promise<FileRef> {
-  // A named pipe would be waited for until somebody writes to it.
+  // Without O_NONBLOCK, opening a named pipe blocks until it has a writer.
   const flags = constants.O_RDONLY | constants.O_NONBLOCK;
   const file = await open(local, flags).catch((error: unknown) => {
     throw fileError(error, local);
@@ -53,7 +54,10 @@ async function hashFile(file: FileHandle): Promise<{ sha256: string; size_bytes:
   return { sha256: hash.digest('hex'), size_bytes: size };
 }
 
-/** Sends the file unless the cluster has it already. Rejects with CONFLICT when it has changed meanwhile. */
+/**
+ * Uploads a file unless the cluster already has it. Rejects with CONFLICT if it changed after
+ * hashing.
+ */
 export async function uploadFile(
   client: MusterClient,
   local: string | Buffer,
@@ -69,7 +73,7 @@ export async function uploadFile(
     transform(chunk: Buffer, _, done) {
       sent += chunk.length;
       onBytes(chunk.length);
-      // A file that grew would break the length announced.
+      // A file that has grown would exceed the declared Content-Length.
       done(sent > file.size_bytes ? changed(local) : null, chunk);
     },
     flush: (done) => done(sent < file.size_bytes ? changed(local) : null),
@@ -82,7 +86,7 @@ export async function uploadFile(
   try {
     await client.putBlob(file.sha256, file.size_bytes, source.pipe(counted));
   } catch (error) {
-    // The door compares the hash: other bytes than before.
+    // The server verifies the hash, so INVALID_ARGUMENT means that the content changed.
     const code = error instanceof MusterError ? error.code : '';
     throw code === 'INVALID_ARGUMENT' ? changed(local) : error;
   } finally {
@@ -93,26 +97,27 @@ export async function uploadFile(
 function changed(local: string | Buffer): MusterError {
   return new MusterError('CONFLICT', 'an input file changed while it was being sent', {
     details: String(local),
-    suggestion: 'run the command again when nobody writes to the file',
+    suggestion: 'run the command again when nothing is writing to the file',
   });
 }
 
 const zeros = Buffer.alloc(1 << 20);
 
-/** Without a hash, somebody else proves the bytes. */
+/** If `sha256` is omitted, the caller must verify the content in another way. */
 type SavedFile = Omit<FileRef, 'sha256'> & { readonly sha256?: string };
 
-function refused(path: string, details: string): MusterError {
+function notWritten(path: string, details: string): MusterError {
   return new MusterError('PERMISSION_DENIED', `the output '${path}' was not written`, { details });
 }
 
 /**
- * The folder for a file below `top` and relative to it, made where it is missing. Every step is checked, so
- * that neither a path of a hostile node nor a symbolic link leads out of `top`.
+ * Creates the parent directory of `path` under `top` and returns it relative to `top`. Each segment
+ * is checked so that neither a path from a malicious node nor a symbolic link can escape `top`.
  */
 async function directoryFor(top: string, path: string): Promise<string> {
   const segments = path.split('/');
-  if (!segments.every(isPlainName)) throw refused(path, 'its path leads out of the folder');
+  if (!segments.every(isPlainName))
+    throw notWritten(path, 'its path is outside the output directory');
   const inside = Buffer.from(top.endsWith('/') ? top : `${top}/`);
   let directory = '';
   for (const segment of segments.slice(0, -1)) {
@@ -123,14 +128,14 @@ async function directoryFor(top: string, path: string): Promise<string> {
     });
     const real = await realpath(next, { encoding: 'buffer' });
     if (!real.subarray(0, inside.length).equals(inside)) {
-      throw refused(path, `${next} is a symbolic link that leads out of the folder`);
+      throw notWritten(path, `${next} is a symbolic link that points outside the output directory`);
     }
     directory = textOfName(real.subarray(inside.length));
   }
   return directory;
 }
 
-/** No backslash but in bytes that are written out: see `core/base/byte-names.ts`. */
+/** Backslashes are allowed only in byte escapes; see `lib/byte-names.ts`. */
 function isPlainName(name: string): boolean {
   return /^(?!\.{1,2}$)([^\0\\]|\\x(5C|[89A-F][0-9A-F]))+$/.test(name);
 }
@@ -140,11 +145,12 @@ async function isDirectory(path: string | Buffer): Promise<boolean> {
 }
 
 /**
- * Writes an output file below `root` (an existing folder) once its size and hash are proven: until then
- * it has another name, and a file of that name stays as it was. Resolves with where it is. Rejects with
- * PERMISSION_DENIED (a path out of `root`), INTERNAL (other bytes than the task's result names), and what
- * `signal` says, which stops it; in each case nothing of the file is left.
- * @param fetchContent asks for the content, once its place is known to be inside
+ * Downloads an output file into the existing directory `root` and returns its path. The content
+ * goes to a temporary file that is renamed only after its size and hash are verified. On failure,
+ * the temporary file is removed and any existing file is unchanged.
+ * @param fetchContent Requests the content. Called only after the destination has been validated.
+ * @throws PERMISSION_DENIED if the path escapes `root`, INTERNAL if the content does not match the
+ *   task's result, or the abort reason of `signal`.
  */
 export async function saveOutput(
   fetchContent: () => Promise<Readable>,
@@ -161,12 +167,13 @@ export async function saveOutput(
     const top = await realpath(root);
     const directory = await directoryFor(top, file.path);
     const target = localPath(top, join(directory, basename(file.path)));
-    if (await isDirectory(target)) throw refused(file.path, `${target} is a folder`);
+    if (await isDirectory(target)) throw notWritten(file.path, `${target} is a directory`);
     content = await fetchContent();
     temporary = localPath(top, join(directory, `.muster-${randomBytes(8).toString('hex')}.tmp`));
-    // Opened before the bytes flow, so that what fails early cannot be created after it was removed.
+    // Open the file before streaming, so that an early failure cannot race its creation with the
+    // cleanup.
     const handle = await open(temporary, 'wx', 0o600);
-    const write = (pieces: AsyncIterable<Buffer>) => writeWithHoles(handle, pieces);
+    const write = (chunks: AsyncIterable<Buffer>) => writeWithHoles(handle, chunks);
     const steps = [content, verified(file, onBytes), write] as const;
     try {
       await pipeline(...steps, signal === undefined ? {} : { signal });
@@ -179,16 +186,19 @@ export async function saveOutput(
   } catch (error) {
     content?.destroy();
     if (temporary) await rm(temporary, { force: true });
-    throw whyCut(error, root);
+    throw downloadError(error, root);
   }
 }
 
-/** A server that fell silent in the middle is no defect of Muster. */
-function whyCut(error: unknown, root: string): unknown {
+/** Reports a stalled download as a network failure rather than an internal error. */
+function downloadError(error: unknown, root: string): unknown {
   return error instanceof HttpFailure ? networkFailure(error, 'the file') : onDiskOf(root, error);
 }
 
-/** Of a full disk: that of this folder, which need not be the one of MUSTER_HOME. */
+/**
+ * For ENOSPC, suggests freeing space in `directory`, which may be on a different disk from
+ * MUSTER_HOME.
+ */
 export function onDiskOf(directory: string, error: unknown): MusterError {
   const known = toMusterError(error);
   const { cause = error } = known;
@@ -198,22 +208,24 @@ export function onDiskOf(directory: string, error: unknown): MusterError {
   return new MusterError(known.code, known.message, { suggestion, cause });
 }
 
-/** Zeros are left out, and the file system gives them back: a disk image of 3 GB may take a few MB. */
-async function writeWithHoles(file: FileHandle, pieces: AsyncIterable<Buffer>): Promise<void> {
-  let at = 0;
-  for await (const piece of pieces) {
-    const isHole = piece.length <= zeros.length && piece.equals(zeros.subarray(0, piece.length));
-    for (let done = isHole ? piece.length : 0; done < piece.length; ) {
-      done += (await file.write(piece, done, piece.length - done, at + done)).bytesWritten;
+/**
+ * Writes a sparse file by skipping all-zero chunks. A 3 GB disk image may then use only a few MB.
+ */
+async function writeWithHoles(file: FileHandle, chunks: AsyncIterable<Buffer>): Promise<void> {
+  let offset = 0;
+  for await (const chunk of chunks) {
+    const isHole = chunk.length <= zeros.length && chunk.equals(zeros.subarray(0, chunk.length));
+    for (let done = isHole ? chunk.length : 0; done < chunk.length; ) {
+      done += (await file.write(chunk, done, chunk.length - done, offset + done)).bytesWritten;
     }
-    at += piece.length;
+    offset += chunk.length;
   }
-  await file.truncate(at);
+  await file.truncate(offset);
 }
 
 /**
- * Takes an archive of output files apart, and writes those that are wanted below `root` as `saveOutput` does.
- * Rejects like that; what was written stays then.
+ * Extracts the selected files from an output archive into `root`, as `saveOutput` does, and rejects
+ * with the same errors. Files that were already written remain after a failure.
  */
 export async function saveOutputs(
   fetchContent: () => Promise<Readable>,
@@ -236,13 +248,16 @@ export async function saveOutputs(
       await saveOutput(async () => bytes, inner, root, signal === undefined ? {} : { signal });
     });
   } catch (error) {
-    throw whyCut(error, root);
+    throw downloadError(error, root);
   } finally {
     content.destroy();
   }
 }
 
-/** Passes the bytes on; fails at the end, or once there are too many, when they are not the file's. */
+/**
+ * Passes chunks through. Fails if the size or hash does not match `file`, and stops early on excess
+ * data.
+ */
 function verified(file: SavedFile, onBytes: OnBytes) {
   return async function* (chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
     const hash = createHash('sha256');
@@ -254,11 +269,11 @@ function verified(file: SavedFile, onBytes: OnBytes) {
       onBytes(chunk.length);
       yield chunk;
     }
-    const isRight = file.sha256 === undefined || hash.digest('hex') === file.sha256;
-    if (size === file.size_bytes && isRight) return;
-    throw new MusterError('INTERNAL', `the output '${file.path}' arrived damaged`, {
-      details: 'its size or SHA-256 is not what the result of the task names',
-      suggestion: 'fetch it again',
+    const hashMatches = file.sha256 === undefined || hash.digest('hex') === file.sha256;
+    if (size === file.size_bytes && hashMatches) return;
+    throw new MusterError('INTERNAL', `the output '${file.path}' was corrupted in transit`, {
+      details: "its size or SHA-256 does not match the task's result",
+      suggestion: 'download it again',
     });
   };
 }

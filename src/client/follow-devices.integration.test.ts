@@ -1,3 +1,4 @@
+/** Tests for `MusterClient.followDevices`. */
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { type TestCluster, testCluster, testForwardingServer } from '../daemon/testing/cluster.ts';
@@ -23,7 +24,7 @@ async function next(devices: AsyncGenerator<FollowedDevices>): Promise<FollowedD
   return value;
 }
 
-test('the fleet comes at once and again when a machine joins, with the same objects for the others', async () => {
+test('yields a snapshot, then an update when a node joins, reusing unchanged rows', async () => {
   const devices = client.followDevices();
   const first = await next(devices);
   assert.deepEqual(
@@ -38,7 +39,7 @@ test('the fleet comes at once and again when a machine joins, with the same obje
   await devices.return(undefined);
 });
 
-test('a connection that is cut is taken up where it broke', async () => {
+test('the stream resumes after a lost connection', async () => {
   const https = () => [{ id: cluster.controller.id, https: cluster.controller.https }];
   const member = await cluster.join('box');
   const one = await testForwardingServer(cluster, member, https);

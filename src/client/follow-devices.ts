@@ -1,3 +1,4 @@
+/** Follows the live list of nodes and GPUs over server-sent events. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { LiveGpuView } from '../cluster/inventory/api.ts';
 import type { NodeView } from '../cluster/nodes/api.ts';
@@ -10,18 +11,21 @@ import { type ReconnectOptions, reconnecting, signalOption } from './reconnectin
 import { TableMirror } from './table-mirror.ts';
 import type { Transport } from './transport.ts';
 
-/** The fleet as it is now. What has not changed since the last time is the same object. */
+/** The current nodes and GPUs. Unchanged rows keep their object identity between updates. */
 export interface FollowedDevices {
   readonly nodes: readonly NodeView[];
   readonly gpus: readonly LiveGpuView[];
-  /** Name of the node that shows what it knows itself, as it reaches no controller; null: one tells. */
+  /**
+   * Name of the node serving its local view because no controller is reachable; null if a
+   * controller responds.
+   */
   readonly knownBy: string | null;
 }
 
-/** How long after an answer without a controller it is tried again. */
-const againMs = 3000;
+/** Delay before reconnecting after a response that was served without a controller. */
+const retryDelayMs = 3000;
 
-/** The fleet again and again, as it changes; see `MusterClient.followDevices`. */
+/** Yields the device list each time it changes. See `MusterClient.followDevices`. */
 export async function* followDevices(
   transport: Transport,
   path: string,
@@ -30,15 +34,15 @@ export async function* followDevices(
   let lastEventId = '';
   let nodes = new TableMirror<NodeView>({ columns: [], rows: [] });
   let gpus = new TableMirror<LiveGpuView>({ columns: [], rows: [] });
-  const begin = (data: string): string | null => {
-    // The contract says what a `snapshot` holds.
+  const applySnapshot = (data: string): string | null => {
+    // The API schema defines the payload of a `snapshot` event.
     const { tables, known_by: knownBy = null } = JSON.parse(data) as LiveListEvent<TableSnapshot>;
     if (tables['nodes']) nodes = new TableMirror(tables['nodes']);
     if (tables['gpus']) gpus = new TableMirror(tables['gpus']);
     return knownBy;
   };
   const update = (data: string): void => {
-    // The same for a `device_update`.
+    // The API schema defines the payload of a `device_update` event.
     const { tables } = JSON.parse(data) as LiveListEvent<TableUpdate>;
     if (tables['nodes']) nodes.apply(tables['nodes']);
     if (tables['gpus']) gpus.apply(tables['gpus']);
@@ -48,12 +52,12 @@ export async function* followDevices(
     const { signal } = options;
     for await (const { event, data, id } of transport.events({ path, signal }, lastEventId)) {
       lastEventId = id;
-      if (event === 'snapshot') knownBy = begin(data);
+      if (event === 'snapshot') knownBy = applySnapshot(data);
       else if (event === 'device_update') update(data);
       else continue;
       yield { nodes: nodes.rows, gpus: gpus.rows, knownBy };
     }
-    if (knownBy !== null) await delay(againMs, undefined, signalOption(options));
+    if (knownBy !== null) await delay(retryDelayMs, undefined, signalOption(options));
   };
   yield* reconnecting(read, path, options);
 }

@@ -1,3 +1,4 @@
+/** Tests for `MusterClient.followLog`, including reconnection. */
 import assert from 'node:assert/strict';
 import type { ServerResponse } from 'node:http';
 import { type TestContext, test } from 'node:test';
@@ -45,12 +46,12 @@ const log = (offset: number, text: string, attempt = 1) => ({
 });
 const end = { id: 't1', state: 'completed', exit_code: 0 };
 
-/** Ends the connection in the middle of the answer, once what was written has left. */
+/** Destroys the connection mid-response, after the data written so far has been flushed. */
 function cutAfterFlush(response: ServerResponse): void {
   response.write(': \n', () => response.destroy());
 }
 
-test('output, states and the end of a task come typed and in order', async (t) => {
+test('output, state and end events are decoded and delivered in order', async (t) => {
   const { events } = await follow(t, (_, response) => {
     sendEvent(response, 'state', { state: 'running', attempt: 1, node: 'nas', reason: null });
     sendEvent(response, 'log', log(0, 'héllo'));
@@ -65,17 +66,17 @@ test('output, states and the end of a task come typed and in order', async (t) =
   );
 });
 
-test('wherever connections break, each byte comes once', async (t) => {
+test('each byte is delivered exactly once, wherever connections break', async (t) => {
   const text = Array.from({ length: 300 }, (_, index) => `${index},`).join('');
   const cuts = fc.array(fc.integer({ min: 0, max: text.length }), { minLength: 1, maxLength: 2 });
   await fc.assert(
-    fc.asyncProperty(cuts, fc.integer({ min: 1, max: 90 }), async (places, size) => {
+    fc.asyncProperty(cuts, fc.integer({ min: 1, max: 90 }), async (cutOffsets, size) => {
       const cleanup: (() => unknown)[] = [];
       const { output } = await follow(
         { after: (step) => void cleanup.push(step as () => unknown) },
         (connection, response) => {
-          // Each connection sends everything from the start, in chunks cut differently from the last.
-          const stop = places[connection - 1];
+          // Each connection resends everything from the start, with different chunk boundaries.
+          const stop = cutOffsets[connection - 1];
           const step = size + connection;
           for (let at = 0; at < (stop ?? text.length); at += step) {
             sendEvent(response, 'log', log(at, text.slice(at, Math.min(at + step, text.length))));
@@ -94,7 +95,7 @@ test('wherever connections break, each byte comes once', async (t) => {
   t.diagnostic('8 runs');
 });
 
-test('a stream that ends without the end event is taken up again with the last event id', async (t) => {
+test('a stream that closes without an end event resumes from the last event ID', async (t) => {
   const cuts: MusterError[] = [];
   const { output, seen } = await follow(
     t,
@@ -117,7 +118,7 @@ test('a stream that ends without the end event is taken up again with the last e
   assert.equal(cuts[0]?.code, 'UNAVAILABLE');
 });
 
-test('a second attempt starts again at its own first byte', async (t) => {
+test('the output of a second attempt starts at offset zero', async (t) => {
   const { output } = await follow(t, (_, response) => {
     sendEvent(response, 'log', log(0, 'one'));
     sendEvent(response, 'log', log(0, 'two', 2));
@@ -127,7 +128,7 @@ test('a second attempt starts again at its own first byte', async (t) => {
   assert.equal(output, 'onetwo');
 });
 
-test('what the server refuses is not tried again', async (t) => {
+test('a request that the server rejects is not retried', async (t) => {
   let connections = 0;
   const following = follow(t, (connection, response) => {
     connections = connection;
@@ -137,12 +138,12 @@ test('what the server refuses is not tried again', async (t) => {
   assert.equal(connections, 1);
 });
 
-test('a node that stays away is given up with the error of the connection', async () => {
+test('rejects with the connection error if the node stays unreachable', async () => {
   const client = await connect({ socketPath: '/tmp/cli-nobody-here/muster.sock' });
   await assert.rejects(client.followLog('t1', { giveUpMs: 0 }).next(), { code: 'UNAVAILABLE' });
 });
 
-test('a caller that stops reading ends the connection', async (t) => {
+test('the connection is closed when the caller stops reading', async (t) => {
   const node = await startTestNode((_, response) => sendEvent(response, 'log', log(0, 'x')));
   const client = await connect({ socketPath: node.socketPath });
   t.after(() => node.close());

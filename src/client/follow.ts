@@ -1,3 +1,4 @@
+/** Follows task output and node logs over server-sent events, resuming after a reconnect. */
 import type { LogLineView } from '../observability/logs/model/log-line.ts';
 import type { LogEventView, OutputStreamName, StateEventView } from '../tasks/api/logs.ts';
 import type { TaskView } from '../tasks/api/tasks.ts';
@@ -5,33 +6,33 @@ import { type ReconnectOptions, reconnecting } from './reconnecting.ts';
 import { type SseEvent } from './sse.ts';
 import { apiPath, type Transport } from './transport.ts';
 
-/** What happens to a followed task, in order. */
+/** An event of a followed task. Events are delivered in order. */
 export type FollowedEvent =
   | {
       readonly type: 'log';
       readonly stream: OutputStreamName;
       readonly attempt: number;
-      /** Where the bytes stand in the attempt's stream. */
+      /** Byte offset of this chunk in the attempt's stream. */
       readonly offset: number;
       readonly bytes: Uint8Array;
     }
   | ({ readonly type: 'state' } & StateEventView)
-  /** The last one. */
+  /** Always the last event. */
   | { readonly type: 'end'; readonly task: TaskView };
 
 export interface FollowOptions extends ReconnectOptions {
-  /** Default both. */
+  /** Defaults to `both`. */
   readonly stream?: OutputStreamName | 'both';
   readonly attempt?: number;
-  /** Only the last bytes of what is there at the start. */
+  /** Start with only this many bytes from the end of the existing output. */
   readonly tailBytes?: number;
 }
 
-/** Where each stream of each attempt has been read to, so that nothing is taken twice. */
+/** Tracks the read offset of each stream of each attempt, so that no output is delivered twice. */
 export class LogCursor {
   readonly #next = new Map<string, number>();
 
-  /** The part of the event that has not been seen yet; undefined when all of it has. */
+  /** Returns the unseen part of the event, or undefined if all of it was already delivered. */
   fresh(event: FollowedEvent & { type: 'log' }): FollowedEvent | undefined {
     const key = `${event.attempt}/${event.stream}`;
     const next = this.#next.get(key) ?? event.offset;
@@ -46,7 +47,7 @@ export class LogCursor {
 function decode({ event, data }: SseEvent): FollowedEvent | undefined {
   switch (event) {
     case 'log':
-      // The contract says what a `log` event holds, and so with the others.
+      // The API schema defines the payload of each event type.
       return logEvent(JSON.parse(data) as LogEventView);
     case 'state':
       // See above.
@@ -64,7 +65,7 @@ function logEvent({ stream, attempt, offset, text, base64 }: LogEventView): Foll
   return { type: 'log', stream, attempt, offset, bytes };
 }
 
-/** The events of one task over as many connections as it takes; see `MusterClient.followLog`. */
+/** Yields a task's events, reconnecting as needed. See `MusterClient.followLog`. */
 export async function* followLog(
   transport: Transport,
   path: string,
@@ -80,7 +81,7 @@ export async function* followLog(
   }
 }
 
-/** The events of one connection; keeps in `position` where the next one goes on. */
+/** Yields the events of one connection and records the resume point in `position`. */
 async function* readOnce(
   transport: Transport,
   path: string,
@@ -104,17 +105,17 @@ async function* readOnce(
 }
 
 export interface NodeLogQuery {
-  /** Name or id; default: the node that answers. */
+  /** Node name or ID. Defaults to the node that receives the request. */
   readonly node?: string;
-  /** These lines and those that matter more; default `info`. */
+  /** Minimum log level. Defaults to `info`. */
   readonly level?: 'debug' | 'info' | 'warn' | 'error';
-  /** Only lines of so many last milliseconds. */
+  /** Return only lines from the last `sinceMs` milliseconds. */
   readonly sinceMs?: number;
-  /** So many of the past, the newest; default 100. */
+  /** Number of most recent lines to return. Defaults to 100. */
   readonly lines?: number;
 }
 
-/** Clocks and connections are never later than this. */
+/** Overlap requested on reconnect to allow for clock drift and network delay. */
 const marginMs = 10_000;
 const linesMax = 10_000;
 
@@ -128,11 +129,11 @@ export async function readNodeLog(
   query: NodeLogQuery,
 ): Promise<readonly LogLineView[]> {
   const { level, lines, sinceMs } = query;
-  const answer = await transport.json<readonly LogLineView[]>({
+  const response = await transport.json<readonly LogLineView[]>({
     path: pathOf(query),
     query: { level, lines, since_ms: sinceMs },
   });
-  return answer.data;
+  return response.data;
 }
 
 /** See `MusterClient.followNodeLog`. */
@@ -147,14 +148,14 @@ export async function* followNodeLog(
   let seenMs = performance.now();
   const read = async function* (): AsyncGenerator<LogLineView> {
     const since = Math.ceil(performance.now() - seenMs) + marginMs;
-    const wanted = { level: query.level, lines: linesMax, since_ms: since, follow: true };
+    const parameters = { level: query.level, lines: linesMax, since_ms: since, follow: true };
     const knownTime = lastTime;
-    const call = { path: pathOf(query), query: wanted, signal: options.signal };
+    const call = { path: pathOf(query), query: parameters, signal: options.signal };
     for await (const { event, data } of transport.events(call)) {
       if (event !== 'line') continue;
-      // The contract says what a `line` holds.
+      // The API schema defines the payload of a `line` event.
       const line = JSON.parse(data) as LogLineView;
-      // Of what is read twice; that its clock was set back meanwhile costs a line or two.
+      // Skip the overlap. If the node's clock was set back, a few lines may be lost.
       if (line.time <= knownTime) continue;
       yield line;
       lastTime = line.time;

@@ -1,18 +1,25 @@
+/** The program that runs remote function calls inside a task. */
+
 /**
- * What a worker of functions is, as text for `node -e` and `bun -e`. A client comes over a connection to its
- * port, shows its token, and sends lines of JSON: a source, then batches of calls, each with a number. The
- * line `end` says that nobody needs it any more.
+ * Returns the worker's source code for `node -e` or `bun -e`.
+ *
+ * A client connects to the worker's port, sends the token, and then sends JSON lines: a function's
+ * source, followed by numbered batches of calls. The line `end` makes the worker exit.
  */
 export function functionWorkerText(): string {
   return `(${serve})(${JSON.stringify(`(${call})()`)})`;
 }
 
-type Called = (...items: readonly unknown[]) => unknown;
-type Asked =
+type RemoteFunction = (...items: readonly unknown[]) => unknown;
+type WorkerRequest =
   | { readonly source: string }
   | { readonly number: number; readonly calls: readonly (readonly unknown[])[] };
 
-/** Nothing of this module is there: it is sent alone. @param caller text of the thread that calls */
+/**
+ * The worker's main thread. It is serialised on its own, so it cannot refer to anything else in
+ * this module.
+ * @param caller Source code of the thread that runs the calls.
+ */
 async function serve(caller: string): Promise<void> {
   const { createServer } = await import('node:net');
   const { createInterface } = await import('node:readline');
@@ -21,39 +28,42 @@ async function serve(caller: string): Promise<void> {
   const self = process;
   const { PORT, HOST, MUSTER_WORKER_TOKEN: token = '', MUSTER_WORKER_MEMORY } = self.env;
   const memoryBytes = Number(MUSTER_WORKER_MEMORY);
-  const leave = () => self.exit(0);
-  /** Also in the middle of a call: nobody waits for its answer. */
-  const leaveLater = () => setTimeout(leave, 60_000);
-  let alone = leaveLater();
+  const exit = () => self.exit(0);
+  /**
+   * Exits after a minute without a client, even during a call, since no client is waiting for the
+   * result.
+   */
+  const scheduleExit = () => setTimeout(exit, 60_000);
+  let idleTimer = scheduleExit();
   let clients = 0;
-  let answerTo = (_line: string) => {};
+  let respond = (_line: string) => {};
 
   const thread = new Worker(caller, { eval: true });
-  thread.on('message', (line: string) => answerTo(line));
+  thread.on('message', (line: string) => respond(line));
   thread.on('exit', (code) => self.exit(code));
   const server = createServer((socket) => {
-    let isKnown = false;
+    let isAuthenticated = false;
     socket.on('error', () => {});
     createInterface({ input: socket }).on('line', (line) => {
-      // Also in the middle of a call.
-      if (isKnown && line === 'end') leave();
-      if (isKnown) {
-        answerTo = (answers) => {
-          // One that has nearly used up its memory makes room for a new one.
+      // Exit even if a call is in progress.
+      if (isAuthenticated && line === 'end') exit();
+      if (isAuthenticated) {
+        respond = (answers) => {
+          // Exit when memory is nearly exhausted, so that the client starts a fresh worker.
           const isFull = memoryBytes > 0 && self.memoryUsage().rss > 0.8 * memoryBytes;
-          socket.write(`${answers}\n`, isFull ? leave : undefined);
+          socket.write(`${answers}\n`, isFull ? exit : undefined);
         };
         thread.postMessage(line);
         return;
       }
-      isKnown =
+      isAuthenticated =
         line.length === token.length && timingSafeEqual(Buffer.from(line), Buffer.from(token));
-      if (!isKnown) return void socket.destroy();
-      clearTimeout(alone);
+      if (!isAuthenticated) return void socket.destroy();
+      clearTimeout(idleTimer);
       clients += 1;
       socket.once('close', () => {
         clients -= 1;
-        if (clients === 0) alone = leaveLater();
+        if (clients === 0) idleTimer = scheduleExit();
       });
     });
   });
@@ -61,7 +71,10 @@ async function serve(caller: string): Promise<void> {
   server.listen(Number(PORT), HOST);
 }
 
-/** The same: a thread of its own, since a function may never end. */
+/**
+ * Runs the calls on a separate thread, because a function may never return. Serialised like
+ * `serve`.
+ */
 async function call(): Promise<void> {
   const { parentPort } = await import('node:worker_threads');
   const { writeFileSync } = await import('node:fs');
@@ -69,47 +82,49 @@ async function call(): Promise<void> {
   const { pathToFileURL } = await import('node:url');
   let source = '';
   let count = 0;
-  // Whatever it is, the client has sent it.
-  let called: Called | null = null;
+  // The function whose source the client sent, once it has been loaded.
+  let remoteFunction: RemoteFunction | null = null;
 
   const thrown = (error: unknown) => {
     const { name, message, stack } = error instanceof Error ? error : new Error(String(error));
     return { thrown: { name, message, stack } };
   };
-  const answer = async (items: readonly unknown[]) => {
+  const invoke = async (items: readonly unknown[]) => {
     try {
-      if (called === null) {
+      if (remoteFunction === null) {
         count += 1;
         const path = resolve(`function-${count}.mjs`);
         writeFileSync(path, `export default (${source});\n`);
-        // See above.
-        const module = (await import(pathToFileURL(path).href)) as { readonly default: Called };
-        called = module.default;
+        // The module written above exports the client's function.
+        const module = (await import(pathToFileURL(path).href)) as {
+          readonly default: RemoteFunction;
+        };
+        remoteFunction = module.default;
       }
-      const value = await called(...items);
-      // What cannot be told is an error of this call alone.
+      const value = await remoteFunction(...items);
+      // A result that cannot be serialised must fail only this call, not the batch.
       JSON.stringify(value);
       return { value };
     } catch (error) {
       return thrown(error);
     }
   };
-  const take = async (line: string) => {
-    // The client has sent it, by its token.
-    const asked = JSON.parse(line) as Asked;
-    if ('source' in asked) {
-      source = asked.source;
-      called = null;
+  const handleRequest = async (line: string) => {
+    // The message comes from a client that presented the token.
+    const request = JSON.parse(line) as WorkerRequest;
+    if ('source' in request) {
+      source = request.source;
+      remoteFunction = null;
       return;
     }
     const answers = [];
-    const begunMs = performance.now();
-    for (const items of asked.calls) {
-      answers.push(await answer(items));
-      // The client deals the rest again.
-      if (performance.now() - begunMs > 200) break;
+    const startMs = performance.now();
+    for (const items of request.calls) {
+      answers.push(await invoke(items));
+      // Return a partial batch; the client redistributes the remaining calls.
+      if (performance.now() - startMs > 200) break;
     }
-    parentPort?.postMessage(JSON.stringify({ number: asked.number, answers }));
+    parentPort?.postMessage(JSON.stringify({ number: request.number, answers }));
   };
-  parentPort?.on('message', (line: string) => void take(line));
+  parentPort?.on('message', (line: string) => void handleRequest(line));
 }

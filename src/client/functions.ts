@@ -1,3 +1,7 @@
+/**
+ * Runs JavaScript functions on the cluster. Calls are batched, distributed across worker tasks and
+ * retried if a worker fails. Results are returned in call order.
+ */
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -13,31 +17,31 @@ import { functionWorkerText } from './function-worker.ts';
 import { apiPath, type Transport } from './transport.ts';
 import { opened } from './websocket.ts';
 
-/** Calls travel together: as many as take about so long. */
+/** Target duration of one batch of calls. The batch size adapts to it. */
 const batchMs = 100;
 const batchCallsMax = 10_000;
-/** What was answered out of its turn waits, up to so many batches. */
+/** Out-of-order result batches to buffer before reading of further calls pauses. */
 const heldBatchesMax = 1000;
-/** After so long without an answer, the cluster is asked whether the worker is still there. */
-const silenceMs = 5000;
-/** A call that was alone when its worker ended, so many times, has done it. */
-const deathsMax = 3;
-/** Workers that end before they can be reached, one after the other. */
-const falseStartsMax = 3;
+/** While a batch is pending, check at this interval that the worker's task is still running. */
+const pollIntervalMs = 5000;
+/** A call fails once its worker has crashed this many times while running only that call. */
+const crashesMax = 3;
+/** Consecutive workers that may fail before they become reachable. */
+const startFailuresMax = 3;
 const unreachableMs = 600_000;
-/** A worker that is told that nobody needs it ends at once. */
-const dismissedMs = 3000;
+/** How long to wait for a worker to exit after `end` before cancelling its task. */
+const exitTimeoutMs = 3000;
 const workersMax = 64;
 const messageBytes = 256 << 10;
 
 export interface CallOptions {
-  /** Default: as many as the cluster has CPUs. */
+  /** Number of workers. Defaults to the number of CPUs in the cluster. */
   readonly workers?: number;
-  /** What each worker needs: resources, a node, an image. */
+  /** Task settings for each worker, such as resources, node or image. */
   readonly task?: Partial<TaskSpec>;
-  /** Ends what is under way. */
+  /** Aborts the calls in progress. */
   readonly signal?: AbortSignal;
-  /** Is told how many calls are done. */
+  /** Called with the number of completed calls. */
   readonly progress?: (done: number) => void;
 }
 
@@ -48,20 +52,20 @@ interface Thrown {
   readonly message: string;
   readonly stack: string;
 }
-type Answer = { readonly value?: unknown } | { readonly thrown: Thrown };
+type CallResult = { readonly value?: unknown } | { readonly thrown: Thrown };
 
-/** What a function has thrown on another machine; `stack` is that of there. */
+/** An error thrown by a remote function. `stack` is the remote stack trace. */
 export class RemoteError extends Error {
   constructor({ name, message, stack }: Thrown) {
-    const hint = name === 'ReferenceError' ? ': a function there sees only its arguments' : '';
+    const hint = name === 'ReferenceError' ? ': a remote function can use only its arguments' : '';
     super(message + hint);
     this.name = name;
     this.stack = stack;
   }
 }
 
-/** The worker has ended, by a fault or because it was done. */
-class Gone extends Error {
+/** The worker's task has finished, either by failing (`isFault`) or by exiting normally. */
+class WorkerExited extends Error {
   readonly isFault: boolean;
 
   constructor({ state, reason, signal, exit_code: exitCode }: TaskView) {
@@ -69,10 +73,10 @@ class Gone extends Error {
     this.isFault = state !== 'completed';
   }
 }
-/** Its machine was lost: another one begins anew. */
-class Cut extends Error {}
+/** The worker's attempt was lost with its node, and the task will be rescheduled. */
+class AttemptLost extends Error {}
 
-/** A task that calls functions, for one loop at a time. */
+/** A task that runs function calls. It serves one `Calls` instance at a time. */
 class Worker {
   readonly #transport: Transport;
   readonly #id: string;
@@ -81,8 +85,8 @@ class Worker {
   #socket: WebSocket | null = null;
   #source = '';
   #number = 0;
-  #pieces: Buffer[] = [];
-  #answered: PromiseWithResolvers<readonly Answer[]> | null = null;
+  #chunks: Buffer[] = [];
+  #answered: PromiseWithResolvers<readonly CallResult[]> | null = null;
 
   private constructor(transport: Transport, id: string, token: string) {
     this.#transport = transport;
@@ -112,22 +116,23 @@ class Worker {
   }
 
   /**
-   * Waits until it runs, and connects. Rejects with Gone; with Cut when it is no longer that attempt; with
-   * the signal's reason; with UNAVAILABLE when nobody can be asked for long.
+   * Waits until the task is running, then connects to it.
+   * @throws `WorkerExited` if the task has finished, `AttemptLost` if `attempt` is no longer
+   *   running, the abort reason of `signal`, or UNAVAILABLE if the cluster stays unreachable.
    */
   async reach(signal: AbortSignal, attempt = 0): Promise<void> {
-    let heard = performance.now();
+    let lastContactMs = performance.now();
     for (let pauseMs = 20; this.#socket === null; pauseMs = Math.min(1000, pauseMs * 1.5)) {
       try {
         const task = await this.#task();
-        heard = performance.now();
-        if (isTerminal(task.state)) throw new Gone(task);
+        lastContactMs = performance.now();
+        if (isTerminal(task.state)) throw new WorkerExited(task);
         const isSame = task.state === 'running' && task.attempt === attempt;
-        if (attempt > 0 && !isSame) throw new Cut();
+        if (attempt > 0 && !isSame) throw new AttemptLost();
         if (task.state === 'running') return await this.#connect(task.attempt);
       } catch (error) {
-        const isPassing = error instanceof MusterError && error.code !== 'NOT_FOUND';
-        if (!isPassing || performance.now() - heard > unreachableMs) throw error;
+        const isTransient = error instanceof MusterError && error.code !== 'NOT_FOUND';
+        if (!isTransient || performance.now() - lastContactMs > unreachableMs) throw error;
       }
       await delay(pauseMs, undefined, { signal });
     }
@@ -141,20 +146,20 @@ class Worker {
     const path = apiPath('tasks', this.#id, 'connect');
     const socket = await this.#transport.webSocket(path, { port: 'calls' });
     socket.on('message', (data: Buffer, isBinary: boolean) => {
-      // A text says that nobody listens there, or no more.
+      // A text message reports that the port is not listening or has closed.
       if (isBinary) this.#received(data);
       else socket.terminate();
     });
     socket.on('error', () => {});
     socket.on('close', () => {
       if (this.#socket === socket) this.#socket = null;
-      this.#answered?.reject(new MusterError('UNAVAILABLE', 'the connection was cut'));
+      this.#answered?.reject(new MusterError('UNAVAILABLE', 'the connection was lost'));
     });
     await opened(this.#transport, socket);
     this.#socket = socket;
     this.#attempt = attempt;
     this.#source = '';
-    this.#pieces = [];
+    this.#chunks = [];
     this.#send(this.#token);
   }
 
@@ -165,24 +170,24 @@ class Worker {
   }
 
   #received(data: Buffer): void {
-    this.#pieces.push(data);
+    this.#chunks.push(data);
     if (data.at(-1) !== 10) return;
-    // It was asked for one thing at a time.
-    const lines = Buffer.concat(this.#pieces).toString().trimEnd().split('\n');
-    this.#pieces = [];
+    // Only one request is outstanding, so a trailing newline marks the end of the response.
+    const lines = Buffer.concat(this.#chunks).toString().trimEnd().split('\n');
+    this.#chunks = [];
     for (const line of lines) {
-      // A worker runs on somebody's machine; what is no answer is seen when it is read.
-      const { number, answers } = JSON.parse(line) as { number: number; answers: Answer[] };
+      // The worker is not trusted. Malformed results are detected where they are used.
+      const { number, answers } = JSON.parse(line) as { number: number; answers: CallResult[] };
       if (number === this.#number) this.#answered?.resolve(answers);
     }
   }
 
-  /** Rejects as `reach` does. */
+  /** Runs a batch of calls, reconnecting if necessary. Rejects like `reach`. */
   async call(source: string, calls: readonly unknown[], signal: AbortSignal) {
     for (;;) {
       const attempt = this.#attempt;
       try {
-        return await this.#ask(source, calls, signal);
+        return await this.#request(source, calls, signal);
       } catch (error) {
         signal.throwIfAborted();
         if (!(error instanceof MusterError)) throw error;
@@ -192,25 +197,25 @@ class Worker {
     }
   }
 
-  async #ask(source: string, calls: readonly unknown[], signal: AbortSignal) {
-    if (this.#socket === null) throw new MusterError('UNAVAILABLE', 'the connection was cut');
-    // First of all, since it may throw: somebody has to wait for the answer.
-    const asked = JSON.stringify({ number: this.#number + 1, calls });
-    const answered = Promise.withResolvers<readonly Answer[]>();
-    this.#answered = answered;
-    const { promise, reject } = answered;
+  async #request(source: string, calls: readonly unknown[], signal: AbortSignal) {
+    if (this.#socket === null) throw new MusterError('UNAVAILABLE', 'the connection was lost');
+    // Serialise first: if this threw later, the response promise would be left without a handler.
+    const request = JSON.stringify({ number: this.#number + 1, calls });
+    const pending = Promise.withResolvers<readonly CallResult[]>();
+    this.#answered = pending;
+    const { promise, reject } = pending;
     if (this.#source !== source) this.#send(JSON.stringify({ source }));
     this.#source = source;
     this.#number += 1;
-    this.#send(asked);
+    this.#send(request);
     const stop = () => reject(signal.reason);
     signal.addEventListener('abort', stop, { once: true });
-    // A machine that has lost its power closes no connection.
+    // A node that loses power does not close its connections, so poll the task's state.
     const timer = setInterval(() => {
       void this.#task().then(({ state, attempt }) => {
         if (state !== 'running' || attempt !== this.#attempt) this.#socket?.terminate();
       }, reject);
-    }, silenceMs);
+    }, pollIntervalMs);
     try {
       return await promise;
     } finally {
@@ -219,31 +224,34 @@ class Worker {
     }
   }
 
-  /** Until it is used again; after a minute it ends by itself. */
+  /** Disconnects until the next use. The worker exits by itself after a minute without a client. */
   rest(): void {
     this.#socket?.terminate();
     this.#socket = null;
   }
 
   /**
-   * Nobody needs it any more: it ends as done. One that has not begun, or does not hear that, is cancelled.
-   * Never rejects.
+   * Makes the worker exit so that its task completes. Cancels the task if it has not started or
+   * does not exit in time. Never rejects.
    */
   async end(): Promise<void> {
-    const isDone = await this.#isDismissed(AbortSignal.timeout(dismissedMs)).catch(() => false);
+    const isDone = await this.#requestExit(AbortSignal.timeout(exitTimeoutMs)).catch(() => false);
     this.rest();
-    // It has ended, or does so alone.
+    // Ignore errors: the task has already finished, or will exit when its idle timeout expires.
     if (!isDone)
       await this.#transport.post(apiPath('tasks', this.#id, 'cancel'), {}).catch(() => {});
   }
 
-  /** Rejects with the signal's reason. */
-  async #isDismissed(signal: AbortSignal): Promise<boolean> {
+  /**
+   * Sends `end` and returns whether the worker has exited. Rejects with the abort reason of
+   * `signal`.
+   */
+  async #requestExit(signal: AbortSignal): Promise<boolean> {
     for (;;) {
       if (this.#socket === null) {
         const { state, attempt } = await this.#task();
         if (state !== 'assigned' && state !== 'running') return isTerminal(state);
-        // It may be about to listen.
+        // The worker may not be listening yet.
         await this.#connect(attempt).catch(() => delay(50, undefined, { signal }));
       }
       const socket = this.#socket;
@@ -257,17 +265,17 @@ class Worker {
 }
 
 interface Batch {
-  /** Index of the first. */
+  /** Index of the first call. */
   readonly start: number;
   readonly calls: readonly (readonly unknown[])[];
-  /** How often its worker has ended during these alone. */
+  /** Number of worker crashes while running exactly this batch. */
   readonly deaths: number;
 }
 
-/** Functions on other machines, and the workers of one client, which stay warm for the next calls. */
+/** Runs remote functions for one client and keeps idle workers for reuse. */
 export class Functions {
   readonly #transport: Transport;
-  /** By what they were started with. */
+  /** Idle workers, each with the serialised task settings that it was started with. */
   readonly #idle: (readonly [spec: string, worker: Worker])[] = [];
   readonly #running = new Set<Calls>();
 
@@ -299,10 +307,10 @@ export class Functions {
     }
   }
 
-  /** Ends all workers. Never rejects. */
+  /** Stops all workers. Never rejects. */
   async close(): Promise<void> {
-    const gone = new MusterError('UNAVAILABLE', 'the client was closed');
-    await Promise.all([...this.#running].map((each) => each.stop(gone)));
+    const closedError = new MusterError('UNAVAILABLE', 'the client was closed');
+    await Promise.all([...this.#running].map((each) => each.stop(closedError)));
     await Promise.all(this.#idle.splice(0).map(([, worker]) => worker.end()));
   }
 
@@ -315,7 +323,7 @@ export class Functions {
     const at = this.#idle.findIndex(([spec]) => spec === JSON.stringify(task));
     const [found] = at < 0 ? [] : this.#idle.splice(at, 1);
     if (found) return found[1];
-    // What these hold of the machines, the new one may need.
+    // Stop idle workers with other settings, since the new worker may need their resources.
     await Promise.all(this.#idle.splice(0).map(([, worker]) => worker.end()));
     return await Worker.start(this.#transport, task);
   }
@@ -331,7 +339,7 @@ interface Workers {
   giveBack(worker: Worker): void;
 }
 
-/** Many calls of one function. */
+/** Distributes many calls of one function across workers and yields the results in order. */
 class Calls {
   readonly #source: string;
   readonly #workers: number;
@@ -340,17 +348,17 @@ class Calls {
   readonly #changes = new Notifier();
   #slots: Promise<void>[] = [];
   #slotsLeft = 0;
-  /** Read, and dealt to nobody yet; the first has this index. */
+  /** Calls that have been read but not yet assigned. `#start` is the index of the first. */
   #calls: (readonly unknown[])[] = [];
   #start = 0;
   #isRead = false;
-  /** To be dealt again. */
-  #again: Batch[] = [];
-  /** By the index of the first call. */
-  readonly #answers = new Map<number, readonly Answer[]>();
+  /** Batches to retry. */
+  #retries: Batch[] = [];
+  /** Results, keyed by the index of the batch's first call. */
+  readonly #results = new Map<number, readonly CallResult[]>();
   #answered = 0;
   #batchCalls = 1;
-  #problem: unknown;
+  #error: unknown;
 
   constructor(source: string, workers: number, progress: (done: number) => void) {
     this.#source = source;
@@ -358,9 +366,9 @@ class Calls {
     this.#progress = progress;
   }
 
-  /** Resolves once nothing is under way any more. Never rejects. */
+  /** Stops the run and resolves when no work is in progress. Never rejects. */
   async stop(reason?: unknown): Promise<void> {
-    this.#problem ??= reason;
+    this.#error ??= reason;
     this.#stopped.abort(reason);
     this.#changes.notify();
     await Promise.all(this.#slots);
@@ -374,16 +382,16 @@ class Calls {
     try {
       for (;;) {
         const changed = this.#changes.next();
-        const found = this.#answers.get(next);
+        const found = this.#results.get(next);
         if (found) {
-          this.#answers.delete(next);
+          this.#results.delete(next);
           next += found.length;
           this.#changes.notify();
           for (const each of found) {
             if ('thrown' in each) throw new RemoteError(each.thrown);
             yield each.value;
           }
-        } else if (this.#slotsLeft === 0 || this.#stopped.signal.aborted) throw this.#problem;
+        } else if (this.#slotsLeft === 0 || this.#stopped.signal.aborted) throw this.#error;
         else if (this.#isRead && next === this.#start + this.#calls.length) return;
         else await changed;
       }
@@ -392,7 +400,7 @@ class Calls {
     }
   }
 
-  /** Never rejects. */
+  /** Reads calls into the queue, with backpressure. Never rejects. */
   async #read(calls: Items): Promise<void> {
     const { signal } = this.#stopped;
     try {
@@ -410,48 +418,48 @@ class Calls {
   }
 
   get #isAhead(): boolean {
-    const isFull = this.#answers.size > heldBatchesMax;
+    const isFull = this.#results.size > heldBatchesMax;
     return isFull || this.#calls.length >= 2 * this.#workers * this.#batchCalls;
   }
 
-  /** What one worker after the other does. Never rejects. */
+  /** Runs batches in one worker slot, replacing the worker whenever it exits. Never rejects. */
   async #work(workers: Workers): Promise<void> {
     const { signal } = this.#stopped;
-    const own: { worker: Worker | null } = { worker: null };
-    let falseStarts = 0;
+    const slot: { worker: Worker | null } = { worker: null };
+    let startFailures = 0;
     try {
       for (;;) {
         try {
-          const worker = own.worker ?? (await workers.take());
-          own.worker = worker;
+          const worker = slot.worker ?? (await workers.take());
+          slot.worker = worker;
           await worker.reach(signal);
-          falseStarts = 0;
+          startFailures = 0;
           const batch = await this.#take();
           if (batch === null) return workers.giveBack(worker);
           await this.#call(worker, batch);
         } catch (error) {
-          if (error instanceof Gone) {
-            own.worker = null;
-            falseStarts += Number(error.isFault);
-            if (falseStarts === falseStartsMax) throw falseStart(error);
-          } else if (!(error instanceof Cut)) throw error;
+          if (error instanceof WorkerExited) {
+            slot.worker = null;
+            startFailures += Number(error.isFault);
+            if (startFailures === startFailuresMax) throw startFailure(error);
+          } else if (!(error instanceof AttemptLost)) throw error;
         }
       }
     } catch (error) {
-      if (!signal.aborted) this.#problem = error;
-      await own.worker?.end();
+      if (!signal.aborted) this.#error = error;
+      await slot.worker?.end();
     } finally {
       this.#slotsLeft -= 1;
       this.#changes.notify();
     }
   }
 
-  /** Null: nothing is left to do. */
+  /** Waits for the next batch. Returns null once the run has stopped. */
   async #take(): Promise<Batch | null> {
     while (!this.#stopped.signal.aborted) {
       const changed = this.#changes.next();
-      const again = this.#again.shift();
-      if (again) return again;
+      const retry = this.#retries.shift();
+      if (retry) return retry;
       if (this.#calls.length > 0) {
         const start = this.#start;
         const calls = this.#calls.splice(0, this.#batchCalls);
@@ -466,71 +474,75 @@ class Calls {
 
   async #call(worker: Worker, batch: Batch): Promise<void> {
     const { calls } = batch;
-    const begunMs = performance.now();
-    let answers: readonly Answer[];
+    const startMs = performance.now();
+    let answers: readonly CallResult[];
     try {
       answers = await worker.call(this.#source, calls, this.#stopped.signal);
     } catch (error) {
-      if (error instanceof Gone) this.#died(batch, error);
-      else this.#again.unshift(batch);
+      if (error instanceof WorkerExited) this.#onWorkerExit(batch, error);
+      else this.#retries.unshift(batch);
       this.#changes.notify();
       throw error;
     }
     const done = answers.length;
     if (done === 0 || done > calls.length)
-      throw new MusterError('INTERNAL', 'the answer of a worker makes no sense');
+      throw new MusterError('INTERNAL', 'invalid response from a function worker');
     if (done >= this.#batchCalls || done < calls.length) {
-      const factor = Math.min(4, batchMs / (performance.now() - begunMs));
+      const factor = Math.min(4, batchMs / (performance.now() - startMs));
       this.#batchCalls = Math.max(1, Math.min(batchCallsMax, Math.floor(done * factor)));
     }
-    // They took longer than was thought: others may have time for the rest.
+    // The worker returned a partial batch. Requeue the rest so that other workers can take it.
     if (done < calls.length)
-      this.#again.unshift({ start: batch.start + done, calls: calls.slice(done), deaths: 0 });
+      this.#retries.unshift({ start: batch.start + done, calls: calls.slice(done), deaths: 0 });
     this.#keep(batch.start, answers);
   }
 
-  #keep(start: number, answers: readonly Answer[]): void {
-    this.#answers.set(start, answers);
+  #keep(start: number, answers: readonly CallResult[]): void {
+    this.#results.set(start, answers);
     this.#answered += answers.length;
     this.#progress(this.#answered);
     this.#changes.notify();
   }
 
-  /** One of these calls may have done it: smaller parts show which. */
-  #died(batch: Batch, gone: Gone): void {
+  /**
+   * Handles a worker exit during `batch`. Splits the batch to isolate a call that may be crashing
+   * workers.
+   */
+  #onWorkerExit(batch: Batch, exitError: WorkerExited): void {
     const { start, calls } = batch;
-    const deaths = batch.deaths + Number(gone.isFault);
+    const deaths = batch.deaths + Number(exitError.isFault);
     if (calls.length > 1) {
       const size = Math.ceil(calls.length / 8);
       const parts: Batch[] = [];
       for (let at = 0; at < calls.length; at += size)
         parts.push({ start: start + at, calls: calls.slice(at, at + size), deaths: 0 });
-      this.#again.unshift(...parts);
-    } else if (deaths < deathsMax) this.#again.unshift({ ...batch, deaths });
+      this.#retries.unshift(...parts);
+    } else if (deaths < crashesMax) this.#retries.unshift({ ...batch, deaths });
     else {
-      const message = `call ${start} has ended its worker ${deathsMax} times: ${gone.message}`;
+      const message = `call ${start} crashed its worker ${crashesMax} times: ${exitError.message}`;
       this.#keep(start, [{ thrown: { name: 'RemoteError', message, stack: message } }]);
     }
   }
 }
 
-/** Workers take it as an expression: methods and what is part of the runtime are none. */
+/** Checks that the source is a valid expression. Methods and native functions are not. */
 function checkSource(source: string): void {
   try {
-    // It is compiled, and not run. There it is a module, where this has a meaning.
+    // Compile without running. `import.meta` is valid on the worker, which loads the source as a
+    // module.
     void new Script(`(${source.replaceAll('import.meta', 'null')})`);
   } catch (cause) {
-    throw new MusterError('INVALID_ARGUMENT', 'this function cannot be sent', {
+    throw new MusterError('INVALID_ARGUMENT', 'this function cannot be serialised', {
       details: source.slice(0, 80),
-      suggestion: 'put it into an arrow function: (x) => Math.sqrt(x)',
+      suggestion: 'wrap it in an arrow function: (x) => Math.sqrt(x)',
       cause,
     });
   }
 }
 
-function falseStart(gone: Gone): MusterError {
-  return new MusterError('UNAVAILABLE', 'workers for functions do not start', {
-    details: gone.message,
-    suggestion: 'machines need node or bun for them; see: muster tasks list',
+function startFailure(exitError: WorkerExited): MusterError {
+  return new MusterError('UNAVAILABLE', 'function workers failed to start', {
+    details: exitError.message,
+    suggestion: 'workers need node or bun installed on the node; see: muster tasks list',
   });
 }

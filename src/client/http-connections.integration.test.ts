@@ -1,3 +1,6 @@
+/**
+ * Tests for `HttpConnections`: connection reuse, timeouts, aborts and the Unix socket fast path.
+ */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -11,13 +14,13 @@ import { type TestContext, test } from 'node:test';
 import { type HttpCall, HttpConnections } from './http-connections.ts';
 
 const get: HttpCall = { method: 'GET', path: '/', headers: {}, answerMs: 0, pauseMs: 0 };
-/** Short, for what is expected to take longer than this for ever. */
-const soonMs = 20;
+/** A short timeout for operations that are expected to hang. */
+const shortTimeoutMs = 20;
 
 async function serve(t: TestContext, listener: RequestListener): Promise<HttpConnections> {
   const server = createServer(listener).listen(0, '127.0.0.1');
   await once(server, 'listening');
-  // A listening TCP server has such an address.
+  // `address()` returns an `AddressInfo` for a listening TCP server.
   const { port } = server.address() as AddressInfo;
   const connections = new HttpConnections({ origin: `http://127.0.0.1:${port}` });
   t.after(() => {
@@ -28,7 +31,7 @@ async function serve(t: TestContext, listener: RequestListener): Promise<HttpCon
   return connections;
 }
 
-/** What most commands of a node's own machine do. */
+/** Serves on a Unix socket, as the local node does for most CLI commands. */
 async function serveSocket(
   t: TestContext,
   listener: RequestListener,
@@ -47,7 +50,7 @@ async function serveSocket(
   return { connections, server };
 }
 
-test('one connection serves one request after the other', async (t) => {
+test('sequential requests reuse one connection', async (t) => {
   const ports = new Set<number | undefined>();
   const connections = await serve(t, (request, response) => {
     ports.add(request.socket.remotePort);
@@ -59,26 +62,26 @@ test('one connection serves one request after the other', async (t) => {
   assert.equal(ports.size, 1);
 });
 
-test('a server that does not answer, and one that stops in the middle, are given up', async (t) => {
+test('a missing response and a stalled body both time out', async (t) => {
   const connections = await serve(t, (request, response) => {
     if (request.url === '/half') response.write('half');
   });
-  await assert.rejects(connections.request({ ...get, answerMs: soonMs }), {
+  await assert.rejects(connections.request({ ...get, answerMs: shortTimeoutMs }), {
     code: 'ANSWER_TIMEOUT',
   });
-  const half = await connections.request({ ...get, path: '/half', pauseMs: soonMs });
+  const half = await connections.request({ ...get, path: '/half', pauseMs: shortTimeoutMs });
   await assert.rejects(text(half), { code: 'PAUSE_TIMEOUT' });
 });
 
-test('a server that takes the connection and never finishes TLS is given up, whatever it is asked', async (t) => {
+test('a stalled TLS handshake times out even with no response timeout', async (t) => {
   const open = new Set<Socket>();
   const frozen = createTcpServer((socket) => open.add(socket)).listen(0, '127.0.0.1');
   await once(frozen, 'listening');
-  // A listening TCP server has such an address.
+  // `address()` returns an `AddressInfo` for a listening TCP server.
   const { port } = frozen.address() as AddressInfo;
   const connections = new HttpConnections({
     origin: `https://127.0.0.1:${port}`,
-    connectMs: soonMs,
+    connectMs: shortTimeoutMs,
   });
   t.after(() => {
     connections.close();
@@ -88,51 +91,51 @@ test('a server that takes the connection and never finishes TLS is given up, wha
   await assert.rejects(connections.request(get), { code: 'CONNECT_TIMEOUT' });
 });
 
-test('a reader may take longer than the server', async (t) => {
+test('a slow reader does not trigger the idle timeout', async (t) => {
   const connections = await serve(t, (_, response) => response.end('all of it'));
-  const answer = await connections.request({ ...get, pauseMs: 1 });
-  await once(answer.socket, 'timeout');
-  assert.equal(await text(answer), 'all of it');
+  const reply = await connections.request({ ...get, pauseMs: 1 });
+  await once(reply.socket, 'timeout');
+  assert.equal(await text(reply), 'all of it');
 });
 
-test('a body that says nothing yet is announced, and left when the answer comes first', async (t) => {
+test('headers are sent before an idle request body, which is dropped after an early response', async (t) => {
   const connections = await serve(t, (_, response) => response.writeHead(409).end('not now'));
   const body = new PassThrough();
-  const answer = await connections.request({ ...get, method: 'PUT', body });
-  assert.equal(answer.statusCode, 409);
-  assert.equal(await text(answer), 'not now');
-  assert.equal(body.writable, true, 'it belongs to the caller');
+  const reply = await connections.request({ ...get, method: 'PUT', body });
+  assert.equal(reply.statusCode, 409);
+  assert.equal(await text(reply), 'not now');
+  assert.equal(body.writable, true, 'the caller still owns the body stream');
 });
 
-test('an abort ends the request, and the answer that is being read, with its reason', async (t) => {
+test('an abort rejects a pending request or a partly read response with its reason', async (t) => {
   const connections = await serve(t, (request, response) => {
     if (request.url === '/half') response.write('half');
   });
   for (const path of ['/', '/half']) {
     const caller = new AbortController();
     const reading = connections.request({ ...get, path, signal: caller.signal }).then(text);
-    const refused = assert.rejects(reading, { name: 'AbortError' }, path);
+    const rejected = assert.rejects(reading, { name: 'AbortError' }, path);
     setImmediate(() => caller.abort());
-    await refused;
+    await rejected;
   }
   await assert.rejects(connections.request({ ...get, signal: AbortSignal.abort() }), {
     name: 'AbortError',
   });
 });
 
-test('closing ends what is under way, and refuses the next request', async (t) => {
+test('close aborts requests in progress and rejects new ones', async (t) => {
   const connections = await serve(t, (_, response) => response.write('half'));
-  const answer = await connections.request(get);
+  const reply = await connections.request(get);
   connections.close();
-  await assert.rejects(text(answer), { code: 'CLIENT_CLOSED' });
+  await assert.rejects(text(reply), { code: 'CLIENT_CLOSED' });
   await assert.rejects(connections.request(get), { code: 'CLIENT_CLOSED' });
 });
 
-test('over a socket, a short exchange says and gives what a request does', async (t) => {
+test('exchange over a Unix socket sends the request and returns the response unchanged', async (t) => {
   const { connections } = await serveSocket(t, async (request, response) => {
     const { method, url, headers } = request;
     const seen = [method, url, headers['x-own'], await text(request)];
-    // Not followed: nobody but the node is to see what it is asked.
+    // The redirect must not be followed: only the node may see the request.
     response.writeHead(302, { location: 'http://127.0.0.1:1/' }).end(seen.join(' '));
   });
   const call = { ...get, path: '/a?b=ü', headers: { 'x-own': 'yes' } };
@@ -142,15 +145,15 @@ test('over a socket, a short exchange says and gives what a request does', async
   });
 });
 
-test('over a socket, silence, an abort and a cut end a short exchange as they end a request', async (t) => {
+test('exchange over a Unix socket fails like request on timeout, abort and reset', async (t) => {
   const { connections, server } = await serveSocket(t, (request, response) => {
     if (request.url === '/half') response.write('half');
     if (request.url === '/cut') request.socket.destroy();
   });
   const of = (path: string, more: Partial<HttpCall> = {}) =>
     connections.exchange({ ...get, path, ...more });
-  await assert.rejects(of('/', { answerMs: soonMs }), { code: 'ANSWER_TIMEOUT' });
-  await assert.rejects(of('/half', { pauseMs: soonMs }), { code: 'PAUSE_TIMEOUT' });
+  await assert.rejects(of('/', { answerMs: shortTimeoutMs }), { code: 'ANSWER_TIMEOUT' });
+  await assert.rejects(of('/half', { pauseMs: shortTimeoutMs }), { code: 'PAUSE_TIMEOUT' });
   await assert.rejects(of('/cut'), { code: 'ECONNRESET' });
   await assert.rejects(of('/', { signal: AbortSignal.abort() }), { name: 'AbortError' });
   for (const path of ['/', '/half']) {

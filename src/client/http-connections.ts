@@ -1,3 +1,7 @@
+/**
+ * HTTP/1.1 connections to one server, with keep-alive and separate connect, response and idle
+ * timeouts.
+ */
 import type Http from 'node:http';
 import type { Agent, ClientRequest, IncomingMessage } from 'node:http';
 import type { Duplex, Readable } from 'node:stream';
@@ -5,31 +9,31 @@ import type { ConnectionOptions } from 'node:tls';
 import { MusterError } from '../lib/errors.ts';
 
 export interface HttpTarget {
-  /** e.g. `https://nas:7443`; its host is only a label over a socket. */
+  /** For example `https://nas:7443`. Over a Unix socket, the host is only a label. */
   readonly origin: string;
   readonly socketPath?: string;
-  /** Makes a connection; absent: the system's network does. */
+  /** Creates a custom connection. If omitted, the OS network stack is used. */
   readonly open?: () => Duplex;
   readonly tls?: ConnectionOptions;
-  /** How long a connection may take, TLS included; default: 10 s. */
+  /** Connect timeout, including the TLS handshake. Defaults to 10 s. */
   readonly connectMs?: number;
 }
 
 export interface HttpCall {
   readonly method: string;
-  /** With its query. */
+  /** Path, including the query string. */
   readonly path: string;
   readonly headers: Readonly<Record<string, string>>;
-  /** A stream is sent chunked unless its size is given in `headers`. */
+  /** A stream uses chunked encoding unless `headers` sets its length. */
   readonly body?: string | Readable;
-  /** How long the server may be silent before its answer begins; 0: as long as it likes. */
+  /** Timeout for the start of the response. 0 disables it. */
   readonly answerMs: number;
-  /** How long the answer's body may pause; 0: as long as it likes. */
+  /** Idle timeout while reading the response body. 0 disables it. */
   readonly pauseMs: number;
   readonly signal?: AbortSignal | undefined;
 }
 
-/** An answer that was read to its end. */
+/** A fully read response. */
 export interface HttpAnswer {
   readonly status: number;
   readonly text: string;
@@ -41,7 +45,7 @@ export type HttpFailureCode =
   | 'PAUSE_TIMEOUT'
   | 'CLIENT_CLOSED';
 
-/** What ends a request from our side; the system's own errors come as they are. */
+/** A request failure raised by the client itself. OS errors are passed through unchanged. */
 export class HttpFailure extends Error {
   readonly code: HttpFailureCode;
 
@@ -52,15 +56,17 @@ export class HttpFailure extends Error {
 }
 
 const connectMsDefault = 10_000;
-/** A page of at most 100 items; this is far above the largest. */
+/** Size limit for a buffered response, far above the largest page of 100 items. */
 const textBytesMax = 64 << 20;
-/** Node's own `fetch` knows no sockets of files: it would ask whoever listens on port 80. */
+/**
+ * Only Bun's `fetch` supports Unix sockets. Node's would send the request to TCP port 80 instead.
+ */
 const fetchesOverSockets = 'Bun' in globalThis;
 
-/** HTTP/1.1 to one server, over connections that are kept for the next request. */
+/** An HTTP/1.1 client for one server that reuses connections. */
 export class HttpConnections {
   readonly #target: HttpTarget;
-  /** What ends each request that is under way. */
+  /** Abort functions of the requests in progress. */
   readonly #running = new Set<(error: unknown) => void>();
   #agent: Agent | undefined;
   #isClosed = false;
@@ -69,7 +75,7 @@ export class HttpConnections {
     this.#target = target;
   }
 
-  /** For what is asked and answered by a short text. */
+  /** Sends a request and buffers its response as text. */
   async exchange(call: HttpCall): Promise<HttpAnswer> {
     const { socketPath } = this.#target;
     if (socketPath !== undefined && fetchesOverSockets && typeof call.body !== 'object') {
@@ -79,56 +85,62 @@ export class HttpConnections {
     return { status: response.statusCode ?? 0, text: await wholeText(response) };
   }
 
-  /** Most commands ask the node here once, and to load node:http takes longer than all the rest of them. */
+  /**
+   * Fast path for the local socket. Most commands make one request, and loading node:http would
+   * dominate their run time.
+   */
   async #fetch(call: HttpCall, socketPath: string): Promise<HttpAnswer> {
     const { method, path, headers, body, answerMs, pauseMs, signal } = call;
-    if (this.#isClosed) throw new HttpFailure('CLIENT_CLOSED', 'nothing was sent');
-    const ending = new AbortController();
-    const end = (error: unknown) => ending.abort(error);
+    if (this.#isClosed) throw new HttpFailure('CLIENT_CLOSED', 'the request was not sent');
+    const controller = new AbortController();
+    const end = (error: unknown) => controller.abort(error);
     const endWithCaller = () => end(signal?.reason);
-    const patience = new Patience(() => end(timeoutOf(true, answer)));
-    let answer: Response | undefined;
+    const idleTimer = new IdleTimer(() => end(timeoutOf(true, reply)));
+    let reply: Response | undefined;
     this.#running.add(end);
     signal?.addEventListener('abort', endWithCaller, { once: true });
     try {
       signal?.throwIfAborted();
-      patience.begin(answerMs);
-      answer = await fetch(this.#target.origin + path, {
+      idleTimer.begin(answerMs);
+      reply = await fetch(this.#target.origin + path, {
         ...{ method, headers: { ...headers, 'accept-encoding': 'identity' } },
-        ...{ unix: socketPath, timeout: false, redirect: 'manual', signal: ending.signal },
+        ...{ unix: socketPath, timeout: false, redirect: 'manual', signal: controller.signal },
         ...(typeof body === 'string' && { body }),
       });
-      const pieces = answer.body ?? [];
-      return { status: answer.status, text: await wholeText(patience.during(pieces, pauseMs)) };
+      const chunks = reply.body ?? [];
+      return { status: reply.status, text: await wholeText(idleTimer.during(chunks, pauseMs)) };
     } finally {
-      patience.end();
+      idleTimer.end();
       signal?.removeEventListener('abort', endWithCaller);
       this.#running.delete(end);
     }
   }
 
-  /** Resolves when the answer begins; the caller reads its body to the end or destroys it. */
+  /**
+   * Resolves when the response headers arrive. The caller must read the body to the end or destroy
+   * it.
+   */
   async request(call: HttpCall): Promise<IncomingMessage> {
     const { origin, socketPath, open } = this.#target;
     const { method, path, headers, body, signal } = call;
     const http = await import('node:http');
-    // Over a connection made here there is no network that could fall silent.
+    // A custom connection cannot stall on the network, so it needs no agent or timeouts.
     const via = open
       ? { createConnection: open }
       : { agent: await this.#connections(http), ...(socketPath && { socketPath }) };
-    if (this.#isClosed) throw new HttpFailure('CLIENT_CLOSED', 'nothing was sent');
+    if (this.#isClosed) throw new HttpFailure('CLIENT_CLOSED', 'the request was not sent');
     signal?.throwIfAborted();
     const exchange = http.request(origin, { method, path, headers, ...via });
-    const answer = this.#follow(exchange, call);
+    const reply = this.#follow(exchange, call);
     if (body === undefined || typeof body === 'string') exchange.end(body);
     else sendStream(exchange, body);
-    return await answer;
+    return await reply;
   }
 
-  /** Cuts running requests. */
+  /** Aborts the requests in progress and closes all connections. */
   close(): void {
     this.#isClosed = true;
-    const closed = new HttpFailure('CLIENT_CLOSED', 'the request was under way');
+    const closed = new HttpFailure('CLIENT_CLOSED', 'the request was in progress');
     for (const end of this.#running) end(closed);
     this.#agent?.destroy();
   }
@@ -138,9 +150,10 @@ export class HttpConnections {
     const { open, origin } = this.#target;
     const { promise, resolve, reject } = Promise.withResolvers<IncomingMessage>();
     let isConnected = false;
-    let answer: IncomingMessage | undefined;
-    // An answer that has begun tells its reader; the request could only say that it was cut.
-    const end = (error: unknown) => void (answer ?? exchange).destroy(error as Error);
+    let reply: IncomingMessage | undefined;
+    // Destroy the response if there is one, so that its reader gets this error instead of a
+    // connection reset.
+    const end = (error: unknown) => void (reply ?? exchange).destroy(error as Error);
     this.#running.add(end);
     const endWithCaller = () => end(signal?.reason);
     signal?.addEventListener('abort', endWithCaller, { once: true });
@@ -148,7 +161,7 @@ export class HttpConnections {
       this.#running.delete(end);
       signal?.removeEventListener('abort', endWithCaller);
     });
-    // Also errors after the answer, when the rest of a body finds nobody.
+    // Stays attached after the response, because writing the rest of the body can still fail.
     exchange.on('error', reject);
     const connected = () => {
       isConnected = true;
@@ -162,14 +175,14 @@ export class HttpConnections {
       });
     }
     exchange.once('response', (response) => {
-      answer = response;
+      reply = response;
       if (open === undefined) exchange.setTimeout(pauseMs);
       resolve(response);
     });
     exchange.on('timeout', () => {
-      // What has come and is not read yet: it is the reader who pauses.
-      if (answer && answer.readableLength > 0) exchange.setTimeout(pauseMs);
-      else end(timeoutOf(isConnected, answer));
+      // Unread data means that the reader is slow, not the server.
+      if (reply && reply.readableLength > 0) exchange.setTimeout(pauseMs);
+      else end(timeoutOf(isConnected, reply));
     });
     return promise;
   }
@@ -182,18 +195,19 @@ export class HttpConnections {
     const { origin, tls } = this.#target;
     if (this.#agent) return this.#agent;
     const options = { keepAlive: true, timeout: this.#connectMs };
-    // Without a name Node finds one, for which it compiles large patterns: 8 ms of every command.
+    // Without `servername`, Node derives one by compiling large regular expressions, which takes 8
+    // ms.
     const nameless = { ...options, servername: '' };
     if (!origin.startsWith('https:')) return (this.#agent = new http.Agent(nameless));
-    // Most commands talk to the node here and never need it.
+    // Imported lazily because most commands use only the local socket.
     const https = await import('node:https');
     return (this.#agent ??= new https.Agent({ ...options, ...tls }));
   }
 }
 
 /**
- * The head goes out at once, because the body may be silent for hours; and the answer may come before its
- * end, after which nobody wants the rest.
+ * Streams a request body. Headers are flushed immediately because the body may be idle for hours.
+ * If the response ends first, the rest of the body is discarded.
  */
 function sendStream(exchange: ClientRequest, body: Readable): void {
   exchange.once('response', (response) => response.once('end', () => exchange.destroy()));
@@ -202,53 +216,53 @@ function sendStream(exchange: ClientRequest, body: Readable): void {
   body.pipe(exchange);
 }
 
-/** Ends what is silent for too long. */
-class Patience {
-  readonly #giveUp: () => void;
+/** A restartable timer that aborts a request when no data arrives. */
+class IdleTimer {
+  readonly #onTimeout: () => void;
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(giveUp: () => void) {
-    this.#giveUp = giveUp;
+  constructor(onTimeout: () => void) {
+    this.#onTimeout = onTimeout;
   }
 
-  /** @param ms 0: for ever */
+  /** @param ms Timeout in milliseconds. 0 disables it. */
   begin(ms: number): void {
     this.end();
-    if (ms > 0) this.#timer = setTimeout(this.#giveUp, ms);
+    if (ms > 0) this.#timer = setTimeout(this.#onTimeout, ms);
   }
 
   end(): void {
     clearTimeout(this.#timer);
   }
 
-  async *during<Piece>(
-    pieces: AsyncIterable<Piece> | Iterable<Piece>,
+  async *during<Chunk>(
+    chunks: AsyncIterable<Chunk> | Iterable<Chunk>,
     pauseMs: number,
-  ): AsyncGenerator<Piece> {
+  ): AsyncGenerator<Chunk> {
     this.begin(pauseMs);
-    for await (const piece of pieces) {
-      yield piece;
+    for await (const chunk of chunks) {
+      yield chunk;
       this.begin(pauseMs);
     }
   }
 }
 
-/** Of a body that is short. Rejects with what ends it, and when it is too large. */
+/** Reads a short body as text. Rejects if the stream fails or the body exceeds `textBytesMax`. */
 export async function wholeText(body: AsyncIterable<Uint8Array>): Promise<string> {
   const decoder = new TextDecoder();
   let size = 0;
   let text = '';
   for await (const bytes of body) {
     size += bytes.length;
-    if (size > textBytesMax) throw new MusterError('INTERNAL', 'the answer is too large');
+    if (size > textBytesMax) throw new MusterError('INTERNAL', 'the response is too large');
     text += decoder.decode(bytes, { stream: true });
   }
   return text + decoder.decode();
 }
 
-function timeoutOf(isConnected: boolean, answer: object | undefined): HttpFailure {
-  if (answer) return new HttpFailure('PAUSE_TIMEOUT', 'the rest of the answer did not come');
+function timeoutOf(isConnected: boolean, reply: object | undefined): HttpFailure {
+  if (reply) return new HttpFailure('PAUSE_TIMEOUT', 'the response body stalled');
   return isConnected
-    ? new HttpFailure('ANSWER_TIMEOUT', 'nothing came')
-    : new HttpFailure('CONNECT_TIMEOUT', 'there was no connection in time');
+    ? new HttpFailure('ANSWER_TIMEOUT', 'no response was received')
+    : new HttpFailure('CONNECT_TIMEOUT', 'no connection was established in time');
 }

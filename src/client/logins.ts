@@ -1,3 +1,4 @@
+/** Stores the server addresses and API keys saved by `muster login`. */
 import {
   chmodSync,
   existsSync,
@@ -18,40 +19,42 @@ export interface Login {
   readonly apiKey: string;
 }
 
-/** Clusters that a person reaches with keys, by the names that they have here. */
+/** The clusters that a user has signed in to, keyed by local name. */
 export interface Logins {
-  /** Where commands go on a machine without a node. */
+  /** The cluster that commands use on a machine without a node. */
   readonly current: string;
   readonly clusters: Readonly<Record<string, Login>>;
 }
 
-/** Throws INVALID_CONFIG. */
+/** Returns the path of the logins file. Throws INVALID_CONFIG if HOME is not set. */
 function loginsPath(env: Environment): string {
   const { XDG_CONFIG_HOME: config, HOME: home } = env;
   if (config?.startsWith('/')) return `${config}/muster/clusters.json`;
   if (home) return `${home}/.config/muster/clusters.json`;
-  throw new MusterError('INVALID_CONFIG', 'there is no place for the keys of clusters', {
+  throw new MusterError('INVALID_CONFIG', 'cannot determine where to store cluster credentials', {
     details: 'HOME is not set',
   });
 }
 
-/** Throws INVALID_CONFIG when what is there cannot be read. */
+/**
+ * Reads the saved logins. Throws INVALID_CONFIG if the file exists but is unreadable or malformed.
+ */
 export function readLogins(env: Environment): Logins {
   const none = { current: '', clusters: {} };
   if (!env['XDG_CONFIG_HOME'] && !env['HOME']) return none;
   const path = loginsPath(env);
   if (!existsSync(path)) return none;
   try {
-    // By hand: a validator takes longer to load than the rest of a command.
+    // Validated by hand because loading a schema validator would dominate a command's run time.
     const { current, clusters } = JSON.parse(readFileSync(path, 'utf8')) as Partial<Logins>;
     const isLogin = (one?: Partial<Login>) =>
       typeof one?.server === 'string' && typeof one.apiKey === 'string';
     if (typeof current === 'string' && Object.values(clusters ?? {}).every(isLogin)) {
       return { current, clusters: clusters ?? {} };
     }
-    throw new Error('it is something else');
+    throw new Error('unexpected file format');
   } catch (error) {
-    throw new MusterError('INVALID_CONFIG', 'the keys of clusters cannot be read', {
+    throw new MusterError('INVALID_CONFIG', 'cannot read the saved cluster credentials', {
       details: `${path}: ${toMusterError(error).details ?? toMusterError(error).message}`,
       suggestion: 'delete the file, and sign in again: muster login SERVER',
       cause: error,
@@ -59,14 +62,14 @@ export function readLogins(env: Environment): Logins {
   }
 }
 
-/** Only their owner may read them. A crash leaves the old file or the new one. */
+/** Saves the logins atomically, in a file that only its owner can read. */
 export function writeLogins(env: Environment, logins: Logins): void {
   const path = loginsPath(env);
   const temporary = `${path}.${crypto.randomUUID()}`;
   mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
   try {
     writeFileSync(temporary, `${JSON.stringify(logins, null, 1)}\n`, { mode: 0o600, flag: 'wx' });
-    // Whatever the umask took away.
+    // Restore any permission bits that the umask removed.
     chmodSync(temporary, 0o600);
     renameSync(temporary, path);
   } finally {
@@ -74,13 +77,13 @@ export function writeLogins(env: Environment, logins: Logins): void {
   }
 }
 
-/** Throws NOT_FOUND. */
+/** Returns the named login. Throws NOT_FOUND. */
 export function findLogin({ clusters }: Logins, name: string): Login {
   const found = Object.hasOwn(clusters, name) ? clusters[name] : undefined;
   if (found !== undefined) return found;
   const names = Object.keys(clusters);
-  throw new MusterError('NOT_FOUND', `you are not signed in to a cluster ${name}`, {
-    details: `known here: ${names.join(', ') || 'none'}`,
+  throw new MusterError('NOT_FOUND', `you are not signed in to cluster ${name}`, {
+    details: `known clusters: ${names.join(', ') || 'none'}`,
     suggestion: suggestionFor(name, names, `muster login SERVER --cluster ${name}`),
   });
 }

@@ -1,3 +1,4 @@
+/** A client for the binary remote memory protocol, over one TLS connection to a node. */
 import { once } from 'node:events';
 import { connect, type TLSSocket } from 'node:tls';
 import { readPeerCertificate } from '../cluster/pki/model/certificates.ts';
@@ -19,7 +20,10 @@ import { networkFailure } from './errors.ts';
 
 const connectMs = 10_000;
 const answerMsDefault = 60_000;
-/** Who sends less of an answer counts as silent: a little now and then would hold up its task for ever. */
+/**
+ * Minimum transfer rate. A slower response counts as stalled, so that a trickle cannot block a task
+ * forever.
+ */
 const bytesPerMsMin = 16;
 
 export interface MemoryAnswer {
@@ -27,48 +31,49 @@ export interface MemoryAnswer {
   readonly payload: Uint8Array;
 }
 
-interface Waiting extends Omit<PromiseWithResolvers<MemoryAnswer>, 'promise'> {
+interface PendingRequest extends Omit<PromiseWithResolvers<MemoryAnswer>, 'promise'> {
   readonly sinceMs: number;
 }
 
-/** A connection to the memory of a node. Requests can be made while others are under way. */
+/** A connection to a node's memory server. Requests can be pipelined. */
 export class MemoryClient {
   readonly #socket: TLSSocket;
-  readonly #waiting = new Map<number, Waiting>();
+  readonly #pending = new Map<number, PendingRequest>();
   readonly #answerMs: number;
   readonly #answerBytesMax: number;
   #requestId = 0;
-  /** When an answer was complete, or enough more of one was there. */
-  #heardMs = 0;
-  /** So much of the frame that comes was there then. */
-  #heardBytes = 0;
-  /** Does somebody wait for the frame that comes? */
+  /** Time of the last progress: a complete response, or enough of one to meet the minimum rate. */
+  #progressMs = 0;
+  /** Bytes of the current frame that had arrived at `#progressMs`. */
+  #progressBytes = 0;
+  /** Whether the current frame belongs to a pending request. */
   #isAwaited = false;
-  /** Runs while somebody waits. */
+  /** Timeout check, scheduled while requests are pending. */
   #timer: NodeJS.Timeout | undefined;
-  #pieces: Buffer[] = [];
+  #chunks: Buffer[] = [];
   #length = 0;
-  /** With the rest of the frame. */
+  /** Buffered bytes needed to complete the current header or frame. */
   #needed = headerBytes;
 
   private constructor(
     socket: TLSSocket,
-    place: string,
+    target: string,
     { answerMs, answerBytesMax }: { readonly answerMs: number; readonly answerBytesMax: number },
   ) {
     this.#socket = socket;
     this.#answerMs = answerMs;
     this.#answerBytesMax = answerBytesMax;
     socket.on('data', (bytes: Buffer) => this.#received(bytes));
-    socket.on('error', (error) => this.#failed(toMusterError(networkFailure(error, place))));
-    socket.on('close', () => this.#failed(hungUp()));
+    socket.on('error', (error) => this.#failed(toMusterError(networkFailure(error, target))));
+    socket.on('close', () => this.#failed(connectionClosed()));
   }
 
   /**
-   * Rejects with UNAVAILABLE, TIMEOUT, UNAUTHENTICATED (another machine answers there).
-   * @param answerMs when next to nothing has come for so long, requests reject with TIMEOUT, and the
-   *   connection ends
-   * @param answerBytesMax who begins a longer answer is hung up on: it would be kept until it is whole
+   * Connects and authenticates.
+   * @param answerMs If responses make no progress for this long, pending requests reject with
+   *   TIMEOUT and the connection is closed.
+   * @param answerBytesMax Responses are buffered whole, so a larger one closes the connection.
+   * @throws UNAVAILABLE, TIMEOUT or UNAUTHENTICATED (a different node is at that address).
    */
   static async open(
     access: MemoryAccessView,
@@ -76,16 +81,16 @@ export class MemoryClient {
     answerBytesMax = payloadBytesMax,
   ): Promise<MemoryClient> {
     const { host, port, node_id: nodeId, ca_pem: ca, ticket } = access;
-    const place = `${access.node} (${host}:${port})`;
+    const target = `${access.node} (${host}:${port})`;
     const socket = connect({
       host,
       port,
       ca,
       rejectUnauthorized: true,
-      // Nodes are known by their ids: their addresses change.
+      // Identify the node by ID rather than host name, because addresses change.
       checkServerIdentity: (_, certificate) => {
         const peer = readPeerCertificate(certificate);
-        return peer.ok && peer.value.nodeId === nodeId ? undefined : new Error('another node');
+        return peer.ok && peer.value.nodeId === nodeId ? undefined : new Error('node ID mismatch');
       },
     });
     try {
@@ -94,31 +99,31 @@ export class MemoryClient {
       });
     } catch (error) {
       socket.destroy();
-      throw networkFailure(error, place);
+      throw networkFailure(error, target);
     }
     socket.setNoDelay(true);
-    const client = new MemoryClient(socket, place, { answerMs, answerBytesMax });
-    // Who says a little now and then would never be given up.
-    const late = setTimeout(() => socket.destroy(), answerMs);
+    const client = new MemoryClient(socket, target, { answerMs, answerBytesMax });
+    // Use a hard deadline so that a peer cannot prolong authentication by sending data slowly.
+    const deadline = setTimeout(() => socket.destroy(), answerMs);
     await client
       .request(commands.AUTH, noHandle, Buffer.from(ticket))
-      .finally(() => clearTimeout(late));
+      .finally(() => clearTimeout(deadline));
     return client;
   }
 
-  /** Rejects with what the node says. */
+  /** Sends a request. Rejects with `MemoryRefusal` if the node returns an error. */
   async request(
     command: number,
     handle: Handle = noHandle,
     payload?: Uint8Array,
   ): Promise<MemoryAnswer> {
-    // Nobody would tell this request of it.
-    if (!this.isOpen) throw hungUp();
+    // The close event may already have fired, in which case this request would never settle.
+    if (!this.isOpen) throw connectionClosed();
     this.#requestId = (this.#requestId + 1) >>> 0;
     const requestId = this.#requestId;
     const { promise, resolve, reject } = Promise.withResolvers<MemoryAnswer>();
-    this.#waiting.set(requestId, { resolve, reject, sinceMs: performance.now() });
-    if (this.#timer === undefined) this.#lookIn(this.#answerMs);
+    this.#pending.set(requestId, { resolve, reject, sinceMs: performance.now() });
+    if (this.#timer === undefined) this.#scheduleTimeoutCheck(this.#answerMs);
     this.#socket.write(encodeFrame({ command, handle, requestId }, payload));
     return await promise;
   }
@@ -131,110 +136,116 @@ export class MemoryClient {
     this.#socket.destroy();
   }
 
-  #lookIn(ms: number): void {
-    this.#timer = setTimeout(() => this.#look(), ms).unref();
+  #scheduleTimeoutCheck(ms: number): void {
+    this.#timer = setTimeout(() => this.#checkTimeout(), ms).unref();
   }
 
-  #look(): void {
+  #checkTimeout(): void {
     this.#timer = undefined;
-    const [oldest] = this.#waiting.values();
+    const [oldest] = this.#pending.values();
     if (oldest === undefined) return;
-    const silentMs = performance.now() - Math.max(this.#heardMs, oldest.sinceMs);
+    const silentMs = performance.now() - Math.max(this.#progressMs, oldest.sinceMs);
     if (silentMs < this.#answerMs) {
-      this.#lookIn(this.#answerMs - silentMs);
+      this.#scheduleTimeoutCheck(this.#answerMs - silentMs);
       return;
     }
-    this.#failed(new MusterError('TIMEOUT', 'the memory server does not answer'));
+    this.#failed(new MusterError('TIMEOUT', 'the memory server did not respond in time'));
     this.#socket.destroy();
   }
 
   #failed(error: MusterError): void {
-    for (const { reject } of this.#waiting.values()) reject(error);
-    this.#waiting.clear();
+    for (const { reject } of this.#pending.values()) reject(error);
+    this.#pending.clear();
   }
 
   #received(bytes: Buffer): void {
-    this.#pieces.push(bytes);
+    this.#chunks.push(bytes);
     this.#length += bytes.length;
-    if (this.#isAwaited && this.#length - this.#heardBytes >= bytesPerMsMin * this.#answerMs)
-      this.#heard();
+    if (this.#isAwaited && this.#length - this.#progressBytes >= bytesPerMsMin * this.#answerMs)
+      this.#recordProgress();
     while (this.#length >= this.#needed) {
       const all =
-        this.#pieces.length === 1 ? (this.#pieces[0] ?? bytes) : Buffer.concat(this.#pieces);
+        this.#chunks.length === 1 ? (this.#chunks[0] ?? bytes) : Buffer.concat(this.#chunks);
       const { size, command, requestId, handle } = readHeader(viewOf(all), 0);
       if (size > this.#answerBytesMax) return this.#tooLong();
       const end = headerBytes + size;
-      this.#pieces = [all];
+      this.#chunks = [all];
       this.#needed = end;
-      this.#isAwaited = this.#waiting.has(requestId);
+      this.#isAwaited = this.#pending.has(requestId);
       if (all.length < end) return;
-      this.#answered(requestId, command, { handle, payload: all.subarray(headerBytes, end) });
-      this.#pieces = [all.subarray(end)];
+      this.#onResponse(requestId, command, { handle, payload: all.subarray(headerBytes, end) });
+      this.#chunks = [all.subarray(end)];
       this.#length = all.length - end;
-      this.#heardBytes = 0;
+      this.#progressBytes = 0;
       this.#isAwaited = false;
       this.#needed = headerBytes;
     }
   }
 
-  #heard(): void {
-    this.#heardMs = performance.now();
-    this.#heardBytes = this.#length;
+  #recordProgress(): void {
+    this.#progressMs = performance.now();
+    this.#progressBytes = this.#length;
   }
 
   #tooLong(): void {
-    this.#pieces = [];
-    this.#failed(new MusterError('UNAVAILABLE', 'the memory server makes no sense'));
+    this.#chunks = [];
+    this.#failed(new MusterError('UNAVAILABLE', 'invalid response from the memory server'));
     this.#socket.destroy();
   }
 
-  #answered(requestId: number, command: number, answer: MemoryAnswer): void {
-    const waiting = this.#waiting.get(requestId);
-    if (waiting) this.#heard();
-    this.#waiting.delete(requestId);
-    if (command === commands.ERROR) waiting?.reject(refusalOf(answer.payload));
-    else waiting?.resolve(answer);
+  #onResponse(requestId: number, command: number, response: MemoryAnswer): void {
+    const pending = this.#pending.get(requestId);
+    if (pending) this.#recordProgress();
+    this.#pending.delete(requestId);
+    if (command === commands.ERROR) pending?.reject(decodeError(response.payload));
+    else pending?.resolve(response);
   }
 }
 
-function hungUp(): MusterError {
+function connectionClosed(): MusterError {
   return new MusterError('UNAVAILABLE', 'the node has closed the connection');
 }
 
-/** What a code is to programs and people here, and what to do about it. */
-const refusals: Readonly<Partial<Record<number, readonly [ErrorCode, suggestion: string]>>> = {
+/** Maps each memory protocol error to a Muster error code and a suggestion. */
+const errorMappings: Readonly<Partial<Record<number, readonly [ErrorCode, suggestion: string]>>> = {
   [memoryErrors.NOMEM]: [
     'RESOURCE_EXHAUSTED',
-    'free some (muster mem list), or have its owner lend more: memory.lend in muster.toml',
+    "free some regions (muster mem list), or raise memory.lend in the node's muster.toml",
   ],
   [memoryErrors.INVALID]: ['INVALID_ARGUMENT', 'see: muster mem --help'],
-  [memoryErrors.CORRUPT]: ['NOT_FOUND', 'allocate a new one: muster mem alloc'],
-  [memoryErrors.OVERFLOW]: ['INVALID_ARGUMENT', 'see how large it is: muster mem stat HANDLE'],
-  [memoryErrors.TIMEOUT]: ['TIMEOUT', 'see which nodes are there: muster nodes list'],
-  [memoryErrors.NOTFOUND]: ['NOT_FOUND', 'see what there is: muster mem list'],
+  [memoryErrors.CORRUPT]: ['NOT_FOUND', 'allocate a new region: muster mem alloc'],
+  [memoryErrors.OVERFLOW]: ['INVALID_ARGUMENT', "check the region's size: muster mem stat HANDLE"],
+  [memoryErrors.TIMEOUT]: ['TIMEOUT', 'check which nodes are up: muster nodes list'],
+  [memoryErrors.NOTFOUND]: ['NOT_FOUND', 'list the regions: muster mem list'],
   [memoryErrors.DENIED]: [
     'PERMISSION_DENIED',
-    'its owner can let you in: muster mem grant HANDLE WHOM',
+    "the region's owner can grant access: muster mem grant HANDLE WHOM",
   ],
-  [memoryErrors.QUOTA]: ['RESOURCE_EXHAUSTED', 'free what you do not need: muster mem list'],
+  [memoryErrors.QUOTA]: [
+    'RESOURCE_EXHAUSTED',
+    'free regions that you no longer need: muster mem list',
+  ],
   [memoryErrors.BUSY]: ['UNAVAILABLE', 'try again in a moment'],
 };
 
-const newer = ['INTERNAL', 'is its version newer than this? see: muster nodes list'] as const;
+const unknownError = [
+  'INTERNAL',
+  'the node may run a newer version; see: muster nodes list',
+] as const;
 
-/** What the memory of a node refuses. */
+/** An error response from a node's memory server. */
 export class MemoryRefusal extends MusterError {
-  /** Of `memoryErrors`. */
+  /** The protocol error code; see `memoryErrors`. */
   readonly number: number;
 
   constructor(number: number, text: string) {
-    const [code, suggestion] = refusals[number] ?? newer;
+    const [code, suggestion] = errorMappings[number] ?? unknownError;
     super(code, text, { suggestion });
     this.number = number;
   }
 }
 
-function refusalOf(payload: Uint8Array): MusterError {
-  const { code, text } = decodeRefusal(payload) ?? { code: 0, text: 'the node does not say why' };
+function decodeError(payload: Uint8Array): MusterError {
+  const { code, text } = decodeRefusal(payload) ?? { code: 0, text: 'the node gave no reason' };
   return new MemoryRefusal(code, text);
 }

@@ -1,3 +1,7 @@
+/**
+ * Tests for `MusterClient` against a fake node: requests, errors, pagination, stdin and
+ * resubmission.
+ */
 import assert from 'node:assert/strict';
 import { PassThrough, Readable } from 'node:stream';
 import { type TestContext, test } from 'node:test';
@@ -31,7 +35,7 @@ const rejectsWith = (code: string, pattern: RegExp) => (error: unknown) =>
   error.code === code &&
   pattern.test(`${error.message} | ${error.details} | ${error.suggestion}`);
 
-test('an operation is one request, and its data comes out of the envelope', async (t) => {
+test('request sends one HTTP request and unwraps the response envelope', async (t) => {
   const { client, node } = await setup(t, (_, response) => sendData(response, { id: 'k1' }));
   assert.deepEqual(await client.request('POST /keys', { name: 'ci', role: 'operator' }), {
     id: 'k1',
@@ -41,14 +45,14 @@ test('an operation is one request, and its data comes out of the envelope', asyn
   assert.deepEqual(JSON.parse(String(node.seen[0]?.body)), { name: 'ci', role: 'operator' });
 });
 
-test('names in a path cannot reach another path', async (t) => {
+test('path parameters are escaped', async (t) => {
   const { client, node } = await setup(t, (_, response) => sendData(response, {}));
   await client.request('GET /nodes/:id', { id: '../keys?x=1#y' });
   assert.equal(node.seen[0]?.url.pathname, '/api/v1/nodes/..%2Fkeys%3Fx%3D1%23y');
   assert.equal(node.seen[0]?.url.search, '');
 });
 
-test('an error of the server keeps its code, message, details and suggestion', async (t) => {
+test('a server error keeps its code, message, details and suggestion', async (t) => {
   const { client } = await setup(t, (_, response) => sendError(response, 422, 'UNSATISFIABLE'));
   await assert.rejects(
     client.submitTask({ command: ['x'] }),
@@ -56,7 +60,7 @@ test('an error of the server keeps its code, message, details and suggestion', a
   );
 });
 
-test('an answer that is no envelope gets its code from the status, and is shown harmless', async (t) => {
+test('an error without an envelope gets its code from the status, and its body is escaped', async (t) => {
   const { client } = await setup(t, (_, response) => {
     response.statusCode = 503;
     response.end('<html>\x1b[31mproxy</html>');
@@ -67,7 +71,7 @@ test('an answer that is no envelope gets its code from the status, and is shown 
   );
 });
 
-test('a success that is not JSON is an error that names the request', async (t) => {
+test('a successful response that is not JSON fails with an error that names the request', async (t) => {
   const { client } = await setup(t, (_, response) => void response.end('hello'));
   await assert.rejects(
     client.request('GET /status'),
@@ -75,20 +79,23 @@ test('a success that is not JSON is an error that names the request', async (t) 
   );
 });
 
-test('where no node runs, the error says how to start one', async () => {
+test('if no node is running, the error suggests how to start one', async () => {
   const client = await connect({ socketPath: '/tmp/cli-nobody-here/muster.sock' });
   await assert.rejects(client.request('GET /status'), rejectsWith('UNAVAILABLE', /muster up/));
 });
 
-test('a connection cut in the middle of an answer is UNAVAILABLE', async (t) => {
+test('a connection lost during a response fails with UNAVAILABLE', async (t) => {
   const { client, node } = await setup(t, (_, response) => {
     response.writeHead(200, { 'content-length': '100' });
     response.write('{"status":', () => node.cut());
   });
-  await assert.rejects(client.request('GET /status'), rejectsWith('UNAVAILABLE', /cut/));
+  await assert.rejects(
+    client.request('GET /status'),
+    rejectsWith('UNAVAILABLE', /connection was lost/),
+  );
 });
 
-test('lists of tasks are fetched up to the limit, each page behind the one before', async (t) => {
+test('task lists are fetched up to the limit with cursor pagination', async (t) => {
   const all = Array.from({ length: 250 }, (_, index) => ({ id: `t${index}` }));
   const { client, node } = await setup(t, ({ url }, response) => {
     const begin = 1 + all.findIndex(({ id }) => id === url.searchParams.get('after'));
@@ -111,7 +118,7 @@ test('stdin is streamed and counted', async (t) => {
   assert.equal(node.seen[0]?.method, 'PUT');
 });
 
-test('a stdin that says nothing yet has its request sent, so that the server knows of it', async (t) => {
+test('the stdin request is sent before any input is available', async (t) => {
   const { client, node } = await setup(
     t,
     (_, response) => sendData(response, { size_bytes: 0 }),
@@ -122,7 +129,7 @@ test('a stdin that says nothing yet has its request sent, so that the server kno
   assert.equal(node.seen[0]?.method, 'PUT');
 });
 
-test('a task that ended before its stdin did is a CONFLICT, though the writer never closes', async (t) => {
+test('sendStdin fails with CONFLICT if the task finishes while stdin is still open', async (t) => {
   const { client } = await setup(
     t,
     (_, response) => sendError(response, 409, 'CONFLICT'),
@@ -133,7 +140,7 @@ test('a task that ended before its stdin did is a CONFLICT, though the writer ne
   await assert.rejects(client.sendStdin('t1', endless), rejectsWith('CONFLICT', /refused/));
 });
 
-test('a stdin that is cut before its first byte is sent over a new connection, and later not', async (t) => {
+test('sendStdin reconnects before the first byte is sent, but not afterwards', async (t) => {
   let connections = 0;
   const content = new PassThrough();
   const { client } = await setup(
@@ -144,11 +151,14 @@ test('a stdin that is cut before its first byte is sent over a new connection, a
     },
     (path) => path.endsWith('/stdin'),
   );
-  await assert.rejects(client.sendStdin('t1', content), rejectsWith('UNAVAILABLE', /cut/));
+  await assert.rejects(
+    client.sendStdin('t1', content),
+    rejectsWith('UNAVAILABLE', /connection was lost/),
+  );
   assert.equal(connections, 2);
 });
 
-test('sending stdin can be given up', async (t) => {
+test('sendStdin can be aborted', async (t) => {
   const { client, node } = await setup(
     t,
     () => {},
@@ -163,10 +173,10 @@ test('sending stdin can be given up', async (t) => {
   await assert.rejects(sending, { name: 'AbortError' });
 });
 
-test('a submission whose answer is cut off is sent again as the same one, and not for ever', async (t) => {
-  let answers = 1;
+test('a lost submission is retried a limited number of times with the same idempotency key', async (t) => {
+  let failuresLeft = 1;
   const { client, node } = await setup(t, (_, response) => {
-    if (answers-- > 0) response.destroy();
+    if (failuresLeft-- > 0) response.destroy();
     else sendData(response, { id: 'x' });
   });
   assert.deepEqual(await client.submitTask({ command: ['x'] }), { id: 'x' });
@@ -177,7 +187,7 @@ test('a submission whose answer is cut off is sent again as the same one, and no
   assert.notEqual(node.seen[2]?.headers['idempotency-key'], keys[0]);
   await client.submitTask({ command: ['x'] }, { idempotencyKey: 'mine' });
   assert.equal(node.seen[3]?.headers['idempotency-key'], 'mine');
-  answers = 100;
+  failuresLeft = 100;
   await assert.rejects(
     client.submitTask({ command: ['x'] }),
     rejectsWith('UNAVAILABLE', /may have been submitted/),

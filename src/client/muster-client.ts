@@ -1,3 +1,6 @@
+/**
+ * `MusterClient`, the typed client for the Muster API, with its MCP client and streaming helpers.
+ */
 import type { IncomingMessage } from 'node:http';
 import type { Duplex, Readable } from 'node:stream';
 import type { InputOf, ItemOf, ListRoute, OutputOf, Route } from '../api.ts';
@@ -31,47 +34,52 @@ import { carryTo } from './websocket.ts';
 export interface LogQuery {
   readonly stream: 'stdout' | 'stderr' | 'both';
   readonly attempt?: number;
-  /** Only the last bytes. */
+  /** Return only this many bytes from the end. */
   readonly tailBytes?: number;
 }
 
-/** What the door waits at most in one call of `wait`, and what the answer may take on top. */
+/**
+ * The server's maximum long-poll duration for `wait`. The response may take `responseMarginMs`
+ * longer.
+ */
 const waitMsMax = 60_000;
-const answerMarginMs = 15_000;
-/** After its last byte, a large file must reach the disk before the answer. */
+const responseMarginMs = 15_000;
+/** Upload response timeout. The server flushes a large file to disk before it responds. */
 const storeMs = 600_000;
-/** A backup copies the whole store before it answers. */
+/** Backup response timeout. The server copies the whole store before it responds. */
 const backupMs = 600_000;
 
-/** How often a submission whose answer never came is sent again. */
+/** Retries of a submission whose response was lost. */
 const resubmissionsMax = 2;
 
 function unknownSubmission(error: unknown): unknown {
   const what = 'it may have been submitted';
-  return unknownOutcome(error, what, 'look before you submit again: muster tasks list');
+  return unknownOutcome(error, what, 'check before submitting again: muster tasks list');
 }
 
 export interface SubmitOptions {
   /**
-   * Repeated submissions with the same key and the same tasks are one, also from another client. Without
-   * one, each call is a submission of its own; either way a connection that is cut makes no second one.
+   * Submissions with the same key and the same tasks are deduplicated, even across clients. If
+   * omitted, each call gets a random key, so a retry after a lost connection still creates no
+   * duplicate.
    */
   readonly idempotencyKey?: string;
 }
 
 /**
- * The API of a Muster node: every verb by `ask`, and what waits, streams or uploads.
+ * A client for a node's API. `request` calls any endpoint; other methods add waiting, streaming and
+ * uploads.
  *
- * Every method rejects with MusterError: the one in the server's answer, or UNAVAILABLE, TIMEOUT,
- * UNAUTHENTICATED for what happens before there is one.
+ * Every method rejects with `MusterError`: either the error that the server returned, or
+ * UNAVAILABLE, TIMEOUT or UNAUTHENTICATED if the request failed before a response arrived.
  */
 export class MusterClient {
   readonly #transport: Transport;
-  /** For assistants. */
+  /** Model Context Protocol client, for AI assistants. */
   readonly mcp: McpClient;
-  /** In attempts and on nodes. */
+  /** Opens terminals in attempts and on nodes. */
   readonly terminals: TerminalClient;
-  /** Of any machine, for programs. */
+  /** Allocates and accesses remote memory on any node. */
   readonly memory: RemoteMemory;
   #functions: Promise<Functions> | null = null;
 
@@ -79,12 +87,12 @@ export class MusterClient {
     this.#transport = transport;
     this.terminals = new TerminalClient(transport);
     this.mcp = new McpClient(transport);
-    const find = (wanted: object) =>
-      transport.post<MemoryAccessView>(apiPath('memory', 'access'), wanted);
+    const find = (body: object) =>
+      transport.post<MemoryAccessView>(apiPath('memory', 'access'), body);
     this.memory = new RemoteMemory(find, transport.answerMs);
   }
 
-  /** Cuts all connections; requests under way reject. */
+  /** Closes all connections. Requests in progress reject. */
   async close(): Promise<void> {
     this.memory.close();
     await (await this.#functions)?.close();
@@ -92,54 +100,54 @@ export class MusterClient {
   }
 
   /**
-   * Asks for one verb of the API: `ask('POST /nodes/:id/drain', { id: 'nas', enabled: true })`.
+   * Calls an API endpoint: `request('POST /nodes/:id/drain', { id: 'nas', enabled: true })`.
    *
-   * Which there are, what they take and what they give is in `/docs` of every node, and in the types. Of a
-   * list that comes in pages this is one of them.
+   * The endpoints and their inputs and outputs are described by the types and at `/docs` on every
+   * node. For a paginated list, this returns one page.
    */
-  async request<Where extends Route>(
-    at: Where,
-    ...[input]: Arguments<Where>
-  ): Promise<OutputOf<Where>> {
-    const { data, pagination } = await this.#transport.json<unknown>(addressed(at, input));
-    const answer = pagination === undefined ? data : { items: data, total: pagination.total_items };
-    // The server's answers follow the schema of the verb.
-    return answer as OutputOf<Where>;
+  async request<R extends Route>(route: R, ...[input]: Arguments<R>): Promise<OutputOf<R>> {
+    const { data, pagination } = await this.#transport.json<unknown>(addressed(route, input));
+    const result = pagination === undefined ? data : { items: data, total: pagination.total_items };
+    // The response follows the endpoint's output schema.
+    return result as OutputOf<R>;
   }
 
   /**
-   * Calls a function for each item on the machines of the cluster: every answer once, in order, also when
-   * machines are lost. It sees nothing but its item, and what it imports itself; items and answers travel as
-   * JSON. What it throws is thrown here in its turn, as `RemoteError`.
+   * Calls a function for each item on the cluster's nodes and yields each result exactly once, in
+   * order, even if nodes fail.
+   *
+   * The function can use only its argument and what it imports itself. Items and results are sent
+   * as JSON. An error that it throws is rethrown here as `RemoteError` when that item's result is
+   * due.
    */
-  async *map<Item, Given>(
-    call: (item: Item) => Given,
+  async *map<Item, Result>(
+    call: (item: Item) => Result,
     items: Iterable<Item> | AsyncIterable<Item>,
     options: CallOptions = {},
-  ): AsyncGenerator<Awaited<Given>> {
+  ): AsyncGenerator<Awaited<Result>> {
     const calls = (async function* () {
       for await (const item of items) yield [item];
     })();
-    // The function has said what it gives.
-    yield* this.#call(String(call), calls, options) as AsyncGenerator<Awaited<Given>>;
+    // The function's signature determines the result type.
+    yield* this.#call(String(call), calls, options) as AsyncGenerator<Awaited<Result>>;
   }
 
-  /** The same for one call, with as many arguments as it takes. */
-  async run<Items extends readonly unknown[], Given>(
-    call: (...items: Items) => Given,
+  /** Like `map`, but makes a single call with any number of arguments. */
+  async run<Items extends readonly unknown[], Result>(
+    call: (...items: Items) => Result,
     ...items: Items
-  ): Promise<Awaited<Given>> {
-    const [answer] = await Array.fromAsync(this.#call(String(call), [items], { workers: 1 }));
-    // The function has said what it gives.
-    return answer as Awaited<Given>;
+  ): Promise<Awaited<Result>> {
+    const [result] = await Array.fromAsync(this.#call(String(call), [items], { workers: 1 }));
+    // The function's signature determines the result type.
+    return result as Awaited<Result>;
   }
 
-  async *#call(...asked: Parameters<Functions['call']>): AsyncGenerator {
+  async *#call(...args: Parameters<Functions['call']>): AsyncGenerator {
     this.#functions ??= import('./functions.ts').then((it) => new it.Functions(this.#transport));
-    yield* (await this.#functions).call(...asked);
+    yield* (await this.#functions).call(...args);
   }
 
-  /** Carries a connection to a port of a running task: see `forwardConnection`. */
+  /** Tunnels a connection to a port of a running task. See `carryTo`. */
   async forwardConnection(
     taskId: string,
     port: string | undefined,
@@ -148,42 +156,45 @@ export class MusterClient {
     await carryTo(this.#transport, taskId, port, connection);
   }
 
-  /** The first `limit` items of a long list, however many calls that takes, and how many there are in all. */
-  async first<Where extends ListRoute>(
-    at: Where,
-    input: Loose<InputOf<Where>> | undefined,
+  /**
+   * Returns the first `limit` items of a paginated list and the total count, fetching pages as
+   * needed.
+   */
+  async first<R extends ListRoute>(
+    route: R,
+    input: Loose<InputOf<R>> | undefined,
     limit: number,
-  ): Promise<ListPage<ItemOf<Where>>> {
-    const { path, query = {} } = addressed(at, input);
-    // Tasks come and go: their pages go on behind an item.
+  ): Promise<ListPage<ItemOf<R>>> {
+    const { path, query = {} } = addressed(route, input);
+    // The task list changes constantly, so it uses cursor pagination.
     const idOf = (item: unknown) =>
       typeof item === 'object' && item !== null && 'id' in item ? String(item.id) : '';
-    const behind = at === 'GET /tasks' ? idOf : undefined;
-    return await this.#transport.list<ItemOf<Where>>(path, query, limit, behind);
+    const cursorOf = route === 'GET /tasks' ? idOf : undefined;
+    return await this.#transport.list<ItemOf<R>>(path, query, limit, cursorOf);
   }
 
-  /** All items of a long list. */
-  async all<Where extends ListRoute>(
-    at: Where,
-    input?: Loose<InputOf<Where>>,
-  ): Promise<readonly ItemOf<Where>[]> {
-    return (await this.first(at, input, Number.POSITIVE_INFINITY)).items;
+  /** Returns all items of a paginated list. */
+  async all<R extends ListRoute>(
+    route: R,
+    input?: Loose<InputOf<R>>,
+  ): Promise<readonly ItemOf<R>[]> {
+    return (await this.first(route, input, Number.POSITIVE_INFINITY)).items;
   }
 
   /**
-   * What happens from now on, without end. A lost connection is taken up again where it broke; `gap`: some
-   * events before the next one are gone.
+   * Streams cluster events indefinitely, resuming after a lost connection. A `gap` item means that
+   * some events were missed.
    */
   followEvents(options: FollowEventsOptions = {}): AsyncGenerator<FollowedClusterEvent> {
     return followEvents(this.#transport, '/stream/events', options);
   }
 
-  /** The log of a node's daemon, the oldest line first; by default of the node that answers. */
+  /** Returns a daemon's log, oldest line first. Defaults to the node that receives the request. */
   nodeLog(query: NodeLogQuery = {}): Promise<readonly LogLineView[]> {
     return readNodeLog(this.#transport, query);
   }
 
-  /** The same, and what is logged from then on, without end. */
+  /** Like `nodeLog`, then streams new lines indefinitely. */
   followNodeLog(
     query: NodeLogQuery = {},
     options: ReconnectOptions = {},
@@ -192,62 +203,68 @@ export class MusterClient {
   }
 
   /**
-   * The machines and GPUs as they are, then again whenever something about them changes, without end. While
-   * it is followed they measure themselves more often.
+   * Yields the current nodes and GPUs, and again after every change. Nodes sample their metrics
+   * more often while a client is subscribed.
    */
   followDevices(options: ReconnectOptions = {}): AsyncGenerator<FollowedDevices> {
     return followDevices(this.#transport, '/stream/devices', options);
   }
 
-  /** Many tasks under one id. Resolves once that is on stable storage. */
+  /** Submits a job array. Resolves once it is on stable storage. */
   submitGroup(group: InputOf<'POST /groups'>): Promise<GroupView> {
     return this.#submit(apiPath('groups'), { idempotency_key: crypto.randomUUID(), ...group }, {});
   }
 
-  /** Resolves once the task is on stable storage. */
+  /** Submits a task. Resolves once it is on stable storage. */
   submitTask(spec: TaskSpec, options: SubmitOptions = {}): Promise<TaskView> {
     return this.#submit(apiPath('tasks'), spec, options);
   }
 
-  /** All or none, at most `limits.batchTasksMax`; resolves with their ids in the order given. */
+  /**
+   * Submits up to `limits.batchTasksMax` tasks atomically. Resolves with their IDs in the same
+   * order.
+   */
   async submitTasks(
     specs: readonly TaskSpec[],
     options: SubmitOptions = {},
   ): Promise<readonly string[]> {
     const path = apiPath('tasks', 'batch');
-    const answer = await this.#submit<{ ids: readonly string[] }>(path, { tasks: specs }, options);
-    return answer.ids;
+    const result = await this.#submit<{ ids: readonly string[] }>(path, { tasks: specs }, options);
+    return result.ids;
   }
 
   async #submit<Data>(path: string, json: unknown, options: SubmitOptions): Promise<Data> {
     const headers = { 'idempotency-key': options.idempotencyKey ?? crypto.randomUUID() };
-    for (let again = 0; ; again++) {
+    for (let retries = 0; ; retries++) {
       try {
         return (await this.#transport.json<Data>({ method: 'POST', path, json, headers })).data;
       } catch (error) {
-        if (again === resubmissionsMax || !isCutOff(error)) throw unknownSubmission(error);
+        if (retries === resubmissionsMax || !isCutOff(error)) throw unknownSubmission(error);
       }
     }
   }
 
-  /** The task once it is terminal, or as it is after `timeoutMs` (at most 60 s per call). */
+  /**
+   * Returns the task when it reaches a terminal state, or its current state after `timeoutMs` (at
+   * most 60 s).
+   */
   async waitTask(id: string, timeoutMs: number, signal?: AbortSignal): Promise<TaskView> {
     const ms = Math.max(0, Math.min(Math.ceil(timeoutMs), waitMsMax));
-    const answer = await this.#transport.json<TaskView>({
+    const result = await this.#transport.json<TaskView>({
       path: apiPath('tasks', id, 'wait'),
       query: { timeout_ms: ms },
-      answerMs: ms + answerMarginMs,
+      answerMs: ms + responseMarginMs,
       signal,
     });
-    return answer.data;
+    return result.data;
   }
 
-  /** A new task with the same spec. */
+  /** Submits a new task with the same spec. */
   retryTask(id: string): Promise<TaskView> {
     return this.#submit(apiPath('tasks', id, 'retry'), {}, {});
   }
 
-  /** What one stream holds now, as bytes. */
+  /** Returns the current content of an output stream as bytes. */
   async readLog(id: string, query: LogQuery): Promise<Readable> {
     const response = await this.#transport.open({
       path: apiPath('tasks', id, 'logs'),
@@ -258,22 +275,23 @@ export class MusterClient {
   }
 
   /**
-   * Output and states of a task until it ends. A lost connection is taken up again at the byte where it
-   * broke, without loss or repetition.
+   * Streams a task's output and state changes until it finishes. After a lost connection, it
+   * resumes at the exact byte, with no loss or duplication.
    */
   followLog(id: string, options: FollowOptions = {}): AsyncGenerator<FollowedEvent> {
     return followLog(this.#transport, apiPath('tasks', id, 'logs'), options);
   }
 
   /**
-   * Sends a task's stdin; its end is the task's end of file. Resolves with the bytes taken. A connection that
-   * is cut before the first byte is taken up again; later, what was under way is lost, and this rejects.
+   * Streams `content` to a task's stdin, followed by EOF, and resolves with the number of bytes
+   * accepted. Reconnects if the connection fails before the first byte is sent. A later failure
+   * rejects, because data in transit was lost.
    */
   async sendStdin(id: string, content: Readable, signal?: AbortSignal): Promise<number> {
     return await sendStdin(this.#transport, apiPath('tasks', id, 'stdin'), content, signal);
   }
 
-  /** One output file of a task that ended. */
+  /** Downloads one output file of a finished task. */
   async readOutput(id: string, path: string): Promise<Readable> {
     const response = await this.#transport.open({
       path: apiPath('tasks', id, 'outputs', ...path.split('/')),
@@ -282,8 +300,8 @@ export class MusterClient {
   }
 
   /**
-   * What a task left on its node and matches the pattern, as one archive, where output files could not be
-   * stored.
+   * Downloads an archive of the files that match `pattern` in a task's retained work directory.
+   * Used when output files could not be stored.
    */
   async readRetainedFiles(id: string, pattern: string): Promise<IncomingMessage> {
     return await this.#transport.open({
@@ -302,7 +320,7 @@ export class MusterClient {
     return status >= 200 && status < 300;
   }
 
-  /** Stores a file by its hash, which the server verifies. */
+  /** Uploads a file under its SHA-256 hash, which the server verifies. */
   async putBlob(sha256: string, sizeBytes: number, content: Readable): Promise<void> {
     const response = await this.#transport.open({
       method: 'PUT',
@@ -314,7 +332,9 @@ export class MusterClient {
     response.resume();
   }
 
-  /** Writes a consistent copy into a folder of the node's machine; local socket only. */
+  /**
+   * Writes a consistent backup to a directory on the node. Available only over the local socket.
+   */
   async backup(directory: string): Promise<BackupView> {
     const call = {
       method: 'POST',
@@ -325,13 +345,13 @@ export class MusterClient {
     return (await this.#transport.json<BackupView>(call)).data;
   }
 
-  /** The certificate of the cluster's authority, in PEM. */
+  /** Returns the cluster's CA certificate in PEM format. */
   async caCertificate(): Promise<string> {
     return await this.#transport.text({ path: '/ca.pem' });
   }
 }
 
-/** One stream over as many connections as it takes until its first byte; see `MusterClient.sendStdin`. */
+/** Uploads a stdin stream, retrying until its first byte is sent. See `MusterClient.sendStdin`. */
 export async function sendStdin(
   transport: Transport,
   path: string,
@@ -340,38 +360,38 @@ export async function sendStdin(
 ): Promise<number> {
   const options = signal === undefined ? {} : { signal };
   async function* send(): AsyncGenerator<number> {
-    const answer = await transport.json<{ size_bytes: number }>({
+    const result = await transport.json<{ size_bytes: number }>({
       method: 'PUT',
       path,
       stream: content,
-      // Whoever types may think for hours.
+      // Interactive input can be idle for hours, so disable the timeout.
       answerMs: 0,
       ...options,
     });
-    yield answer.data.size_bytes;
+    yield result.data.size_bytes;
   }
   const onCut = (error: MusterError) => {
     if (content.readableDidRead) throw error;
   };
-  // Every connection listens for its errors.
+  // Each connection attempt adds an error listener to the stream.
   content.setMaxListeners(0);
   return (await reconnecting(send, path, { ...options, onCut }).next()).value;
 }
 
-/** The longest wait of a tool, and what comes on top. */
+/** MCP response timeout: the longest time that a tool waits, plus a margin. */
 const answerMs = 75_000;
 
-type Answer =
+type JsonRpcResponse =
   | { readonly result: unknown }
   | { readonly error: { readonly code: number; readonly message: string } };
 
 export interface McpCall {
-  /** What may be done at most, whatever the caller may. */
+  /** Upper limit on the permissions of this call, even if the caller has a higher role. */
   readonly role: 'viewer' | 'operator';
   readonly signal?: AbortSignal;
 }
 
-/** The Model Context Protocol of a node, message by message: `client.mcp`. */
+/** Sends individual Model Context Protocol requests to a node. Available as `client.mcp`. */
 export class McpClient {
   readonly #transport: Transport;
 
@@ -379,7 +399,10 @@ export class McpClient {
     this.#transport = transport;
   }
 
-  /** The `result` of one request. Rejects with INVALID_ARGUMENT when it is answered with an error. */
+  /**
+   * Sends a JSON-RPC request and returns its `result`. Rejects with INVALID_ARGUMENT on a JSON-RPC
+   * error.
+   */
   async request(method: string, params: object, { role, signal }: McpCall): Promise<unknown> {
     const text = await this.#transport.text({
       method: 'POST',
@@ -390,27 +413,27 @@ export class McpClient {
       answerMs,
       signal,
     });
-    // A successful answer of the door is a JSON-RPC response.
-    const answer = JSON.parse(text) as Answer;
-    if ('result' in answer) return answer.result;
-    const { code, message } = answer.error;
+    // The body of a successful HTTP response is a JSON-RPC response.
+    const result = JSON.parse(text) as JsonRpcResponse;
+    if ('result' in result) return result.result;
+    const { code, message } = result.error;
     throw new MusterError('INVALID_ARGUMENT', message, { details: `JSON-RPC error ${code}` });
   }
 }
 
-/** Something that happened in the cluster; `gap`: some events before the next one are gone. */
+/** A cluster event, or a `gap` marker that indicates missed events. */
 export type FollowedClusterEvent =
   | { readonly type: 'event'; readonly event: EventView }
   | { readonly type: 'gap' };
 
 export interface FollowEventsOptions extends ReconnectOptions {
-  /** Only events about these: `node` or `task`. */
+  /** Return only events of this kind: `node` or `task`. */
   readonly kind?: string;
-  /** Begins after the event of this id; default: with what happens from now on. */
+  /** Start after the event with this ID. By default, only new events are returned. */
   readonly since?: string;
 }
 
-/** The events of a cluster over as many connections as it takes; see `MusterClient.followEvents`. */
+/** Yields cluster events, reconnecting as needed. See `MusterClient.followEvents`. */
 export async function* followEvents(
   transport: Transport,
   path: string,
@@ -421,7 +444,7 @@ export async function* followEvents(
     const call = { path, query: { kind: options.kind }, signal: options.signal };
     for await (const { event, data, id } of transport.events(call, lastEventId)) {
       if (id) lastEventId = id;
-      // The contract says what an `event` holds.
+      // The API schema defines the payload of an `event` event.
       if (event === 'event') yield { type: 'event', event: JSON.parse(data) as EventView };
       else if (event === 'gap') yield { type: 'gap' };
     }

@@ -1,12 +1,13 @@
+/** Reconnects streams and retries requests with exponential backoff and jitter. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { MusterError } from '../lib/errors.ts';
 
-/** How a stream is taken up again. */
+/** Controls how a stream reconnects. */
 export interface ReconnectOptions {
   readonly signal?: AbortSignal;
-  /** A connection that cannot be had for this long ends it with the error; default 10 minutes. */
+  /** Rethrow the last error after reconnecting has failed for this long. Defaults to 10 minutes. */
   readonly giveUpMs?: number;
-  /** Told of every cut; the connection is then tried again. */
+  /** Called after each connection failure, before the retry. */
   readonly onCut?: (error: MusterError) => void;
 }
 
@@ -14,8 +15,8 @@ const giveUpMsDefault = 600_000;
 const firstPauseMs = 100;
 const longestPauseMs = 5000;
 
-/** Is this worth another try? What the server refuses for a reason is not. */
-function isCut(error: unknown): error is MusterError {
+/** Returns whether an error is transient. Deliberate rejections by the server are not retried. */
+function isRetryable(error: unknown): error is MusterError {
   return (
     error instanceof MusterError &&
     (error.code === 'UNAVAILABLE' ||
@@ -25,27 +26,28 @@ function isCut(error: unknown): error is MusterError {
 }
 
 /**
- * Reads a stream over as many connections as it takes, without end: who has had the last event returns.
- * @param read opens a connection and reads what comes, from where the last one broke
+ * Yields a stream's events and reconnects whenever it ends. The consumer must stop after the final
+ * event.
+ * @param read Opens a connection and reads from where the previous one stopped.
  */
 export async function* reconnecting<Event>(
   read: () => AsyncGenerator<Event>,
-  what: string,
+  target: string,
   options: ReconnectOptions,
 ): AsyncGenerator<Event, never> {
   let failures = 0;
-  let cutAt = 0;
+  let firstFailureMs = 0;
   for (;;) {
     try {
       for await (const event of read()) {
         failures = 0;
         yield event;
       }
-      throw new MusterError('UNAVAILABLE', 'the connection was cut', { details: what });
+      throw new MusterError('UNAVAILABLE', 'the connection was lost', { details: target });
     } catch (error) {
-      if (!isCut(error)) throw error;
-      if (failures === 0) cutAt = performance.now();
-      if (performance.now() - cutAt > (options.giveUpMs ?? giveUpMsDefault)) throw error;
+      if (!isRetryable(error)) throw error;
+      if (failures === 0) firstFailureMs = performance.now();
+      if (performance.now() - firstFailureMs > (options.giveUpMs ?? giveUpMsDefault)) throw error;
       options.onCut?.(error);
     }
     const pauseMs = Math.min(firstPauseMs * 2 ** failures++, longestPauseMs);
@@ -53,20 +55,20 @@ export async function* reconnecting<Event>(
   }
 }
 
-/** The answer to one question, which is asked again while the node restarts. */
-export async function patiently<Answer>(
-  ask: () => Promise<Answer>,
-  what: string,
+/** Retries a request on transient errors, such as a node restart, for at most `leftMs`. */
+export async function patiently<Result>(
+  send: () => Promise<Result>,
+  target: string,
   leftMs: number,
-): Promise<Answer> {
+): Promise<Result> {
   const read = async function* () {
-    yield await ask();
+    yield await send();
   };
   const giveUpMs = Math.min(leftMs, giveUpMsDefault);
-  return (await reconnecting(read, what, { giveUpMs }).next()).value;
+  return (await reconnecting(read, target, { giveUpMs }).next()).value;
 }
 
-/** The signal as an option that may be absent. */
+/** Returns `{ signal }`, or an empty object if there is no signal. */
 export function signalOption({ signal }: ReconnectOptions): { signal?: AbortSignal } {
   return signal === undefined ? {} : { signal };
 }

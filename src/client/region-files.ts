@@ -1,3 +1,4 @@
+/** Transfers task input and output files between a node's disk and remote memory regions. */
 import { createReadStream, createWriteStream } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -7,39 +8,39 @@ import { MusterError } from '../lib/errors.ts';
 import type { MemoryAccessView } from '../memory/api.ts';
 import { RemoteMemory } from './remote-memory.ts';
 
-/** What a task leaves in memory, nobody may want after all. */
-const keptSeconds = 24 * 3600;
+/** Lease on output regions, so that they are freed if no client collects them. */
+const leaseSeconds = 24 * 3600;
 
-/** Where a region becomes a file. */
-interface RegionPlace {
+/** Where a region is downloaded to. */
+interface DownloadTarget {
   readonly directory: string;
   readonly signal: AbortSignal;
-  /** What may be written there now; below 0: too much is. */
+  /** Disk space currently available, in bytes. Negative if the limit is already exceeded. */
   roomBytes(): number;
 }
 
-/** Files of tasks in remote memory, over connections that the node of the task makes itself. */
+/** Downloads and uploads task files. The task's node connects directly to the memory server. */
 export const regionFiles = {
   async fetch(
-    way: MemoryAccessView,
+    access: MemoryAccessView,
     handle: string,
-    { directory, signal, roomBytes }: RegionPlace,
+    { directory, signal, roomBytes }: DownloadTarget,
     use: (path: string) => Promise<void>,
   ): Promise<void> {
     const path = join(directory, `region-${handle}`);
-    await withMemory(way, signal, async (memory) => {
+    await withMemory(access, signal, async (memory) => {
       const { size } = await memory.stat(handle);
-      if (size > roomBytes()) throw noRoom(way, size);
-      const pieces = async function* () {
-        for await (const piece of memory.readPieces(handle, 0, size)) {
-          // Others write, too.
-          if (roomBytes() < 0) throw noRoom(way, size);
-          yield piece;
+      if (size > roomBytes()) throw diskFull(access, size);
+      const chunks = async function* () {
+        for await (const chunk of memory.readPieces(handle, 0, size)) {
+          // Check again because other processes also write to the disk.
+          if (roomBytes() < 0) throw diskFull(access, size);
+          yield chunk;
         }
       };
       try {
         const file = createWriteStream(path, { flags: 'wx', mode: 0o600 });
-        await pipeline(Readable.from(pieces()), file, { signal });
+        await pipeline(Readable.from(chunks()), file, { signal });
         await use(path);
       } finally {
         await rm(path, { force: true });
@@ -48,33 +49,36 @@ export const regionFiles = {
   },
 
   async store(
-    way: MemoryAccessView,
+    access: MemoryAccessView,
     file: { readonly path: string | Buffer; readonly sizeBytes: number },
     label: string,
     signal: AbortSignal,
   ): Promise<void> {
-    await withMemory(way, signal, async (memory) => {
-      const options = { seconds: keptSeconds, label };
+    await withMemory(access, signal, async (memory) => {
+      const options = { seconds: leaseSeconds, label };
       const { handle } = await memory.allocate(Math.max(1, file.sizeBytes), options);
-      // Without an encoding, it yields buffers.
+      // A stream without an encoding yields buffers.
       await memory.write(handle, createReadStream(file.path) as AsyncIterable<Buffer>);
     });
   },
 };
 
-/** Rejects when the signal aborts: that memory may say something now and then, and never all. */
+/**
+ * Runs `work` with a memory client. Rejects on abort, because a slow server could stall it
+ * indefinitely.
+ */
 async function withMemory(
-  way: MemoryAccessView,
+  access: MemoryAccessView,
   signal: AbortSignal,
   work: (memory: RemoteMemory) => Promise<void>,
 ): Promise<void> {
   const { promise: aborted, reject } = Promise.withResolvers<never>();
   const memory = new RemoteMemory(async () => {
-    if (signal.aborted) throw givenUp();
-    return way;
+    if (signal.aborted) throw cancelled();
+    return access;
   });
   const stop = () => {
-    reject(givenUp());
+    reject(cancelled());
     memory.close();
   };
   signal.addEventListener('abort', stop, { once: true });
@@ -86,12 +90,12 @@ async function withMemory(
   }
 }
 
-function givenUp(): MusterError {
-  return new MusterError('CONFLICT', 'nobody waits for it any more');
+function cancelled(): MusterError {
+  return new MusterError('CONFLICT', 'the region transfer was cancelled');
 }
 
-function noRoom({ node }: MemoryAccessView, sizeBytes: number): MusterError {
-  return new MusterError('STORAGE_FULL', 'there is no room for the region on this node', {
-    details: `${node} has ${sizeBytes} bytes of it`,
+function diskFull({ node }: MemoryAccessView, sizeBytes: number): MusterError {
+  return new MusterError('STORAGE_FULL', 'not enough disk space for the region on this node', {
+    details: `the region on ${node} has ${sizeBytes} bytes`,
   });
 }

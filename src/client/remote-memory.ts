@@ -1,3 +1,7 @@
+/**
+ * The remote memory API of the client: locates regions, pools connections to nodes and retries
+ * requests.
+ */
 import { MusterError } from '../lib/errors.ts';
 import type { MemoryAccessView } from '../memory/api.ts';
 import {
@@ -20,51 +24,57 @@ import {
 } from '../memory/model/frames.ts';
 import type { MemoryAnswer, MemoryClient } from './memory-client.ts';
 
-/** Sent or asked for at once, and how many of them are under way. */
-const pieceBytes = 1 << 20;
-const piecesMax = 8;
-/** A lease has no room for more than these 136 years. */
+/** Size of one read or write request. Up to `chunksMax` requests are in flight. */
+const chunkBytes = 1 << 20;
+const chunksMax = 8;
+/** Largest lease duration that the 32-bit protocol field can hold (136 years). */
 const secondsMax = 2 ** 32 - 1;
-/** Done twice, they are as done once. */
-const repeatable: readonly number[] = [
+/** Commands that are safe to retry. */
+const idempotentCommands: readonly number[] = [
   ...[commands.READ, commands.STAT, commands.WRITE, commands.GRANT],
   ...[commands.REALLOC, commands.FREE],
 ];
 
 export interface AllocateOptions {
-  /** It is freed after so long. */
+  /** Free the region after this many seconds. */
   readonly seconds?: number;
-  /** It stays until it is freed. Without either, it ends with this client. */
+  /**
+   * Keep the region until it is freed. Without `keep` or `seconds`, it is freed when this client
+   * closes.
+   */
   readonly keep?: boolean;
-  /** It survives a reboot of its machine; for regions with `seconds` or `keep`. */
+  /** Make the region survive a reboot of its node. Requires `seconds` or `keep`. */
   readonly persist?: boolean;
-  /** 2: another machine has it, too, and answers when this one ends; for regions with `seconds` or `keep`. */
+  /**
+   * With 2, a second node holds a copy and takes over if the first fails. Requires `seconds` or
+   * `keep`.
+   */
   readonly replicas?: number;
   readonly label?: string;
-  /** On this machine; default: where most is free. */
+  /** Node to allocate on. Defaults to the node with the most free memory. */
   readonly node?: string;
-  /** In the memory of an NVIDIA card. */
+  /** Allocate in the memory of an NVIDIA GPU. */
   readonly gpu?: boolean;
 }
 
 /**
- * Memory of any machine, by its handle: 16 hexadecimal digits. Data goes straight to the machine. All
- * reject with MusterError.
+ * Accesses regions on any node by handle (16 hexadecimal digits). Data goes directly to the node
+ * that holds the region. All methods reject with `MusterError`.
  */
 export class RemoteMemory {
-  readonly #find: (wanted: object) => Promise<MemoryAccessView>;
-  /** By `placeOf`. */
+  readonly #find: (criteria: object) => Promise<MemoryAccessView>;
+  /** Connections, keyed by `serverKey`. */
   readonly #connections = new Map<string, Promise<MemoryClient>>();
-  /** Which node has it, by its handle. */
-  readonly #homes = new Map<string, string>();
+  /** Maps a region's handle to the key of the server that holds it. */
+  readonly #locations = new Map<string, string>();
   readonly #breakers = new Map<string, CircuitBreaker>();
   readonly #answerMs: number | undefined;
 
   /**
-   * @param find the way to a region or to room for one, as `POST /memory/access` gives it
-   * @param answerMs how long a machine may be silent; default: a minute
+   * @param find Locates a region, or capacity for a new one, as `POST /memory/access` does.
+   * @param answerMs Response timeout. Defaults to one minute.
    */
-  constructor(find: (wanted: object) => Promise<MemoryAccessView>, answerMs?: number) {
+  constructor(find: (criteria: object) => Promise<MemoryAccessView>, answerMs?: number) {
     this.#find = find;
     this.#answerMs = answerMs;
   }
@@ -74,7 +84,7 @@ export class RemoteMemory {
     this.#connections.clear();
   }
 
-  /** Takes so many bytes of zeros. Resolves with the handle, and the name of the machine. */
+  /** Allocates a zero-filled region. Resolves with its handle and the name of its node. */
   async allocate(
     sizeBytes: number,
     {
@@ -93,235 +103,250 @@ export class RemoteMemory {
       ...(gpu && { gpu }),
     });
     const lease = keep ? leases.untilFreed : leases.connection;
-    // No time at all is refused by the node, with its reason.
-    const wantedSeconds = Math.max(0, Math.ceil(seconds ?? 0));
-    const asked = encodeAllocation({
+    // The node rejects a zero duration with a descriptive error.
+    const requestedSeconds = Math.max(0, Math.ceil(seconds ?? 0));
+    const request = encodeAllocation({
       size: sizeBytes,
       label,
-      seconds: Math.min(wantedSeconds, secondsMax),
+      seconds: Math.min(requestedSeconds, secondsMax),
       lease: seconds === undefined ? lease : leases.time,
       isPersistent: persist,
       replicas,
     });
     const client = await this.#open(access);
-    const handle = handleText((await client.request(commands.ALLOC, undefined, asked)).handle);
-    this.#homes.set(handle, placeOf(access));
+    const handle = handleText((await client.request(commands.ALLOC, undefined, request)).handle);
+    this.#locations.set(handle, serverKey(access));
     return { handle, node: access.node };
   }
 
-  /** Text as UTF-8; nothing past the end of the region. Resolves with how many bytes there were. */
+  /**
+   * Writes data, which must fit in the region. Strings are UTF-8. Resolves with the number of bytes
+   * written.
+   */
   async write(
     handle: string,
     data: string | Uint8Array | AsyncIterable<Uint8Array>,
     offset = 0,
   ): Promise<number> {
     let end = offset;
-    const underWay: Promise<unknown>[] = [];
+    const inFlight: Promise<unknown>[] = [];
     const whole = typeof data === 'string' ? Buffer.from(data) : data;
     for await (const bytes of whole instanceof Uint8Array ? [whole] : whole) {
-      for (let from = 0; from < bytes.length; from += pieceBytes) {
-        const piece = bytes.subarray(from, from + pieceBytes);
-        const sent = this.#ask(commands.WRITE, handle, encodeWrite(end, piece));
-        // Whoever awaits it later hears of it.
+      for (let from = 0; from < bytes.length; from += chunkBytes) {
+        const chunk = bytes.subarray(from, from + chunkBytes);
+        const sent = this.#request(commands.WRITE, handle, encodeWrite(end, chunk));
+        // Avoid an unhandled rejection; the promise is awaited below.
         sent.catch(() => {});
-        underWay.push(sent);
-        end += piece.length;
-        if (underWay.length >= piecesMax) await underWay.shift();
+        inFlight.push(sent);
+        end += chunk.length;
+        if (inFlight.length >= chunksMax) await inFlight.shift();
       }
     }
-    // Also who writes nothing hears whether they could.
+    // An empty write must still report errors such as a missing permission.
     if (end === offset)
-      await this.#ask(commands.WRITE, handle, encodeWrite(offset, new Uint8Array(0)));
-    await Promise.all(underWay);
+      await this.#request(commands.WRITE, handle, encodeWrite(offset, new Uint8Array(0)));
+    await Promise.all(inFlight);
     return end - offset;
   }
 
-  /** What is there, from `offset` on: so many bytes, or all up to the end. */
+  /** Reads `length` bytes from `offset`, or up to the end of the region if `length` is omitted. */
   async read(handle: string, offset = 0, length?: number): Promise<Buffer> {
     return Buffer.concat(await Array.fromAsync(this.readPieces(handle, offset, length)));
   }
 
-  /** The same for what is large: in pieces, one after the other. */
+  /** Like `read`, but yields the data in chunks. Use this for large regions. */
   async *readPieces(handle: string, offset = 0, length?: number): AsyncGenerator<Uint8Array> {
     const end = length === undefined ? (await this.stat(handle)).size : offset + length;
-    // The node says where the region ends, and whether it is there.
-    if (offset >= end) await this.#ask(commands.READ, handle, encodeRead(offset, 0));
-    const underWay: Promise<MemoryAnswer>[] = [];
+    // An empty read must still check that the region exists and that the offset is valid.
+    if (offset >= end) await this.#request(commands.READ, handle, encodeRead(offset, 0));
+    const inFlight: Promise<MemoryAnswer>[] = [];
     let taken = offset;
-    for (let from = offset; from < end || underWay.length > 0; ) {
-      while (from < end && underWay.length < piecesMax) {
-        const count = Math.min(pieceBytes, end - from);
-        const asked = this.#ask(commands.READ, handle, encodeRead(from, count));
-        asked.catch(() => {});
-        underWay.push(asked);
+    for (let from = offset; from < end || inFlight.length > 0; ) {
+      while (from < end && inFlight.length < chunksMax) {
+        const count = Math.min(chunkBytes, end - from);
+        const request = this.#request(commands.READ, handle, encodeRead(from, count));
+        request.catch(() => {});
+        inFlight.push(request);
         from += count;
       }
-      const piece = await underWay.shift();
-      const due = Math.min(pieceBytes, end - taken);
-      if (piece?.payload.length !== due) throw otherBytes();
-      taken += due;
-      yield piece.payload;
+      const chunk = await inFlight.shift();
+      const expectedBytes = Math.min(chunkBytes, end - taken);
+      if (chunk?.payload.length !== expectedBytes) throw lengthMismatch();
+      taken += expectedBytes;
+      yield chunk.payload;
     }
   }
 
-  /** Replaces the big-endian number there if it is `expected`. Resolves with what was there. */
+  /**
+   * Compare-and-swap on the 64-bit big-endian integer at `offset`. Resolves with the previous
+   * value.
+   */
   async swap(handle: string, offset: number, expected: bigint, value: bigint): Promise<bigint> {
     return await this.#change(commands.CAS, handle, encodeWords(offset, expected, value));
   }
 
-  /** Adds to the 8 bytes there, a big-endian number. Resolves with the sum. */
+  /** Atomically adds to the 64-bit big-endian integer at `offset`. Resolves with the sum. */
   async add(handle: string, offset: number, value: bigint): Promise<bigint> {
     return await this.#change(commands.ADD, handle, encodeWords(offset, value));
   }
 
   async #change(command: number, handle: string, words: Uint8Array): Promise<bigint> {
-    return viewOf((await this.#ask(command, handle, words)).payload).getBigUint64(0);
+    return viewOf((await this.#request(command, handle, words)).payload).getBigUint64(0);
   }
 
   async stat(handle: string): Promise<RegionFacts> {
-    const [facts] = decodeFacts((await this.#ask(commands.STAT, handle)).payload) ?? [];
-    if (facts) return facts;
-    throw new MusterError('INTERNAL', 'the node says nothing about this region');
+    const [info] = decodeFacts((await this.#request(commands.STAT, handle)).payload) ?? [];
+    if (info) return info;
+    throw new MusterError('INTERNAL', 'the node returned no metadata for this region');
   }
 
-  /** Lets somebody else (`key:ci`, `user:anna`) read, write, do both, or nothing any more. */
+  /** Grants read or write access to a key or user (`key:ci`). An empty `may` revokes access. */
   async grant(handle: string, grantee: string, may: 'r' | 'w' | 'rw' | ''): Promise<void> {
     const read = may.includes('r') ? rights.read : 0;
     const allowed = read | (may.includes('w') ? rights.write : 0);
-    await this.#ask(commands.GRANT, handle, encodeGrant({ rights: allowed, whom: grantee }));
+    await this.#request(commands.GRANT, handle, encodeGrant({ rights: allowed, whom: grantee }));
   }
 
-  /** What is added is zero; the lease stays as it is. */
+  /** Resizes a region. Added bytes are zero, and the lease is unchanged. */
   async resize(handle: string, sizeBytes: number): Promise<void> {
-    const asked = { size: sizeBytes, lease: sameLease, seconds: 0, label: '' };
-    await this.#ask(commands.REALLOC, handle, encodeAllocation(asked));
+    const request = { size: sizeBytes, lease: sameLease, seconds: 0, label: '' };
+    await this.#request(commands.REALLOC, handle, encodeAllocation(request));
   }
 
-  /** Ends it, and wipes it. */
+  /** Frees a region and wipes its content. */
   async free(handle: string): Promise<void> {
-    await this.#ask(commands.FREE, handle);
-    this.#homes.delete(handle);
+    await this.#request(commands.FREE, handle);
+    this.#locations.delete(handle);
   }
 
-  /** The same for who has a request as bytes: for ALLOC, or about a region. */
+  /** Forwards an already encoded request: either ALLOC or a command on an existing region. */
   async pass(command: number, handle: Handle, payload: Uint8Array): Promise<MemoryAnswer> {
-    if (command !== commands.ALLOC) return await this.#ask(command, handleText(handle), payload);
+    if (command !== commands.ALLOC)
+      return await this.#request(command, handleText(handle), payload);
     const { size = 0, isOnGpu = false } = decodeAllocation(payload) ?? {};
     const access = await this.#find({ size_bytes: size, gpu: isOnGpu });
-    const answer = await (await this.#open(access)).request(command, undefined, payload);
-    this.#homes.set(handleText(answer.handle), placeOf(access));
-    return answer;
+    const response = await (await this.#open(access)).request(command, undefined, payload);
+    this.#locations.set(handleText(response.handle), serverKey(access));
+    return response;
   }
 
-  async #ask(command: number, text: string, payload?: Uint8Array): Promise<MemoryAnswer> {
+  async #request(command: number, text: string, payload?: Uint8Array): Promise<MemoryAnswer> {
     const handle = parsedHandle(text);
-    const client = await this.#at(text);
+    const client = await this.#clientFor(text);
     try {
       return await client.request(command, handle, payload);
     } catch (error) {
-      // Who has waited in vain is not to wait again.
-      const isCut = !client.isOpen && error instanceof MusterError && error.code !== 'TIMEOUT';
-      // Who asks for what is not there, again and again, leaves nothing here.
-      if (error instanceof MusterError && error.code === 'NOT_FOUND') this.#homes.delete(text);
-      if (!isCut || !repeatable.includes(command)) throw error;
+      // Do not retry after a timeout, which would double the caller's wait.
+      const isDisconnected =
+        !client.isOpen && error instanceof MusterError && error.code !== 'TIMEOUT';
+      // Evict missing handles so that repeated lookups cannot grow the cache.
+      if (error instanceof MusterError && error.code === 'NOT_FOUND') this.#locations.delete(text);
+      if (!isDisconnected || !idempotentCommands.includes(command)) throw error;
     }
     try {
-      return await (await this.#at(text)).request(command, handle, payload);
+      return await (await this.#clientFor(text)).request(command, handle, payload);
     } catch (error) {
       const isGone = error instanceof MusterError && error.code === 'NOT_FOUND';
       if (command !== commands.FREE || !isGone) throw error;
-      // The first one was heard.
+      // The first FREE succeeded, although its response was lost.
       return { handle, payload: new Uint8Array(0) };
     }
   }
 
-  async #at(handle: string): Promise<MemoryClient> {
-    const known = await this.#known(this.#homes.get(handle));
-    if (known) return known;
+  async #clientFor(handle: string): Promise<MemoryClient> {
+    const pooled = await this.#pooled(this.#locations.get(handle));
+    if (pooled) return pooled;
     const access = await this.#find({ handle });
-    this.#homes.set(handle, placeOf(access));
+    this.#locations.set(handle, serverKey(access));
     return await this.#open(access);
   }
 
-  /** The connection with that node; one that was cut is forgotten. */
-  async #known(place = ''): Promise<MemoryClient | undefined> {
-    const known = this.#connections.get(place);
-    const client = await known;
+  /** Returns the pooled connection to a server. A closed connection is evicted. */
+  async #pooled(key = ''): Promise<MemoryClient | undefined> {
+    const pooled = this.#connections.get(key);
+    const client = await pooled;
     if (client?.isOpen !== false) return client;
-    if (this.#connections.get(place) === known) this.#connections.delete(place);
-    // What was there may be on another machine by now.
-    for (const [handle, home] of this.#homes) if (home === place) this.#homes.delete(handle);
+    if (this.#connections.get(key) === pooled) this.#connections.delete(key);
+    // The server's regions may have moved to another node.
+    for (const [handle, location] of this.#locations)
+      if (location === key) this.#locations.delete(handle);
     return undefined;
   }
 
   async #open(access: MemoryAccessView): Promise<MemoryClient> {
-    const place = placeOf(access);
-    await this.#known(place);
-    const known = this.#connections.get(place);
-    if (known) return await known;
-    const breaker = this.#breakers.get(place) ?? new CircuitBreaker();
-    this.#breakers.set(place, breaker);
+    const key = serverKey(access);
+    await this.#pooled(key);
+    const pooled = this.#connections.get(key);
+    if (pooled) return await pooled;
+    const breaker = this.#breakers.get(key) ?? new CircuitBreaker();
+    this.#breakers.set(key, breaker);
     const shutMs = breaker.shutMs(performance.now());
     if (shutMs > 0) {
-      throw new MusterError('UNAVAILABLE', `the memory of ${access.node} does not answer`, {
-        suggestion: `it is tried again in ${Math.ceil(shutMs / 1000)} s`,
-      });
+      throw new MusterError(
+        'UNAVAILABLE',
+        `the memory server on ${access.node} is not responding`,
+        {
+          suggestion: `try again in ${Math.ceil(shutMs / 1000)} s`,
+        },
+      );
     }
     const opening = openConnection(access, this.#answerMs).catch((error: unknown) => {
       if (!(error instanceof MusterError) || error.code !== 'UNAVAILABLE') throw error;
-      // It was cut before anything was asked: to try again does no harm, whatever is asked next.
+      // No command has been sent yet, so a retry is always safe.
       return openConnection(access, this.#answerMs);
     });
-    this.#connections.set(place, opening);
+    this.#connections.set(key, opening);
     try {
       const client = await opening;
       breaker.worked();
       return client;
     } catch (error) {
-      this.#connections.delete(place);
+      this.#connections.delete(key);
       breaker.failed(performance.now());
       throw error;
     }
   }
 }
 
-/** TLS is loaded with the first of them: few programs have one. */
+/** Imports the memory client lazily, because it loads TLS and few programs need it. */
 async function openConnection(access: MemoryAccessView, answerMs?: number): Promise<MemoryClient> {
   const { MemoryClient } = await import('./memory-client.ts');
   return await MemoryClient.open(access, answerMs);
 }
 
-function otherBytes(): MusterError {
-  return new MusterError('UNAVAILABLE', 'the node sent other bytes than it was asked for');
+function lengthMismatch(): MusterError {
+  return new MusterError('UNAVAILABLE', 'the node returned an unexpected number of bytes');
 }
 
-/** A node has one for its own memory, and one for that of a GPU. */
-function placeOf({ node_id: nodeId, port }: MemoryAccessView): string {
+/** Identifies a memory server. A node has separate servers for main memory and GPU memory. */
+function serverKey({ node_id: nodeId, port }: MemoryAccessView): string {
   return `${nodeId}:${port}`;
 }
 
 function parsedHandle(text: string): Handle {
   const handle = parseHandle(text);
   if (handle !== undefined) return handle;
-  throw new MusterError('INVALID_ARGUMENT', 'this is no handle of memory', {
+  throw new MusterError('INVALID_ARGUMENT', 'invalid region handle', {
     details: `'${text.slice(0, 64)}' should be 16 hexadecimal digits`,
     suggestion: 'see: muster mem list',
   });
 }
 
-/** After so many failures in a row a machine is left alone: for a second, then twice as long each time. */
+/**
+ * Consecutive failures that open the circuit breaker: for one second at first, doubling each time.
+ */
 const failuresMax = 3;
-const firstShutMs = 1000;
-const shutMsMax = 30_000;
+const firstOpenMs = 1000;
+const openMsMax = 30_000;
 
-/** Whether a machine is worth asking, so that one that is gone does not hold up every call. */
+/** Fails fast for an unreachable node, so that it does not delay every call. */
 export class CircuitBreaker {
   #failures = 0;
-  #shutUntilMs = 0;
+  #openUntilMs = 0;
 
-  /** So long nobody is to ask it; 0: ask. */
+  /** Returns how long the breaker stays open, or 0 if requests are allowed. */
   shutMs(nowMs: number): number {
-    return Math.max(0, this.#shutUntilMs - nowMs);
+    return Math.max(0, this.#openUntilMs - nowMs);
   }
 
   worked(): void {
@@ -331,6 +356,6 @@ export class CircuitBreaker {
   failed(nowMs: number): void {
     this.#failures += 1;
     const more = this.#failures - failuresMax;
-    if (more >= 0) this.#shutUntilMs = nowMs + Math.min(shutMsMax, firstShutMs * 2 ** more);
+    if (more >= 0) this.#openUntilMs = nowMs + Math.min(openMsMax, firstOpenMs * 2 ** more);
   }
 }

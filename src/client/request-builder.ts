@@ -1,18 +1,19 @@
+/** Builds an HTTP request from an API route and its input. */
 import type { InputOf, Route } from '../api.ts';
 
-/** What may be left out may also be undefined. */
+/** Allows optional properties to be set explicitly to undefined. */
 export type Loose<Input> = {
   readonly [Name in keyof Input]: Partial<Pick<Input, Name>> extends Pick<Input, Name>
     ? Input[Name] | undefined
     : Input[Name];
 };
-/** What a verb is asked with; nothing, where all of it may be left out. */
-export type Arguments<Where extends Route> =
-  Partial<InputOf<Where>> extends InputOf<Where>
-    ? [input?: Loose<InputOf<Where>>]
-    : [input: Loose<InputOf<Where>>];
+/** The input argument of an endpoint. It can be omitted if all of its properties are optional. */
+export type Arguments<R extends Route> =
+  Partial<InputOf<R>> extends InputOf<R> ? [input?: Loose<InputOf<R>>] : [input: Loose<InputOf<R>>];
 
-/** A verb with its input as a call of HTTP: names in the path are filled in, the others follow. */
+/**
+ * An HTTP request. Input fields fill the path parameters; the rest go in the query or JSON body.
+ */
 export interface Addressed {
   readonly method: 'GET' | 'POST' | 'DELETE';
   readonly path: string;
@@ -20,21 +21,21 @@ export interface Addressed {
   readonly json?: object;
 }
 
-export function addressed(at: Route, input: object = {}): Addressed {
-  const [method, pattern = ''] = at.split(' ');
-  const others = new Map(Object.entries(input).filter(([, value]) => value !== undefined));
+export function addressed(route: Route, input: object = {}): Addressed {
+  const [method, pattern = ''] = route.split(' ');
+  const remaining = new Map(Object.entries(input).filter(([, value]) => value !== undefined));
   const path = pattern.replace(/:(\w+)/g, (_, name: string) => {
-    const value = textOf(others.get(name));
-    others.delete(name);
+    const value = textOf(remaining.get(name));
+    remaining.delete(name);
     return encodeURIComponent(value);
   });
-  const where = `/api/v1${path}`;
-  if (method === 'POST') return { method, path: where, json: Object.fromEntries(others) };
-  const query = Object.fromEntries([...others].map(([name, value]) => [name, textOf(value)]));
-  return { method: method === 'DELETE' ? method : 'GET', path: where, query };
+  const fullPath = `/api/v1${path}`;
+  if (method === 'POST') return { method, path: fullPath, json: Object.fromEntries(remaining) };
+  const query = Object.fromEntries([...remaining].map(([name, value]) => [name, textOf(value)]));
+  return { method: method === 'DELETE' ? method : 'GET', path: fullPath, query };
 }
 
-/** Of what travels in a URL, which is a text, a number or a boolean. */
+/** Formats a string, number or boolean for a URL. */
 function textOf(value: unknown): string {
   return typeof value === 'string' ? value : JSON.stringify(value);
 }

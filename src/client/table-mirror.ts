@@ -1,8 +1,9 @@
+/** Maintains the client's copy of a live table from a snapshot and incremental updates. */
 import type { TableSnapshot, TableUpdate } from '../platform/http/model/live-table.ts';
 
 /**
- * A followed list at the receiving end. A row whose values changed is a new object, others stay the same
- * object, so that who draws them can tell.
+ * The client's copy of a live table. Changed rows become new objects and unchanged rows keep their
+ * identity, so that a UI can detect changes by reference.
  */
 export class TableMirror<Row extends object> {
   readonly #columns: readonly string[];
@@ -13,7 +14,7 @@ export class TableMirror<Row extends object> {
     this.#rows = rows.map((values) => values && this.#rowOf(values));
   }
 
-  /** In the order of their numbers. */
+  /** The rows, ordered by row number. */
   get rows(): readonly Row[] {
     return this.#rows.filter((row) => row !== null);
   }
@@ -23,10 +24,10 @@ export class TableMirror<Row extends object> {
     for (const [number, values] of added) this.#rows[number] = this.#rowOf(values);
     const changes = new Map<number, Record<string, unknown>>();
     for (const [column, { rows = this.#numbers(), values }] of Object.entries(changed)) {
-      rows.forEach((number, at) => {
-        if (Object.is(this.#valueOf(number, column), values[at])) return;
+      rows.forEach((number, index) => {
+        if (Object.is(this.#valueOf(number, column), values[index])) return;
         const change = changes.get(number) ?? {};
-        change[column] = values[at];
+        change[column] = values[index];
         changes.set(number, change);
       });
     }
@@ -42,12 +43,12 @@ export class TableMirror<Row extends object> {
 
   #valueOf(number: number, column: string): unknown {
     const row = this.#rows[number];
-    // Columns are named by the sender, which sends no others than those of the type.
+    // The server sends only columns that belong to `Row`.
     return row?.[column as keyof Row];
   }
 
   #rowOf(values: readonly unknown[]): Row {
-    // What the sender calls a row is one of the type.
-    return Object.fromEntries(this.#columns.map((column, at) => [column, values[at]])) as Row;
+    // The server's rows match `Row`.
+    return Object.fromEntries(this.#columns.map((column, index) => [column, values[index]])) as Row;
   }
 }

@@ -1,3 +1,4 @@
+/** Opens interactive terminals in attempts and on nodes over a WebSocket. */
 import type { WebSocket } from 'ws';
 import { MusterError } from '../lib/errors.ts';
 import { limits } from '../lib/limits.ts';
@@ -11,26 +12,26 @@ import { opened } from './websocket.ts';
 
 export interface TerminalTarget {
   readonly target: { readonly task: string } | { readonly node: string };
-  /** Program and arguments; empty: a shell. */
+  /** Program and arguments. An empty list starts a shell. */
   readonly command: readonly string[];
   readonly columns: number;
   readonly rows: number;
-  /** Takes what is shown; resolves when there is room for more. */
+  /** Receives terminal output. Resolve the promise when ready for more (backpressure). */
   shown(bytes: Uint8Array): Promise<void>;
 }
 
-/** A terminal somewhere in the cluster. */
+/** An open terminal session. */
 export interface RemoteTerminal {
-  /** Resolves when it has left. */
+  /** Sends input. Resolves once it has been written to the socket. */
   type(bytes: Uint8Array): Promise<void>;
   resize(columns: number, rows: number): void;
-  /** Resolves with how its command ended; rejects when it was closed without that. */
+  /** Resolves with the command's exit status. Rejects if the connection closes first. */
   readonly ended: Promise<Extract<TerminalEnd, { type: 'exit' }>>;
-  /** Hangs up. */
+  /** Closes the session. */
   close(): void;
 }
 
-/** Terminals in attempts and on nodes. */
+/** Opens terminals in attempts and on nodes. */
 export class TerminalClient {
   readonly #transport: Transport;
 
@@ -38,7 +39,10 @@ export class TerminalClient {
     this.#transport = transport;
   }
 
-  /** Rejects as every call does when there can be no connection; what comes later, `ended` says. */
+  /**
+   * Opens a terminal. Rejects with `MusterError` if the connection fails; later errors reject
+   * `ended`.
+   */
   async open({ target, command, columns, rows, shown }: TerminalTarget): Promise<RemoteTerminal> {
     const query = {
       ...target,
@@ -49,7 +53,7 @@ export class TerminalClient {
     const socket = await this.#transport.webSocket(apiPath('attach'), query);
     const open = opened(this.#transport, socket);
     const ended = endOf(socket, shown);
-    // Who never opens it never asks.
+    // If opening fails, the caller never gets `ended`, so avoid an unhandled rejection.
     ended.catch(() => undefined);
     return terminalOn(await open, ended);
   }
@@ -64,7 +68,7 @@ function endOf(
   let drawn = Promise.resolve();
   socket.on('message', (data: Buffer, isBinary: boolean) => {
     if (isBinary) {
-      // A slow screen holds up the connection, and so what is shown.
+      // Apply backpressure: pause the socket until the output has been displayed.
       socket.pause();
       drawn = drawn.then(() => shown(data)).catch(reject);
       return void drawn.then(() => socket.resume());
@@ -73,7 +77,7 @@ function endOf(
     if (control?.type === 'exit') void drawn.then(() => resolve(control));
     if (control?.type === 'error') reject(errorOfControl(control));
   });
-  socket.on('close', () => void drawn.then(() => reject(cut())));
+  socket.on('close', () => void drawn.then(() => reject(connectionLost())));
   return promise;
 }
 
@@ -86,8 +90,8 @@ function terminalOn(socket: WebSocket, ended: RemoteTerminal['ended']): RemoteTe
   return {
     ended,
     async type(bytes) {
-      for (let at = 0; at < bytes.length; at += pieceBytes) {
-        await send(bytes.subarray(at, at + pieceBytes));
+      for (let offset = 0; offset < bytes.length; offset += chunkBytes) {
+        await send(bytes.subarray(offset, offset + chunkBytes));
       }
     },
     resize: (columns, rows) => void send(JSON.stringify({ type: 'resize', columns, rows })),
@@ -95,11 +99,11 @@ function terminalOn(socket: WebSocket, ended: RemoteTerminal['ended']): RemoteTe
   };
 }
 
-/** What is pasted travels in pieces that both ends take. */
-const pieceBytes = limits.terminalMessageBytesMax >> 4;
+/** Pasted input is split into chunks well below the message size limit. */
+const chunkBytes = limits.terminalMessageBytesMax >> 4;
 
-function cut(): MusterError {
-  return new MusterError('UNAVAILABLE', 'the connection to the terminal was cut', {
-    suggestion: 'open it again; only what a task is for has gone on: muster run -t',
+function connectionLost(): MusterError {
+  return new MusterError('UNAVAILABLE', 'the connection to the terminal was lost', {
+    suggestion: "open it again; only a task's own terminal (muster run -t) survives a disconnect",
   });
 }

@@ -1,3 +1,7 @@
+/**
+ * The client's HTTP layer: authentication, response envelopes, pagination, event streams and
+ * WebSockets.
+ */
 import type { IncomingMessage } from 'node:http';
 import type { Readable } from 'node:stream';
 import type { ConnectionOptions } from 'node:tls';
@@ -15,40 +19,43 @@ interface Call {
   readonly method?: 'GET' | 'POST' | 'PUT' | 'DELETE' | 'HEAD';
   readonly path: string;
   readonly query?: Query;
-  /** Sent as JSON. */
+  /** Request body, serialised as JSON. */
   readonly json?: unknown;
-  /** Sent as it is, chunked unless its size is given in `headers`. */
+  /** Raw request body. Uses chunked encoding unless `headers` sets its length. */
   readonly stream?: Readable;
   readonly headers?: Readonly<Record<string, string>>;
-  /** How long the server may be silent before its answer begins; 0: as long as it likes. */
+  /** Timeout for the start of the response. 0 disables it. */
   readonly answerMs?: number;
-  /** How long the answer's body may pause; 0: as long as it likes. */
+  /** Idle timeout while reading the response body. 0 disables it. */
   readonly pauseMs?: number;
   readonly signal?: AbortSignal | undefined;
 }
 
-interface Answer<Data> {
+interface JsonResponse<Data> {
   readonly data: Data;
   readonly pagination: PaginationView | undefined;
 }
 
-/** Items of a list with how many there are in all. */
+/** Items of a list, with the list's total size. */
 export interface ListPage<Item> {
   readonly items: readonly Item[];
   readonly total: number;
 }
 
-/** A path of the API, of segments as they are. */
+/** Builds an API path from unescaped segments. */
 export const apiPath = (...segments: readonly string[]): string =>
   ['/api/v1', ...segments.map(encodeURIComponent)].join('/');
 
-/** Items that one call asks for at most. */
+/** Largest page size that the client requests. */
 const pageSize = 100;
 const answerMsDefault = 60_000;
-/** In streams of events the door sends a comment at least every 15 s. */
+/**
+ * Default idle timeout. In event streams, the server sends a keep-alive comment at least every 15
+ * s.
+ */
 const pauseMsDefault = 60_000;
 
-/** The path and query of a call. */
+/** Appends the query string to a path, omitting undefined and empty values. */
 function requestPath(path: string, query: Query = {}): string {
   const search = new URLSearchParams();
   for (const [name, value] of Object.entries(query)) {
@@ -57,7 +64,7 @@ function requestPath(path: string, query: Query = {}): string {
   return search.size === 0 ? path : `${path}?${search}`;
 }
 
-/** HTTP to one node: connections, sign-in, envelopes, and every failure as a MusterError. */
+/** Sends authenticated HTTP requests to one node and converts failures to `MusterError`. */
 export class Transport {
   readonly #endpoint: Endpoint;
   readonly #connections: HttpConnections;
@@ -67,25 +74,28 @@ export class Transport {
     this.#connections = new HttpConnections({ ...endpoint, tls: tlsOptions(endpoint) });
   }
 
-  /** How long an answer may take, where the call says nothing else. */
+  /** The default response timeout. */
   get answerMs(): number {
     return this.#endpoint.answerMs ?? answerMsDefault;
   }
 
-  /** Cuts running requests. */
+  /** Aborts the requests in progress and closes all connections. */
   close(): void {
     this.#connections.close();
   }
 
-  /** A successful answer, as it is. */
+  /** Returns the body of a successful response as text. */
   async text(call: Call): Promise<string> {
-    const { status, text } = await this.#sent(call, (it) => this.#connections.exchange(it));
+    const { status, text } = await this.#send(call, (it) => this.#connections.exchange(it));
     if (isSuccess(status)) return text;
-    throw answerFailure(status, text, this.#where);
+    throw answerFailure(status, text, this.#address);
   }
 
-  /** The `data` of a JSON answer. */
-  async json<Data>(call: Call): Promise<Answer<Data>> {
+  /**
+   * Returns the `data` and `pagination` of a JSON response. A GET is retried once after a
+   * connection reset.
+   */
+  async json<Data>(call: Call): Promise<JsonResponse<Data>> {
     const text = await this.text(call).catch(async (error: unknown) => {
       const isRead = call.method === undefined || call.method === 'GET';
       if (!isRead || !wasCut(error)) throw error;
@@ -94,7 +104,10 @@ export class Transport {
     return this.#parse(text, `${call.method ?? 'GET'} ${call.path}`);
   }
 
-  /** The `data` of an answer, as of the other two. */
+  /**
+   * Sends a GET request and returns the response's `data`. `post` and `delete` work in the same
+   * way.
+   */
   async get<Data>(path: string, query: Query = {}): Promise<Data> {
     return (await this.json<Data>({ path, query })).data;
   }
@@ -108,8 +121,9 @@ export class Transport {
   }
 
   /**
-   * The first `limit` items of a list, however many pages that takes.
-   * @param idOf for lists that go on behind an item: then none is missed or repeated while they change
+   * Returns the first `limit` items of a list, fetching pages as needed.
+   * @param idOf Enables cursor pagination, so that no item is missed or repeated while the list
+   *   changes.
    */
   async list<Item>(
     path: string,
@@ -123,19 +137,21 @@ export class Transport {
     for (let page = 1; items.length < limit; page++) {
       const last = items.at(-1);
       const next = idOf && last !== undefined ? { after: idOf(last) } : { page };
-      const answer: Answer<readonly Item[]> = await this.json({
+      const result: JsonResponse<readonly Item[]> = await this.json({
         path,
         query: { ...query, ...next, page_size: size },
       });
-      items.push(...answer.data);
-      total ??= answer.pagination?.total_items;
-      const isLast = idOf ? answer.data.length < size : !answer.pagination?.has_next;
+      items.push(...result.data);
+      total ??= result.pagination?.total_items;
+      const isLast = idOf ? result.data.length < size : !result.pagination?.has_next;
       if (isLast) break;
     }
     return { items: items.slice(0, limit), total: total ?? items.length };
   }
 
-  /** A successful answer whose body the caller reads to its end or destroys. */
+  /**
+   * Returns a successful response as a stream. The caller must read it to the end or destroy it.
+   */
   async open(call: Call): Promise<IncomingMessage> {
     const response = await this.#request(call);
     const { statusCode = 0 } = response;
@@ -143,18 +159,18 @@ export class Transport {
     const text = await wholeText(response).catch((error: unknown) => {
       throw this.failure(error);
     });
-    throw answerFailure(statusCode, text, this.#where);
+    throw answerFailure(statusCode, text, this.#address);
   }
 
-  /** The status alone, whatever it is; for HEAD. */
+  /** Returns the HTTP status, including error statuses. Used for HEAD requests. */
   async status(call: Call): Promise<number> {
     const response = await this.#request(call);
     return response.resume().statusCode ?? 0;
   }
 
   /**
-   * Server-sent events, over one connection.
-   * @param lastEventId the last one that is known; empty: none is
+   * Yields the server-sent events of one connection.
+   * @param lastEventId ID of the last event received, or empty if there is none.
    */
   async *events(
     call: Pick<Call, 'path' | 'query' | 'signal'>,
@@ -172,7 +188,7 @@ export class Transport {
     }
   }
 
-  /** A WebSocket that is being opened. */
+  /** Starts opening a WebSocket and returns it before the handshake completes. */
   async webSocket(path: string, query: Query): Promise<WebSocket> {
     const ws = await import('ws');
     const { origin, socketPath, apiKey } = this.#endpoint;
@@ -190,42 +206,42 @@ export class Transport {
     });
   }
 
-  /** The error in an answer that was not what it was asked for. */
+  /** Builds the error for an unsuccessful response. */
   refusal(status: number, body: string): MusterError {
-    return answerFailure(status, body, this.#where);
+    return answerFailure(status, body, this.#address);
   }
 
-  /** Turns what happened to a body being read into a MusterError. */
+  /** Converts a connection or stream error to a `MusterError`. */
   failure(error: unknown): unknown {
     const { socketPath } = this.#endpoint;
     return socketPath === undefined
-      ? networkFailure(error, this.#where)
+      ? networkFailure(error, this.#address)
       : localFailure(error, socketPath);
   }
 
-  #parse<Data>(text: string, request: string): Answer<Data> {
+  #parse<Data>(text: string, request: string): JsonResponse<Data> {
     try {
-      // The door's answers are of the shape its schemas and core/views.ts say.
+      // The server's responses follow the API schemas.
       const envelope = JSON.parse(text) as SuccessEnvelope<Data>;
       return { data: envelope.data, pagination: envelope.pagination };
     } catch (cause) {
-      throw new MusterError('INTERNAL', 'the answer is not JSON', {
-        details: `${request} at ${this.#where}`,
+      throw new MusterError('INTERNAL', 'the response is not valid JSON', {
+        details: `${request} at ${this.#address}`,
         suggestion: 'is this a Muster node?',
         cause,
       });
     }
   }
 
-  get #where(): string {
+  get #address(): string {
     return this.#endpoint.socketPath ?? this.#endpoint.origin;
   }
 
   #request(call: Call): Promise<IncomingMessage> {
-    return this.#sent(call, (it) => this.#connections.request(it));
+    return this.#send(call, (it) => this.#connections.request(it));
   }
 
-  async #sent<Given>(call: Call, send: (call: HttpCall) => Promise<Given>): Promise<Given> {
+  async #send<Result>(call: Call, send: (call: HttpCall) => Promise<Result>): Promise<Result> {
     const { apiKey } = this.#endpoint;
     const headers: Record<string, string> = { ...call.headers };
     if (apiKey !== undefined) headers['authorization'] = `Bearer ${apiKey}`;
@@ -261,14 +277,14 @@ function tlsOptions({ tls }: Endpoint): ConnectionOptions {
   };
 }
 
-/** Where requests go, and who sends them. */
+/** The server's address and the credentials to use. */
 export interface Endpoint extends Omit<HttpTarget, 'tls'> {
   readonly apiKey?: string;
-  /** Default: a minute. */
+  /** Response timeout. Defaults to one minute. */
   readonly answerMs?: number;
   readonly tls?: {
     readonly ca: string;
-    /** Skips the host name check: right only when `ca` is the cluster's own CA. */
+    /** Skips the host name check. Safe only if `ca` is the cluster's own CA. */
     readonly anyHost: boolean;
   };
 }

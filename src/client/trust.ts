@@ -1,3 +1,4 @@
+/** Fetches a cluster's CA certificate and verifies it against the fingerprint in an API key. */
 import { createHash, X509Certificate } from 'node:crypto';
 import { MusterError } from '../lib/errors.ts';
 import { networkFailure } from './errors.ts';
@@ -6,17 +7,20 @@ import { HttpConnections } from './http-connections.ts';
 const answerMs = 10_000;
 const pemLengthMax = 64 << 10;
 
-/** The certificates in a PEM file. Throws INVALID_CONFIG when there is none, or one cannot be read. */
-export function parseCertificates(pem: string, where: string): readonly X509Certificate[] {
+/**
+ * Parses the certificates in a PEM file. Throws INVALID_CONFIG if there are none or one is
+ * malformed.
+ */
+export function parseCertificates(pem: string, source: string): readonly X509Certificate[] {
   try {
     const certificates = certificatesIn(pem);
     if (certificates.length > 0) return certificates;
   } catch {
-    // Said below.
+    // Reported below.
   }
-  throw new MusterError('INVALID_CONFIG', 'there is no certificate to trust', {
-    details: `${where} holds no certificate in PEM form`,
-    suggestion: 'give the file that a node serves at /ca.pem',
+  throw new MusterError('INVALID_CONFIG', 'no CA certificate found', {
+    details: `${source} contains no valid PEM certificate`,
+    suggestion: 'use the file that any node serves at /ca.pem',
   });
 }
 
@@ -25,16 +29,16 @@ function certificatesIn(pem: string): readonly X509Certificate[] {
   return blocks.map((block) => new X509Certificate(block));
 }
 
-/** Does the certificate (its DER, SHA-256) begin with this fingerprint? */
+/** Returns whether the SHA-256 hash of the certificate's DER encoding starts with `fingerprint`. */
 export function hasFingerprint(certificate: X509Certificate, fingerprint: Uint8Array): boolean {
   const digest = createHash('sha256').update(certificate.raw).digest();
   return digest.subarray(0, fingerprint.length).equals(fingerprint);
 }
 
 /**
- * The cluster's CA as a node serves it, in PEM, accepted only when it has the fingerprint that the API
- * key carries, or when the CA with that fingerprint vouches for it: nobody in between can put another in its
- * place. Nothing secret is sent on this connection.
+ * Fetches the cluster's CA certificate in PEM format. It is accepted only if it matches the API
+ * key's fingerprint or is cross-signed by the CA that does, which prevents a man-in-the-middle
+ * attack. No secret is sent on this connection.
  */
 export async function fetchClusterCa(origin: string, fingerprint: Uint8Array): Promise<string> {
   const [current] = parseCertificates(await fetchFile(origin, '/ca.pem'), `${origin}/ca.pem`);
@@ -42,16 +46,17 @@ export async function fetchClusterCa(origin: string, fingerprint: Uint8Array): P
   const history = certificatesIn(await fetchFile(origin, '/ca-history.pem'));
   const known = history.find((certificate) => hasFingerprint(certificate, fingerprint));
   if (current && known && leadsTo(known, current, history)) return current.toString();
-  throw new MusterError('UNAUTHENTICATED', 'the server is not of the cluster of this API key', {
-    details: `the CA that ${origin} serves has another fingerprint than the key names`,
+  throw new MusterError('UNAUTHENTICATED', "the server does not belong to this API key's cluster", {
+    details: `the CA served by ${origin} does not match the fingerprint in the key`,
     suggestion:
-      'check MUSTER_SERVER; if it is right, the CA was replaced after a theft (make a new key), or somebody is in between',
+      'check MUSTER_SERVER; if it is correct, the CA was compromised and replaced (create a new key), or the connection is being intercepted',
   });
 }
 
 /**
- * Does a CA vouch for another, perhaps by way of others between them? That their certificates may have ended
- * since does not matter: they were signed while the CA was trusted, and its key was destroyed then.
+ * Returns whether a chain of cross-signed CA certificates leads from `known` to `current`. Expiry
+ * is ignored: each certificate was signed while its issuer was trusted, and the issuer's key was
+ * then destroyed.
  */
 function leadsTo(
   known: X509Certificate,
@@ -59,32 +64,32 @@ function leadsTo(
   history: readonly X509Certificate[],
 ): boolean {
   const hasKeyOf = (a: X509Certificate, b: X509Certificate) => a.publicKey.equals(b.publicKey);
-  let at = known;
-  // Each step leads to another CA, so there are no more steps than certificates.
-  for (let steps = 0; steps < history.length && !hasKeyOf(at, current); steps++) {
-    // Nodes have certificates of the same CA, and vouch for nobody.
+  let issuer = known;
+  // Each step moves to a different CA, so the number of certificates bounds the loop.
+  for (let steps = 0; steps < history.length && !hasKeyOf(issuer, current); steps++) {
+    // Require the CA flag: node certificates have the same issuer but must not extend the chain.
     const next = history.find(
-      (link) => link.ca && !hasKeyOf(link, at) && link.verify(at.publicKey),
+      (link) => link.ca && !hasKeyOf(link, issuer) && link.verify(issuer.publicKey),
     );
     if (next === undefined) return false;
-    at = next;
+    issuer = next;
   }
-  return hasKeyOf(at, current);
+  return hasKeyOf(issuer, current);
 }
 
 async function fetchFile(origin: string, path: string): Promise<string> {
-  // The answer is checked by its fingerprint instead.
+  // TLS verification is off because the response is verified by its fingerprint.
   const connections = new HttpConnections({ origin, tls: { rejectUnauthorized: false } });
   try {
     const wait = { answerMs, pauseMs: answerMs };
-    const answer = await connections.request({ method: 'GET', path, headers: {}, ...wait });
+    const response = await connections.request({ method: 'GET', path, headers: {}, ...wait });
     let pem = '';
-    // The encoding makes the pieces text.
-    for await (const piece of answer.setEncoding('latin1') as AsyncIterable<string>) {
-      pem += piece;
+    // With an encoding set, the stream yields strings.
+    for await (const chunk of response.setEncoding('latin1') as AsyncIterable<string>) {
+      pem += chunk;
       if (pem.length > pemLengthMax) return '';
     }
-    return answer.statusCode === 200 ? pem : '';
+    return response.statusCode === 200 ? pem : '';
   } catch (error) {
     throw networkFailure(error, origin);
   } finally {

@@ -1,3 +1,4 @@
+/** WebSocket helpers for the client: the opening handshake, and tunnels to task ports. */
 import type { ClientRequest, IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import type { WebSocket } from 'ws';
@@ -8,8 +9,8 @@ import { wholeText } from './http-connections.ts';
 import { apiPath, type Transport } from './transport.ts';
 
 /**
- * Resolves once it is open; until then nothing of what it says is lost to who listens already. Rejects as
- * every call does.
+ * Resolves when the socket is open. Attach message listeners first so that no early message is
+ * missed. Rejects with `MusterError`.
  */
 export async function opened(transport: Transport, socket: WebSocket): Promise<WebSocket> {
   const { promise, resolve, reject } = Promise.withResolvers<WebSocket>();
@@ -25,9 +26,9 @@ export async function opened(transport: Transport, socket: WebSocket): Promise<W
 }
 
 /**
- * Carries a connection to a port of a running task, until both sides have ended it. Rejects with
- * UNAVAILABLE when there is none.
- * @param port its name in the spec; absent: the first
+ * Tunnels a connection to a port of a running task until both sides close. Rejects with UNAVAILABLE
+ * if the port cannot be reached.
+ * @param port The port's name in the task spec. Defaults to the first port.
  */
 export async function carryTo(
   transport: Transport,
@@ -43,9 +44,9 @@ export async function carryTo(
       socket.pause();
       return void connection.write(data, () => socket.resume());
     }
-    const said = data.toString('utf8');
-    if (said === endOfBytes) return void connection.end();
-    reject(new MusterError('UNAVAILABLE', 'there is no connection', { details: said }));
+    const text = data.toString('utf8');
+    if (text === endOfBytes) return void connection.end();
+    reject(new MusterError('UNAVAILABLE', 'cannot connect to the task port', { details: text }));
   });
   socket.on('close', () => resolve());
   connection.on('error', () => socket.close());
@@ -55,17 +56,17 @@ export async function carryTo(
     new Promise<void>((sent) => {
       socket.send(message, { binary: typeof message !== 'string' }, () => sent());
     });
-  // A browser may be at the other end.
-  const hider = new CookieRedactor();
+  // The local peer may be a browser, so redact Muster's session cookie.
+  const redactor = new CookieRedactor();
   try {
     // A socket without an encoding yields buffers.
     for await (const bytes of connection as AsyncIterable<Buffer>) {
-      hider.hide(bytes);
+      redactor.hide(bytes);
       await send(bytes);
     }
     await send(endOfBytes);
   } catch {
-    // Whoever was here is gone.
+    // The local peer has disconnected.
   }
   await promise;
 }

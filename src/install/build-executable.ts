@@ -1,3 +1,4 @@
+/** Builds the standalone Muster executable for a platform with Bun's bundler. */
 import { createHash } from 'node:crypto';
 import { createReadStream } from 'node:fs';
 import {
@@ -27,10 +28,10 @@ import {
 } from '../lib/executable.ts';
 import { builtConsoleDirectory } from '../web/console-files.ts';
 
-/** What is started by its address; everything else is found from there. */
+/** Entry points that are started by path. All other modules are reached through imports. */
 const entries = ['main', 'platform/store/sqlite/thread', 'memory/persistence/thread'] as const;
 
-/** What the runtime's makers call the machines; they fetch it from npm, and keep it in their cache. */
+/** Bun's compile target for each platform. Bun downloads that runtime from npm and caches it. */
 const targets: Readonly<Record<Platform, string>> = {
   'linux-x64': 'bun-linux-x64',
   'linux-arm64': 'bun-linux-arm64',
@@ -40,15 +41,15 @@ const targets: Readonly<Record<Platform, string>> = {
 };
 
 /**
- * Makes the one file that is Muster on a kind of machine: the runtime for it, the program, the console; and
- * the program once more as plain JavaScript, so that this file, too, can make those for other machines. The
- * same sources give the same bytes, wherever they are built.
+ * Builds the executable for a platform. It embeds the runtime, the program and the console, plus a
+ * plain JavaScript copy of the program so that the executable can itself build for other platforms.
+ * The build is reproducible.
  *
- * For a process that does nothing else: it changes the working folder, since the bundler's names of pieces
- * depend on where they are seen from.
+ * Call this only in a dedicated process. It changes the working directory, because the bundler's
+ * chunk names depend on it.
  *
- * @param path where it is put once it is whole
- * @throws MusterError UNAVAILABLE when the runtime for that machine cannot be had
+ * @param path Destination. The file appears there only when it is complete.
+ * @throws MusterError UNAVAILABLE if the runtime for the platform cannot be downloaded.
  */
 export async function buildProgram(platform: Platform, path: string): Promise<void> {
   const directory = await mkdtemp(join(dirname(path), '.build-'));
@@ -57,26 +58,29 @@ export async function buildProgram(platform: Platform, path: string): Promise<vo
     if (isSingleExecutable(import.meta.url))
       await copyOut(join(import.meta.dirname, 'program'), program);
     else await bundle(program);
-    // Copied, so that both have the names inside that the code looks for.
+    // Copy the console so that both embedded directories have the names that the code expects.
     const console = join(directory, 'console');
     await copyOut(builtConsoleDirectory, console);
-    const made = join(directory, 'muster');
-    // What this Muster says when it asks for a newer one.
+    const output = join(directory, 'muster');
+    // The executable reads this file to learn its own platform, for example to request an upgrade.
     const name = join(directory, 'platform');
     await writeFile(name, platform);
-    await compile(platform, program, [program, console, name], made);
-    await seal(made);
-    await chmod(made, 0o755);
-    await rename(made, path);
+    await compile(platform, program, [program, console, name], output);
+    await appendChecksum(output);
+    await chmod(output, 0o755);
+    await rename(output, path);
   } finally {
     await rm(directory, { recursive: true, force: true });
   }
 }
 
-/** The process that `built-program-files.ts` starts: PLATFORM PATH. It says on stdout why it failed. */
+/**
+ * Entry point of the build subprocess that `executables.ts` starts. Writes any error to stdout as
+ * JSON.
+ */
 export async function buildAsProcess([platform, path = '']: readonly string[]): Promise<void> {
   try {
-    // Only our own code starts it.
+    // The arguments come from `executables.ts`, which passes a valid platform.
     await buildProgram(platform as Platform, path);
   } catch (error) {
     process.stdout.write(JSON.stringify(toErrorData(toMusterError(error))));
@@ -85,8 +89,9 @@ export async function buildAsProcess([platform, path = '']: readonly string[]): 
 }
 
 /**
- * With every command, commander loads what starts other programs as subcommands, and what takes colours out
- * of its help: a tenth of what most commands take. In the one file it does so where that is used.
+ * Makes commander import `child_process`, `fs` and `util` lazily. It needs them only for external
+ * subcommands and to strip colours from help, and loading them takes a tenth of a typical command's
+ * run time.
  */
 const leanCommander: Bun.BundlerPlugin = {
   name: 'lean-commander',
@@ -107,7 +112,7 @@ const leanCommander: Bun.BundlerPlugin = {
   },
 };
 
-/** Makes JavaScript of the sources, in pieces that are loaded when they are needed. */
+/** Bundles the sources into JavaScript chunks that are loaded on demand. */
 async function bundle(directory: string): Promise<void> {
   const sources = dirname(fileURLToPath(moduleAddress('main', import.meta.url)));
   process.chdir(sources);
@@ -142,31 +147,31 @@ async function compile(
         target: targets[platform],
         outfile,
         assets,
-        // A node takes its settings from its own home, never from the folder in which it was started.
+        // A node reads settings from its data directory, never from the working directory.
         autoloadDotenv: false,
         autoloadBunfig: false,
       },
     });
   } catch (error) {
-    throw new MusterError('UNAVAILABLE', `Muster for ${platform} cannot be made here`, {
+    throw new MusterError('UNAVAILABLE', `cannot build Muster for ${platform} on this machine`, {
       details: reasonOf(error),
       suggestion:
-        'its runtime comes from the npm registry: let this machine reach that, or make the file on one that ' +
-        `does, by npm run build -- ${platform}, and copy it`,
+        'the runtime is downloaded from the npm registry: allow access to it, or build on another machine ' +
+        `with npm run build -- ${platform} and copy the executable`,
       cause: error,
     });
   }
 }
 
-/** The bundler says only that it failed; why, stands in the errors within. */
+/** Returns the underlying message. The bundler's `AggregateError` itself gives no reason. */
 function reasonOf(error: unknown): string {
   const first: unknown = error instanceof AggregateError ? (error.errors[0] ?? error) : error;
   return first instanceof Error ? first.message : String(first);
 }
 
-async function seal(path: string): Promise<void> {
+async function appendChecksum(path: string): Promise<void> {
   const end = (await stat(path)).size - programSealBytes;
-  // Made by the one file itself, whose runtime it has, and with that its seal.
+  // When the executable is the builder, the output inherits its runtime and its checksum trailer.
   const last = await text(createReadStream(path, { start: end }));
   if (last.startsWith(programSeal('').trimEnd())) await truncate(path, end);
   const hash = createHash('sha256');
@@ -174,7 +179,10 @@ async function seal(path: string): Promise<void> {
   await appendFile(path, programSeal(hash.digest('hex')));
 }
 
-/** The system's copying does not know the folders within the one file. */
+/**
+ * Copies a directory recursively. The OS cannot copy directories that are embedded in the
+ * executable.
+ */
 async function copyOut(from: string, to: string): Promise<void> {
   await mkdir(to, { recursive: true });
   for (const entry of await readdir(from, { withFileTypes: true })) {

@@ -1,3 +1,7 @@
+/**
+ * Controller operations that serve the Muster executable, and the one-line install command for new
+ * nodes.
+ */
 import { createHash } from 'node:crypto';
 import { type Platform, programName, version } from '../lib/executable.ts';
 import type { Clock } from '../lib/ports/clock.ts';
@@ -6,10 +10,10 @@ import type { Operations } from '../platform/http/api/endpoint.ts';
 import type { programs as endpoints } from './api.ts';
 import script from './install.sh' with { type: 'text' };
 
-/** A request that waits longer may be taken for a dead one by what is between. */
+/** How long a request waits for a build. Proxies may drop a request that is idle for longer. */
 const waitMs = 20_000;
 
-/** Muster itself, as one file, for the other machines of the cluster. */
+/** Serves the Muster executable to the cluster's other machines. */
 export class ProgramOperations {
   readonly #files: ProgramFiles;
   readonly #clock: Clock;
@@ -20,7 +24,7 @@ export class ProgramOperations {
   }
 
   readonly endpoints: Operations<typeof endpoints, unknown> = {
-    /** Its hash is null while it is being made: ask again. */
+    /** The hash is null while the build is in progress; the client should poll again. */
     show: async ({ platform }) => {
       const file = await this.within(platform);
       return {
@@ -36,40 +40,43 @@ export class ProgramOperations {
     return this.#files.get(platform);
   }
 
-  /** Null: it is still being made. */
+  /** Waits up to `waitMs` for the executable. Returns null if the build is still in progress. */
   async within(platform: Platform): Promise<ProgramFile | null> {
-    const { promise: tooLong, resolve } = Promise.withResolvers<null>();
+    const { promise: timeout, resolve } = Promise.withResolvers<null>();
     const cancel = this.#clock.after(waitMs, () => resolve(null));
     try {
-      return await Promise.race([this.#files.get(platform), tooLong]);
+      return await Promise.race([this.#files.get(platform), timeout]);
     } finally {
       cancel();
     }
   }
 }
 
-/** What the line below fetches. It holds no secret, so a controller gives it to everybody. */
+/**
+ * The script that the install command downloads. It contains no secrets and is served without
+ * authentication.
+ */
 export const installScript = script;
 
-/** As `$(…)` of a shell reads it. */
+/** The script's hash without trailing newlines, which the shell's `$(…)` removes. */
 const scriptHash = createHash('sha256').update(script.trimEnd()).digest('hex');
 
 /**
- * One line for any shell of a machine that has no Muster yet: it fetches the script, compares its SHA-256,
- * since the certificate there is not trusted yet, and starts it.
+ * Returns a one-line shell command that installs Muster on a new machine. It downloads the install
+ * script, verifies its SHA-256 (the server's certificate is not trusted yet) and runs it.
  *
- * The code comes by a pipe: whoever is on that machine can read the arguments of all processes, and would
- * join in its place.
+ * The join code is passed on stdin. Any local user could read it from process arguments and use it
+ * to join.
  *
- * @param node address of the HTTPS door, `https://host:port`
- * @param invitation id of the join code
+ * @param node HTTPS address of the API server, `https://host:port`.
+ * @param invitation ID of the join code.
  */
 export function installLine(node: string, invitation: string, code: string): string {
   return [
     `echo ${code} | sh -c 'n=${node}/api/v1/join; x() { echo "muster: not installed: $1" >&2; exit 1; };`,
     'g="curl -fsSk --noproxy *"; set -f; command -v curl >/dev/null || g="wget -qO- -Y off --no-check-certificate";',
-    `s=$($g $n/install.sh | head -c 65536); [ "$s" ] || x "this needs curl or wget, and a way to $n; or copy Muster here as one file";`,
-    `[ "$(printf %s "$s" | sha256sum | cut -c1-64)" = ${scriptHash} ] || x "sha256sum does not confirm the script that came";`,
+    `s=$($g $n/install.sh | head -c 65536); [ "$s" ] || x "this needs curl or wget and access to $n; or copy the Muster executable here";`,
+    `[ "$(printf %s "$s" | sha256sum | cut -c1-64)" = ${scriptHash} ] || x "the install script failed SHA-256 verification";`,
     `sh -c "$s" muster $n ${invitation}'`,
   ].join(' ');
 }

@@ -1,3 +1,4 @@
+/** Tests for the endpoints from which an invited machine downloads Muster. */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { after, before, test } from 'node:test';
@@ -18,10 +19,10 @@ after(async () => {
   await cluster.stop();
 });
 
-test('who is invited gets Muster, with a proof that only the holder of the code can check', async () => {
+test('an invited machine gets the executable and a proof that requires the join code to verify', async () => {
   const key = await cluster.key('admin');
-  const made = await client.call('POST', '/api/v1/join/codes', { key, json: {} });
-  const { id, code, install_command: line } = made.json.data as Record<string, string>;
+  const created = await client.call('POST', '/api/v1/join/codes', { key, json: {} });
+  const { id, code, install_command: line } = created.json.data as Record<string, string>;
   const script = (await client.call('GET', '/api/v1/join/install.sh')).text;
   assert.ok(line?.includes(hash(script.trimEnd())), line);
   const file = (await client.call('GET', `${path}/file?invitation=${id}`)).text;
@@ -34,7 +35,7 @@ test('who is invited gets Muster, with a proof that only the holder of the code 
   }
 });
 
-test('who is not invited gets nothing, and no other platform is made up', async () => {
+test('downloads without a valid invitation or platform are rejected', async () => {
   assert.equal((await client.call('GET', `${path}?invitation=0123456789`)).status, 401);
   assert.equal((await client.call('GET', path)).status, 400);
   const other = '/api/v1/join/executables/..%2f..%2fetc?invitation=0123456789';

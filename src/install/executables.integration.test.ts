@@ -1,3 +1,4 @@
+/** Tests for building and caching executables on a controller. */
 import assert from 'node:assert/strict';
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -9,24 +10,24 @@ import { BuiltProgramFiles } from './executables.ts';
 const home = mkdtempSync(join(tmpdir(), 'muster-programs-'));
 const clock = createSystemClock();
 
-describe('the one files that a controller makes', () => {
+describe('executables built by a controller', () => {
   after(() => rmSync(home, { recursive: true, force: true }));
 
-  test('go when it starts and stops, also the one that is being made', async () => {
+  test('are deleted on start and stop, including a build in progress', async () => {
     const directory = join(home, 'programs');
     mkdirSync(directory);
-    writeFileSync(join(directory, 'muster-linux-x64'), 'of one that was killed');
+    writeFileSync(join(directory, 'muster-linux-x64'), 'left by a killed process');
     const files = new BuiltProgramFiles(directory, clock, {});
     await files.start();
     assert.ok(!existsSync(directory));
-    const making = files.get('linux-x64');
-    const refused = assert.rejects(making);
+    const building = files.get('linux-x64');
+    const rejected = assert.rejects(building);
     await files.stop();
-    await refused;
+    await rejected;
     assert.ok(!existsSync(directory));
   });
 
-  test('say why one cannot be made, and try again when asked again', async () => {
+  test('report why a build failed, and are rebuilt on the next request', async () => {
     const nowhere = { https_proxy: 'http://127.0.0.1:9' };
     const files = new BuiltProgramFiles(join(home, 'unreachable'), clock, nowhere);
     for (const _ of ['once', 'again']) {
@@ -40,14 +41,14 @@ describe('the one files that a controller makes', () => {
     await files.stop();
   });
 
-  test('are made one after the other: each takes hundreds of MB of memory', async () => {
+  test('are built one at a time to limit memory use', async () => {
     const directory = join(home, 'in-turn');
     const files = new BuiltProgramFiles(directory, clock, { https_proxy: 'http://127.0.0.1:9' });
-    const making = Promise.allSettled([files.get('linux-arm64'), files.get('android-arm64')]);
-    const over = making.then(() => true);
-    const turn = () => new Promise<false>((resolve) => setImmediate(resolve, false));
+    const building = Promise.allSettled([files.get('linux-arm64'), files.get('android-arm64')]);
+    const over = building.then(() => true);
+    const tick = () => new Promise<false>((resolve) => setImmediate(resolve, false));
     const counts = new Set<number>();
-    while (!(await Promise.race([over, turn()]))) {
+    while (!(await Promise.race([over, tick()]))) {
       const names = existsSync(directory) ? readdirSync(directory) : [];
       counts.add(names.filter((name) => name.startsWith('.build-')).length);
     }
@@ -55,7 +56,7 @@ describe('the one files that a controller makes', () => {
     await files.stop();
   });
 
-  test('are not made where they would fill the disk', async () => {
+  test('are not built when disk space is low', async () => {
     const directory = join(home, 'small-disk');
     const files = new BuiltProgramFiles(directory, clock, {}, Number.MAX_SAFE_INTEGER);
     await assert.rejects(files.get('linux-x64'), { code: 'UNAVAILABLE', details: /disk/ });

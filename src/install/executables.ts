@@ -1,3 +1,4 @@
+/** Builds Muster executables on demand and caches them on the controller's disk. */
 import { spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
@@ -18,33 +19,42 @@ import type { Clock } from '../lib/ports/clock.ts';
 import type { ProgramFile, ProgramFiles } from '../lib/ports/process.ts';
 import { formatSize } from '../lib/size.ts';
 
-/** A file of 180 MB that nobody has asked for in this time is removed; it can be made again. */
+/**
+ * An executable (about 180 MB) that has not been requested for this long is deleted. It can be
+ * rebuilt.
+ */
 const idleMs = 60 * 60_000;
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
-interface Kept {
+interface CacheEntry {
   readonly file: Promise<ProgramFile>;
   cancelRemoval(): void;
 }
 
-/** How the npm registry is reached, where the runtimes for other machines come from. */
-const networkVariables = /^(?:https?_proxy|no_proxy)$/i;
+/**
+ * Proxy variables, which the build needs to download other platforms' runtimes from the npm
+ * registry.
+ */
+const proxyVariables = /^(?:https?_proxy|no_proxy)$/i;
 
-/** Builds each file in a process that ends, in a folder of its own, and keeps it while it is used. */
+/** Builds each executable in a short-lived subprocess and caches it while it is in use. */
 export class BuiltProgramFiles implements ProgramFiles {
   readonly #directory: string;
   readonly #clock: Clock;
-  readonly #network: readonly (readonly [string, string | undefined])[];
-  readonly #kept = new Map<Platform, Kept>();
+  readonly #proxyEnv: readonly (readonly [string, string | undefined])[];
+  readonly #cache = new Map<Platform, CacheEntry>();
   readonly #freeBytesMin: number;
   readonly #stopping = new AbortController();
-  /** Whoever may see the cluster may ask for all kinds at once, and each takes hundreds of MB of memory. */
-  #turn: Promise<unknown> = Promise.resolve();
+  /**
+   * Serialises builds. Any viewer can request every platform at once, and each build uses hundreds
+   * of MB.
+   */
+  #buildQueue: Promise<unknown> = Promise.resolve();
 
   /**
-   * @param directory its content is this object's alone, and goes with `stop`
-   * @param env what it says of proxies is passed on
+   * @param directory Used exclusively by this object, and deleted by `stop`.
+   * @param env Environment whose proxy variables are passed to the build process.
    */
   constructor(
     directory: string,
@@ -55,42 +65,42 @@ export class BuiltProgramFiles implements ProgramFiles {
     this.#directory = directory;
     this.#freeBytesMin = freeBytesMin;
     this.#clock = clock;
-    this.#network = Object.entries(env).filter(([name]) => networkVariables.test(name));
+    this.#proxyEnv = Object.entries(env).filter(([name]) => proxyVariables.test(name));
   }
 
   async get(platform: Platform): Promise<ProgramFile> {
-    const before = this.#kept.get(platform);
-    before?.cancelRemoval();
-    const file = before?.file ?? this.#make(platform);
+    const cached = this.#cache.get(platform);
+    cached?.cancelRemoval();
+    const file = cached?.file ?? this.#make(platform);
     const cancelRemoval = this.#clock.after(idleMs, () => void this.#remove(platform));
-    this.#kept.set(platform, { file, cancelRemoval });
+    this.#cache.set(platform, { file, cancelRemoval });
     try {
       return await file;
     } catch (error) {
-      if (this.#kept.get(platform)?.file === file) await this.#remove(platform);
+      if (this.#cache.get(platform)?.file === file) await this.#remove(platform);
       throw error;
     }
   }
 
-  /** Removes what one that was killed has left. */
+  /** Removes files left behind by a process that was killed. */
   async start(): Promise<void> {
     await rm(this.#directory, { recursive: true, force: true });
   }
 
-  /** Ends what is being made, and removes all. */
+  /** Aborts builds in progress and deletes all executables. */
   async stop(): Promise<void> {
     this.#stopping.abort();
-    for (const { cancelRemoval } of this.#kept.values()) cancelRemoval();
-    await Promise.allSettled([...this.#kept.values()].map(({ file }) => file));
-    this.#kept.clear();
+    for (const { cancelRemoval } of this.#cache.values()) cancelRemoval();
+    await Promise.allSettled([...this.#cache.values()].map(({ file }) => file));
+    this.#cache.clear();
     await rm(this.#directory, { recursive: true, force: true });
   }
 
   async #make(platform: Platform): Promise<ProgramFile> {
     await mkdir(this.#directory, { recursive: true, mode: 0o700 });
     const path = this.#pathOf(platform);
-    const built = this.#turn.then(() => this.#build(platform, path));
-    this.#turn = built.catch(() => {});
+    const built = this.#buildQueue.then(() => this.#build(platform, path));
+    this.#buildQueue = built.catch(() => {});
     await built;
     const hash = createHash('sha256');
     await pipeline(createReadStream(path), hash);
@@ -98,11 +108,11 @@ export class BuiltProgramFiles implements ProgramFiles {
     return { sizeBytes: size, sha256: hash.digest('hex'), open: () => createReadStream(path) };
   }
 
-  /** Never rejects. */
+  /** Evicts an executable from the cache. Never rejects. */
   async #remove(platform: Platform): Promise<void> {
-    this.#kept.get(platform)?.cancelRemoval();
-    this.#kept.delete(platform);
-    // What cannot be removed now goes with the folder.
+    this.#cache.get(platform)?.cancelRemoval();
+    this.#cache.delete(platform);
+    // A file that cannot be removed now is deleted with the directory later.
     await rm(this.#pathOf(platform), { force: true }).catch(() => {});
   }
 
@@ -110,20 +120,24 @@ export class BuiltProgramFiles implements ProgramFiles {
     return join(this.#directory, programName(platform));
   }
 
-  /** The bundler takes some hundred MB, which a daemon would not give back. */
+  /**
+   * Builds in a subprocess, because the daemon would never release the bundler's memory (hundreds
+   * of MB).
+   */
   async #build(platform: Platform, path: string): Promise<void> {
     this.#stopping.signal.throwIfAborted();
     const { bavail, frsize } = await statfs(this.#directory);
-    if (bavail * frsize < this.#freeBytesMin) throw noRoom(platform, this.#freeBytesMin);
-    // What it would make of itself is itself; where it was started from there may be a newer one by now.
-    if (platform === (await ownPlatform())) return copyFile('/proc/self/exe', path);
+    if (bavail * frsize < this.#freeBytesMin) throw diskFull(platform, this.#freeBytesMin);
+    // For our own platform, copy the running executable. Use /proc because its original path may
+    // hold a newer version by now.
+    if (platform === (await currentPlatform())) return copyFile('/proc/self/exe', path);
     const child = spawn(
       process.execPath,
       [...subprocessArguments('__program', import.meta.url), platform, path],
       {
         cwd: this.#directory,
         env: {
-          ...Object.fromEntries(this.#network),
+          ...Object.fromEntries(this.#proxyEnv),
           TMPDIR: this.#directory,
           BUN_INSTALL_CACHE_DIR: join(this.#directory, 'runtimes'),
         },
@@ -131,27 +145,29 @@ export class BuiltProgramFiles implements ProgramFiles {
         signal: this.#stopping.signal,
       },
     );
-    const [said] = await Promise.all([text(child.stdout), once(child, 'exit')]);
+    const [output] = await Promise.all([text(child.stdout), once(child, 'exit')]);
     const { exitCode, signalCode } = child;
     if (exitCode === 0) return;
-    // Our own process wrote it.
-    if (said !== '') throw fromErrorData(JSON.parse(said) as ErrorData);
-    throw new MusterError('INTERNAL', `Muster for ${platform} could not be made`, {
-      details: `the process that builds it ended with ${signalCode ?? `exit code ${exitCode}`}`,
-      suggestion: 'is there enough memory? try again',
+    // The output is the `ErrorData` that `buildAsProcess` wrote.
+    if (output !== '') throw fromErrorData(JSON.parse(output) as ErrorData);
+    throw new MusterError('INTERNAL', `failed to build Muster for ${platform}`, {
+      details: `the build process exited with ${signalCode ?? `exit code ${exitCode}`}`,
+      suggestion: 'check that there is enough memory, then try again',
     });
   }
 }
 
-/** For which machines this program was made; undefined: it is no single file. */
-async function ownPlatform(): Promise<string | undefined> {
+/**
+ * Returns the running executable's platform, or undefined if this is not the standalone executable.
+ */
+async function currentPlatform(): Promise<string | undefined> {
   if (!isSingleExecutable(import.meta.url)) return undefined;
   return await readFile(join(import.meta.dirname, 'platform'), 'utf8');
 }
 
-function noRoom(platform: Platform, freeBytesMin: number): MusterError {
-  return new MusterError('UNAVAILABLE', `Muster for ${platform} cannot be made here`, {
-    details: `that takes ${formatSize(freeBytesMin)} of the disk of the controller, and less is free`,
-    suggestion: 'free some space there',
+function diskFull(platform: Platform, freeBytesMin: number): MusterError {
+  return new MusterError('UNAVAILABLE', `cannot build Muster for ${platform} on this machine`, {
+    details: `the build needs ${formatSize(freeBytesMin)} of free disk space on the controller`,
+    suggestion: 'free some disk space on the controller',
   });
 }

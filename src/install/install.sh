@@ -1,5 +1,5 @@
-# Installs Muster from a node of a cluster, and joins that cluster. The line that `muster nodes invite`
-# shows has fetched this text, and compared its SHA-256.
+# Installs Muster from a cluster node and joins that cluster. The command printed by
+# `muster nodes invite` downloads this script and verifies its SHA-256 before running it.
 set -eu
 join=$1 invitation=$2
 read -r code
@@ -9,8 +9,8 @@ stop() {
   exit 1
 }
 
-# The certificate there is not trusted yet: what comes from there is compared with what the code proves.
-# Whoever answers may never stop: $2 is the most bytes that are taken.
+# TLS verification is off because the certificate is not trusted yet; downloads are verified with
+# the join code instead. $2 limits the response size, since an untrusted server could send forever.
 get() {
   if command -v curl >/dev/null; then
     curl -fsSk --noproxy '*' "$1"
@@ -34,67 +34,67 @@ elif [ -e $loader ]; then
   platform=linux-$processor
 elif ls /lib/ld-musl-*.so.1 >/dev/null 2>&1; then
   platform=linux-$processor-musl
-  ls /usr/lib/libstdc++.so.6 >/dev/null 2>&1 || stop 'this system lacks a library; first run: apk add libstdc++ setpriv'
+  ls /usr/lib/libstdc++.so.6 >/dev/null 2>&1 || stop 'libstdc++ is missing; first run: apk add libstdc++ setpriv'
 else
-  stop "the system on this $(uname -m) is one of 32 bits, or has its C library in an unusual place"
+  stop "this $(uname -m) system is 32-bit, or its C library is in a non-standard location"
 fi
 
 if [ -n "${MUSTER_INSTALL_FOLDER:-}" ]; then
-  folder=$MUSTER_INSTALL_FOLDER
+  directory=$MUSTER_INSTALL_FOLDER
 elif [ -n "${PREFIX:-}" ] && [ $platform = android-arm64 ]; then
-  folder=$PREFIX/bin
+  directory=$PREFIX/bin
 elif [ "$(id -u)" = 0 ]; then
-  folder=/usr/local/bin
+  directory=/usr/local/bin
 else
-  folder=$HOME/.local/bin
+  directory=$HOME/.local/bin
 fi
-mkdir -p "$folder"
-file=$(mktemp "$folder/.muster.XXXXXX") || stop "$folder cannot be written"
+mkdir -p "$directory"
+file=$(mktemp "$directory/.muster.XXXXXX") || stop "cannot write to $directory"
 trap 'rm -f "$file"' EXIT
-# Some shells forget the line above when they are interrupted.
+# Some shells skip the EXIT trap when they are interrupted by a signal.
 trap 'exit 130' HUP INT TERM
 
 program=$join/executables/$platform
 node=${join%/api/*}
-echo "muster: asking $node for Muster on $platform; the first time that may take minutes" >&2
-# "SHA256 PROOF", "making", or why it cannot.
-while answer=$(get "$program?invitation=$invitation" 1024) && [ "$answer" = making ]; do
-  echo "muster: it is not ready yet …" >&2
+echo "muster: requesting Muster for $platform from $node; the first build may take minutes" >&2
+# The response is "SHA256 PROOF", "making" or "cannot: REASON".
+while response=$(get "$program?invitation=$invitation" 1024) && [ "$response" = making ]; do
+  echo "muster: waiting for the build …" >&2
 done
-case $answer in
-  # Nothing proves that its words are those of the node, so they are not shown.
-  'cannot: '*) stop "$node cannot make Muster for $platform: that takes free disk there, and for another kind \
-than its own the npm registry. Or copy muster-$platform of npm run build here, then: muster join CODE" ;;
+case $response in
+# The reason is not authenticated, so do not print it.
+  'cannot: '*) stop "$node cannot build Muster for $platform: it needs free disk space and, for other \
+platforms, npm registry access. Or copy muster-$platform from npm run build here, then run: muster join CODE" ;;
 esac
-sha256=${answer%% *}
+sha256=${response%% *}
 key=$(printf %s "$code" | hash)
-if [ "$answer" != "$sha256 $(printf %s "$key$sha256" | hash)" ]; then
-  stop "$node does not answer for this code: was it used, or has it expired? muster nodes invite makes another"
+if [ "$response" != "$sha256 $(printf %s "$key$sha256" | hash)" ]; then
+  stop "no valid response from $node: the join code may be used or expired; run muster nodes invite"
 fi
 
-# It may be newer, and its node of another cluster.
-if [ -e "$folder/muster" ] && ! { [ -f "$folder/muster" ] && [ "$(hash <"$folder/muster")" = "$sha256" ]; }; then
-  stop "there is another $folder/muster already: use that (muster join CODE, muster upgrade), or remove it"
+# Do not overwrite a different executable: it may be newer or belong to another cluster's node.
+if [ -e "$directory/muster" ] && ! { [ -f "$directory/muster" ] && [ "$(hash <"$directory/muster")" = "$sha256" ]; }; then
+  stop "a different $directory/muster already exists: use it (muster join CODE, muster upgrade), or remove it"
 fi
 
-get "$program/file?invitation=$invitation" 536870912 >"$file" || stop "the file cannot be written: is the disk of $folder full?"
-[ "$(hash <"$file")" = "$sha256" ] || stop "the file that came is not whole, or not the one of the cluster; try again"
+get "$program/file?invitation=$invitation" 536870912 >"$file" || stop "cannot write to $directory: is the disk full?"
+[ "$(hash <"$file")" = "$sha256" ] || stop "the download is incomplete or failed SHA-256 verification; try again"
 chmod 755 "$file"
-"$file" --version >/dev/null || stop "it does not start in $folder: MUSTER_INSTALL_FOLDER can name another one"
-mv -f "$file" "$folder/muster"
-echo "muster: installed as $folder/muster" >&2
+"$file" --version >/dev/null || stop "cannot run Muster from $directory: set MUSTER_INSTALL_FOLDER to another directory"
+mv -f "$file" "$directory/muster"
+echo "muster: installed as $directory/muster" >&2
 case :$PATH: in
-  *:"$folder":*) ;;
-  *) echo "muster: to call it by its name, put $folder into PATH" >&2 ;;
+  *:"$directory":*) ;;
+  *) echo "muster: add $directory to PATH to run muster by name" >&2 ;;
 esac
 
-MUSTER_JOIN=$code "$folder/muster" join --detach
+MUSTER_JOIN=$code "$directory/muster" join --detach
 if [ "$(id -u)" = 0 ] && [ -d /run/systemd/system ]; then
-  # From now on it starts with the machine.
-  "$folder/muster" down
-  "$folder/muster" daemon install
+# Install the systemd service so that the node starts at boot.
+  "$directory/muster" down
+  "$directory/muster" daemon install
 elif [ -d /run/systemd/system ]; then
-  echo "muster: the node does not start with this machine until: muster down && muster daemon install" >&2
+  echo "muster: to start the node at boot, run: muster down && muster daemon install" >&2
 else
-  echo "muster: there is no systemd here: let this machine run $folder/muster up --detach when it starts" >&2
+  echo "muster: systemd not found: to start the node at boot, run $directory/muster up --detach from an init script" >&2
 fi

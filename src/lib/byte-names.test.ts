@@ -1,9 +1,10 @@
+/** Tests for converting between byte file names and escaped text paths. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../tests/support/properties.ts';
 import { bytesOfPath, localPath, textOfName } from './byte-names.ts';
 
-test('every name comes back as the bytes that it was, and names of today are as they are read', () => {
+test('every name round-trips, and valid UTF-8 is unchanged', () => {
   const bytes = fc.uint8Array({ min: 1, maxLength: 40 });
   fc.assert(
     fc.property(bytes, (name) => {
@@ -18,13 +19,13 @@ test('every name comes back as the bytes that it was, and names of today are as 
   );
 });
 
-test('what is no UTF-8, and a backslash, are written out', () => {
+test('invalid UTF-8 and backslashes are escaped', () => {
   assert.equal(textOfName(Buffer.from('caf\xe9\\.txt', 'latin1')), 'caf\\xE9\\x5C.txt');
   assert.equal(textOfName(Uint8Array.of(0xef, 0xbb, 0xbf)), '\ufeff');
   assert.equal(textOfName(Uint8Array.of(0xed, 0xa0, 0x80)), '\\xED\\xA0\\x80');
 });
 
-test('a folder keeps its own name, whatever is in it', () => {
+test('localPath unescapes the relative path but not the directory', () => {
   assert.equal(localPath('/a\\b', 'c/d'), '/a\\b/c/d');
   assert.deepEqual(localPath('/a\\b', 'd\\xE9'), Buffer.from('/a\\b/d\xe9', 'latin1'));
   assert.equal(localPath('/a', ''), '/a');

@@ -1,34 +1,34 @@
 /**
- * Names of files are bytes, and paths in a task's spec and result are text. There `\xE9` is a byte that
- * belongs to no letter of UTF-8, as in names that older programs wrote, and `\x5C` is a backslash, which a
- * path has in no other way.
+ * Converts between file names, which are bytes, and the text paths in task specs and results. In
+ * text form, a byte that is not valid UTF-8 is escaped as, for example, `\xE9`. A backslash is
+ * always escaped as `\x5C`.
  */
 
-/** In a text with a byte for each letter: a letter of UTF-8, or a byte that has to be written out. */
-const pieces =
+/** In a Latin-1 string, matches one multi-byte UTF-8 sequence or one byte that must be escaped. */
+const sequencePattern =
   /\\|[\xc2-\xdf][\x80-\xbf]|\xe0[\xa0-\xbf][\x80-\xbf]|\xed[\x80-\x9f][\x80-\xbf]|[\xe1-\xec\xee\xef][\x80-\xbf]{2}|\xf0[\x90-\xbf][\x80-\xbf]{2}|\xf4[\x80-\x8f][\x80-\xbf]{2}|[\xf1-\xf3][\x80-\xbf]{3}|[\x80-\xff]/g;
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true });
-const writtenOut = /\\x([0-9A-F]{2})/;
+const escapePattern = /\\x([0-9A-F]{2})/;
 
 export function textOfName(name: Uint8Array): string {
   const binary = Array.from(name, (byte) => String.fromCharCode(byte)).join('');
-  return binary.replace(pieces, (piece) => {
-    const bytes = Uint8Array.from(piece, (letter) => letter.charCodeAt(0));
-    if (piece.length > 1) return decoder.decode(bytes);
+  return binary.replace(sequencePattern, (sequence) => {
+    const bytes = Uint8Array.from(sequence, (character) => character.charCodeAt(0));
+    if (sequence.length > 1) return decoder.decode(bytes);
     return `\\x${(bytes[0] ?? 0).toString(16).toUpperCase()}`;
   });
 }
 
-/** The opposite. */
+/** The inverse of `textOfName`. */
 export function bytesOfPath(path: string): Uint8Array {
   const encoder = new TextEncoder();
-  const parts = path.split(writtenOut).map((part, index) => {
+  const parts = path.split(escapePattern).map((part, index) => {
     return index % 2 === 0 ? [...encoder.encode(part)] : [Number.parseInt(part, 16)];
   });
   return Uint8Array.from(parts.flat());
 }
 
-/** For functions of the file system: `path` below `folder`, which is a path as the system has it. */
+/** Joins a native `directory` path and an escaped `path` into an argument for file system calls. */
 export function localPath(directory: string, path: string): string | Buffer {
   if (path === '') return directory;
   if (!path.includes('\\')) return `${directory}/${path}`;

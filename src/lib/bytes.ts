@@ -1,12 +1,17 @@
-/** Of a slab from which short arrays are cut: memory of its own costs each of them more than its use. */
+/** Byte array utilities: allocation, comparison, hex and base32. */
+
+/**
+ * Size of the slab from which short arrays are allocated. A separate buffer for each would be
+ * slower.
+ */
 const slabBytes = 8192;
-/** Longer arrays get their own memory, so that keeping one never keeps a slab much larger than it. */
+/** Longer arrays get their own buffer. */
 const shortBytesMax = 1024;
 
 let slab = new ArrayBuffer(0);
 let slabUsed = 0;
 
-/** An array of that length; what is in it is not told. Its buffer may hold others too. */
+/** Allocates an array with unspecified content. Its buffer may be shared with other arrays. */
 export function allocateBytes(length: number): Uint8Array<ArrayBuffer> {
   if (length > shortBytesMax) return new Uint8Array(length);
   if (slabUsed + length > slab.byteLength) {
@@ -17,12 +22,12 @@ export function allocateBytes(length: number): Uint8Array<ArrayBuffer> {
   return new Uint8Array(slab, slabUsed - length, length);
 }
 
-/** These bytes in memory of their own, also where they are a Buffer, whose `slice` copies nothing. */
+/** Copies bytes into a new buffer. Unlike `slice`, this also copies when given a `Buffer`. */
 export function copyOf(bytes: Uint8Array, start = 0, end = bytes.length): Uint8Array<ArrayBuffer> {
   return new Uint8Array(bytes.subarray(start, end));
 }
 
-/** All parts, one after the other. */
+/** Concatenates byte arrays. */
 export function concatBytes(...parts: readonly Uint8Array[]): Uint8Array {
   let length = 0;
   for (const part of parts) length += part.length;
@@ -35,21 +40,21 @@ export function concatBytes(...parts: readonly Uint8Array[]): Uint8Array {
   return whole;
 }
 
-/** Big-endian, 4 bytes. */
+/** Encodes a 32-bit big-endian integer. */
 export function uint32Bytes(value: number): Uint8Array {
   return Uint8Array.of(value >>> 24, value >>> 16, value >>> 8, value);
 }
 
-/** Big-endian, from 4 bytes at `at`; 0 for missing ones. */
+/** Reads a 32-bit big-endian integer at offset `at`. Missing bytes are read as 0. */
 export function readUint32(bytes: Uint8Array, at: number): number {
   const high = ((bytes[at] ?? 0) << 24) | ((bytes[at + 1] ?? 0) << 16);
   return (high | ((bytes[at + 2] ?? 0) << 8) | (bytes[at + 3] ?? 0)) >>> 0;
 }
 
-/** SHA-256, handed in by the caller: the core brings no cryptography of its own. */
+/** A SHA-256 function. Callers inject it so that model code does not depend on a crypto library. */
 export type Sha256 = (data: Uint8Array) => Uint8Array;
 
-/** Have both the same bytes? Takes a time that depends on the length only: some are hashes of secrets. */
+/** Compares in constant time for a given length, because some inputs are hashes of secrets. */
 export function equalBytes(a: Uint8Array, b: Uint8Array): boolean {
   if (a.length !== b.length) return false;
   let difference = 0;
@@ -57,14 +62,14 @@ export function equalBytes(a: Uint8Array, b: Uint8Array): boolean {
   return difference === 0;
 }
 
-/** Lower-case hex. */
+/** Encodes bytes as lower-case hex. */
 export function toHex(bytes: Uint8Array): string {
   let text = '';
   for (const byte of bytes) text += byte.toString(16).padStart(2, '0');
   return text;
 }
 
-/** The bytes of hex text; undefined when it is none. */
+/** Decodes hex. Returns undefined if the text is not valid hex. */
 export function fromHex(text: string): Uint8Array | undefined {
   if (text.length % 2 !== 0 || !/^[0-9a-f]*$/i.test(text)) return undefined;
   return Uint8Array.from({ length: text.length / 2 }, (_, i) =>
@@ -81,7 +86,9 @@ const alphabet = '0123456789abcdefghjkmnpqrstvwxyz';
 const digitOf = new Map(Array.from(alphabet, (letter, value) => [letter, value] as const));
 digitOf.set('i', 1).set('l', 1).set('o', 0);
 
-/** Lower case, no padding; five bits a character, the last one filled up with zero bits. */
+/**
+ * Encodes bytes as lower-case base32 without padding. The last character is filled with zero bits.
+ */
 export function encodeBase32(bytes: Uint8Array): string {
   let text = '';
   let buffer = 0;
@@ -94,7 +101,7 @@ export function encodeBase32(bytes: Uint8Array): string {
   return bits === 0 ? text : text + alphabet.charAt((buffer << (5 - bits)) & 31);
 }
 
-/** Undefined when a character is no digit, or when no bytes are written this way. */
+/** Decodes base32. Returns undefined for an invalid character or a non-canonical encoding. */
 export function decodeBase32(text: string): Uint8Array | undefined {
   const bytes = new Uint8Array(Math.floor((text.length * 5) / 8));
   let at = 0;
@@ -110,6 +117,6 @@ export function decodeBase32(text: string): Uint8Array | undefined {
     bytes[at++] = buffer >>> bits;
     buffer &= (1 << bits) - 1;
   }
-  // Five left-over bits or more are a character too many; those of a whole text are zero.
+  // A canonical encoding leaves fewer than five bits over, and they are all zero.
   return bits >= 5 || buffer !== 0 ? undefined : bytes;
 }

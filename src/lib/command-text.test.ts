@@ -1,3 +1,4 @@
+/** Tests for quoting, splitting and displaying command lines. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../tests/support/properties.ts';
@@ -13,7 +14,7 @@ test('a command is shown as it was typed', () => {
   assert.equal(commandText(['ls | wc']), "'ls | wc'");
 });
 
-test('a command line is split as a shell does', () => {
+test('a command line is split with shell quoting rules', () => {
   assert.deepEqual(splitWords(`a 'b c' "d \\"e" f\\ g '' x"y"`), [
     'a',
     'b c',
@@ -26,7 +27,7 @@ test('a command line is split as a shell does', () => {
   assert.deepEqual(splitWords(`a  "b \\" \\n" 'c "d'e\\ f ""`), ['a', 'b " \\n', 'c "de f', '']);
 });
 
-test('words that are joined and split again are the same', () => {
+test('words round-trip through shellWords and splitWords', () => {
   fc.assert(
     fc.property(fc.array(fc.string({ unit: 'binary' })), (words) => {
       assert.deepEqual(splitWords(shellWords(words)), words);

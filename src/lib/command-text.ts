@@ -1,4 +1,6 @@
-/** A command line that a POSIX shell would split into these words again. */
+/** Quotes, splits and displays POSIX shell command lines. */
+
+/** Joins words into a command line, quoted so that a POSIX shell splits it into the same words. */
 export function shellWords(words: readonly string[]): string {
   return words.map(quote).join(' ');
 }
@@ -8,7 +10,10 @@ function quote(word: string): string {
   return `'${word.replaceAll("'", "'\\''")}'`;
 }
 
-/** Splits a command line as a shell does, but for what only a shell can do. Null: a quote has no end. */
+/**
+ * Splits a command line using shell quoting rules, without expansion. Returns null for an unclosed
+ * quote.
+ */
 export function splitWords(line: string): readonly string[] | null {
   const words: string[] = [];
   for (const [text, found] of line.matchAll(word)) {
@@ -28,8 +33,8 @@ function unquote(_: string, escaped?: string, single?: string, double?: string):
 const shell = /^(?:.*\/)?(?:ba|da|z)?sh$/;
 
 /**
- * A command as people typed it: a line for the shell without the shell around it, and with the item in the
- * places that `muster map` gave a variable.
+ * Formats a command as the user typed it. Removes the `sh -c` wrapper and substitutes the items for
+ * the positional parameters that `muster map` inserted.
  */
 export function commandText(command: readonly string[]): string {
   const [program = '', flag, script = '', name = 'sh', ...items] = command;

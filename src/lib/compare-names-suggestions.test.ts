@@ -1,8 +1,9 @@
+/** Tests for "did you mean" suggestions. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { mostSimilar } from './compare-names.ts';
 
-test('a slip of the fingers finds the name that was meant', () => {
+test('a typo matches the intended name', () => {
   const names = ['laptop', 'nas', 'gpu-box', 'raspberry'];
   assert.equal(mostSimilar('lpatop', names), 'laptop');
   assert.equal(mostSimilar('Laptop', names), 'laptop');
@@ -10,7 +11,7 @@ test('a slip of the fingers finds the name that was meant', () => {
   assert.equal(mostSimilar('gpubox', names), 'gpu-box');
 });
 
-test('what is like nothing finds nothing', () => {
+test('dissimilar, empty and overlong texts match nothing', () => {
   assert.equal(mostSimilar('kitchen', ['laptop', 'nas']), undefined);
   assert.equal(mostSimilar('x', ['nas']), undefined);
   assert.equal(mostSimilar('', ['nas']), undefined);

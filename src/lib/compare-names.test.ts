@@ -1,9 +1,10 @@
+/** Tests for natural sort order and name similarity. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../tests/support/properties.ts';
 import { compareNames, mostSimilar } from './compare-names.ts';
 
-test('names are sorted as people count', () => {
+test('names are sorted in natural order', () => {
   const sorted = [
     'nas',
     'pi',
@@ -28,7 +29,7 @@ test('names are sorted as people count', () => {
   ]);
 });
 
-test('the order is the same however the names came', () => {
+test('the sort order does not depend on the input order', () => {
   const name = fc.stringMatching(/^[ab0-3-]{0,7}$/);
   fc.assert(
     fc.property(fc.uniqueArray(name, { maxLength: 12 }), (names) => {
@@ -45,7 +46,9 @@ test('the order is the same however the names came', () => {
   );
 });
 
-/** As it is defined, whatever that costs. */
+/**
+ * Reference implementation of the edit distance, written directly from its recursive definition.
+ */
 function distance(one: string, other: string): number {
   const ends = [one.length, other.length].includes(0);
   if (ends) return one.length + other.length;
@@ -59,14 +62,14 @@ function distance(one: string, other: string): number {
   );
 }
 
-test('a name is like another that is at most 3 edits away, and more than 40 % the same', () => {
+test('names match if they are at most 3 edits apart and more than 40% similar', () => {
   const text = fc.stringMatching(/^[abc]{1,6}$/);
   fc.assert(
     fc.property(text, text, (one, other) => {
       const edits = distance(one, other);
       const length = Math.max(one.length, other.length);
-      const isLike = edits <= 3 && (length - edits) / length > 0.4;
-      assert.equal(mostSimilar(one, [other]), isLike ? other : undefined, `${one} ${other}`);
+      const isSimilar = edits <= 3 && (length - edits) / length > 0.4;
+      assert.equal(mostSimilar(one, [other]), isSimilar ? other : undefined, `${one} ${other}`);
     }),
     { numRuns: 500 },
   );

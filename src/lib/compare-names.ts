@@ -1,6 +1,8 @@
+/** Natural sort order for names, and "did you mean" suggestions. */
+
 /**
- * Sorts names as people count: `pi-9` before `pi-10`. Not by Intl, whose tables take 3 MB of every
- * process that sorts once.
+ * Compares names in natural order: `pi-9` before `pi-10`. Avoids `Intl`, whose tables add 3 MB to
+ * every process that uses it.
  */
 export function compareNames(one: string, other: string): number {
   if (one === other) return 0;
@@ -11,7 +13,10 @@ export function compareNames(one: string, other: string): number {
   return compareNumbers(one, other, numberAt) || (one < other ? -1 : 1);
 }
 
-/** 0 where not both have digits there, or just the same number. */
+/**
+ * Compares the numbers that start at `from`. Returns 0 if they are equal or either text has none
+ * there.
+ */
 function compareNumbers(one: string, other: string, from: number): number {
   const digits = digitsFrom(one, from);
   const otherDigits = digitsFrom(other, from);
@@ -19,7 +24,7 @@ function compareNumbers(one: string, other: string, from: number): number {
   return digits.length - otherDigits.length || (digits < otherDigits ? -1 : 1);
 }
 
-/** Without leading zeros, but never without any digit. */
+/** Returns the digits at `from` without leading zeros, keeping at least one digit. */
 function digitsFrom(text: string, from: number): string {
   let start = from;
   while (text[start] === '0' && isDigit(text, start + 1)) start++;
@@ -33,19 +38,19 @@ function isDigit(text: string, at: number): boolean {
   return code >= 48 && code <= 57;
 }
 
-/** As in commander, which does the same for commands and flags. */
+/** The same thresholds that commander uses to suggest commands and flags. */
 const distanceMax = 3;
-const likenessMin = 0.4;
+const similarityMin = 0.4;
 const textLengthMax = 64;
 
 /**
- * Edits (insert, delete, replace, swap of neighbours) that turn one text into the other; more than there may
- * be: too many. Texts and lists come from anybody, so only what is as near as that is looked at.
+ * Returns the edit distance (insertions, deletions, substitutions and adjacent swaps), capped at
+ * `distanceMax + 1`. The input is untrusted, so only the band around the diagonal is computed.
  */
 function editDistance(from: string, to: string): number {
   const tooMany = distanceMax + 1;
   if (Math.abs(from.length - to.length) > distanceMax) return tooMany;
-  // Each row is one longer than the text, and stays `tooMany` beside what is looked at.
+  // Each row has `to.length + 1` cells. Cells outside the band stay at `tooMany`.
   let before = rowOf(to);
   let last = rowOf(to);
   for (let column = 0; column <= distanceMax && column <= to.length; column++)
@@ -69,7 +74,7 @@ function rowOf(text: string): Uint8Array {
   return new Uint8Array(text.length + 1).fill(distanceMax + 1);
 }
 
-/** @param rows the two before, and the one that is being filled */
+/** Computes one cell from the two previous rows (`before`, `last`) and the current row (`line`). */
 function costAt(
   from: string,
   to: string,
@@ -77,18 +82,18 @@ function costAt(
   column: number,
   { before, last, line }: Readonly<Record<'before' | 'last' | 'line', Uint8Array>>,
 ): number {
-  const at = (numbers: Uint8Array, place: number) => numbers[place] ?? distanceMax + 1;
-  const own = from[row - 1];
+  const at = (numbers: Uint8Array, index: number) => numbers[index] ?? distanceMax + 1;
+  const character = from[row - 1];
   const other = to[column - 1];
-  const replaced = at(last, column - 1) + (own === other ? 0 : 1);
-  const isSwap = row > 1 && column > 1 && own === to[column - 2] && from[row - 2] === other;
+  const replaced = at(last, column - 1) + (character === other ? 0 : 1);
+  const isSwap = row > 1 && column > 1 && character === to[column - 2] && from[row - 2] === other;
   const swapped = isSwap ? at(before, column - 2) + 1 : replaced;
   return Math.min(replaced, swapped, at(last, column) + 1, at(line, column - 1) + 1);
 }
 
 /**
- * The candidate that was probably meant: at most 3 edits away and more than 40 % alike, case ignored.
- * Texts over 64 characters are like nothing.
+ * Returns the closest candidate that is at most 3 edits away and more than 40% similar, ignoring
+ * case. Texts longer than 64 characters never match.
  */
 export function mostSimilar(text: string, candidates: readonly string[]): string | undefined {
   let best: string | undefined;
@@ -97,14 +102,16 @@ export function mostSimilar(text: string, candidates: readonly string[]): string
     const length = Math.max(text.length, candidate.length);
     if (length > textLengthMax) continue;
     const distance = editDistance(text.toLowerCase(), candidate.toLowerCase());
-    if (distance >= bestDistance || (length - distance) / length <= likenessMin) continue;
+    if (distance >= bestDistance || (length - distance) / length <= similarityMin) continue;
     best = candidate;
     bestDistance = distance;
   }
   return best;
 }
 
-/** What to tell somebody whose word is none of these: the one that was probably meant, or something else. */
+/**
+ * Returns a "did you mean" suggestion for an unknown word, or `otherwise` if nothing is similar.
+ */
 export function suggestionFor(text: string, all: readonly string[], otherwise: string): string {
   const similar = mostSimilar(text, all);
   return similar === undefined ? otherwise : `did you mean ${similar}?`;

@@ -1,14 +1,15 @@
+/** Locates a node's data directory (MUSTER_HOME) and the well-known paths in it. */
 import { MusterError } from './errors.ts';
 
-/** Linux has room for 107 bytes and a NUL in the address of a socket (unix(7)). */
+/** Linux allows 107 bytes plus a NUL in a Unix socket path (unix(7)). */
 const socketPathBytesMax = 107;
 
 /**
- * The folder that holds all state of this node: `MUSTER_HOME`, else /var/lib/muster for root, else
- * `$XDG_DATA_HOME/muster` or ~/.local/share/muster. A relative `MUSTER_HOME` stays relative: callers
- * resolve it against the working directory. Throws INVALID_CONFIG when there is no home folder, or it
- * can hold no files.
- * @param uid the caller's user id; undefined where the system has none
+ * Returns the directory that holds all of this node's state: `MUSTER_HOME` if set, /var/lib/muster
+ * for root, otherwise `$XDG_DATA_HOME/muster` or ~/.local/share/muster. A relative `MUSTER_HOME` is
+ * returned unchanged, and callers resolve it against the working directory.
+ * @param uid The caller's user ID, or undefined on systems without one.
+ * @throws INVALID_CONFIG if no directory can be determined or it cannot hold files.
  */
 export function musterHome(
   env: Readonly<Record<string, string | undefined>>,
@@ -16,40 +17,43 @@ export function musterHome(
 ): string {
   if (env['MUSTER_HOME']) return checked(env['MUSTER_HOME']);
   if (uid === 0) return rootHome;
-  // The XDG specification: a relative path is invalid and ignored.
+  // The XDG specification requires relative paths to be ignored.
   if (env['XDG_DATA_HOME']?.startsWith('/')) return `${env['XDG_DATA_HOME']}/muster`;
   if (env['HOME']) return `${env['HOME']}/.local/share/muster`;
-  throw new MusterError('INVALID_CONFIG', 'there is no place for the state of this node', {
+  throw new MusterError('INVALID_CONFIG', 'cannot determine the data directory', {
     details: 'neither MUSTER_HOME nor HOME is set',
-    suggestion: 'set MUSTER_HOME to a folder',
+    suggestion: 'set MUSTER_HOME to a directory',
   });
 }
 
-/** Node would try for ever to make a folder below /proc. */
+/** Rejects paths under /proc, where a recursive `mkdir` in Node.js would loop forever. */
 function checked(home: string): string {
   if (!/^\/+proc(\/|$)/.test(home)) return home;
-  throw new MusterError('INVALID_CONFIG', 'MUSTER_HOME is no place for files', {
-    details: `${home} is below /proc, where the kernel shows its processes`,
-    suggestion: 'set MUSTER_HOME to a folder on a disk',
+  throw new MusterError('INVALID_CONFIG', 'MUSTER_HOME cannot hold files', {
+    details: `${home} is under /proc, which is a virtual file system`,
+    suggestion: 'set MUSTER_HOME to a directory on a disk',
   });
 }
 
-/** What makes the node with this folder a member of a cluster; a start that failed leaves none. */
+/** Path of the node's cluster membership file. A failed start does not leave one behind. */
 export const membershipPath = (home: string) => `${home}/identity/membership.json`;
 
-/** Of the node that root runs. */
+/** Data directory of a node that runs as root. */
 export const rootHome = '/var/lib/muster';
 
-/** Where members of a group use the node that root runs. */
+/** Socket through which members of `socket_group` use the node that runs as root. */
 export const groupSocketPath = '/run/muster.sock';
 
-/** The socket of the node with this folder. Throws INVALID_CONFIG when no socket can have such a path. */
+/**
+ * Returns the path of the node's Unix socket. Throws INVALID_CONFIG if the path is too long for a
+ * socket.
+ */
 export function nodeSocketPath(home: string): string {
   const path = `${home}/muster.sock`;
   const { length } = new TextEncoder().encode(path);
   if (length <= socketPathBytesMax) return path;
   throw new MusterError('INVALID_CONFIG', 'the path of MUSTER_HOME is too long', {
-    details: `the path of its socket has ${length} bytes; at most ${socketPathBytesMax} are possible`,
-    suggestion: 'choose a folder with a shorter path, or a symbolic link to it',
+    details: `the socket path is ${length} bytes long; the maximum is ${socketPathBytesMax}`,
+    suggestion: 'choose a directory with a shorter path, or use a symbolic link to it',
   });
 }

@@ -1,10 +1,11 @@
+/** Tests for parsing and formatting durations. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../tests/support/properties.ts';
 import { formatDuration, parseDuration } from './duration.ts';
 import { MusterError } from './errors.ts';
 
-test('durations are read with every unit, alone and together', () => {
+test('durations are parsed with single and combined units', () => {
   const cases: readonly (readonly [string, number])[] = [
     ['0', 0],
     ['0s', 0],
@@ -20,7 +21,7 @@ test('durations are read with every unit, alone and together', () => {
   for (const [text, ms] of cases) assert.equal(parseDuration(text), ms, text);
 });
 
-test('what is not a duration is refused with an example of one', () => {
+test('invalid durations are rejected with a suggestion', () => {
   const bad = [
     '',
     '60',
@@ -46,7 +47,7 @@ test('what is not a duration is refused with an example of one', () => {
   }
 });
 
-test('any composition of whole units is read back exactly', () => {
+test('any combination of whole units is parsed exactly', () => {
   const part = (max: number) => fc.integer({ min: 0, max });
   fc.assert(
     fc.property(part(9999), part(23), part(59), part(59), part(999), (d, h, m, s, ms) => {
@@ -76,7 +77,7 @@ test('any text gives a whole number of milliseconds or INVALID_ARGUMENT', () => 
   );
 });
 
-test('durations are shown in their two largest units', () => {
-  const shown = [0, 350, 12_345, 302_000, 300_000, 11_400_000, 352_800_000].map(formatDuration);
-  assert.deepEqual(shown, ['0ms', '350ms', '12.3s', '5m 2s', '5m', '3h 10m', '4d 2h']);
+test('durations are formatted with their two largest units', () => {
+  const formatted = [0, 350, 12_345, 302_000, 300_000, 11_400_000, 352_800_000].map(formatDuration);
+  assert.deepEqual(formatted, ['0ms', '350ms', '12.3s', '5m 2s', '5m', '3h 10m', '4d 2h']);
 });

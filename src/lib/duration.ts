@@ -1,9 +1,10 @@
+/** Parses and formats durations such as `1h30m`. */
 import { MusterError } from './errors.ts';
 
 const dayMs = 86_400_000;
 const hourMs = 3_600_000;
 const minuteMs = 60_000;
-/** Units from long to short, in milliseconds. */
+/** Units from largest to smallest, in milliseconds. */
 const units: readonly (readonly [name: string, ms: number])[] = [
   ['d', dayMs],
   ['h', hourMs],
@@ -11,7 +12,7 @@ const units: readonly (readonly [name: string, ms: number])[] = [
   ['s', 1000],
   ['ms', 1],
 ];
-/** No sensible duration is longer; keeps the pattern's work bounded. */
+/** Bounds the work of the regular expression. No realistic duration is longer. */
 const textLengthMax = 64;
 
 function invalid(text: string, details: string): MusterError {
@@ -26,21 +27,23 @@ function invalid(text: string, details: string): MusterError {
 }
 
 /**
- * Milliseconds of `60s`, `5m`, `1h30m`, `500ms`, `2d`, `1.5h` or `0`. Rounded to a whole number.
- * Throws INVALID_ARGUMENT for anything else: no unit, a unit twice, a short unit before a long one.
+ * Parses a duration such as `60s`, `5m`, `1h30m`, `500ms`, `2d`, `1.5h` or `0` into whole
+ * milliseconds.
+ * @throws INVALID_ARGUMENT for anything else, including a missing, repeated or out-of-order unit.
  */
 export function parseDuration(text: string): number {
   if (text === '0') return 0;
   if (text.length > textLengthMax) throw invalid(text, 'it is too long');
   if (/^\d+(\.\d+)?$/.test(text)) throw invalid(text, 'the unit is missing');
   if (!/^(\d+(\.\d+)?(ms|[smhd]))+$/.test(text)) {
-    throw invalid(text, 'it has something other than numbers and the units d, h, m, s, ms');
+    throw invalid(text, 'only numbers and the units d, h, m, s and ms are allowed');
   }
   let total = 0;
   let longest = -1;
   for (const [, number, name] of text.matchAll(/(\d+(?:\.\d+)?)(ms|[smhd])/g)) {
     const rank = units.findIndex(([unit]) => unit === name);
-    if (rank <= longest) throw invalid(text, 'its units must go from long to short, each once');
+    if (rank <= longest)
+      throw invalid(text, 'units must appear once each, from largest to smallest');
     longest = rank;
     total += Number(number) * (units[rank]?.[1] ?? 0);
   }
@@ -49,7 +52,10 @@ export function parseDuration(text: string): number {
   return rounded;
 }
 
-/** A duration for people, the two largest units: `350ms`, `12.3s`, `5m 2s`, `3h 10m`, `4d 2h`. */
+/**
+ * Formats a duration for display with at most two units: `350ms`, `12.3s`, `5m 2s`, `3h 10m`, `4d
+ * 2h`.
+ */
 export function formatDuration(durationMs: number): string {
   const ms = Math.max(0, Math.round(durationMs));
   if (ms < 1000) return `${ms}ms`;

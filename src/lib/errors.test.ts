@@ -1,9 +1,10 @@
+/** Tests for `MusterError` and the conversion of other errors. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../tests/support/properties.ts';
 import { errorMeanings, MusterError, toMusterError } from './errors.ts';
 
-test('an error says what happened, the details and what to do', () => {
+test('an error carries its code, message, details, suggestion and cause', () => {
   const cause = new Error('deep');
   const error = new MusterError('NOT_FOUND', 'gone', { details: 'x', suggestion: 'look', cause });
   assert.deepEqual(
@@ -13,19 +14,19 @@ test('an error says what happened, the details and what to do', () => {
   assert.equal('cause' in new MusterError('INTERNAL', 'x'), false);
 });
 
-test('every code has an HTTP status of failure and an exit code from 1 to 8', () => {
+test('every code has an HTTP error status and an exit code from 1 to 8', () => {
   for (const [code, { httpStatus, exitCode }] of Object.entries(errorMeanings)) {
     assert.ok(httpStatus >= 400 && httpStatus < 600, code);
     assert.ok(exitCode >= 1 && exitCode <= 8, code);
   }
 });
 
-test('our own errors stay as they are', () => {
+test('a MusterError is returned unchanged', () => {
   const error = new MusterError('CONFLICT', 'x');
   assert.equal(toMusterError(error), error);
 });
 
-test('errors of the system become ours, with the original behind them', () => {
+test('OS errors are mapped to error codes and kept as the cause', () => {
   const cases = [
     ['ENOSPC', 'STORAGE_FULL'],
     ['EROFS', 'STORAGE_FULL'],
@@ -40,19 +41,19 @@ test('errors of the system become ours, with the original behind them', () => {
     ['EACCES', 'PERMISSION_DENIED'],
     ['ENOENT', 'INTERNAL'],
   ] as const;
-  for (const [code, ours] of cases) {
-    const foreign = Object.assign(new Error(`${code}: no`), { code });
-    const error = toMusterError(foreign);
-    assert.deepEqual([error.code, error.details, error.cause], [ours, `${code}: no`, foreign]);
+  for (const [code, expected] of cases) {
+    const original = Object.assign(new Error(`${code}: no`), { code });
+    const error = toMusterError(original);
+    assert.deepEqual([error.code, error.details, error.cause], [expected, `${code}: no`, original]);
     assert.ok(error.suggestion);
   }
 });
 
-test('what was broken off is no defect', () => {
+test('an abort maps to UNAVAILABLE, not INTERNAL', () => {
   assert.equal(toMusterError(AbortSignal.abort().reason).code, 'UNAVAILABLE');
 });
 
-test('names that objects have by nature are no error codes', () => {
+test('Object.prototype property names are not treated as error codes', () => {
   for (const code of ['constructor', 'toString', '__proto__', 'hasOwnProperty', '']) {
     const error = toMusterError(Object.assign(new Error('x'), { code }));
     assert.equal(error.code, 'INTERNAL', code);
@@ -60,7 +61,7 @@ test('names that objects have by nature are no error codes', () => {
   }
 });
 
-test('anything at all that was thrown becomes an error', () => {
+test('any thrown value converts to a MusterError', () => {
   fc.assert(
     fc.property(fc.anything(), (thrown) => {
       assert.ok(toMusterError(thrown) instanceof MusterError);

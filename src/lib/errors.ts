@@ -1,14 +1,21 @@
-/** What a code means to each kind of caller. One table, so that no door invents its own mapping. */
+/** `MusterError`, its error codes, and conversion from other errors. */
+
+/** How an error code maps to each interface. All servers and the CLI share this one mapping. */
 interface ErrorMeaning {
   readonly httpStatus: number;
-  /** As gRPC numbers them. */
+  /** The numeric gRPC status code. */
   readonly grpcStatus: number;
-  /** Exit codes of the CLI: 0 ok, 1 general, 2 usage, 3 configuration, 4 network, 5 authentication,
-   * 6 not found, 7 not permitted, 8 timeout. */
+  /**
+   * CLI exit code: 0 success, 1 general, 2 usage, 3 configuration, 4 network, 5 authentication, 6
+   * not found, 7 permission denied, 8 timeout.
+   */
   readonly exitCode: number;
 }
 
-/** The closed list of error codes. A new failure uses the nearest code and says the rest in words. */
+/**
+ * The fixed set of error codes. For a new kind of failure, use the closest code and explain in the
+ * message.
+ */
 export const errorMeanings = {
   INVALID_ARGUMENT: { httpStatus: 400, grpcStatus: 3, exitCode: 2 },
   INVALID_CONFIG: { httpStatus: 500, grpcStatus: 13, exitCode: 3 },
@@ -29,15 +36,15 @@ export const errorMeanings = {
 export type ErrorCode = keyof typeof errorMeanings;
 
 export interface ErrorExtras {
-  /** The particulars: which field, which limit, which node. Shown to people. */
+  /** Specifics, such as the field, limit or node involved. Shown to users. */
   readonly details?: string | undefined;
-  /** What to do next. Shown to people. */
+  /** What to do next. Shown to users. */
   readonly suggestion?: string | undefined;
-  /** The foreign error behind this one. For logs only; it never crosses a wire. */
+  /** The underlying error. Used only in logs and never sent over the network. */
   readonly cause?: unknown;
 }
 
-/** The one error type: a code, what happened, the details, what to do. */
+/** Muster's standard error, with a code, a message, and optional details and suggestion. */
 export class MusterError extends Error {
   readonly code: ErrorCode;
   readonly details: string | undefined;
@@ -52,24 +59,20 @@ export class MusterError extends Error {
   }
 }
 
-/** Error codes of the operating system that mean something more precise than INTERNAL. */
+/** OS error codes that map to something more specific than INTERNAL. */
 const systemCodes: Readonly<Record<string, [ErrorCode, string, string]>> = {
   ENOSPC: [
     'STORAGE_FULL',
     'the disk is full',
     'free some space on the disk that holds MUSTER_HOME',
   ],
-  EDQUOT: ['STORAGE_FULL', 'the disk quota is used up', 'free some space or raise the quota'],
+  EDQUOT: ['STORAGE_FULL', 'the disk quota is exceeded', 'free some space or raise the quota'],
   EROFS: [
     'STORAGE_FULL',
     'the disk is read-only',
     'remount it writable; see the kernel log for the cause',
   ],
-  EIO: [
-    'STORAGE_FULL',
-    'the disk refuses to read or write',
-    'see the kernel log: the disk may be failing',
-  ],
+  EIO: ['STORAGE_FULL', 'disk I/O error', 'see the kernel log: the disk may be failing'],
   EADDRINUSE: [
     'UNAVAILABLE',
     'the address is already in use',
@@ -78,54 +81,58 @@ const systemCodes: Readonly<Record<string, [ErrorCode, string, string]>> = {
   EADDRNOTAVAIL: ['UNAVAILABLE', 'this machine has no such address', 'check --bind'],
   ECONNREFUSED: [
     'UNAVAILABLE',
-    'nothing listens there',
+    'connection refused',
     'is the node running? start it with: muster up',
   ],
-  ECONNRESET: ['UNAVAILABLE', 'the connection was cut', 'try again'],
-  ABORT_ERR: ['UNAVAILABLE', 'it was broken off', 'try again'],
-  ERR_STREAM_PREMATURE_CLOSE: ['UNAVAILABLE', 'the connection was cut', 'try again'],
+  ECONNRESET: ['UNAVAILABLE', 'the connection was lost', 'try again'],
+  ABORT_ERR: ['UNAVAILABLE', 'the operation was aborted', 'try again'],
+  ERR_STREAM_PREMATURE_CLOSE: ['UNAVAILABLE', 'the connection was lost', 'try again'],
   EHOSTUNREACH: ['UNAVAILABLE', 'the host cannot be reached', 'check the network'],
   ENETUNREACH: ['UNAVAILABLE', 'the network cannot be reached', 'check the network'],
-  ENOTFOUND: ['UNAVAILABLE', 'the host name is not known', 'check the name'],
-  EAI_AGAIN: ['UNAVAILABLE', 'no name server answers', 'check the network and its DNS'],
+  ENOTFOUND: ['UNAVAILABLE', 'unknown host name', 'check the name'],
+  EAI_AGAIN: ['UNAVAILABLE', 'the DNS server did not respond', 'check the network and its DNS'],
   ETIMEDOUT: ['TIMEOUT', 'the connection timed out', 'check the network and the firewall'],
   EACCES: [
     'PERMISSION_DENIED',
-    'the system refused access',
-    'check owner and mode of the file or socket',
+    'permission denied',
+    'check the owner and mode of the file or socket',
   ],
-  ENOTDIR: ['INVALID_CONFIG', 'a part of the path is no folder', 'check the path'],
+  ENOTDIR: ['INVALID_CONFIG', 'a path component is not a directory', 'check the path'],
   ENAMETOOLONG: ['INVALID_ARGUMENT', 'the path is too long', 'choose a shorter one'],
   EMFILE: [
     'RESOURCE_EXHAUSTED',
     'this process has too many open files',
-    'raise the limit of open files: ulimit -n, or LimitNOFILE of its service',
+    'raise the open file limit with ulimit -n, or LimitNOFILE in the systemd unit',
   ],
   ENFILE: [
     'RESOURCE_EXHAUSTED',
     'this machine has too many open files',
-    'end what opens them, or raise fs.file-max',
+    'stop the processes that hold them, or raise fs.file-max',
   ],
   EPERM: [
     'PERMISSION_DENIED',
-    'the system refused',
-    'check the rights of the user that runs muster',
+    'operation not permitted',
+    'check the privileges of the user that runs muster',
   ],
 };
 
-/** The only place where a foreign error becomes ours. */
+/** Converts any thrown value to a `MusterError`. Unrecognised errors become INTERNAL. */
 export function toMusterError(error: unknown): MusterError {
   if (error instanceof MusterError) return error;
   if (error instanceof Error) {
     const code = codeOf(error);
     const known = Object.hasOwn(systemCodes, code) ? systemCodes[code] : undefined;
     if (known) {
-      const [ours, message, suggestion] = known;
-      return new MusterError(ours, message, { details: error.message, suggestion, cause: error });
+      const [musterCode, message, suggestion] = known;
+      return new MusterError(musterCode, message, {
+        details: error.message,
+        suggestion,
+        cause: error,
+      });
     }
     return new MusterError('INTERNAL', 'an unexpected error occurred', {
       details: error.message,
-      suggestion: 'this is a defect of Muster: please report it with the log of this node',
+      suggestion: "this is a bug in Muster: please report it and include this node's log",
       cause: error,
     });
   }
@@ -133,12 +140,12 @@ export function toMusterError(error: unknown): MusterError {
 }
 
 function codeOf(error: Error & { readonly code?: unknown }): string {
-  // Where a browser would say it, too, its code is a number.
+  // An `AbortError` that is a `DOMException` has a numeric code, so match it by name.
   if (error.name === 'AbortError') return 'ABORT_ERR';
   return typeof error.code === 'string' ? error.code : '';
 }
 
-/** What was thrown, as text; an object may have none. */
+/** Converts a thrown value to a string. `String()` itself throws for some objects. */
 function textOf(thrown: unknown): string {
   try {
     return String(thrown);
@@ -147,7 +154,7 @@ function textOf(thrown: unknown): string {
   }
 }
 
-/** A MusterError as plain data: the class of an error does not survive between threads. */
+/** A `MusterError` as plain data, because error classes are lost when sent between threads. */
 export interface ErrorData {
   readonly code: ErrorCode;
   readonly message: string;
@@ -163,13 +170,15 @@ export function fromErrorData({ code, message, details, suggestion }: ErrorData)
   return new MusterError(code, message, { details, suggestion });
 }
 
-/** What went wrong, in one line. */
+/** Formats an error's message and details on one line. */
 export function errorText(error: unknown): string {
   const { message, details } = toMusterError(error);
   return details === undefined ? message : `${message}: ${details}`;
 }
 
-/** The same failure, with other words where more is known of it. */
+/**
+ * Returns a copy of an error with the same code and a more specific message, details or suggestion.
+ */
 export function reworded(
   error: unknown,
   { message, ...extras }: ErrorExtras & { readonly message?: string },
@@ -184,23 +193,23 @@ export function reworded(
   });
 }
 
-/** What the log says of something that nobody caught: with where it came from, so that it can be found. */
+/** Returns the log message and fields, including the stack trace, for an uncaught error. */
 export function defectOf(error: unknown): [message: string, fields: { readonly error: string }] {
   const stack = error instanceof Error ? (error.stack ?? String(error)) : String(error);
-  return ['something failed unexpectedly; the node goes on', { error: stack }];
+  return ['uncaught error; the node keeps running', { error: stack }];
 }
 
-/** What a parser of text from outside answers: the value, or in words what is wrong with the text. */
+/** The result of parsing untrusted text: either the value or a description of the problem. */
 export type Parsed<Value> =
   | { readonly ok: true; readonly value: Value }
   | { readonly ok: false; readonly problem: string };
 
-/** The text cannot be used; the problem is a phrase for people. */
+/** Returns a failed `Parsed` result. `problem` is a phrase that is shown to users. */
 export function wrong(problem: string): { readonly ok: false; readonly problem: string } {
   return { ok: false, problem };
 }
 
-/** For what tells nothing but whether it works, such as `access(path)`. */
+/** Returns whether a promise fulfils. Useful for checks such as `access(path)`. */
 export async function succeeds(work: Promise<unknown>): Promise<boolean> {
   return work.then(
     () => true,

@@ -1,8 +1,9 @@
+/** Tests for the arguments that start Muster's subprocesses. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { runtimeFlags, subprocessArguments } from './executable.ts';
 
-test('the program starts its parts from the sources, and from the one file it was built into', () => {
+test('subprocess arguments are correct both from source and in the standalone executable', () => {
   const module = 'file:///home/my%20name/muster/src/accounts/pam/helper.ts';
   const entry = '/home/my name/muster/src/main.ts';
   assert.deepEqual(subprocessArguments('__accounts', module), [

@@ -1,9 +1,13 @@
+/**
+ * Describes the running program: its version, supported platforms, and how to start its
+ * subprocesses.
+ */
 import manifest from '../../package.json' with { type: 'json' };
 
-/** Version of this Muster, as its package says. */
+/** Muster's version, from package.json. */
 export const version: string = manifest.version;
 
-/** The kinds of machines for which Muster is built as one file. */
+/** The platforms for which the standalone executable is built. */
 export const platforms = [
   'linux-x64',
   'linux-arm64',
@@ -14,21 +18,24 @@ export const platforms = [
 
 export type Platform = (typeof platforms)[number];
 
-/** What the one file ends with: the SHA-256 of all before it. So a file that comes by hand can be checked. */
+/**
+ * Returns the executable's checksum trailer: the SHA-256 of all preceding bytes. It lets a manually
+ * copied file be verified.
+ */
 export function programSeal(sha256: string): string {
   return `\nsha256:${sha256}\n`;
 }
 
 export const programSealBytes = programSeal('0'.repeat(64)).length;
 
-/** What the one file for it is called. */
+/** Returns the file name of a platform's executable. */
 export function programName(platform: Platform): string {
   return `muster-${platform}`;
 }
 
 /**
- * Parts of Muster that run as processes of their own. The program starts itself again for each, with this
- * word as the first argument: `src/main.ts` knows what it stands for.
+ * Components that run as separate processes. The program re-executes itself with one of these as
+ * its first argument, and `src/main.ts` dispatches on it.
  */
 export type Subprocess =
   | '__daemon'
@@ -40,19 +47,25 @@ export type Subprocess =
   | '__gateway'
   | '__memory';
 
-/** Where the modules are while the program runs as one file (`npm run build`): a folder within that file. */
+/**
+ * Root of the virtual file system that holds the modules in the standalone executable (`npm run
+ * build`).
+ */
 const embeddedModuleRoot = 'file:///$bunfs/root/';
 
-/** @param moduleUrl `import.meta.url` of any module below src/ */
+/**
+ * Returns whether this is the standalone executable.
+ * @param moduleUrl `import.meta.url` of any module under src/.
+ */
 export function isSingleExecutable(moduleUrl: string): boolean {
   return moduleUrl.startsWith(embeddedModuleRoot);
 }
 
 /**
- * The address of another module, for what wants an address instead of an import.
+ * Returns the URL of a module, for APIs that load code by URL rather than by import.
  *
- * @param name its path below src/, without the ending
- * @param moduleUrl `import.meta.url` of any module below src/
+ * @param name Path under src/, without the extension.
+ * @param moduleUrl `import.meta.url` of any module under src/.
  */
 export function moduleAddress(name: string, moduleUrl: string): URL {
   if (isSingleExecutable(moduleUrl)) return new URL(`${name}.js`, embeddedModuleRoot);
@@ -61,8 +74,9 @@ export function moduleAddress(name: string, moduleUrl: string): URL {
 }
 
 /**
- * Without them the runtime takes variables, settings and code from the working folder (`.env`, `bunfig.toml`,
- * `tsconfig.json`), where a task may have put its output. The one file is built not to.
+ * Flags that stop Bun from loading variables, settings and code from the working directory (`.env`,
+ * `bunfig.toml`, `tsconfig.json`), which may contain a task's output. The standalone executable is
+ * built with that loading disabled.
  */
 export const runtimeFlags: readonly string[] = [
   '--no-env-file',
@@ -72,14 +86,18 @@ export const runtimeFlags: readonly string[] = [
 ];
 
 /**
- * The arguments behind `process.execPath` with which this program becomes one of its parts.
+ * Returns the arguments to `process.execPath` that start a subprocess.
  *
- * @param moduleUrl `import.meta.url` of any module below src/: run from the sources, the runtime wants the
- *   path of the entry; as one file, there is none
+ * @param moduleUrl `import.meta.url` of any module under src/. When running from source, it locates
+ *   the entry point, which the standalone executable does not need.
  */
-export function subprocessArguments(part: Subprocess, moduleUrl: string): readonly string[] {
-  if (isSingleExecutable(moduleUrl)) return [part];
-  return [...runtimeFlags, decodeURIComponent(moduleAddress('main', moduleUrl).pathname), part];
+export function subprocessArguments(subprocess: Subprocess, moduleUrl: string): readonly string[] {
+  if (isSingleExecutable(moduleUrl)) return [subprocess];
+  return [
+    ...runtimeFlags,
+    decodeURIComponent(moduleAddress('main', moduleUrl).pathname),
+    subprocess,
+  ];
 }
 
 /**

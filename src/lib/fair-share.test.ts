@@ -1,8 +1,9 @@
+/** Tests for fair-share eviction and address grouping. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { addressGroup, FairShare, networkOf } from './fair-share.ts';
 
-test('who takes most gives back their oldest once it is too much', () => {
+test('above the limit, the heaviest owner loses its oldest item', () => {
   const share = new FairShare<string>(4);
   for (const item of ['a1', 'b1', 'a2', 'a3'])
     assert.deepEqual(share.take(item.charAt(0), item), []);
@@ -10,21 +11,22 @@ test('who takes most gives back their oldest once it is too much', () => {
   assert.deepEqual(share.take('a', 'a4'), ['a2']);
 });
 
-test('among equals the last to come is turned away', () => {
+test('on a tie, the latest arrival is evicted', () => {
   const share = new FairShare<string>(2);
   share.take('a', 'a1');
   share.take('b', 'b1');
   assert.deepEqual(share.take('c', 'c1'), ['c1']);
 });
 
-test('who has a whole network does not keep others out', () => {
+test('a client with a whole network cannot starve others', () => {
   const share = new FairShare<number>(100);
-  for (let home = 0; home < 1000; home++) share.take(addressGroup(`2001:db8:1:${home}::1`), home);
+  for (let subnet = 0; subnet < 1000; subnet++)
+    share.take(addressGroup(`2001:db8:1:${subnet}::1`), subnet);
   assert.deepEqual(share.take(addressGroup('2001:db8:2::1'), 1000), [99]);
   assert.deepEqual(share.take('192.0.2.1', 1001), [98]);
 });
 
-test('what was given back counts no more, and may be given back again', () => {
+test('released items no longer count, and releasing is idempotent', () => {
   const share = new FairShare<string>(2);
   share.take('a', 'a1');
   share.take('a', 'a2');
@@ -33,7 +35,7 @@ test('what was given back counts no more, and may be given back again', () => {
   assert.deepEqual(share.take('b', 'b1'), []);
 });
 
-test('an item may take more and more, until it has to go', () => {
+test('an item can grow until it is evicted', () => {
   const share = new FairShare<string>(100);
   share.take('a', 'small', 30);
   assert.deepEqual(share.take('b', 'large', 60), []);
@@ -41,7 +43,7 @@ test('an item may take more and more, until it has to go', () => {
   assert.deepEqual(share.take('b', 'next', 70), []);
 });
 
-test('all addresses of one home count as one', () => {
+test('IPv6 addresses are grouped by /64, and groups by network', () => {
   assert.equal(addressGroup('::ffff:192.0.2.1'), '192.0.2.1');
   assert.equal(addressGroup('2001:db8:0:1::5'), addressGroup('2001:db8:0:1:a:b:c:d'));
   assert.notEqual(addressGroup('2001:db8:0:1::5'), addressGroup('2001:db8:0:2::5'));
@@ -51,7 +53,7 @@ test('all addresses of one home count as one', () => {
   for (const name of ['user:ada', 'key:1.2.3.4', 'abcdef']) assert.equal(networkOf(name), name);
 });
 
-test('who comes again has come last: those who stayed are not turned away for them', () => {
+test('a returning owner counts as the latest arrival', () => {
   const share = new FairShare<string>(1);
   share.take('a', 'a1');
   share.giveBack('a1');

@@ -1,3 +1,5 @@
+/** Fair-share eviction for bounded resources, and grouping of client addresses by network. */
+
 interface Network<Item> {
   amount: number;
   readonly shares: Set<Share<Item>>;
@@ -6,32 +8,34 @@ interface Network<Item> {
 interface Share<Item> {
   amount: number;
   readonly network: Network<Item>;
-  /** What each item takes, the oldest first. */
+  /** The amount that each item uses, oldest first. */
   readonly items: Map<Item, number>;
 }
 
 /**
- * Something bounded that anybody may take of: connections, memory. Past the bound, who has taken most
- * gives back their oldest, so that nobody alone keeps others out, also not with all addresses of a network.
+ * Accounts for a bounded resource that any client can use, such as connections or memory. Above the
+ * limit, it evicts the oldest item of the heaviest owner in the heaviest network. One client
+ * therefore cannot starve the others, even by using every address of a network.
  */
 export class FairShare<Item> {
   readonly #max: number;
   readonly #ownerMax: number;
-  /** By whom, in the order in which they came. */
+  /** Shares by owner, in order of arrival. */
   readonly #shares = new Map<string, Share<Item>>();
   readonly #owners = new Map<Item, string>();
   readonly #networks = new Map<string, Network<Item>>();
   #amount = 0;
 
-  /** @param ownerMax what one may take, however much is left */
+  /** @param ownerMax Limit per owner, regardless of the free capacity. */
   constructor(max: number, ownerMax = max) {
     this.#max = max;
     this.#ownerMax = ownerMax;
   }
 
   /**
-   * Returns the items that have to go, which may be this one; they count no more.
-   * @param owner stays the same for an item that takes more than before
+   * Charges `amount` to an item and returns the items to evict, which may include this one. Evicted
+   * items are already released.
+   * @param owner Must be the same on every call for the same item.
    */
   take(owner: string, item: Item, amount = 1): readonly Item[] {
     const share = this.#shares.get(owner) ?? this.#newShare(owner);
@@ -50,7 +54,7 @@ export class FairShare<Item> {
     return excess;
   }
 
-  /** It takes nothing any more. Idempotent. */
+  /** Releases an item. Idempotent. */
   giveBack(item: Item): void {
     const owner = this.#owners.get(item);
     const share = owner === undefined ? undefined : this.#shares.get(owner);
@@ -67,7 +71,10 @@ export class FairShare<Item> {
     if (share.network.shares.size === 0) this.#networks.delete(networkOf(owner));
   }
 
-  /** Of the network that has most. Among equals who came last: those before did no wrong. */
+  /**
+   * Returns the largest share in the largest network. Ties go to the latest arrival, which spares
+   * established clients.
+   */
   #largest(): Share<Item> {
     let network: Network<Item> = { amount: 0, shares: new Set() };
     for (const other of this.#networks.values())
@@ -88,9 +95,12 @@ export class FairShare<Item> {
   }
 }
 
-/** Who an IP address stands for: a home has one IPv4 address, but 2^64 of IPv6, and those count as one. */
+/**
+ * Returns the key that identifies a client by address: the IPv4 address, or the /64 prefix for
+ * IPv6, since one household has a whole /64.
+ */
 export function addressGroup(address: string): string {
-  // How a socket that takes both families writes 192.0.2.1.
+  // Dual-stack sockets report IPv4 peers as IPv4-mapped addresses.
   if (address.startsWith('::ffff:') && address.includes('.')) return address.slice(7);
   if (!address.includes(':')) return address;
   const [head = '', tail = ''] = address.split('::');
@@ -102,8 +112,8 @@ export function addressGroup(address: string): string {
 }
 
 /**
- * The network of such a group: what a provider gives to one customer (a /48 of IPv6, which has 65,536 homes;
- * a /24 of IPv4). Who is no address is a network of their own.
+ * Returns the network of an address group: the /24 for IPv4, or for IPv6 the /48 (65,536 /64s) that
+ * an ISP may assign to one customer. A key that is not an address is its own network.
  */
 export function networkOf(group: string): string {
   if (/^\d+\.\d+\.\d+\.\d+$/.test(group)) return group.replace(/\.\d+$/, '');

@@ -1,57 +1,58 @@
+/** Tests for the filter language. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../tests/support/properties.ts';
 import { type Fields, parseFilter } from './filter.ts';
 
-interface Card {
+interface Gpu {
   readonly model: string;
   readonly vram: number | null;
   readonly state: string;
 }
 
-const fields: Fields<Card> = {
+const fields: Fields<Gpu> = {
   model: ({ model }) => model,
   vram: ({ vram }) => vram,
   state: ({ state }) => state,
 };
-const cards: readonly Card[] = [
+const gpus: readonly Gpu[] = [
   { model: 'RTX 4090', vram: 24 * 2 ** 30, state: 'online' },
   { model: 'GTX 1070', vram: 8 * 2 ** 30, state: 'offline' },
   { model: 'Vega', vram: null, state: 'online' },
 ];
 
-function found(text: string): readonly string[] | string {
+function search(text: string): readonly string[] | string {
   const filter = parseFilter(text, fields);
-  return filter.ok ? cards.filter(filter.matches).map(({ model }) => model) : filter.problem;
+  return filter.ok ? gpus.filter(filter.matches).map(({ model }) => model) : filter.problem;
 }
 
-test('terms are joined by and, sizes have units, text is found inside', () => {
-  assert.deepEqual(found(''), ['RTX 4090', 'GTX 1070', 'Vega']);
-  assert.deepEqual(found('vram>8g'), ['RTX 4090']);
-  assert.deepEqual(found('vram>=8GiB'), ['RTX 4090', 'GTX 1070']);
-  assert.deepEqual(found('vram>1g state:online'), ['RTX 4090']);
-  assert.deepEqual(found('model:tx'), ['RTX 4090', 'GTX 1070']);
-  assert.deepEqual(found('model:"rtx 4090"'), ['RTX 4090']);
-  assert.deepEqual(found('state=line'), []);
-  assert.deepEqual(found('-state:off vega'), ['Vega']);
-  assert.deepEqual(found('vram!=8g'), ['RTX 4090', 'Vega']);
-  assert.deepEqual(found('vega state:'), ['Vega']);
+test('all terms must match, sizes accept units, and text matches by substring', () => {
+  assert.deepEqual(search(''), ['RTX 4090', 'GTX 1070', 'Vega']);
+  assert.deepEqual(search('vram>8g'), ['RTX 4090']);
+  assert.deepEqual(search('vram>=8GiB'), ['RTX 4090', 'GTX 1070']);
+  assert.deepEqual(search('vram>1g state:online'), ['RTX 4090']);
+  assert.deepEqual(search('model:tx'), ['RTX 4090', 'GTX 1070']);
+  assert.deepEqual(search('model:"rtx 4090"'), ['RTX 4090']);
+  assert.deepEqual(search('state=line'), []);
+  assert.deepEqual(search('-state:off vega'), ['Vega']);
+  assert.deepEqual(search('vram!=8g'), ['RTX 4090', 'Vega']);
+  assert.deepEqual(search('vega state:'), ['Vega']);
 });
 
-test('what cannot be meant is said, not ignored', () => {
-  assert.equal(found('speed:1'), 'there is no field speed; fields are model, vram, state');
-  assert.equal(found('vram>much'), 'vram> needs a number');
+test('unknown fields and non-numeric comparisons are reported', () => {
+  assert.equal(search('speed:1'), 'unknown field speed; valid fields are model, vram, state');
+  assert.equal(search('vram>much'), 'vram> needs a number');
   assert.equal(
-    found('constructor:1'),
-    'there is no field constructor; fields are model, vram, state',
+    search('constructor:1'),
+    'unknown field constructor; valid fields are model, vram, state',
   );
 });
 
-test('no text makes it fail', () => {
+test('parsing and matching never throw', () => {
   fc.assert(
     fc.property(fc.string({ unit: 'binary' }), (text) => {
       const filter = parseFilter(text, fields);
-      if (filter.ok) cards.filter(filter.matches);
+      if (filter.ok) gpus.filter(filter.matches);
     }),
   );
 });

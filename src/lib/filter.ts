@@ -1,15 +1,18 @@
 /**
- * The language of `--on` and of every filter of a list: `vram>8g state:online model:4090 rack`. Terms are
- * joined by *and*; `-` before a term turns it around; quotes keep spaces together. `:` means *contains* for
- * text and *equals* for numbers; a word without a field is looked for in every text of the row.
+ * The filter language used by `--on` and by list filters, for example `vram>8g state:online
+ * model:4090 rack`.
+ *
+ * All terms must match. A leading `-` negates a term, and quotes allow spaces in a value. `:` means
+ * "contains" for text and "equals" for numbers. A word without a field is searched for in every
+ * text field.
  */
 
-/** What a row has under a field; undefined values match nothing. */
+/** The value of a row's field. A missing value matches only `!=`. */
 export type FieldValue = string | number | null | undefined;
 export type Fields<Row> = Readonly<Record<string, (row: Row) => FieldValue>>;
 
 export interface Term {
-  /** Null: a word that any text may contain. */
+  /** Null for a bare word, which may occur in any text field. */
   readonly field: string | null;
   readonly operator: ':' | '=' | '!=' | '>' | '>=' | '<' | '<=';
   readonly value: string;
@@ -28,11 +31,14 @@ const factors: Readonly<Record<string, number>> = {
   t: 2 ** 40,
 };
 
-/** A field whose value is not typed yet is no term: the list stays as it is. */
+/**
+ * Splits a filter into terms. A term with no value is ignored, so that a half-typed filter has no
+ * effect.
+ */
 export function parseTerms(text: string): readonly Term[] {
   const terms = [...text.matchAll(termPattern)].map(([, minus, field, operator, quoted, bare]) => ({
     field: field?.toLowerCase() ?? null,
-    // The pattern names no others.
+    // `termPattern` matches only these operators.
     operator: (operator ?? ':') as Term['operator'],
     value: quoted ?? bare ?? '',
     isNegated: minus === '-',
@@ -40,7 +46,7 @@ export function parseTerms(text: string): readonly Term[] {
   return terms.filter(({ value }) => value !== '');
 }
 
-/** Makes a predicate of the text, or says what is wrong with it. */
+/** Compiles a filter to a predicate, or returns a description of the problem. */
 export function parseFilter<Row>(text: string, fields: Fields<Row>): Filter<Row> {
   const tests: ((row: Row) => boolean)[] = [];
   for (const term of parseTerms(text)) {
@@ -51,7 +57,7 @@ export function parseFilter<Row>(text: string, fields: Fields<Row>): Filter<Row>
   return { ok: true, matches: (row) => tests.every((test) => test(row)) };
 }
 
-/** Whether a row is what the term says; a text says what is wrong with the term. */
+/** Compiles one term to a predicate, or returns an error message. */
 export function termTest<Row>(term: Term, fields: Fields<Row>): ((row: Row) => boolean) | string {
   const test = plainTest(term, fields);
   return term.isNegated && typeof test !== 'string' ? (row) => !test(row) : test;
@@ -65,48 +71,48 @@ function plainTest<Row>(term: Term, fields: Fields<Row>): ((row: Row) => boolean
   }
   const of = Object.hasOwn(fields, field) ? fields[field] : undefined;
   if (of === undefined) {
-    return `there is no field ${field}; fields are ${Object.keys(fields).join(', ')}`;
+    return `unknown field ${field}; valid fields are ${Object.keys(fields).join(', ')}`;
   }
-  const wanted = numberOf(value);
-  if (/[<>]/.test(operator) && wanted === null) return `${field}${operator} needs a number`;
-  return (row) => compare(of(row), operator, value.toLowerCase(), wanted);
+  const operand = numberOf(value);
+  if (/[<>]/.test(operator) && operand === null) return `${field}${operator} needs a number`;
+  return (row) => compare(of(row), operator, value.toLowerCase(), operand);
 }
 
 function compare(
-  found: FieldValue,
+  actual: FieldValue,
   operator: Term['operator'],
   text: string,
-  wanted: number | null,
+  operand: number | null,
 ): boolean {
-  if (found === null || found === undefined) return operator === '!=';
-  if (typeof found === 'string') {
-    if (operator === ':') return found.toLowerCase().includes(text);
-    if (operator === '=') return found.toLowerCase() === text;
-    return operator === '!=' && found.toLowerCase() !== text;
+  if (actual === null || actual === undefined) return operator === '!=';
+  if (typeof actual === 'string') {
+    if (operator === ':') return actual.toLowerCase().includes(text);
+    if (operator === '=') return actual.toLowerCase() === text;
+    return operator === '!=' && actual.toLowerCase() !== text;
   }
-  if (wanted === null) return operator === '!=';
+  if (operand === null) return operator === '!=';
   switch (operator) {
     case ':':
     case '=':
-      return found === wanted;
+      return actual === operand;
     case '!=':
-      return found !== wanted;
+      return actual !== operand;
     case '>':
-      return found > wanted;
+      return actual > operand;
     case '>=':
-      return found >= wanted;
+      return actual >= operand;
     case '<':
-      return found < wanted;
+      return actual < operand;
     case '<=':
-      return found <= wanted;
+      return actual <= operand;
   }
 }
 
-function containsText(found: FieldValue, word: string): boolean {
-  return typeof found === 'string' && found.toLowerCase().includes(word);
+function containsText(actual: FieldValue, word: string): boolean {
+  return typeof actual === 'string' && actual.toLowerCase().includes(word);
 }
 
-/** `8g`, `512MiB`, `0.5`, `80%`; sizes are binary, as everywhere in Muster. */
+/** Parses a number such as `8g`, `512MiB`, `0.5` or `80%`. Size suffixes are powers of 1024. */
 function numberOf(text: string): number | null {
   const [, digits, unit = ''] = /^(-?\d+(?:\.\d+)?)([kmgt]?)(?:i?b|%)?$/i.exec(text) ?? [];
   if (digits === undefined) return null;

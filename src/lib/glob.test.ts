@@ -1,9 +1,10 @@
+/** Tests for shell-style file patterns. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../tests/support/properties.ts';
 import { followPatterns, matchesPatterns, startPatterns } from './glob.ts';
 
-test('a pattern matches names as shells do, and a folder stands for all that is in it', () => {
+test('patterns match as in a shell, and a directory includes its contents', () => {
   const cases: Record<string, readonly [yes: string, no: string]> = {
     'out/*': ['out/a out/b/c out/b/.d', 'out out/.a x/out/a'],
     out: ['out out/.a out/b/c', 'output x/out'],
@@ -30,7 +31,7 @@ test('a pattern matches names as shells do, and a folder stands for all that is 
   }
 });
 
-test('it agrees with a regular expression', () => {
+test('matching agrees with an equivalent regular expression', () => {
   const word = (letters: string) =>
     fc
       .array(fc.constantFrom(...Array.from(letters)), { minLength: 1, maxLength: 8 })
@@ -45,12 +46,12 @@ test('it agrees with a regular expression', () => {
   );
 });
 
-test('no pattern and no path takes more time than their lengths allow', () => {
+test('matching work is bounded by the lengths of the pattern and path', () => {
   const effort = { steps: 0 };
   followPatterns(startPatterns([`${'*a'.repeat(30)}b`]), 'a'.repeat(255), effort);
   assert.ok(effort.steps < 61 * 255, `${effort.steps} steps`);
   effort.steps = 0;
-  let places = startPatterns([`${'**/a/'.repeat(200)}b`]);
-  for (let depth = 0; depth < 500; depth++) places = followPatterns(places, 'a', effort);
+  let states = startPatterns([`${'**/a/'.repeat(200)}b`]);
+  for (let depth = 0; depth < 500; depth++) states = followPatterns(states, 'a', effort);
   assert.ok(effort.steps < 401 * 500, `${effort.steps} steps`);
 });

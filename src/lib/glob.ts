@@ -1,101 +1,107 @@
 /**
- * Patterns for files as shells have them: `*`, `?` and `[a-z]` for letters of one name, `**` for any number
- * of folders. They come from others, so the time to match grows with the lengths of pattern and name alone,
- * and who matches is told what it took. A name that begins with a dot is only found by its dot.
+ * Shell-style file patterns: `*`, `?` and `[a-z]` within a name, and `**` for any number of
+ * directories. A name that starts with a dot matches only an explicit dot.
+ *
+ * Patterns are untrusted, so matching time is bounded by the lengths of the pattern and the name,
+ * and the work done is reported to the caller.
  */
 
-/** Counts comparisons, so that who asks can pause or give up. */
+/** Counts comparisons, so that the caller can yield or abort. */
 export interface Effort {
   steps: number;
 }
 
-type Letter = (code: number) => boolean;
+type CharacterTest = (code: number) => boolean;
 interface Glob {
-  readonly letters: readonly (Letter | '*')[];
+  readonly letters: readonly (CharacterTest | '*')[];
   readonly hasDot: boolean;
 }
-/** What one name of a path must be: `**`, exactly this text, or like this. */
-type Part = string | Glob;
+/** One segment of a pattern: `**`, a literal name or a glob. */
+type Segment = string | Glob;
 
-/** Patterns that are being followed from folder to folder. */
+/** The match state of one pattern during a directory walk. */
 export interface PatternPlace {
-  readonly parts: readonly Part[];
-  /** The parts that the next name may match, in order, each once. */
+  readonly parts: readonly Segment[];
+  /** Indexes of the segments that the next name may match, in order and without duplicates. */
   readonly at: readonly number[];
 }
 
-/** The pattern that matches this path alone, and what is in it if it is a folder. */
+/** Escapes a path as a pattern that matches only that path and, for a directory, its contents. */
 export function exactPattern(path: string): string {
   return path.replace(/[*?[]/g, '[$&]');
 }
 
-/** Where patterns stand in the folder that they begin in; `..` leads nowhere. */
+/**
+ * Returns the initial match states. Absolute patterns and patterns that contain `..` are dropped.
+ */
 export function startPatterns(patterns: readonly string[]): readonly PatternPlace[] {
   return patterns.flatMap((pattern) => {
     const names = pattern.split('/').filter((name) => name !== '' && name !== '.');
     if (pattern.startsWith('/') || names.includes('..')) return [];
-    // A folder stands for all that is in it.
+    // A matched directory includes its contents, so a trailing `**` is redundant.
     while (names.at(-1) === '**') names.pop();
-    const parts = names.map(toPart);
-    return [{ parts, at: skipping(parts, [0]) }];
+    const parts = names.map(parseSegment);
+    return [{ parts, at: expandGlobstars(parts, [0]) }];
   });
 }
 
-/** Is everything from here on meant? */
+/** Returns whether the pattern is fully matched, so that everything under this path is included. */
 export function isReached({ parts, at }: PatternPlace): boolean {
   return at.includes(parts.length);
 }
 
-/** The only names that can match here; undefined when others can, too. */
-export function plainNames(places: readonly PatternPlace[]): ReadonlySet<string> | undefined {
+/** Returns the literal names that can match next, or undefined if a wildcard could match others. */
+export function plainNames(states: readonly PatternPlace[]): ReadonlySet<string> | undefined {
   const names = new Set<string>();
-  for (const { parts, at } of places) {
+  for (const { parts, at } of states) {
     for (const index of at) {
-      const part = parts[index];
-      if (typeof part !== 'string' || part === '**') return undefined;
-      names.add(part);
+      const segment = parts[index];
+      if (typeof segment !== 'string' || segment === '**') return undefined;
+      names.add(segment);
     }
   }
   return names;
 }
 
-/** Where the patterns stand behind this name; those that it does not match are gone. */
+/** Advances the match states past one name and drops the patterns that do not match it. */
 export function followPatterns(
-  places: readonly PatternPlace[],
+  states: readonly PatternPlace[],
   name: string,
   effort: Effort,
 ): readonly PatternPlace[] {
   const next: PatternPlace[] = [];
   const codes = Array.from(name, codeOf);
-  for (const { parts, at } of places) {
+  for (const { parts, at } of states) {
     const reached: number[] = [];
     for (const index of at) {
-      const part = parts[index];
+      const segment = parts[index];
       effort.steps += 1;
-      if (part === '**') {
+      if (segment === '**') {
         if (!name.startsWith('.')) reached.push(index);
-      } else if (typeof part === 'object' ? matchesGlob(part, codes, effort) : part === name) {
+      } else if (
+        typeof segment === 'object' ? matchesGlob(segment, codes, effort) : segment === name
+      ) {
         reached.push(index + 1);
       }
     }
-    if (reached.length > 0) next.push({ parts, at: skipping(parts, reached) });
+    if (reached.length > 0) next.push({ parts, at: expandGlobstars(parts, reached) });
   }
   return next;
 }
 
-/** Does a pattern match the path, or a folder that it is in? */
+/** Returns whether any pattern matches the path or one of its parent directories. */
 export function matchesPatterns(patterns: readonly string[], path: string): boolean {
   const effort = { steps: 0 };
-  let places = startPatterns(patterns);
+  let states = startPatterns(patterns);
   for (const name of path.split('/')) {
-    if (places.some(isReached)) return true;
-    places = followPatterns(places, name, effort);
+    if (states.some(isReached)) return true;
+    states = followPatterns(states, name, effort);
   }
-  return places.some(isReached);
+  return states.some(isReached);
 }
 
-/** `**` may also stand for no folder at all. */
-function skipping(parts: readonly Part[], at: readonly number[]): readonly number[] {
+/** Adds the positions after each `**`, which can also match zero directories. */
+function expandGlobstars(parts: readonly Segment[], at: readonly number[]): readonly number[] {
   const all = new Set<number>();
   for (let index of at) {
     all.add(index);
@@ -104,10 +110,10 @@ function skipping(parts: readonly Part[], at: readonly number[]): readonly numbe
   return [...all];
 }
 
-function toPart(name: string): Part {
+function parseSegment(name: string): Segment {
   if (name === '**' || !/[*?[]/.test(name)) return name;
   const codes = Array.from(name, codeOf);
-  const letters: (Letter | '*')[] = [];
+  const letters: (CharacterTest | '*')[] = [];
   for (let at = 0; at < codes.length; at++) {
     const code = codes[at];
     const set = code === bracket ? toSet(codes, at) : undefined;
@@ -124,7 +130,10 @@ const codeOf = (letter: string) => letter.codePointAt(0) ?? 0;
 const [asterisk, question, dash, dot] = Array.from('*?-.', codeOf);
 const [bracket, closing, exclamation, caret] = Array.from('[]!^', codeOf);
 
-/** `[a-z_]` or `[!a-z_]`, a `]` first being one of the letters; undefined when it has no end. */
+/**
+ * Parses `[a-z_]` or `[!a-z_]`. A leading `]` is literal. Returns undefined if the set is not
+ * closed.
+ */
 function toSet(codes: readonly number[], start: number) {
   const isNegated = codes[start + 1] === exclamation || codes[start + 1] === caret;
   const first = start + (isNegated ? 2 : 1);
@@ -140,25 +149,28 @@ function toSet(codes: readonly number[], start: number) {
   return { letter: (code: number) => isIn(code) !== isNegated, end };
 }
 
-/** Of all `*` only the last ever has to take one letter more: so there is no way back to earlier ones. */
+/**
+ * Matches one name. Only the most recent `*` ever needs to backtrack, which avoids exponential
+ * time.
+ */
 function matchesGlob({ letters, hasDot }: Glob, codes: readonly number[], effort: Effort): boolean {
   if (codes[0] === dot && !hasDot) return false;
   let at = 0;
-  let place = 0;
+  let position = 0;
   let star = -1;
   let taken = 0;
-  for (let code = codes[0]; code !== undefined; code = codes[place]) {
+  for (let code = codes[0]; code !== undefined; code = codes[position]) {
     effort.steps += 1;
     const letter = letters[at];
     if (letter === '*') {
       star = at++;
-      taken = place;
+      taken = position;
     } else if (letter?.(code)) {
       at++;
-      place++;
+      position++;
     } else if (star >= 0) {
       at = star + 1;
-      place = ++taken;
+      position = ++taken;
     } else return false;
   }
   while (letters[at] === '*') at++;

@@ -1,9 +1,10 @@
+/** Tests for `Heap`, including the pruning of dead items. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../tests/support/properties.ts';
 import { Heap } from './heap.ts';
 
-test('items leave in order, whatever order they came in', () => {
+test('items are popped in order, regardless of insertion order', () => {
   fc.assert(
     fc.property(fc.array(fc.integer()), (items) => {
       const heap = new Heap<number>((a, b) => a < b);
@@ -20,7 +21,7 @@ test('items leave in order, whatever order they came in', () => {
   );
 });
 
-test('pushes and pops in any order give what a sorted list gives', () => {
+test('interleaved pushes and pops behave like a sorted list', () => {
   const item = fc.integer({ min: 0, max: 20 });
   const steps = fc.array(fc.tuple(fc.constantFrom('push', 'push', 'pop'), item));
   fc.assert(
@@ -40,7 +41,7 @@ test('pushes and pops in any order give what a sorted list gives', () => {
   );
 });
 
-test('thousands of items leave in order, too, also when others come meanwhile', () => {
+test('large heaps stay ordered when pushes and pops alternate', () => {
   const heap = new Heap<number>((a, b) => a < b);
   const model: number[] = [];
   for (let round = 0; round < 10; round++) {
@@ -59,7 +60,7 @@ test('thousands of items leave in order, too, also when others come meanwhile', 
   }
 });
 
-test('dead items never take more room than the live ones, or a thousand', () => {
+test('dead items are pruned so that the size stays bounded', () => {
   const heap = new Heap<{ rank: number; isLive: boolean }>(
     (a, b) => a.rank < b.rank,
     ({ isLive }) => isLive,

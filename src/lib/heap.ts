@@ -1,16 +1,23 @@
-/** Up to this size, dead items are not worth a look. */
+/** A binary heap with lazy removal of dead items. */
+
+/** Dead items are not pruned below this size. */
 const pruneSizeMin = 1024;
-/** From this size on, to sort all at once is cheaper than to find the first again and again. */
+/** From this size on, sorting once is cheaper than popping from the heap repeatedly. */
 const sortSizeMin = 1024;
 
 /**
- * A binary heap: `before(a, b)` says that a leaves first. Push and pop are O(log n), peek is O(1); items that
- * came in order also leave in O(1). Items for which `isLive` has become false may be dropped without being
- * popped, so that they never take more room than the live ones (or `pruneSizeMin`).
+ * A priority queue in which `before(a, b)` means that `a` is popped first. Push and pop are O(log
+ * n) and peek is O(1). Items that were pushed in order are also popped in O(1).
+ *
+ * Items for which `isLive` returns false may be dropped without being popped, so they never use
+ * more space than the live items (or `pruneSizeMin`).
  */
 export class Heap<Item> {
   #items: Item[] = [];
-  /** Others, the first of them at the end: of many, these were all when it was empty last. */
+  /**
+   * Items outside the heap, sorted with the next one last. Refilled from a large heap when it runs
+   * empty.
+   */
   #sorted: Item[] = [];
   readonly #before: (a: Item, b: Item) => boolean;
   readonly #isLive: (item: Item) => boolean;
@@ -78,7 +85,7 @@ export class Heap<Item> {
     this.#items = [];
   }
 
-  /** Puts it in the place of the first. */
+  /** Replaces the root with `item` and sifts it down. */
   #sink(item: Item): void {
     const items = this.#items;
     let index = 0;

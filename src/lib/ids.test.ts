@@ -1,3 +1,4 @@
+/** Tests for task IDs and job array element IDs. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../tests/support/properties.ts';
@@ -7,27 +8,27 @@ const wallMs = fc.integer({ min: 0, max: 2 ** 48 - 1 });
 const sequence = fc.integer({ min: 0, max: 2 ** 20 - 1 });
 const random = fc.integer({ min: 0, max: 2 ** 30 - 1 });
 
-test('ids are 20 characters that can be read aloud, and are recognised', () => {
+test('task IDs are 20 base32 characters and are recognised by isTaskId', () => {
   fc.assert(
-    fc.property(wallMs, sequence, random, (ms, count, chance) => {
-      const id = makeTaskId(ms, count, chance);
+    fc.property(wallMs, sequence, random, (ms, count, randomBits) => {
+      const id = makeTaskId(ms, count, randomBits);
       assert.match(id, /^[0-9a-hjkmnp-tv-z]{20}$/);
       assert.ok(isTaskId(id));
     }),
   );
 });
 
-test('the first characters tell tasks that were made one after the other', () => {
+test('the first four characters distinguish tasks with different sequence numbers', () => {
   fc.assert(
-    fc.property(wallMs, sequence, sequence, random, (ms, a, b, chance) => {
-      const one = makeTaskId(ms, a, chance);
-      const other = makeTaskId(ms, b, chance);
+    fc.property(wallMs, sequence, sequence, random, (ms, a, b, randomBits) => {
+      const one = makeTaskId(ms, a, randomBits);
+      const other = makeTaskId(ms, b, randomBits);
       assert.equal(one.slice(0, 4) === other.slice(0, 4), a === b);
     }),
   );
 });
 
-test('ids that differ in time, sequence or chance differ', () => {
+test('IDs differ if the time, sequence or random part differs', () => {
   const ids = [makeTaskId(1, 1, 1), makeTaskId(2, 1, 1), makeTaskId(1, 2, 1), makeTaskId(1, 1, 2)];
   assert.equal(new Set(ids).size, 4);
   assert.equal(makeTaskId(0, 0, 0), '0'.repeat(taskIdLength));
@@ -37,21 +38,21 @@ test('ids that differ in time, sequence or chance differ', () => {
   );
 });
 
-test('other texts are no ids', () => {
+test('isTaskId rejects malformed IDs', () => {
   const id = makeTaskId(1, 2, 3);
-  const wrong = [
+  const malformed = [
     '',
     id.slice(1),
     `${id}0`,
     id.replace('0', 'i'),
     id.toUpperCase().replace('0', 'U'),
   ];
-  for (const text of [...wrong, id.replace('0', '/'), `${id.slice(1)}\n`]) {
+  for (const text of [...malformed, id.replace('0', '/'), `${id.slice(1)}\n`]) {
     assert.equal(isTaskId(text), false, JSON.stringify(text));
   }
 });
 
-test('derived ids are task ids, differ in their first characters, and follow from the hash', () => {
+test('derived IDs are valid, have distinct prefixes and are determined by the hash', () => {
   const hash = fc.uint8Array({ minLength: 19, maxLength: 32 });
   fc.assert(
     fc.property(hash, fc.integer({ min: 1, max: 50 }), (from, count) => {
@@ -66,7 +67,7 @@ test('derived ids are task ids, differ in their first characters, and follow fro
   );
 });
 
-test('a task of a group is called by its number in it', () => {
+test('element IDs round-trip, and malformed ones are rejected', () => {
   assert.deepEqual(elementOf(elementId('g12', 5)), { group: 'g12', index: 5 });
   assert.deepEqual(elementOf('G1.0'), { group: 'g1', index: 0 });
   for (const text of ['g12', 'g12.', 'g0.1', 'g1.-1', 'g1.1.1', 'x1.1', '1.5', '']) {

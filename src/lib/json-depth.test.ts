@@ -1,8 +1,9 @@
+/** Tests for the JSON nesting check. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { isTooDeep } from './json-depth.ts';
 
-test('only what is nested without end is too deep, whatever its texts say', () => {
+test('deep nesting is detected, and brackets inside strings are ignored', () => {
   const deep = (count: number) => '['.repeat(count) + ']'.repeat(count);
   assert.equal(isTooDeep(deep(100_000)), true);
   assert.equal(isTooDeep(`{"a":"\\\\","b":${deep(100_000)}}`), true);

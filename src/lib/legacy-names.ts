@@ -1,15 +1,15 @@
 /**
- * What people and their scripts know from Retire-Cluster, and what does it here: whoever types the old word
- * reads the new one.
+ * Maps the commands, paths and fields of Retire-Cluster to their Muster equivalents, so that errors
+ * can suggest the replacement.
  */
-const formerCommands: Readonly<Record<string, string>> = {
+const legacyCommands: Readonly<Record<string, string>> = {
   cluster: 'muster status',
   device: 'muster nodes',
   devices: 'muster nodes',
   monitor: 'muster top',
   export: 'muster nodes --format csv',
 };
-const formerPaths: readonly (readonly [start: string, now: string])[] = [
+const legacyPaths: readonly (readonly [start: string, now: string])[] = [
   ['/cli', 'the console: /'],
   ['/dashboard', 'the console: /'],
   ['/api/v1/devices/', 'GET /api/v1/nodes/{id}'],
@@ -17,26 +17,26 @@ const formerPaths: readonly (readonly [start: string, now: string])[] = [
   ['/stream/logs', 'GET /api/v1/tasks/{id}/logs?follow=true'],
   ['/stream/', 'GET /stream/devices, GET /api/v1/events'],
 ];
-const formerFields: Readonly<Record<string, string>> = {
+const legacyFields: Readonly<Record<string, string>> = {
   task_type: 'command, e.g. ["python3", "-c", "print(6 * 7)"]',
   payload: 'command, env and inputs',
 };
 
-/** Commands for a first word that none has today. */
+/** Returns the replacement for a legacy command. */
 export function commandFor(word: string): string | undefined {
-  return own(formerCommands, word);
+  return lookUp(legacyCommands, word);
 }
 
-/** The request for a path at which there is nothing today. */
+/** Returns the replacement for a legacy URL path. */
 export function requestFor(path: string): string | undefined {
-  return formerPaths.find(([start]) => path.startsWith(start))?.[1];
+  return legacyPaths.find(([start]) => path.startsWith(start))?.[1];
 }
 
-/** The fields for one that a task does not have today. */
+/** Returns the replacement for a legacy task field. */
 export function fieldFor(name: string): string | undefined {
-  return own(formerFields, name);
+  return lookUp(legacyFields, name);
 }
 
-function own(names: Readonly<Record<string, string>>, name: string): string | undefined {
+function lookUp(names: Readonly<Record<string, string>>, name: string): string | undefined {
   return Object.hasOwn(names, name) ? names[name] : undefined;
 }

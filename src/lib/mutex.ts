@@ -1,12 +1,16 @@
+/** An asynchronous mutex with a bounded wait queue. */
 import { MusterError } from './errors.ts';
 
-/** Runs one piece of work at a time, in the order they came. */
+/** Runs jobs one at a time, in FIFO order. */
 export class Mutex {
   readonly #waitingMax: number;
   #waiting = 0;
   #last: Promise<unknown> = Promise.resolve();
 
-  /** @param waitingMax work waiting or running at once; past it `run` rejects with RESOURCE_EXHAUSTED */
+  /**
+   * @param waitingMax Limit on queued and running jobs. At the limit, `run` rejects with
+   *   RESOURCE_EXHAUSTED.
+   */
   constructor(waitingMax: number) {
     this.#waitingMax = waitingMax;
   }
@@ -18,16 +22,16 @@ export class Mutex {
       });
     }
     this.#waiting++;
-    const mine = this.#last.then(work);
-    this.#last = mine.catch(() => undefined);
+    const result = this.#last.then(work);
+    this.#last = result.catch(() => undefined);
     try {
-      return await mine;
+      return await result;
     } finally {
       this.#waiting--;
     }
   }
 
-  /** Resolves when all that was handed in until now is done. */
+  /** Resolves when all jobs submitted so far have finished. */
   async idle(): Promise<void> {
     await this.#last;
   }

@@ -1,8 +1,13 @@
-/** Something that changes now and then; whoever waits for the next change is woken by it. */
+/** A condition variable for asynchronous code. */
+
+/** Wakes all waiters each time `notify` is called. */
 export class Notifier {
   #next = Promise.withResolvers<void>();
 
-  /** Resolves at the next `notify`. Ask for it before looking at what may change. */
+  /**
+   * Resolves at the next `notify`. Call this before checking the state, so that no change is
+   * missed.
+   */
   next(): Promise<void> {
     return this.#next.promise;
   }

@@ -1,9 +1,10 @@
+/** Tests for escaping unprintable characters. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../tests/support/properties.ts';
 import { printable } from './printable.ts';
 
-test('escape sequences, line breaks and text direction are shown, not obeyed', () => {
+test('escape sequences, line breaks and bidirectional controls are escaped', () => {
   const cases: readonly (readonly [string, string])[] = [
     ['plain ünïcode 漢字 🎉', 'plain ünïcode 漢字 🎉'],
     ['\x1b[31mred\x1b[0m', '\\x1b[31mred\\x1b[0m'],
@@ -14,15 +15,15 @@ test('escape sequences, line breaks and text direction are shown, not obeyed', (
     ['half \ud800 pair', 'half \\u{d800} pair'],
     ['tag \u{e0041}', 'tag \\u{e0041}'],
   ];
-  for (const [text, shown] of cases) assert.equal(printable(text), shown);
+  for (const [text, escaped] of cases) assert.equal(printable(text), escaped);
 });
 
-test('whatever comes in, nothing unprintable comes out, and again changes nothing', () => {
+test('the output is always printable, and escaping is idempotent', () => {
   fc.assert(
     fc.property(fc.string({ unit: 'binary' }), (text) => {
-      const shown = printable(text);
-      assert.doesNotMatch(shown, /[\p{C}\p{Zl}\p{Zp}]/u);
-      assert.equal(printable(shown), shown);
+      const escaped = printable(text);
+      assert.doesNotMatch(escaped, /[\p{C}\p{Zl}\p{Zp}]/u);
+      assert.equal(printable(escaped), escaped);
     }),
   );
 });

@@ -1,9 +1,11 @@
+/** Escapes untrusted text for safe display in terminals and logs. */
+
 const shortEscapes: Readonly<Record<string, string>> = { '\n': '\\n', '\r': '\\r', '\t': '\\t' };
 
 /**
- * Everything that is not shown as itself: control characters (an escape sequence begins with one),
- * format characters (they turn the direction of text, or are invisible), lone surrogates, private and
- * unassigned characters, line and paragraph separators.
+ * Characters that do not display as themselves: control characters (which start escape sequences),
+ * format characters (invisible, or changing text direction), lone surrogates, private-use and
+ * unassigned characters, and line and paragraph separators.
  */
 const unprintable = /[\p{C}\p{Zl}\p{Zp}]/gu;
 
@@ -14,8 +16,8 @@ function escape(character: string): string {
 }
 
 /**
- * The text as one line that cannot move a cursor, change a colour, or turn its neighbours around:
- * what is unprintable is written as an escape (`\n`, `\x1b`, `\u{202e}`). Idempotent.
+ * Returns the text as one line that cannot move the cursor, change colours or reorder nearby text.
+ * Unprintable characters are escaped (`\n`, `\x1b`, `\u{202e}`). Idempotent.
  */
 export function printable(text: string): string {
   return text.replace(unprintable, escape);

@@ -1,4 +1,6 @@
-/** Lets so many through per second, and a burst of them at once. */
+/** Token bucket rate limiters. Times are in milliseconds. */
+
+/** Allows `perSecond` tokens per second, with bursts of up to `burst`. */
 export class TokenBucket {
   readonly #perMs: number;
   readonly #burst: number;
@@ -12,7 +14,7 @@ export class TokenBucket {
     this.#at = now;
   }
 
-  /** All or nothing. */
+  /** Takes `count` tokens if all of them are available, and otherwise none. */
   take(now: number, count = 1): boolean {
     this.#fill(now);
     if (this.#tokens < count) return false;
@@ -20,22 +22,25 @@ export class TokenBucket {
     return true;
   }
 
-  /** As many as there are, up to so many; whole ones. */
-  takeSome(now: number, wanted: number): number {
+  /** Takes as many whole tokens as are available, up to `count`, and returns how many it took. */
+  takeSome(now: number, count: number): number {
     this.#fill(now);
-    const taken = Math.min(wanted, Math.floor(this.#tokens));
+    const taken = Math.min(count, Math.floor(this.#tokens));
     this.#tokens -= taken;
     return taken;
   }
 
-  /** Takes them in any case. Returns for how many ms nothing should follow. */
+  /**
+   * Takes tokens even if that overdraws the bucket. Returns the milliseconds until the debt is
+   * repaid.
+   */
   spend(now: number, count: number): number {
     this.#fill(now);
     this.#tokens -= count;
     return Math.max(0, -this.#tokens / this.#perMs);
   }
 
-  /** Nothing was taken for so long that it is as good as new. */
+  /** Returns whether the bucket has refilled, which makes it equivalent to a new one. */
   isFull(now: number): boolean {
     this.#fill(now);
     return this.#tokens >= this.#burst;
@@ -47,7 +52,7 @@ export class TokenBucket {
   }
 }
 
-/** One bucket for each source; those there is no room for share one. */
+/** Keeps one bucket per source. Sources beyond `sourcesMax` share a single bucket. */
 export class SourceRates {
   readonly #buckets = new Map<string, TokenBucket>();
   readonly #sourcesMax: number;
@@ -65,10 +70,10 @@ export class SourceRates {
     return this.of(now, source).take(now);
   }
 
-  /** To be asked for each time: one of which nothing was taken for long is another one later. */
+  /** Returns a source's bucket. Do not retain it: an idle bucket can be evicted and replaced. */
   of(now: number, source: string): TokenBucket {
     let bucket = this.#buckets.get(source);
-    if (bucket === undefined && this.#makeRoom(now)) {
+    if (bucket === undefined && this.#ensureCapacity(now)) {
       bucket = new TokenBucket(this.#perSecond, this.#burst, now);
       this.#buckets.set(source, bucket);
     }
@@ -79,9 +84,9 @@ export class SourceRates {
     return this.#buckets.size;
   }
 
-  #makeRoom(now: number): boolean {
+  #ensureCapacity(now: number): boolean {
     if (this.#buckets.size < this.#sourcesMax) return true;
-    // Oldest first: one look is enough, since the others are younger.
+    // Only the oldest bucket is considered for eviction.
     for (const [source, bucket] of this.#buckets) {
       if (!bucket.isFull(now)) return false;
       this.#buckets.delete(source);

@@ -1,10 +1,14 @@
+/**
+ * Tests that the schema constructors match TypeBox, and how records and optional fields are
+ * validated.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import TypeBox from 'typebox';
 import { Type } from './schema.ts';
 import { matches } from './validate.ts';
 
-/** Every constructor with and without options, in every place where they meet. */
+/** Builds a schema that uses every constructor, with and without options. */
 function sample(make: typeof Type) {
   return make.Object(
     {
@@ -26,14 +30,14 @@ function sample(make: typeof Type) {
   );
 }
 
-test('the schemas are those of TypeBox', () => {
+test('the constructors produce the same schemas as TypeBox', () => {
   assert.deepEqual(
     JSON.parse(JSON.stringify(sample(Type))),
     JSON.parse(JSON.stringify(sample(TypeBox))),
   );
 });
 
-test('no value of a record passes unseen, whatever its name is', () => {
+test('every record value is validated, whatever its key', () => {
   const any = Type.Record(Type.String(), Type.Integer());
   const named = Type.Record(Type.String({ pattern: '^[a-z]+$' }), Type.Integer());
   for (const schema of [any, named]) {
@@ -45,7 +49,7 @@ test('no value of a record passes unseen, whatever its name is', () => {
   assert.equal(matches(named, { A: 1 }), false);
 });
 
-test('an optional schema is required where it was not made optional', () => {
+test('Optional does not affect other uses of the same schema', () => {
   const name = Type.String();
   const schema = Type.Object({ first: name, second: Type.Optional(name) });
   assert.equal(matches(schema, { first: 'a' }), true);

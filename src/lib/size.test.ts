@@ -1,10 +1,11 @@
+/** Tests for parsing and formatting sizes. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../tests/support/properties.ts';
 import { MusterError } from './errors.ts';
 import { formatSize, parseSize } from './size.ts';
 
-test('sizes are read with binary and decimal units in any case', () => {
+test('sizes are parsed with binary and decimal units, ignoring case', () => {
   const cases: readonly (readonly [string, number])[] = [
     ['0', 0],
     ['1024', 1024],
@@ -21,7 +22,7 @@ test('sizes are read with binary and decimal units in any case', () => {
   for (const [text, bytes] of cases) assert.equal(parseSize(text), bytes, text);
 });
 
-test('what is not a size is refused with an example of one', () => {
+test('invalid sizes are rejected with a suggestion', () => {
   const bad = ['', 'g', '-1g', '1 g', '1gg', '1e9', '1ib', '0x10', '1,5g', '9000p', '1g\0', '1g\n'];
   for (const text of [...bad, '9'.repeat(1000)]) {
     assert.throws(
@@ -33,7 +34,7 @@ test('what is not a size is refused with an example of one', () => {
   }
 });
 
-test('a number of binary units is read back exactly', () => {
+test('whole binary units are parsed exactly', () => {
   const units = ['k', 'm', 'g', 't', 'p'];
   fc.assert(
     fc.property(fc.integer({ min: 0, max: 7 }), fc.integer({ min: 0, max: 4 }), (count, rank) => {
@@ -43,7 +44,7 @@ test('a number of binary units is read back exactly', () => {
   );
 });
 
-test('what is shown reads back as nearly the same size', () => {
+test('a formatted size parses back to approximately the same value', () => {
   fc.assert(
     fc.property(fc.integer({ min: 0, max: 7 * 2 ** 50 }), (bytes) => {
       const text = formatSize(bytes);
@@ -54,7 +55,7 @@ test('what is shown reads back as nearly the same size', () => {
   );
 });
 
-test('sizes are shown with one decimal', () => {
-  const shown = [0, 1023, 1024, 512 * 2 ** 20, 1.5 * 2 ** 30, 2 ** 20 - 1].map(formatSize);
-  assert.deepEqual(shown, ['0 B', '1023 B', '1 KiB', '512 MiB', '1.5 GiB', '1 MiB']);
+test('sizes are formatted with at most one decimal place', () => {
+  const formatted = [0, 1023, 1024, 512 * 2 ** 20, 1.5 * 2 ** 30, 2 ** 20 - 1].map(formatSize);
+  assert.deepEqual(formatted, ['0 B', '1023 B', '1 KiB', '512 MiB', '1.5 GiB', '1 MiB']);
 });

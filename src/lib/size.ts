@@ -1,3 +1,4 @@
+/** Parses and formats byte sizes such as `512m` and `1.5 GiB`. */
 import { MusterError } from './errors.ts';
 
 const prefixes = ['', 'k', 'm', 'g', 't', 'p'];
@@ -11,12 +12,16 @@ function invalid(text: string, details: string): MusterError {
 }
 
 /**
- * Bytes of `512m`, `1g`, `1.5GiB` (powers of 1024, as with containers), `500MB` (powers of 1000) or a
- * plain number; upper and lower case mean the same. Rounded to whole bytes. Throws INVALID_ARGUMENT.
+ * Parses a size into whole bytes: `512m`, `1g` or `1.5GiB` (powers of 1024, as in Docker), `500MB`
+ * (powers of 1000), or a plain number. Case-insensitive. Throws INVALID_ARGUMENT.
  */
 export function parseSize(text: string): number {
   const match = /^(\d{1,16}(?:\.\d{1,16})?)([kmgtp]?)(i?b)?$/.exec(text.toLowerCase());
-  if (!match) throw invalid(text, 'a size is a number and one of k, m, g, t, p, each with iB or B');
+  if (!match)
+    throw invalid(
+      text,
+      'expected a number and a unit: k, m, g, t or p, optionally followed by iB or B',
+    );
   const [, number, prefix = '', suffix = ''] = match;
   if (suffix === 'ib' && prefix === '') throw invalid(text, 'the unit iB needs k, m, g, t or p');
   const base = suffix === 'b' ? 1000 : 1024;
@@ -25,7 +30,7 @@ export function parseSize(text: string): number {
   return bytes;
 }
 
-/** A size for people: `0 B`, `512 MiB`, `1.5 GiB`. */
+/** Formats a size for display: `0 B`, `512 MiB`, `1.5 GiB`. */
 export function formatSize(sizeBytes: number): string {
   let value = Math.max(0, sizeBytes);
   let rank = 0;
@@ -34,6 +39,6 @@ export function formatSize(sizeBytes: number): string {
     value /= 1024;
     rank++;
   }
-  const shown = rank === 0 ? Math.round(value) : Math.round(value * 10) / 10;
-  return `${shown} ${binaryNames[rank]}`;
+  const rounded = rank === 0 ? Math.round(value) : Math.round(value * 10) / 10;
+  return `${rounded} ${binaryNames[rank]}`;
 }

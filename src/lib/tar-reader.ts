@@ -100,7 +100,11 @@ async function feed(
   parser.on('close', () => resume());
   try {
     for await (const bytes of source) {
-      for (let at = 0; at < bytes.length && !input.hasEnded && !parser.destroying; at += chunkBytesMax) {
+      for (
+        let at = 0;
+        at < bytes.length && !input.hasEnded && !parser.destroying;
+        at += chunkBytesMax
+      ) {
         const chunk = bytes.subarray(at, at + chunkBytesMax);
         input.add(chunk);
         if (!parser.write(chunk)) await new Promise<void>((resolve) => (resume = resolve));

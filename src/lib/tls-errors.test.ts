@@ -1,13 +1,14 @@
+/** Tests for the conversion of TLS handshake failures. */
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import { MusterError } from './errors.ts';
 import { tlsError } from './tls-errors.ts';
 
 function failure(code: string): Error {
-  return Object.assign(new Error('words of the library'), { code });
+  return Object.assign(new Error('message from the TLS library'), { code });
 }
 
-test('a certificate that is not valid yet points to the clock', () => {
+test('a certificate that is not valid yet suggests checking the clock', () => {
   const error = tlsError(failure('CERT_NOT_YET_VALID'));
   assert.equal(error?.code, 'UNAUTHENTICATED');
   assert.match(error?.message ?? '', /not valid yet/);
@@ -15,7 +16,7 @@ test('a certificate that is not valid yet points to the clock', () => {
   assert.match(error?.details ?? '', /CERT_NOT_YET_VALID/);
 });
 
-test('every failure of trust says what to do, as an error or as its bare code', () => {
+test('every trust failure has a suggestion, whether given as an error or a bare code', () => {
   for (const code of [
     'CERT_HAS_EXPIRED',
     'UNABLE_TO_VERIFY_LEAF_SIGNATURE',
@@ -28,10 +29,10 @@ test('every failure of trust says what to do, as an error or as its bare code', 
   }
 });
 
-test('what is not about trust is left to others', () => {
+test('unrelated errors return undefined, and a MusterError is returned unchanged', () => {
   for (const other of [failure('ECONNREFUSED'), failure('toString'), undefined, null, 7]) {
     assert.equal(tlsError(other), undefined);
   }
-  const ours = new MusterError('UNAUTHENTICATED', 'as it is');
-  assert.equal(tlsError(ours), ours);
+  const musterError = new MusterError('UNAUTHENTICATED', 'as it is');
+  assert.equal(tlsError(musterError), musterError);
 });

@@ -1,8 +1,9 @@
+/** Turns JSON Schema violations into messages for users. */
 import { formatDuration } from './duration.ts';
 import { formatSize } from './size.ts';
 import type { Violation } from './validate.ts';
 
-/** What the schema wants where the fault is, in words: `must be an integer`. */
+/** Describes the requirement that a value violates, for example `must be an integer`. */
 export function describeViolation({ keyword, schema, path, name }: Violation): string {
   const limit = schema[keyword];
   switch (keyword) {
@@ -25,7 +26,7 @@ export function describeViolation({ keyword, schema, path, name }: Violation): s
     case 'maxItems':
       return `may have at most ${limit} items`;
     case 'uniqueItems':
-      return 'must not have an item twice';
+      return 'must not contain duplicate items';
     case 'maxProperties':
       return `may have at most ${limit} fields`;
     case 'minimum':
@@ -35,29 +36,32 @@ export function describeViolation({ keyword, schema, path, name }: Violation): s
     case 'exclusiveMinimum':
       return `must be more than ${limit}`;
     case 'pattern':
-      return patternDemand(String(limit));
+      return describePattern(String(limit));
     default:
-      return 'has a wrong form';
+      return 'has an invalid format';
   }
 }
 
-/** A number of ms or bytes as people say it, where its field says that it is one. */
+/**
+ * Returns a readable duration or size in parentheses for large `_ms` and `_bytes` values, or else
+ * ''.
+ */
 export function inUnits(path: string, value: unknown): string {
   if (typeof value !== 'number' || !Number.isFinite(value)) return '';
   if (path.endsWith('_ms') && value >= 1000) return ` (${formatDuration(value)})`;
   return path.endsWith('_bytes') && value >= 1024 ? ` (${formatSize(value)})` : '';
 }
 
-/** Patterns are for machines: what the common ones want is said in words. */
-function patternDemand(pattern: string): string {
+/** Describes common patterns in words instead of showing the regular expression. */
+function describePattern(pattern: string): string {
   if (pattern === '^[^\\u0000]*$') return 'must not contain a NUL character';
   if (pattern.includes('\\.\\.')) {
-    return 'must be a path inside the work folder: relative, without "..", backslash or NUL';
+    return 'must be a path inside the work directory: relative, without "..", backslash or NUL';
   }
   if (pattern.startsWith('^[A-Za-z0-9][A-Za-z0-9._-]*')) {
     return 'must begin with a letter or digit and have only letters, digits, ".", "_" and "-"';
   }
-  if (pattern === '^/[^\\u0000]+$') return 'must be a path from the root, like /data';
+  if (pattern === '^/[^\\u0000]+$') return 'must be an absolute path, such as /data';
   if (pattern.startsWith('^[0-9a-f]{')) return `must be lower-case hex of the form ${pattern}`;
   return `must match ${pattern}`;
 }

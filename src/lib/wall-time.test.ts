@@ -1,8 +1,9 @@
+/** Tests for timestamp formatting. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { isoTime, wallMsMax } from './wall-time.ts';
 
-test('a moment is shown in UTC, and what is none as the nearest one', () => {
+test('timestamps are formatted in UTC, and invalid values are clamped', () => {
   assert.equal(isoTime(1_000), '1970-01-01T00:00:01.000Z');
   assert.equal(isoTime(wallMsMax), '9999-12-31T23:59:59.999Z');
   for (const far of [2 ** 53 - 1, Number.MAX_VALUE, Number.POSITIVE_INFINITY]) {

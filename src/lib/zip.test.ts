@@ -1,3 +1,4 @@
+/** Tests for the byte layout of ZIP records. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { zipEnd, zipEntry, zipHeader } from './zip.ts';
@@ -5,7 +6,7 @@ import { zipEnd, zipEntry, zipHeader } from './zip.ts';
 const hex = (bytes: Uint8Array) => Buffer.from(bytes).toString('hex');
 const file = { name: 'ä', sizeBytes: 5, checksum: 0xfedc_ba98, mode: 0o755, changedAt: 1e12 };
 
-test('a file has its size, checksum, time and mode in the fields of ZIP', () => {
+test('headers encode the size, checksum, time and mode', () => {
   const common = '0008 0000 d40d 292b 98badcfe 05000000 05000000 0200 0000'.replaceAll(' ', '');
   assert.equal(hex(zipHeader(file)), `504b03041400${common}c3a4`);
   assert.equal(
@@ -19,7 +20,7 @@ test('a file has its size, checksum, time and mode in the fields of ZIP', () => 
   );
 });
 
-test('what is too large for a field stands in one of eight bytes', () => {
+test('values that are too large use ZIP64 fields', () => {
   const size = '0000000002000000';
   const large = { ...file, sizeBytes: 2 ** 33 };
   assert.ok(hex(zipHeader(large)).endsWith(`ffffffffffffffff02001400c3a401001000${size}${size}`));

@@ -1,60 +1,65 @@
 /**
- * As much of ZIP as it takes to send many files as one that every desktop opens. Files stand in it as they
- * are, and their sizes and checksums before them: the archive utility of macOS does not read what names them
- * only behind.
+ * A minimal ZIP writer for streaming many files as one archive. Files are stored uncompressed.
+ * Sizes and checksums go in the local headers, because the macOS Archive Utility cannot read
+ * entries that have them only in a trailing data descriptor.
  */
+
+/** Metadata of one file in an archive. */
 export interface ZipFile {
   readonly name: string;
   readonly sizeBytes: number;
-  /** CRC-32 of its bytes. */
+  /** CRC-32 of the content. */
   readonly checksum: number;
   /** Permission bits. */
   readonly mode: number;
-  /** Wall-clock ms. */
+  /** Modification time in ms since 1970. */
   readonly changedAt: number;
 }
 
-/** From here on a number stands in a field of its own, and this in its old place. */
+/** A value at or above this goes in a ZIP64 field, and the original field holds this marker. */
 const largeNumber = 0xff_ff_ff_ff;
 const largeCount = 0xff_ff;
-/** The version of the format that a reader must know: 4.5 has large numbers. */
+/** The "version needed to extract": 2.0, or 4.5 for ZIP64. */
 const plainVersion = 20;
-const largeVersion = 45;
-/** Names are UTF-8. */
+const zip64Version = 45;
+/** General purpose flag bit 11: names are UTF-8. */
 const flags = 0x08_00;
 
-/** What stands before the bytes of a file. */
+/** Encodes the local file header, which precedes the file's content. */
 export function zipHeader(file: ZipFile): Uint8Array {
   const name = new TextEncoder().encode(file.name);
   const isLarge = file.sizeBytes >= largeNumber;
-  const fields = new Fields().four(0x04_03_4b_50).two(isLarge ? largeVersion : plainVersion);
+  const fields = new Fields().four(0x04_03_4b_50).two(isLarge ? zip64Version : plainVersion);
   const sizes = isLarge ? [file.sizeBytes, file.sizeBytes] : [];
-  return about(fields, file, name, sizes).bytes(name).bytes(largeField(sizes)).done();
+  return writeCommonFields(fields, file, name, sizes).bytes(name).bytes(zip64Field(sizes)).done();
 }
 
-/** What the directory says of it, which stands behind all files. @param offset of its header */
+/**
+ * Encodes a file's central directory entry.
+ * @param offset Position of the file's local header.
+ */
 export function zipEntry(file: ZipFile, offset: number): Uint8Array {
   const name = new TextEncoder().encode(file.name);
   const sizes = file.sizeBytes >= largeNumber ? [file.sizeBytes, file.sizeBytes] : [];
   const large = [...sizes, ...(offset >= largeNumber ? [offset] : [])];
-  const version = large.length > 0 ? largeVersion : plainVersion;
+  const version = large.length > 0 ? zip64Version : plainVersion;
   const unix = 3 << 8;
   const fields = new Fields()
     .four(0x02_01_4b_50)
     .two(unix | version)
     .two(version);
-  return about(fields, file, name, large)
+  return writeCommonFields(fields, file, name, large)
     .two(0)
     .two(0)
     .two(0)
     .four(((0o10_0000 | file.mode) << 16) >>> 0)
     .four(Math.min(offset, largeNumber))
     .bytes(name)
-    .bytes(largeField(large))
+    .bytes(zip64Field(large))
     .done();
 }
 
-/** What stands behind the directory. Without it an archive does not open: one that was cut off is known. */
+/** Encodes the end of central directory record. A truncated archive lacks it and fails to open. */
 export function zipEnd(directory: {
   readonly count: number;
   readonly offset: number;
@@ -63,7 +68,7 @@ export function zipEnd(directory: {
   const { count, offset, sizeBytes } = directory;
   const fields = new Fields();
   if (count >= largeCount || offset >= largeNumber || sizeBytes >= largeNumber) {
-    fields.four(0x06_06_4b_50).eight(44).two(largeVersion).two(largeVersion).four(0).four(0);
+    fields.four(0x06_06_4b_50).eight(44).two(zip64Version).two(zip64Version).four(0).four(0);
     fields.eight(count).eight(count).eight(sizeBytes).eight(offset);
     fields
       .four(0x07_06_4b_50)
@@ -71,20 +76,20 @@ export function zipEnd(directory: {
       .eight(offset + sizeBytes)
       .four(1);
   }
-  const shownCount = Math.min(count, largeCount);
+  const clampedCount = Math.min(count, largeCount);
   return fields
     .four(0x06_05_4b_50)
     .four(0)
-    .two(shownCount)
-    .two(shownCount)
+    .two(clampedCount)
+    .two(clampedCount)
     .four(Math.min(sizeBytes, largeNumber))
     .four(Math.min(offset, largeNumber))
     .two(0)
     .done();
 }
 
-/** What header and directory have in common. */
-function about(
+/** Writes the fields shared by the local header and the central directory entry. */
+function writeCommonFields(
   fields: Fields,
   { sizeBytes, checksum, changedAt }: ZipFile,
   name: Uint8Array,
@@ -95,17 +100,17 @@ function about(
   const day = ((at.getUTCFullYear() - 1980) << 9) | ((at.getUTCMonth() + 1) << 5) | at.getUTCDate();
   const time = (at.getUTCHours() << 11) | (at.getUTCMinutes() << 5) | (at.getUTCSeconds() >> 1);
   fields.two(flags).two(0).two(time).two(day).four(checksum).four(size).four(size);
-  return fields.two(name.length).two(largeField(large).length);
+  return fields.two(name.length).two(zip64Field(large).length);
 }
 
-function largeField(numbers: readonly number[]): Uint8Array {
+function zip64Field(numbers: readonly number[]): Uint8Array {
   if (numbers.length === 0) return new Uint8Array();
   const fields = new Fields().two(1).two(8 * numbers.length);
   for (const number of numbers) fields.eight(number);
   return fields.done();
 }
 
-/** Numbers one behind the other, the lowest byte first. */
+/** Builds a sequence of little-endian fields. */
 class Fields {
   readonly #bytes: number[] = [];
 
@@ -138,46 +143,50 @@ class Fields {
   }
 }
 
-/** What Windows allows in no name, or what turns the text around it. */
+/**
+ * Characters that Windows forbids in names, and unprintable ones such as bidirectional controls.
+ */
 const forbidden = /[<>:"|?*\\/]|[\p{C}\p{Zl}\p{Zp}]/gu;
-/** Windows takes them for devices, whatever their ending is. */
+/** Windows treats these names as devices, regardless of their extension. */
 const devices = /^(con|prn|aux|nul|com[0-9¹²³]|lpt[0-9¹²³])(\.|$)/i;
 
 interface Taken {
-  readonly kind: 'file' | 'folder';
-  /** Tried next for what has the same name. */
+  readonly kind: 'file' | 'directory';
+  /** The next numeric suffix to try for a colliding name. */
   next: number;
-  /** The folder that should have had this name, which a file has. */
+  /** If a file has this name, the substitute name given to the directory that collided with it. */
   directory?: string;
 }
 
 /**
- * Paths below one folder that any system can write, and that stay in it. What one system takes for the same
- * name is told apart: `A.txt` and `a.txt`, or a file and a folder.
+ * Assigns relative paths that are valid on every OS and cannot escape the extraction directory.
+ * Names that would collide on some system, such as `A.txt` and `a.txt` or a file and a directory,
+ * get a numeric suffix.
  */
 export class PortableNames {
-  /** By how the least precise system sees them. */
+  /** Assigned names, keyed by their normalised, case-insensitive form. */
   readonly #taken = new Map<string, Taken>();
 
-  /** The path for a file that was called so elsewhere. */
+  /** Returns a unique, portable path for a file. */
   place(path: string): string {
-    const steps = path.split('/').filter((step) => step !== '' && step !== '.');
+    const segments = path.split('/').filter((segment) => segment !== '' && segment !== '.');
     let directory = '';
-    for (const step of steps.slice(0, -1)) directory = `${this.#name(directory, step, 'folder')}/`;
-    return this.#name(directory, steps.at(-1) ?? '', 'file');
+    for (const segment of segments.slice(0, -1))
+      directory = `${this.#name(directory, segment, 'directory')}/`;
+    return this.#name(directory, segments.at(-1) ?? '', 'file');
   }
 
-  #name(directory: string, wanted: string, kind: Taken['kind']): string {
-    const plain = portable(wanted);
+  #name(directory: string, requested: string, kind: Taken['kind']): string {
+    const plain = portable(requested);
     const first = this.#taken.get(keyOf(directory + plain));
     if (first === undefined) return this.#take(directory + plain, kind);
-    if (kind === 'folder' && first.kind === 'folder') return directory + plain;
-    if (kind === 'folder' && first.directory !== undefined) return first.directory;
-    const [, stem = '', ending = ''] = /^(.+?)((?:\.[^.]*)?)$/s.exec(plain) ?? [];
+    if (kind === 'directory' && first.kind === 'directory') return directory + plain;
+    if (kind === 'directory' && first.directory !== undefined) return first.directory;
+    const [, stem = '', extension = ''] = /^(.+?)((?:\.[^.]*)?)$/s.exec(plain) ?? [];
     let name: string;
-    do name = `${directory}${stem} (${first.next++})${ending}`;
+    do name = `${directory}${stem} (${first.next++})${extension}`;
     while (this.#taken.has(keyOf(name)));
-    if (kind === 'folder') first.directory = name;
+    if (kind === 'directory') first.directory = name;
     return this.#take(name, kind);
   }
 

@@ -96,7 +96,10 @@ describe('replacing the CA of a running cluster', () => {
     assert.match(stderr, /MUST JOIN AGAIN: away/);
     await untilCa('it is over', ({ phase }) => phase === 'settled');
     await untilOnline(controller, 2);
-    assert.match((await withKey(key, controller)).stderr, /not of the cluster of this API key/);
+    assert.match(
+      (await withKey(key, controller)).stderr,
+      /does not belong to this API key's cluster/,
+    );
     assert.equal((await withKey(await newKey('new'), worker)).exitCode, 0);
 
     await away.up();

@@ -289,8 +289,8 @@ with muster.connect() as c:
     const env = { MUSTER_HOME: nas.home };
     const { stdout, stderr } = await nas.machine.execute(process.execPath, [path], { env });
     assert.match(stdout, /^TypeError: .*BigInt/);
-    assert.match(stdout, /^MusterError: this function cannot be sent$/m);
-    assert.match(stdout, /^ReferenceError: outside is not defined: .*sees only its arguments/m);
+    assert.match(stdout, /^MusterError: this function cannot be serialised$/m);
+    assert.match(stdout, /^ReferenceError: outside is not defined: .*can use only its arguments/m);
     assert.match(stdout, /^1$/m, stderr);
     assert.equal(stderr, '');
     await untilLastIsDone();

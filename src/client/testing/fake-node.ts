@@ -1,10 +1,11 @@
+/** A fake node for client tests: a scripted HTTP server on a Unix socket. */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
-/** One request as the test node saw it. */
+/** A request that the fake node received. */
 export interface SeenRequest {
   readonly method: string;
   readonly url: URL;
@@ -14,12 +15,12 @@ export interface SeenRequest {
 
 export type Respond = (seen: SeenRequest, response: ServerResponse) => void | Promise<void>;
 
-/** A stand-in for a node in tests: speaks the envelope over a Unix socket, and fails as it is told. */
+/** A fake node that records requests and responds as the test specifies. */
 export interface TestNode {
   readonly home: string;
   readonly socketPath: string;
   readonly seen: readonly SeenRequest[];
-  /** Cuts every open connection. */
+  /** Destroys every open connection. */
   cut(): void;
   close(): Promise<void>;
 }
@@ -51,7 +52,7 @@ export function sendEvent(response: ServerResponse, event: string, data: unknown
   response.write(`event: ${event}\ndata: ${JSON.stringify(data)}\n\n`);
 }
 
-/** Undefined when the client went away before its end. */
+/** Returns undefined if the client disconnects before the body is complete. */
 async function readBody(request: IncomingMessage): Promise<Buffer | undefined> {
   const chunks: Buffer[] = [];
   try {
@@ -63,7 +64,10 @@ async function readBody(request: IncomingMessage): Promise<Buffer | undefined> {
   return Buffer.concat(chunks);
 }
 
-/** Starts one in a home folder of its own. The bodies of requests to `unread` paths are not waited for. */
+/**
+ * Starts a fake node in a temporary data directory. For `unread` paths, it responds without reading
+ * the body.
+ */
 export async function startTestNode(
   respond: Respond,
   unread: (path: string) => boolean = () => false,

@@ -1,3 +1,4 @@
+/** Implements `Cgroups` for cgroup v1. */
 import { chownSync, constants, existsSync, writeFileSync } from 'node:fs';
 import { access } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -22,19 +23,22 @@ import {
 
 type Controller = 'memory' | 'cpu' | 'pids';
 
-/** The folder of each controller in which this daemon may make groups. */
+/** For each controller, the directory in which this daemon may create groups. */
 export type ControllerDirectories = Readonly<Record<Controller, string>> & {
-  /** Where CPU time is counted; absent where this daemon may not. */
+  /** Directory for CPU accounting. Absent if this daemon cannot write there. */
   readonly cpuacct?: string;
 };
 
-/** Control groups of version 1: one tree of groups per controller. */
+/** Manages groups in cgroup v1, which has a separate hierarchy for each controller. */
 export class CgroupsV1 implements Cgroups {
   readonly kind = 'cgroup-v1';
   readonly #directories: ControllerDirectories;
   readonly #clock: Clock;
 
-  /** @param directories this daemon's own folder per controller; made when the first group is. */
+  /**
+   * @param directories This daemon's directory for each controller, created together with the first
+   *   group.
+   */
   constructor(directories: ControllerDirectories, clock: Clock) {
     this.#directories = directories;
     this.#clock = clock;
@@ -63,10 +67,11 @@ export class CgroupsV1 implements Cgroups {
       writeFileSync(join(directories.get(controller) ?? '', file), String(value));
     if (limits.memoryBytes !== undefined) {
       set('memory', 'memory.limit_in_bytes', limits.memoryBytes);
-      // Without this bound the rest would go to swap; absent where swap is not counted.
+      // Limit swap too, or excess memory would be swapped out. The file is absent without swap
+      // accounting.
       const swap = 'memory.memsw.limit_in_bytes';
-      const counted = readControl(directories.get('memory') ?? '', swap);
-      if (counted !== undefined) set('memory', swap, limits.memoryBytes);
+      const swapLimit = readControl(directories.get('memory') ?? '', swap);
+      if (swapLimit !== undefined) set('memory', swap, limits.memoryBytes);
     }
     if (limits.cpus !== undefined) {
       set('cpu', 'cpu.cfs_period_us', cpuPeriodUs);
@@ -91,7 +96,10 @@ export class CgroupsV1 implements Cgroups {
     );
   }
 
-  /** Only meters: to enter a group, it is enough to be allowed to write its `cgroup.procs`. */
+  /**
+   * Only sets up accounting. In v1, joining a group needs nothing but write access to its
+   * `cgroup.procs`.
+   */
   admitRunner(pid: number, uid: number): void {
     const { cpuacct } = this.#directories;
     if (cpuacct === undefined) return;
@@ -136,7 +144,7 @@ class V1Group implements AttemptGroup {
     const peak = read('memory', 'memory.max_usage_in_bytes');
     const oom = read('memory', 'memory.oom_control');
     const pids = read('pids', 'pids.events');
-    // There only where both controllers share a tree, as with systemd.
+    // Available only if cpu and cpuacct are mounted together, as they are under systemd.
     const cpuMs = nanosecondsAsMs(read('cpu', 'cpuacct.usage'));
     return {
       ...(cpuMs === undefined ? {} : { cpuMs }),
@@ -172,12 +180,12 @@ function limitedControllers(limits: GroupLimits): Controller[] {
 }
 
 /**
- * Where this process may make groups of version 1.
+ * Finds where this process may create cgroup v1 groups.
  *
- * @param mounts text of /proc/self/mounts
- * @param membership text of /proc/self/cgroup
- * @param name of this daemon's folder below each controller
- * @returns undefined when memory, cpu or pids is not there or not writable.
+ * @param mounts Content of /proc/self/mounts.
+ * @param membership Content of /proc/self/cgroup.
+ * @param name Name of this daemon's directory under each controller.
+ * @returns Undefined if the memory, cpu or pids controller is missing or not writable.
  */
 export async function findCgroupsV1(
   mounts: string,
@@ -198,15 +206,18 @@ export async function findCgroupsV1(
   return new CgroupsV1({ memory, cpu, pids, ...meter }, clock);
 }
 
-/** The daemon's own group, so that limits above it hold for its attempts too; else the root. */
+/**
+ * Prefers the daemon's own group, so that its limits also apply to attempts. Falls back to the
+ * root.
+ */
 async function writableDirectory(
   mounts: string,
   membership: string,
   controller: Controller | 'cpuacct',
 ): Promise<string | undefined> {
-  const place = placeInTree(mounts, membership, controller);
-  if (place === undefined) return undefined;
-  const { mountPoint, path = '' } = place;
+  const location = placeInTree(mounts, membership, controller);
+  if (location === undefined) return undefined;
+  const { mountPoint, path = '' } = location;
   for (const directory of [join(mountPoint, path), mountPoint]) {
     const writable = await succeeds(access(directory, constants.W_OK));
     if (writable) return directory;

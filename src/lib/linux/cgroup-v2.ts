@@ -1,3 +1,4 @@
+/** Implements `Cgroups` for cgroup v2. */
 import { chownSync, constants, existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { access } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
@@ -21,25 +22,30 @@ import {
 } from './cgroups.ts';
 
 const controllers = ['memory', 'cpu', 'pids'];
-/** The leaf with the daemon itself. The unit of `muster service` names it, too (`DelegateSubgroup=`). */
+/**
+ * The leaf group that holds the daemon. Must match `DelegateSubgroup=` in Muster's systemd unit.
+ */
 const daemonLeaf = 'muster-daemon';
 const enableControllers = controllers.map((controller) => `+${controller}`).join(' ');
 
 /**
- * Control groups of version 2: one tree. Only leaves hold processes, and a process may move itself
- * only within a subtree whose `cgroup.procs` it may write. So each uid has a subtree of its own:
+ * Manages groups in the unified cgroup v2 hierarchy. Only leaves hold processes, and a process can move
+ * itself only within a subtree whose `cgroup.procs` it may write. Each uid therefore has its own subtree:
  *
- *     FOLDER/uid-N/runner      the runner, put there by the daemon
- *     FOLDER/uid-N/ATTEMPT     one attempt, entered by its first process
+ *     BASE/uid-N/runner      the runner, moved there by the daemon
+ *     BASE/uid-N/ATTEMPT     one attempt, joined by its first process
  *
- * When runners share the daemon's uid, that uid owns all of it and attempts stand in FOLDER.
+ * If runners share the daemon's uid, that uid owns the whole tree and attempts are directly under BASE.
  */
 export class CgroupsV2 implements Cgroups {
   readonly kind = 'cgroup-v2';
   readonly #directory: string;
   readonly #clock: Clock;
 
-  /** @param directory this daemon's own group; its parent has the controllers enabled for its children. */
+  /**
+   * @param directory This daemon's base group. Its parent must enable the controllers for its
+   *   children.
+   */
   constructor(directory: string, clock: Clock) {
     this.#directory = directory;
     this.#clock = clock;
@@ -109,7 +115,8 @@ class V2Group implements AttemptGroup {
     const set = (file: string, value: string) => writeFileSync(join(this.directory, file), value);
     if (limits.memoryBytes !== undefined) {
       set('memory.max', String(limits.memoryBytes));
-      // Without this bound the rest would go to swap; absent where the kernel has no swap.
+      // Disable swap, or excess memory would be swapped out. The file is absent if the kernel has
+      // no swap.
       const swap = readControl(this.directory, 'memory.swap.max');
       if (swap !== undefined) set('memory.swap.max', '0');
     }
@@ -148,14 +155,14 @@ class V2Group implements AttemptGroup {
 }
 
 /**
- * Where this process may make groups of version 2: beside its own group, if that is the leaf that a
- * systemd unit gave it; in its own group, if it is alone in it (a scope with `Delegate=yes`); else at
- * the root of the tree (root only).
+ * Finds where this process may create cgroup v2 groups. In order of preference: next to its own
+ * group, if that is the leaf from its systemd unit; inside its own group, if it is the only member
+ * (a scope with `Delegate=yes`); or at the root of the hierarchy (root only).
  *
- * @param mounts text of /proc/self/mounts
- * @param membership text of /proc/self/cgroup
- * @param name of this daemon's folder
- * @returns undefined when there is no such place, or not all of memory, cpu and pids.
+ * @param mounts Content of /proc/self/mounts.
+ * @param membership Content of /proc/self/cgroup.
+ * @param name Name of this daemon's base group.
+ * @returns Undefined if no location is writable and offers the memory, cpu and pids controllers.
  */
 export async function findCgroupsV2(
   mounts: string,
@@ -163,9 +170,9 @@ export async function findCgroupsV2(
   name: string,
   clock: Clock,
 ): Promise<CgroupsV2 | undefined> {
-  const place = placeInTree(mounts, membership, '');
-  if (place === undefined) return undefined;
-  const { mountPoint, path = '/' } = place;
+  const location = placeInTree(mounts, membership, '');
+  if (location === undefined) return undefined;
+  const { mountPoint, path = '/' } = location;
   for (const parent of [await privateGroup(join(mountPoint, path)), mountPoint]) {
     if (parent === undefined || !offersControllers(parent)) continue;
     const directory = join(parent, name);
@@ -174,7 +181,7 @@ export async function findCgroupsV2(
       makeBase(directory);
       return new CgroupsV2(directory, clock);
     } catch {
-      // Not delegated to this user, or read-only: the next place may do.
+      // Not delegated to this user, or read-only. Try the next location.
     }
   }
   return undefined;
@@ -191,23 +198,23 @@ function makeBase(directory: string): void {
 }
 
 /**
- * Makes the daemon's own group able to have children with limits, by moving the daemon to a leaf of
- * it. Resolves to undefined when the group is shared with other programs, or not writable.
+ * Moves the daemon into a leaf so that its group can have children with limits, and returns that
+ * group. Returns undefined if the group is shared with other processes or is not writable.
  */
-async function privateGroup(own: string): Promise<string | undefined> {
-  if (basename(own) === daemonLeaf) return dirname(own);
-  // While attempts run in it, systemd could not start the service in its group again: a group whose
-  // children have limits takes no process.
-  if (own.endsWith('.service')) return undefined;
-  const members = readControl(own, 'cgroup.procs')?.trim().split('\n') ?? [];
+async function privateGroup(daemonGroup: string): Promise<string | undefined> {
+  if (basename(daemonGroup) === daemonLeaf) return dirname(daemonGroup);
+  // systemd could not restart the service while attempts are running, because a group with
+  // controllers enabled for its children cannot hold processes.
+  if (daemonGroup.endsWith('.service')) return undefined;
+  const members = readControl(daemonGroup, 'cgroup.procs')?.trim().split('\n') ?? [];
   if (members.length !== 1 || members[0] !== String(process.pid)) return undefined;
-  const writable = await succeeds(access(own, constants.W_OK));
+  const writable = await succeeds(access(daemonGroup, constants.W_OK));
   if (!writable) return undefined;
   try {
-    const leaf = join(own, daemonLeaf);
+    const leaf = join(daemonGroup, daemonLeaf);
     mkdirSync(leaf, { recursive: true });
     writeFileSync(join(leaf, 'cgroup.procs'), String(process.pid));
-    return own;
+    return daemonGroup;
   } catch {
     return undefined;
   }

@@ -1,3 +1,6 @@
+/**
+ * Tests for the cgroup v1 and v2 implementations, with a temporary directory in place of cgroupfs.
+ */
 import assert from 'node:assert/strict';
 import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -17,7 +20,7 @@ async function makeTree(t: TestContext): Promise<string> {
   return directory;
 }
 
-test('a group of version 2 gets its limits in the files of the kernel', async (t) => {
+test('v2: limits are written to the control files', async (t) => {
   const directory = join(await makeTree(t), 'muster');
   const group = new CgroupsV2(directory, clock).create('task.1', limits);
   const read = (name: string) => readFile(join(directory, 'task.1', name), 'utf8');
@@ -31,7 +34,7 @@ test('a group of version 2 gets its limits in the files of the kernel', async (t
   );
 });
 
-test('what a group of version 2 used is read from its counters', async (t) => {
+test('v2: usage is read from the counters', async (t) => {
   const directory = join(await makeTree(t), 'muster');
   const group = new CgroupsV2(directory, clock).create('task.1', {});
   assert.deepEqual(group.usage(), { oomKills: 0, forksRefused: 0 });
@@ -50,11 +53,11 @@ test('what a group of version 2 used is read from its counters', async (t) => {
   assert.equal(await readFile(join(directory, 'task.1', 'cgroup.kill'), 'utf8'), '1');
 });
 
-test('with own uids, a group of version 2 stands beside its runner below the uid', async (t) => {
+test('v2: a runner is placed in the subtree of its uid, which is metered', async (t) => {
   const directory = join(await makeTree(t), 'muster');
   const uid = process.getuid?.() ?? 0;
   const cgroups = new CgroupsV2(directory, clock);
-  // A kernel makes this file with the folder.
+  // The kernel would create this file along with the directory.
   await mkdir(join(directory, `uid-${uid}`), { recursive: true });
   await writeFile(join(directory, `uid-${uid}`, 'cgroup.procs'), '');
   cgroups.admitRunner(1234, uid);
@@ -66,7 +69,7 @@ test('with own uids, a group of version 2 stands beside its runner below the uid
   assert.equal(cgroups.open('task.1', uid), undefined);
 });
 
-test('version 2 is used only where it has the controllers', async (t) => {
+test('v2 is used only if it offers the required controllers', async (t) => {
   const root = await makeTree(t);
   const mounts = `cgroup2 ${root} cgroup2 rw 0 0\n`;
   assert.equal(await findCgroupsV2('', '0::/\n', 'muster', clock), undefined);
@@ -77,36 +80,36 @@ test('version 2 is used only where it has the controllers', async (t) => {
   assert.equal(await readFile(join(root, 'cgroup.subtree_control'), 'utf8'), '+memory +cpu +pids');
 });
 
-test('a group that the daemon has to itself is made a branch, with the daemon in a leaf', async (t) => {
+test('v2: if the daemon is alone in its group, it moves to a leaf', async (t) => {
   const root = await makeTree(t);
-  const own = join(root, 'user.slice', 'muster.scope');
-  await mkdir(own, { recursive: true });
-  await writeFile(join(own, 'cgroup.procs'), `${process.pid}\n`);
-  await writeFile(join(own, 'cgroup.controllers'), 'cpu memory pids\n');
+  const daemonGroup = join(root, 'user.slice', 'muster.scope');
+  await mkdir(daemonGroup, { recursive: true });
+  await writeFile(join(daemonGroup, 'cgroup.procs'), `${process.pid}\n`);
+  await writeFile(join(daemonGroup, 'cgroup.controllers'), 'cpu memory pids\n');
   const membership = '0::/user.slice/muster.scope\n';
   const found = await findCgroupsV2(`none ${root} cgroup2 rw 0 0`, membership, 'muster', clock);
   assert.equal(found?.kind, 'cgroup-v2');
   assert.equal(
-    await readFile(join(own, 'muster-daemon', 'cgroup.procs'), 'utf8'),
+    await readFile(join(daemonGroup, 'muster-daemon', 'cgroup.procs'), 'utf8'),
     `${process.pid}`,
   );
-  assert.ok((await readdir(own)).includes('muster'));
+  assert.ok((await readdir(daemonGroup)).includes('muster'));
 });
 
-test('a group that the daemon shares with others is left alone', async (t) => {
+test('v2: a group shared with other processes is not modified', async (t) => {
   const root = await makeTree(t);
-  const own = join(root, 'session.scope');
-  await mkdir(own);
-  await writeFile(join(own, 'cgroup.procs'), `1\n${process.pid}\n`);
-  await writeFile(join(own, 'cgroup.controllers'), 'cpu memory pids\n');
+  const daemonGroup = join(root, 'session.scope');
+  await mkdir(daemonGroup);
+  await writeFile(join(daemonGroup, 'cgroup.procs'), `1\n${process.pid}\n`);
+  await writeFile(join(daemonGroup, 'cgroup.controllers'), 'cpu memory pids\n');
   assert.equal(
     await findCgroupsV2(`none ${root} cgroup2 rw`, '0::/session.scope\n', 'muster', clock),
     undefined,
   );
-  assert.deepEqual((await readdir(own)).sort(), ['cgroup.controllers', 'cgroup.procs']);
+  assert.deepEqual((await readdir(daemonGroup)).sort(), ['cgroup.controllers', 'cgroup.procs']);
 });
 
-test('beside the leaf that a systemd unit gave the daemon, groups are made in the unit', async (t) => {
+test('v2: groups are created next to the leaf delegated by systemd', async (t) => {
   const root = await makeTree(t);
   const unit = join(root, 'muster.service');
   await mkdir(join(unit, 'muster-daemon'), { recursive: true });
@@ -118,7 +121,7 @@ test('beside the leaf that a systemd unit gave the daemon, groups are made in th
   assert.deepEqual(await readdir(join(unit, 'muster-daemon')), []);
 });
 
-test('the group of a systemd service stays one that it can be started in again', async (t) => {
+test('v2: the group of a systemd service is not subdivided, so the service can restart', async (t) => {
   const root = await makeTree(t);
   const unit = join(root, 'muster.service');
   await mkdir(unit);
@@ -129,7 +132,7 @@ test('the group of a systemd service stays one that it can be started in again',
   assert.deepEqual((await readdir(unit)).sort(), ['cgroup.controllers', 'cgroup.procs']);
 });
 
-test('a group of version 1 stands in the tree of each controller that it needs', async (t) => {
+test('v1: a group is created in the hierarchy of each controller that it needs', async (t) => {
   const root = await makeTree(t);
   const directories = {
     memory: join(root, 'memory'),
@@ -150,7 +153,7 @@ test('a group of version 1 stands in the tree of each controller that it needs',
   assert.deepEqual(cgroups.open('task.1')?.usage(), usage);
 });
 
-test('version 1 is used only where memory, CPU and processes can be limited', async (t) => {
+test('v1 is used only if the memory, cpu and pids controllers are available', async (t) => {
   const root = await makeTree(t);
   for (const name of ['memory', 'cpu,cpuacct', 'pids', 'memory/own']) {
     await mkdir(join(root, name), { recursive: true });
@@ -169,7 +172,7 @@ test('version 1 is used only where memory, CPU and processes can be limited', as
   assert.ok((await readdir(join(root, 'pids', 'muster'))).includes('task.1'));
 });
 
-test('counters are found by name, quotas have a floor', () => {
+test('counters are found by exact name, and CPU quotas have a minimum', () => {
   assert.equal(countOf('a 1\noom_kill 5\noom 2\n', 'oom_kill'), 5);
   assert.equal(countOf('oom_killer 5\n', 'oom_kill'), 0);
   assert.deepEqual([0.000001, 0.25, 3].map(cpuQuotaUs), [1000, 25_000, 300_000]);

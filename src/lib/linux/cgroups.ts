@@ -1,3 +1,7 @@
+/**
+ * The interface to Linux control groups (cgroups), and helpers shared by the v1 and v2
+ * implementations.
+ */
 import { chmodSync, mkdirSync, readFileSync } from 'node:fs';
 import { readdir, rmdir } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -5,98 +9,111 @@ import type { Clock } from '../ports/clock.ts';
 import { pause } from '../system/clock.ts';
 import { sendSignal } from '../system/process-table.ts';
 
-/** Limits of one attempt's control group; what is absent is not limited. */
+/** Limits for one attempt's cgroup. An omitted resource is unlimited. */
 export interface GroupLimits {
   readonly memoryBytes?: number;
-  /** CPUs' worth of time, e.g. 0.5. */
+  /** CPU quota in cores, e.g. 0.5. */
   readonly cpus?: number;
   /** Processes and threads. */
   readonly pids?: number;
 }
 
-/** What the kernel counted for a group. Absent: this group does not count it. */
+/** The kernel's counters for a group. A field is absent if the group does not track it. */
 export interface GroupUsage {
   readonly cpuMs?: number;
   readonly memoryBytes?: number;
   readonly memoryPeakBytes?: number;
-  /** Processes that the kernel killed because the group had no memory left. */
+  /** Processes killed because the group ran out of memory. */
   readonly oomKills: number;
   /** Forks that failed because the group had too many processes. */
   readonly forksRefused: number;
 }
 
-/** What the kernel has counted for a uid since its groups were made. */
+/** The kernel's counters for a uid since its groups were created. */
 export interface UidMeter {
   readonly cpuMs: number;
-  /** Processes killed for want of memory, whether a group or the machine had none left. */
+  /**
+   * Processes killed by the OOM killer, whether the group or the whole machine ran out of memory.
+   */
   readonly oomKills: number;
 }
 
 /**
- * The control group of one attempt. What is not a promise is done when it returns: control files live
- * in the kernel, which never waits for a disk, and a trip through the thread pool costs far more.
+ * The cgroup of one attempt. Most operations are synchronous: control files never wait for a disk,
+ * so the thread pool would cost more than the operation itself.
  */
 export interface AttemptGroup {
-  /** The attempt's first process enters the group by writing `0` to each of these files. */
+  /** The attempt's first process joins the group by writing `0` to each of these files. */
   readonly joinFiles: readonly string[];
-  /** What to show as `/sys/fs/cgroup` to programs that look for their limits; undefined in version 1. */
+  /**
+   * Directory to expose as `/sys/fs/cgroup`, so that programs can read their limits. Undefined in
+   * v1.
+   */
   readonly shownDirectory?: string;
   usage(): GroupUsage;
-  /** SIGKILL to every process in it, until none is left. */
+  /** Sends SIGKILL to every process in the group until it is empty. */
   kill(): Promise<void>;
-  /** Removes the group once its last process is gone; gives up after about a second. */
+  /** Removes the group once it is empty. Gives up after about a second. */
   remove(): Promise<void>;
 }
 
-/** Control groups as far as this daemon may make them. */
+/** Manages the cgroups that this daemon is permitted to create. */
 export interface Cgroups {
   readonly kind: 'cgroup-v1' | 'cgroup-v2';
   /**
-   * Makes the group `name` with its limits. With `ownerUid`, processes of that uid may enter it.
+   * Creates the group `name` with the given limits. If `ownerUid` is set, processes of that uid may
+   * join it.
    *
-   * @throws the system's error; nothing of the group is left behind then.
+   * @throws The OS error, after cleaning up the partly created group.
    */
   create(name: string, limits: GroupLimits, ownerUid?: number): AttemptGroup;
-  /** A group made by an earlier daemon, if it still exists. */
+  /** Opens a group created by a previous daemon, if it still exists. */
   open(name: string, ownerUid?: number): AttemptGroup | undefined;
   /**
-   * Lets a runner start processes in groups of its uid, and meters the uid; once per runner.
+   * Allows a runner to start processes in its uid's groups and enables accounting for the uid. Call
+   * once per runner.
    *
-   * @throws the system's error
+   * @throws The OS error.
    */
   admitRunner(pid: number, uid: number): void;
-  /** Of all that ever ran in the groups of the uid; undefined when not metered. */
+  /**
+   * Returns the totals for everything that has run in the uid's groups, or undefined without
+   * accounting.
+   */
   meterOfUid(uid: number): UidMeter | undefined;
-  /** Removes groups that earlier daemons left and that have no process any more. */
+  /** Removes empty groups left by previous daemons. */
   clean(): Promise<void>;
 }
 
 /** Scheduling period of the CPU limit in µs: the kernel's default. */
 export const cpuPeriodUs = 100_000;
 
-/** CPU time per period in µs; the kernel accepts no less than 1 ms. */
+/** Returns the CPU quota per period in µs. The kernel's minimum is 1 ms. */
 export function cpuQuotaUs(cpus: number): number {
   return Math.max(1000, Math.round(cpus * cpuPeriodUs));
 }
 
-/** The number behind `name ` in a file of `name value` lines; 0 when absent. */
+/** Returns the counter `name` from a file of `name value` lines, or 0 if it is absent. */
 export function countOf(text: string, name: string): number {
   const line = text.split('\n').find((candidate) => candidate.startsWith(`${name} `));
   return line === undefined ? 0 : Number(line.slice(name.length + 1));
 }
 
-/** A dying process keeps its group busy for a moment, longer the more memory it has. */
+/** An exiting process keeps its group busy briefly, and for longer if it has a lot of memory. */
 const removeTries = 50;
 const removeRetryMs = 20;
 const killRounds = 100;
 
-/** Makes a group that other users may look into, whatever the daemon's umask. */
+/** Creates a group that other users can read, regardless of the daemon's umask. */
 export function makeGroup(directory: string): void {
   mkdirSync(directory, { recursive: true });
   chmodSync(directory, 0o755);
 }
 
-/** Text of a control file; undefined where the kernel does not offer it or the group is gone. */
+/**
+ * Reads a control file. Returns undefined if the kernel lacks the file or the group no longer
+ * exists.
+ */
 export function readControl(directory: string, name: string): string | undefined {
   try {
     return readFileSync(join(directory, name), 'latin1');
@@ -105,7 +122,9 @@ export function readControl(directory: string, name: string): string | undefined
   }
 }
 
-/** SIGKILL to every process in the group until it is empty (bounded). */
+/**
+ * Sends SIGKILL to every process in the group until it is empty, for at most `killRounds` rounds.
+ */
 export async function killGroup(directory: string, clock: Clock): Promise<void> {
   for (let round = 0; round < killRounds; round++) {
     const pids = readControl(directory, 'cgroup.procs')?.split('\n').filter(Boolean) ?? [];
@@ -115,7 +134,7 @@ export async function killGroup(directory: string, clock: Clock): Promise<void> 
   }
 }
 
-/** Removes a group and tries again while it is busy. A group that is gone is fine. */
+/** Removes a group, retrying while it is busy. A missing group is not an error. */
 export async function removeGroup(directory: string, clock: Clock): Promise<void> {
   for (let attempt = 0; attempt < removeTries; attempt++) {
     try {
@@ -129,7 +148,10 @@ export async function removeGroup(directory: string, clock: Clock): Promise<void
   }
 }
 
-/** Removes, innermost first, every group below `folder` that has no process, and `folder` if it can. */
+/**
+ * Removes all empty groups under `directory`, deepest first, and then `directory` itself if
+ * possible.
+ */
 export async function removeEmptyGroups(directory: string, clock: Clock): Promise<void> {
   const entries = await readdir(directory, { withFileTypes: true }).catch(() => undefined);
   if (!entries) return;
@@ -144,10 +166,11 @@ export async function removeEmptyGroups(directory: string, clock: Clock): Promis
 }
 
 /**
- * Where a tree of groups is, and where in it a process stands: nowhere once it is gone.
- * @param mounts text of /proc/self/mounts
- * @param membership text of /proc/PID/cgroup
- * @param controller whose tree of version 1; empty: the one of version 2
+ * Returns the mount point of a cgroup hierarchy and a process's path in it. The path is undefined
+ * if the process has exited.
+ * @param mounts Content of /proc/self/mounts.
+ * @param membership Content of /proc/PID/cgroup.
+ * @param controller Selects a v1 hierarchy. Empty selects the v2 hierarchy.
  */
 export function placeInTree(
   mounts: string,
@@ -162,11 +185,11 @@ export function placeInTree(
   );
   if (tree?.[1] === undefined) return undefined;
   const groups = membership.split('\n').map((line) => line.split(':'));
-  const own = groups.find(([, names]) => names?.split(',').includes(controller));
-  return { mountPoint: tree[1], path: own?.slice(2).join(':') };
+  const group = groups.find(([, names]) => names?.split(',').includes(controller));
+  return { mountPoint: tree[1], path: group?.slice(2).join(':') };
 }
 
-/** What the kernel counts for the control group of a process that another program has put there. */
+/** Returns the usage of a process's cgroup, for groups that are managed by another program. */
 export function usageOfGroupOf(pid: number): Partial<GroupUsage> {
   const read = (path: string) => readControl('/', path) ?? '';
   const mounts = read('proc/self/mounts');
@@ -181,12 +204,12 @@ export function usageOfGroupOf(pid: number): Partial<GroupUsage> {
   const cpu = readControl(unified, 'cpu.stat');
   const isUnified = readControl(unified, 'memory.current') !== undefined;
   const memory = isUnified ? unified : directoryOf('memory');
-  const counted = {
+  const usage = {
     cpuMs: isUnified
       ? countOf(cpu ?? '', 'usage_usec') / 1000
       : number(directoryOf('cpuacct'), 'cpuacct.usage') / 1e6,
     memoryBytes: number(memory, isUnified ? 'memory.current' : 'memory.usage_in_bytes'),
     memoryPeakBytes: number(memory, isUnified ? 'memory.peak' : 'memory.max_usage_in_bytes'),
   };
-  return Object.fromEntries(Object.entries(counted).filter(([, value]) => !Number.isNaN(value)));
+  return Object.fromEntries(Object.entries(usage).filter(([, value]) => !Number.isNaN(value)));
 }

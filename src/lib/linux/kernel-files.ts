@@ -1,24 +1,25 @@
+/** Bounded reads of procfs and sysfs. */
 import { closeSync, openSync, readSync } from 'node:fs';
 import { open, readdir, realpath, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 
-/** More of one file is not read: `/proc/cpuinfo` of 256 threads has 400 kB, everything else a few. */
+/** Read limit per file. `/proc/cpuinfo` is 400 kB with 256 threads; other files are a few kB. */
 const fileBytesMax = 1 << 20;
-const keptFileBytesMax = 64 << 10;
-/** Entries of one folder that are looked at: large servers have hundreds of devices on a bus. */
+const polledFileBytesMax = 64 << 10;
+/** Limit on entries per directory. Large servers have hundreds of devices on a bus. */
 const entriesMax = 4096;
 
-/** The kernel's files below `/proc` and `/sys`, or copies of them below another root. Never throws. */
+/** Reads files under `/proc` and `/sys`, or copies of them under another root. Never throws. */
 export class KernelFiles {
   readonly #root: string;
-  readonly #kept = new Map<string, number>();
-  readonly #buffer = Buffer.alloc(keptFileBytesMax);
+  readonly #descriptors = new Map<string, number>();
+  readonly #buffer = Buffer.alloc(polledFileBytesMax);
 
   constructor(root = '/') {
     this.#root = root;
   }
 
-  /** The text of a file; undefined when it is not there or may not be read. */
+  /** Returns a file's text, or undefined if it is missing or unreadable. */
   async read(path: string): Promise<string | undefined> {
     try {
       await using file = await open(join(this.#root, path));
@@ -29,29 +30,29 @@ export class KernelFiles {
   }
 
   /**
-   * The same for a file of `/proc` that is read again and again: its descriptor is kept. Those files are
-   * made in memory when they are read, so that this takes microseconds and never waits for a device.
+   * Like `read`, but synchronous and with a cached descriptor, for `/proc` files that are polled.
+   * The kernel generates them in memory, so a read takes microseconds and never waits for a device.
    */
   readKept(path: string): string | undefined {
     try {
-      const known = this.#kept.get(path);
-      const descriptor = known ?? openSync(join(this.#root, path), 'r');
-      if (known === undefined) this.#kept.set(path, descriptor);
-      const length = readSync(descriptor, this.#buffer, 0, keptFileBytesMax, 0);
+      const cached = this.#descriptors.get(path);
+      const descriptor = cached ?? openSync(join(this.#root, path), 'r');
+      if (cached === undefined) this.#descriptors.set(path, descriptor);
+      const length = readSync(descriptor, this.#buffer, 0, polledFileBytesMax, 0);
       return this.#buffer.toString('utf8', 0, length);
     } catch {
-      this.#forget(path);
+      this.#closeDescriptor(path);
       return undefined;
     }
   }
 
-  /** When a device was read last, ms since 1970; undefined when it is not there. */
+  /** Returns a device's last access time in ms since 1970, or undefined if it does not exist. */
   async readAtMs(path: string): Promise<number | undefined> {
     const stats = await stat(join(this.#root, path)).catch(() => undefined);
     return stats?.atimeMs;
   }
 
-  /** Names in a folder, sorted; none when it is not there. */
+  /** Returns the sorted names in a directory, or an empty list if it does not exist. */
   async list(path: string): Promise<readonly string[]> {
     const names = await readdir(join(this.#root, path)).catch(() => []);
     return names.toSorted().slice(0, entriesMax);
@@ -61,31 +62,31 @@ export class KernelFiles {
     return (await this.realPath(path)) !== undefined;
   }
 
-  /** Where a link of sysfs leads. */
+  /** Resolves a sysfs symbolic link. */
   async realPath(path: string): Promise<string | undefined> {
     return realpath(join(this.#root, path)).catch(() => undefined);
   }
 
-  /** Lets go of the kept descriptors; they are opened again when needed. */
+  /** Closes the cached descriptors. They are reopened on demand. */
   close(): void {
-    for (const path of [...this.#kept.keys()]) this.#forget(path);
+    for (const path of [...this.#descriptors.keys()]) this.#closeDescriptor(path);
   }
 
-  #forget(path: string): void {
-    const descriptor = this.#kept.get(path);
-    this.#kept.delete(path);
+  #closeDescriptor(path: string): void {
+    const descriptor = this.#descriptors.get(path);
+    this.#descriptors.delete(path);
     if (descriptor !== undefined) closeSync(descriptor);
   }
 }
 
-/** Files of procfs have no size and come in pieces. */
+/** Reads up to `fileBytesMax` in chunks, because procfs files do not report a size. */
 async function readBounded(file: Awaited<ReturnType<typeof open>>): Promise<string> {
-  const pieces: Buffer[] = [];
+  const chunks: Buffer[] = [];
   for (let total = 0; total < fileBytesMax; ) {
     const { bytesRead, buffer } = await file.read(Buffer.alloc(16 << 10));
     if (bytesRead === 0) break;
-    pieces.push(buffer.subarray(0, bytesRead));
+    chunks.push(buffer.subarray(0, bytesRead));
     total += bytesRead;
   }
-  return Buffer.concat(pieces).toString('utf8', 0, fileBytesMax);
+  return Buffer.concat(chunks).toString('utf8', 0, fileBytesMax);
 }

@@ -1,3 +1,4 @@
+/** Tests for reading a process's cgroup limits. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { readOwnLimits } from './process-limits.ts';
@@ -7,7 +8,7 @@ const unlimited = { cpus: Infinity, memoryBytes: Infinity, memoryFreeBytes: Infi
 const limitsIn = (files: Readonly<Record<string, string>>) =>
   readOwnLimits((path) => files[path.replace(/^\//, '')]);
 
-test('the least of all groups above a service counts', () => {
+test('the tightest limit among a service and its ancestors applies', () => {
   const at = 'sys/fs/cgroup';
   const files = {
     'proc/self/mounts': 'cgroup2 /sys/fs/cgroup cgroup2 rw,nsdelegate 0 0\n',
@@ -27,7 +28,7 @@ test('the least of all groups above a service counts', () => {
   });
 });
 
-test('a container of version 1 sees its own group as the root', () => {
+test('a cgroup v1 container finds its own group at the mount point', () => {
   const at = 'sys/fs/cgroup';
   const files = {
     'proc/self/mounts':
@@ -43,7 +44,7 @@ test('a container of version 1 sees its own group as the root', () => {
   assert.deepEqual(limitsIn(files), { cpus: 1, memoryBytes: 2 * gib, memoryFreeBytes: 2 * gib });
 });
 
-test('a machine without groups, or with groups that limit nothing, is had as a whole', () => {
+test('there is no limit without cgroups or with unlimited cgroups', () => {
   assert.deepEqual(limitsIn({}), unlimited);
   const v1 = {
     'proc/self/mounts': 'cgroup /sys/fs/cgroup/cpu cgroup rw,cpu 0 0\n',

@@ -1,31 +1,32 @@
+/** Reads the CPU and memory limits that cgroups impose on the current process. */
 import { availableParallelism, totalmem } from 'node:os';
 import { join } from 'node:path';
 import { amountOf, fieldsOf } from '../../cluster/inventory/model/text-fields.ts';
 import { countOf, readControl } from './cgroups.ts';
 
-/** The text of a file below `/`; undefined when it is not there. */
+/** Reads a file relative to `/`. Returns undefined if it does not exist. */
 export type ReadFile = (path: string) => string | undefined;
 
-const ofThisMachine: ReadFile = (path) => readControl('/', path);
+const readLocalFile: ReadFile = (path) => readControl('/', path);
 
-/** What this process may have of its machine. Infinity: all of it. */
+/** The resources that this process may use. Infinity means unlimited. */
 export interface OwnLimits {
   readonly cpus: number;
   readonly memoryBytes: number;
-  /** Of that, what new work could have now. */
+  /** The part of `memoryBytes` that is currently available for new work. */
   readonly memoryFreeBytes: number;
 }
 
 /**
- * The least that the control groups of this process allow, of both versions and up to the root: a container,
- * a service or a session may be limited anywhere above it.
+ * Returns the tightest limits among this process's cgroups and their ancestors, in both v1 and v2.
+ * A container, service or session can be limited at any level.
  */
-export function readOwnLimits(read: ReadFile = ofThisMachine): OwnLimits {
-  const groups = ownGroups(read).map(({ directory, ...has }) => {
+export function readOwnLimits(read: ReadFile = readLocalFile): OwnLimits {
+  const groups = processGroups(read).map(({ directory, ...has }) => {
     const readHere: ReadFile = (name) => read(join(directory, name));
     return {
       cpus: has.cpu ? cpusOf(readHere, has.version) : Number.POSITIVE_INFINITY,
-      ...(has.memory ? memoryOf(readHere, has.version) : anyMemory),
+      ...(has.memory ? memoryOf(readHere, has.version) : unlimitedMemory),
     };
   });
   return {
@@ -35,7 +36,7 @@ export function readOwnLimits(read: ReadFile = ofThisMachine): OwnLimits {
   };
 }
 
-/** A control group, and what it may limit: files that cannot be there are not looked for. */
+/** A cgroup and the controllers that apply to it, so that files which cannot exist are not read. */
 interface Group {
   readonly directory: string;
   readonly version: 1 | 2;
@@ -44,7 +45,7 @@ interface Group {
 }
 
 type Memory = Omit<OwnLimits, 'cpus'>;
-const anyMemory: Memory = {
+const unlimitedMemory: Memory = {
   memoryBytes: Number.POSITIVE_INFINITY,
   memoryFreeBytes: Number.POSITIVE_INFINITY,
 };
@@ -59,20 +60,21 @@ function cpusOf(read: ReadFile, version: Group['version']): number {
 }
 
 function memoryOf(read: ReadFile, version: Group['version']): Memory {
-  // Above `high` a group is slowed down until it has given memory back.
+  // `memory.high` is effectively a limit: above it, the kernel throttles the group to reclaim
+  // memory.
   const bounds = version === 2 ? ['memory.max', 'memory.high'] : ['memory.limit_in_bytes'];
   const known = bounds.map((name) => amountOf(read(name))).filter((bytes) => bytes !== undefined);
-  if (known.length === 0) return anyMemory;
+  if (known.length === 0) return unlimitedMemory;
   const memoryBytes = Math.min(...known);
   const stat = read('memory.stat') ?? '';
-  // What was only read from files goes when it is in the way.
+  // Inactive page cache can be reclaimed, so it counts as free.
   const cached = countOf(stat, 'total_inactive_file') || countOf(stat, 'inactive_file');
   const used = amountOf(read(version === 2 ? 'memory.current' : 'memory.usage_in_bytes')) ?? 0;
   return { memoryBytes, memoryFreeBytes: Math.max(0, memoryBytes - Math.max(0, used - cached)) };
 }
 
-/** The groups that this process is in, and all above them. */
-function ownGroups(read: ReadFile): readonly Group[] {
+/** Returns this process's cgroups and all of their ancestors. */
+function processGroups(read: ReadFile): readonly Group[] {
   const membership = (read('proc/self/cgroup') ?? '').split('\n').map((line) => line.split(':'));
   const mounts = (read('proc/self/mounts') ?? '').split('\n').map((line) => line.split(' '));
   return mounts.flatMap(([, mountPoint = '', type, options = '']) => {
@@ -82,11 +84,12 @@ function ownGroups(read: ReadFile): readonly Group[] {
       (name) => version === 2 || controllers.includes(name),
     );
     if (!type?.startsWith('cgroup') || !(cpu || memory)) return [];
-    const own = membership.find(([number, names = '']) =>
+    const entry = membership.find(([number, names = '']) =>
       version === 2 ? number === '0' : names.split(',').some((name) => controllers.includes(name)),
     );
-    const names = own?.slice(2).join(':').split('/').filter(Boolean) ?? [];
-    // In a container the last of them may be the mount itself: then those below it are not there.
+    const names = entry?.slice(2).join(':').split('/').filter(Boolean) ?? [];
+    // In a container, the mount point may be the process's own group, so deeper paths may not
+    // exist.
     return [...names.keys(), names.length].map((depth) => {
       const directory = join(mountPoint, ...names.slice(0, depth));
       return { directory, version, cpu: cpu === true, memory: memory === true } as const;
@@ -94,14 +97,16 @@ function ownGroups(read: ReadFile): readonly Group[] {
   });
 }
 
-/** The memory of this machine, or of the container or service that this node is held in. */
+/**
+ * Returns the machine's memory, or the limit of the node's container or service if that is lower.
+ */
 export function usableMemoryBytes(): number {
   return Math.min(totalmem(), readOwnLimits().memoryBytes);
 }
 
 /**
- * The CPUs that this node may run on, or the share of them that it is held to. Less than one is lent as one:
- * most tasks do not say how little would do.
+ * Returns the number of CPUs that this node may use, taking its CPU quota into account. The minimum
+ * is 1, because most tasks do not request less.
  */
 export function usableCpus(): number {
   return Math.min(availableParallelism(), Math.max(1, readOwnLimits().cpus));

@@ -1,3 +1,4 @@
+/** Resolves `host:port` strings and chooses the address that a node advertises. */
 import { lookup } from 'node:dns/promises';
 import { isIP } from 'node:net';
 import { networkInterfaces } from 'node:os';
@@ -5,8 +6,8 @@ import { MusterError, toMusterError } from '../errors.ts';
 import type { Endpoint } from '../ports/network.ts';
 
 /**
- * All addresses that `host`, `host:port`, `[v6]:port` or a bare IPv6 address stands for.
- * Rejects with INVALID_ARGUMENT, or UNAVAILABLE when the name is not known.
+ * Resolves `host`, `host:port`, `[v6]:port` or a bare IPv6 address to all of its endpoints.
+ * @throws INVALID_ARGUMENT, or UNAVAILABLE if the name cannot be resolved.
  */
 export async function resolveEndpoints(
   text: string,
@@ -16,7 +17,7 @@ export async function resolveEndpoints(
   const host = isIP(text) === 6 ? text : (bracketed ?? plain);
   const port = isIP(text) === 6 || digits === undefined ? defaultPort : Number(digits);
   if (host === undefined || port < 1 || port > 65_535) {
-    throw new MusterError('INVALID_ARGUMENT', `${text} is no address`, {
+    throw new MusterError('INVALID_ARGUMENT', `${text} is not a valid address`, {
       suggestion: 'write HOST or HOST:PORT, and IPv6 addresses as [ADDRESS]:PORT',
     });
   }
@@ -30,8 +31,8 @@ export async function resolveEndpoints(
 }
 
 /**
- * The address under which others reach a socket bound to `host`: itself, or for "all interfaces" the
- * first private address, or any, or loopback.
+ * Returns the address at which peers can reach a socket bound to `host`. For a wildcard address,
+ * this is the first private address, or else any external address, or else loopback.
  */
 export function advertisedHost(host: string): string {
   if (host !== '0.0.0.0' && host !== '::') return host;

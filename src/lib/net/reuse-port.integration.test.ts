@@ -1,3 +1,4 @@
+/** Tests for handing a listening port over with SO_REUSEPORT. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect } from 'node:net';
@@ -5,7 +6,7 @@ import { test } from 'node:test';
 import { createSystemClock } from '../system/clock.ts';
 import { passPortsOn } from './reuse-port.ts';
 
-test('once a port is passed on, all new visitors come to the next listener, and none is lost', async (t) => {
+test('after a handover, all new connections reach the next listener and none is lost', async (t) => {
   const counts: [number, number] = [0, 0];
   const listen = (at: 0 | 1, port: number) =>
     Bun.listen<undefined>({
@@ -27,21 +28,21 @@ test('once a port is passed on, all new visitors come to the next listener, and 
     });
   const old = listen(0, 0);
   t.after(() => old.stop(true));
-  const visit = async () => {
+  const connectOnce = async () => {
     const socket = connect(old.port, '127.0.0.1');
     await once(socket.resume(), 'close');
   };
-  // Alone it goes on, also after it was passed on to nobody.
+  // Without a successor, the old listener keeps accepting connections.
   await passPortsOn(createSystemClock(), [old]);
-  await visit();
+  await connectOnce();
   assert.deepEqual(counts, [1, 0]);
   const next = listen(1, old.port);
   t.after(() => next.stop(true));
   const mayClose = passPortsOn(createSystemClock(), [old]);
-  await Promise.all(Array.from({ length: 50 }, visit));
+  await Promise.all(Array.from({ length: 50 }, connectOnce));
   assert.deepEqual(counts, [1, 50]);
   await mayClose;
   old.stop(false);
-  await Promise.all(Array.from({ length: 50 }, visit));
+  await Promise.all(Array.from({ length: 50 }, connectOnce));
   assert.deepEqual(counts, [1, 100]);
 });

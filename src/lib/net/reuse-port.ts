@@ -1,25 +1,27 @@
+/** Hands listening ports over to a successor with SO_REUSEPORT, without dropping connections. */
 import { ptr } from 'bun:ffi';
 import type { Server } from 'node:net';
 import type { Clock } from '../ports/clock.ts';
 import { openCLibrary } from '../system/libc.ts';
 
-/** Who has begun to connect may finish: as long as a first attempt takes until it is repeated (RFC 6298). */
+/** Time allowed for TCP handshakes in progress: the initial retransmission timeout (RFC 6298). */
 const handshakeMs = 1000;
 
-// As Linux has them on x64 and arm64: SOL_SOCKET, SO_ATTACH_REUSEPORT_CBPF, and BPF_RET | BPF_K.
+// SOL_SOCKET, SO_ATTACH_REUSEPORT_CBPF and BPF_RET | BPF_K, as defined by Linux on x64 and arm64.
 const socketLevel = 1;
-const attachChooser = 51;
+const attachReusePortFilter = 51;
 const returnConstant = 6;
 
-const openSystem = () =>
+const openLibc = () =>
   openCLibrary({ setsockopt: { args: ['int', 'int', 'int', 'ptr', 'int'], returns: 'int' } });
-let system: ReturnType<typeof openSystem> | undefined;
+let libc: ReturnType<typeof openLibc> | undefined;
 
 /**
- * Has the system give new connections to the next listener of each port, if there is one. Resolves when these
- * may close: a connection that waits for a listener is reset with it.
+ * Makes the kernel route new connections to the second listener on each port, if there is one.
+ * Resolves when the old listeners can be closed; closing earlier would reset their queued
+ * connections.
  *
- * @param listeners those that came first; others have been opened beside them with `reusePort`
+ * @param listeners The old listeners. Their successors must have been opened with `reusePort`.
  */
 export async function passPortsOn(
   clock: Clock,
@@ -27,24 +29,27 @@ export async function passPortsOn(
 ): Promise<void> {
   for (const listener of listeners) {
     const fd = 'fd' in listener ? listener.fd : descriptorOf(listener);
-    if (fd >= 0) passOn(fd);
+    if (fd >= 0) routeToSuccessor(fd);
   }
   const { promise, resolve } = Promise.withResolvers<void>();
   clock.after(handshakeMs, resolve);
   await promise;
 }
 
-/** Below 0: it does not listen. Node's interface does not tell. */
+/**
+ * Returns the listener's descriptor, which Node's public API does not expose, or -1 if it is not
+ * listening.
+ */
 function descriptorOf({
   _handle: listener,
 }: Server & { readonly _handle?: { readonly fd: number } | null }): number {
   return listener?.fd ?? -1;
 }
 
-function passOn(fd: number): void {
-  system ??= openSystem();
-  // A program for the packet filter that always chooses the second one, as `struct sock_filter`.
+function routeToSuccessor(fd: number): void {
+  libc ??= openLibc();
+  // A one-instruction BPF program (`struct sock_filter`) that always selects the second listener.
   const filter = Uint32Array.of(returnConstant, 1);
   const program = BigUint64Array.of(1n, BigInt(ptr(filter)));
-  system.setsockopt(fd, socketLevel, attachChooser, program, program.byteLength);
+  libc.setsockopt(fd, socketLevel, attachReusePortFilter, program, program.byteLength);
 }

@@ -1,3 +1,4 @@
+/** Tests for the buffer limit on inbound TCP streams. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
@@ -14,7 +15,7 @@ async function sender(port: number, from: string, bytes: number): Promise<Socket
   return socket;
 }
 
-test('who sends much that never becomes a message is cut off, and nobody else is', async () => {
+test('a peer that sends too much unparsed data is disconnected, and others are not', async () => {
   const streams = new TcpStreams({ host: '127.0.0.1', port: 0 }, 600_000);
   await streams.start(() => ({ data: () => {}, closed: () => {} }));
   const quarter = limits.gossipUnreadBytesMax / 4;
@@ -23,7 +24,7 @@ test('who sends much that never becomes a message is cut off, and nobody else is
   for (let count = 0; count < 5; count++) {
     greedy.push(await sender(streams.port, '127.0.0.2', quarter));
   }
-  await until('those who sent most are cut off', () => greedy.some(({ closed }) => closed));
+  await until('the heaviest sender is disconnected', () => greedy.some(({ closed }) => closed));
   assert.ok(!modest.closed);
   await streams.stop();
 });

@@ -1,21 +1,25 @@
+/** The TCP implementation of `Streams`, used for gossip. */
 import { createConnection, createServer, type Server, type Socket } from 'node:net';
 import { MusterError, toMusterError } from '../errors.ts';
 import { addressGroup, FairShare } from '../fair-share.ts';
 import { limits } from '../limits.ts';
 import type { ByteStream, ByteStreamHandlers, Endpoint, Streams } from '../ports/network.ts';
 
-/** TCP on one address and port, both ways. */
+/** Accepts TCP streams on one address and port, and dials peers. */
 export class TcpStreams implements Streams {
   readonly #bind: Endpoint;
   readonly #timeoutMs: number;
   readonly #sockets = new Set<Socket>();
-  /** Streams from others. */
+  /** Inbound streams. */
   readonly #accepted = new FairShare<Socket>(limits.gossipStreamsMax);
-  /** Bytes that came on them: only what has come to its end can be decrypted, and shows who sent it. */
+  /**
+   * Bytes buffered on inbound streams. A sender is authenticated only once a whole message is
+   * decrypted.
+   */
   readonly #unread = new FairShare<Socket>(limits.gossipUnreadBytesMax);
   #server: Server | undefined;
 
-  /** @param timeoutMs a stream from another node closes after it */
+  /** @param timeoutMs Maximum lifetime of an inbound stream. */
   constructor(bind: Endpoint, timeoutMs: number) {
     this.#bind = bind;
     this.#timeoutMs = timeoutMs;
@@ -34,12 +38,12 @@ export class TcpStreams implements Streams {
         return;
       }
       const stream = toByteStream(socket);
-      this.#attend(
+      this.#track(
         socket,
         this.#timeoutMs,
         accept(stream, { host: remoteAddress, port: remotePort }),
       );
-      this.#bound(socket, addressGroup(remoteAddress));
+      this.#enforceLimits(socket, addressGroup(remoteAddress));
     });
     try {
       await new Promise<void>((resolve, reject) => {
@@ -52,30 +56,30 @@ export class TcpStreams implements Streams {
     this.#server = server;
   }
 
-  #bound(socket: Socket, from: string): void {
-    const cut = (excess: readonly Socket[]) => {
+  #enforceLimits(socket: Socket, from: string): void {
+    const evict = (excess: readonly Socket[]) => {
       for (const surplus of excess) surplus.destroy();
     };
-    socket.on('data', (chunk) => cut(this.#unread.take(from, socket, chunk.length)));
+    socket.on('data', (chunk) => evict(this.#unread.take(from, socket, chunk.length)));
     socket.on('close', () => {
       this.#accepted.giveBack(socket);
       this.#unread.giveBack(socket);
     });
-    cut(this.#accepted.take(from, socket));
+    evict(this.#accepted.take(from, socket));
   }
 
   dial(to: Endpoint, timeoutMs: number, handlers: ByteStreamHandlers): ByteStream {
     const socket = createConnection({ host: to.host, port: to.port });
-    this.#attend(socket, timeoutMs, handlers);
+    this.#track(socket, timeoutMs, handlers);
     return toByteStream(socket);
   }
 
-  #attend(socket: Socket, timeoutMs: number, handlers: ByteStreamHandlers): void {
+  #track(socket: Socket, timeoutMs: number, handlers: ByteStreamHandlers): void {
     this.#sockets.add(socket);
-    let problem: MusterError | null = null;
-    // oxlint-disable-next-line eslint/no-restricted-globals -- bounds one socket, nothing simulated
+    let failure: MusterError | null = null;
+    // oxlint-disable-next-line eslint/no-restricted-globals -- a real socket's timeout, never simulated
     const timer = setTimeout(() => {
-      problem = new MusterError('TIMEOUT', 'the stream took too long', {
+      failure = new MusterError('TIMEOUT', 'the stream timed out', {
         details: `${timeoutMs} ms`,
         suggestion: 'check the network and the firewall',
       });
@@ -83,12 +87,12 @@ export class TcpStreams implements Streams {
     }, timeoutMs);
     socket.on('data', (chunk) => handlers.data(chunk));
     socket.on('error', (error) => {
-      problem = toMusterError(error);
+      failure = toMusterError(error);
     });
     socket.on('close', () => {
       clearTimeout(timer);
       this.#sockets.delete(socket);
-      handlers.closed(problem);
+      handlers.closed(failure);
     });
   }
 

@@ -1,3 +1,4 @@
+/** Tests for `UdpSocket`. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Endpoint } from '../ports/network.ts';
@@ -5,7 +6,7 @@ import { UdpSocket } from './udp-socket.ts';
 
 const host = '127.0.2.30';
 
-test('what cannot be sent is counted and harms nothing, whatever the address', async () => {
+test('sends to invalid addresses are counted and do not break the socket', async () => {
   const received = Promise.withResolvers<string>();
   const socket = new UdpSocket({ host, port: 47_250 });
   await socket.start((_: Endpoint, bytes) => received.resolve(Buffer.from(bytes).toString()));
@@ -19,7 +20,7 @@ test('what cannot be sent is counted and harms nothing, whatever the address', a
   }
   socket.send({ host, port: 47_250 }, Buffer.from('found'));
   assert.equal(await received.promise, 'found');
-  assert.ok(socket.unsent >= 3, `${socket.unsent} are counted`);
+  assert.ok(socket.unsent >= 3, `only ${socket.unsent} failed sends were counted`);
   await socket.stop();
   await socket.stop();
   socket.send({ host, port: 47_250 }, Buffer.from('late'));

@@ -1,9 +1,10 @@
+/** The UDP implementation of `Datagrams`. */
 import { createSocket, type Socket } from 'node:dgram';
 import { isIP } from 'node:net';
 import { toMusterError } from '../errors.ts';
 import type { Datagrams, Endpoint } from '../ports/network.ts';
 
-/** Room for bursts of a large cluster; the system may give less. */
+/** Large enough for bursts in a large cluster. The kernel may grant less. */
 const receiveBufferBytes = 2 << 20;
 
 /** A UDP socket on one address and port. */
@@ -24,7 +25,7 @@ export class UdpSocket implements Datagrams {
     const family = this.#bind.host.includes(':') ? 6 : 4;
     const socket = createSocket({
       type: family === 6 ? 'udp6' : 'udp4',
-      // An IP address needs no look-up.
+      // Hosts are always IP addresses, so skip the DNS lookup.
       lookup: (host, _options, done) => done(null, host, family),
     });
     try {
@@ -50,7 +51,8 @@ export class UdpSocket implements Datagrams {
   }
 
   send(to: Endpoint, bytes: Uint8Array): void {
-    // A datagram can come from port 0, and a member can say that this is its own, or a name its address.
+    // Destinations come from peers: a datagram can have source port 0, and a member can advertise
+    // port 0 or a host name.
     if (to.port < 1 || to.port > 65_535 || isIP(to.host) === 0) {
       this.#unsent += 1;
       return;

@@ -1,3 +1,4 @@
+/** The WebSocket implementation of `Channel`, for both accepted and dialled connections. */
 import type { ClientRequest, IncomingMessage } from 'node:http';
 import { Agent } from 'node:https';
 import type { Duplex } from 'node:stream';
@@ -9,23 +10,23 @@ import { limits } from '../limits.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Channel, ChannelAcceptor, ChannelMessage } from '../ports/network.ts';
 
-/** A peer that has not answered a ping by the next one is gone. */
+/** Ping interval. A peer that has not responded by the next ping is disconnected. */
 const pingMs = 20_000;
-/** How long the other side may take to agree to the end. */
+/** Timeout for the closing handshake. */
 const closeMs = 2000;
 
-/** One WebSocket, open. It reads nothing before somebody takes what it reads. */
+/** An open WebSocket. It stays paused until `receive` is called. */
 export class WebSocketChannel implements Channel {
   readonly closed: Promise<void>;
   readonly #socket: WebSocket;
   readonly #clock: Clock;
   #stopTimer = () => {};
-  #taken: Promise<void> = Promise.resolve();
+  #handled: Promise<void> = Promise.resolve();
 
   constructor(socket: WebSocket, clock: Clock) {
     this.#socket = socket;
     this.#clock = clock;
-    // Broken frames, and frames that are too large, close the connection.
+    // Malformed and oversized frames close the connection, so errors need no further handling.
     socket.on('error', () => {});
     socket.pause();
     const { promise, resolve } = Promise.withResolvers<void>();
@@ -34,7 +35,7 @@ export class WebSocketChannel implements Channel {
       this.#stopTimer();
       resolve();
     });
-    this.#watch();
+    this.#startPinging();
   }
 
   send(message: ChannelMessage): Promise<void> {
@@ -44,14 +45,14 @@ export class WebSocketChannel implements Channel {
     });
   }
 
-  receive(take: (message: ChannelMessage) => Promise<void>): void {
+  receive(handler: (message: ChannelMessage) => Promise<void>): void {
     this.#socket.on('message', (data: Buffer, isBinary: boolean) => {
       this.#socket.pause();
       const message = isBinary ? data : data.toString('utf8');
-      const taken = this.#taken.then(() => take(message));
-      // Whoever fails to take it is done with this channel.
-      this.#taken = taken.catch(() => this.#socket.terminate());
-      void this.#taken.then(() => this.#socket.resume());
+      const handled = this.#handled.then(() => handler(message));
+      // If the handler fails, terminate the connection.
+      this.#handled = handled.catch(() => this.#socket.terminate());
+      void this.#handled.then(() => this.#socket.resume());
     });
     this.#socket.resume();
   }
@@ -63,14 +64,14 @@ export class WebSocketChannel implements Channel {
     this.#stopTimer = this.#clock.after(closeMs, () => this.#socket.terminate());
   }
 
-  /** A peer that vanished without a word is noticed. */
-  #watch(): void {
+  /** Sends pings to detect a peer that has disappeared without closing the connection. */
+  #startPinging(): void {
     let isAlive = true;
     this.#socket.on('pong', () => {
       isAlive = true;
     });
     const ping = () => {
-      // While nobody takes what it says, its answer is not read either.
+      // A paused socket cannot read the pong, so its absence proves nothing.
       if (!isAlive && !this.#socket.isPaused) return this.#socket.terminate();
       isAlive = false;
       this.#socket.ping();
@@ -80,7 +81,7 @@ export class WebSocketChannel implements Channel {
   }
 }
 
-/** WebSockets over the connections of a door. */
+/** Upgrades an HTTP server's connections to WebSockets. */
 export class WebSocketAcceptor implements ChannelAcceptor {
   readonly #clock: Clock;
   #server: WebSocketServer | null = null;
@@ -92,22 +93,22 @@ export class WebSocketAcceptor implements ChannelAcceptor {
   async accept(request: IncomingMessage, socket: Duplex, head: Buffer): Promise<Channel> {
     const server = await this.#load();
     const { promise, resolve, reject } = Promise.withResolvers<Channel>();
-    const refused = () => reject(new MusterError('INVALID_ARGUMENT', 'this is no WebSocket'));
-    socket.once('close', refused);
+    const fail = () => reject(new MusterError('INVALID_ARGUMENT', 'not a WebSocket request'));
+    socket.once('close', fail);
     server.handleUpgrade(request, socket, head, (webSocket) => {
-      socket.off('close', refused);
+      socket.off('close', fail);
       resolve(new WebSocketChannel(webSocket, this.#clock));
     });
     return await promise;
   }
 
-  /** Loaded with the first terminal: most nodes never have one. */
+  /** Imports `ws` on first use, because most nodes never open a terminal. */
   async #load(): Promise<WebSocketServer> {
     const ws = await import('ws');
     this.#server ??= new ws.WebSocketServer({
       noServer: true,
       maxPayload: limits.terminalMessageBytesMax,
-      // What is shown is small and often secret: neither to be compressed (CRIME).
+      // No compression: terminal output is small and often secret (see the CRIME attack).
       perMessageDeflate: false,
       clientTracking: false,
     });
@@ -139,12 +140,12 @@ export async function dialWebSocket(
     perMessageDeflate: false,
   });
   const { promise, resolve, reject } = Promise.withResolvers<Channel>();
-  const refused = (details: string) =>
+  const fail = (details: string) =>
     reject(new MusterError('UNAVAILABLE', 'the controller could not be reached', { details }));
   socket.once('open', () => resolve(new WebSocketChannel(socket, clock)));
-  socket.on('error', (error) => refused(error.message));
+  socket.on('error', (error) => fail(error.message));
   socket.once('unexpected-response', (request: ClientRequest, response: IncomingMessage) => {
-    refused(`it answered ${response.statusCode}`);
+    fail(`the server returned HTTP ${response.statusCode}`);
     request.destroy();
   });
   return await promise;

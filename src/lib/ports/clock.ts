@@ -1,9 +1,14 @@
-/** Time. Durations come from `now`, people and certificates get `wallNow`; the two are never mixed. */
+/** The clock interface, injected so that tests and simulations can control time. */
+
+/** Use `now` for durations, and `wallNow` for display and certificates. Never mix the two. */
 export interface Clock {
-  /** Monotonic milliseconds; counts time the machine was suspended. */
+  /** Monotonic time in milliseconds, including time during which the machine was suspended. */
   now(): number;
-  /** Milliseconds since 1970, may jump. */
+  /** Milliseconds since 1970. May jump. */
   wallNow(): number;
-  /** Calls back once, not before `now() + delayMs`. Returns how to cancel. */
+  /**
+   * Calls `callback` once, no earlier than `now() + delayMs`. Returns a function that cancels the
+   * timer.
+   */
   after(delayMs: number, callback: () => void): () => void;
 }

@@ -1,34 +1,36 @@
+/** Interfaces for writing and reading the daemon's structured log. */
 import type {
   LogLevel,
   LogLinesWanted,
   LogLineView,
 } from '../../observability/logs/model/log-line.ts';
 
-/** Fields of a log line: plain values. Never a secret. */
+/** The structured fields of a log line. Use plain values, and never include secrets. */
 export type LogFields = Readonly<Record<string, unknown>>;
 
 export type { LogLevel };
 
-/** One line, before anything formats it. */
+/** A log line before formatting. */
 export interface LogLine {
   readonly level: LogLevel;
-  /** Wall-clock ms. */
+  /** Time in ms since 1970. */
   readonly at: number;
   readonly message: string;
   readonly fields: LogFields;
 }
 
-/** A log that can be watched while it is written. */
+/** Gives access to recent and live log lines. */
 export interface LogTap {
-  /** The last lines, oldest first. */
+  /** Returns the most recent lines, oldest first. */
   recent(): readonly LogLine[];
-  /** Calls back with every line of any level. Returns how to stop. */
+  /** Calls the listener with every new line at any level. Returns a function that unsubscribes. */
   follow(listener: (line: LogLine) => void): () => void;
 }
 
 /**
- * A log. Messages are constant sentences, what varies goes into fields. `info`: a state changed;
- * `warn`: worth looking at; `error`: something is broken.
+ * A structured logger. Messages are constant strings, and variable data goes in fields. Use `info`
+ * for a state change, `warn` for something that needs attention, and `error` when something is
+ * broken.
  */
 export interface Log {
   debug(message: string, fields?: LogFields): void;
@@ -37,11 +39,11 @@ export interface Log {
   error(message: string, fields?: LogFields): void;
 }
 
-/** What this daemon has logged, and logs. */
+/** Reads this daemon's past and live log. */
 export interface NodeLog {
   /**
-   * The lines wanted, oldest first; following, until the signal aborts. A reader that is too slow for what
-   * is logged misses the oldest lines.
+   * Yields the matching lines, oldest first. In follow mode, continues until the signal aborts. A
+   * reader that falls behind misses the oldest lines.
    */
-  read(wanted: LogLinesWanted, signal: AbortSignal): AsyncIterable<LogLineView>;
+  read(query: LogLinesWanted, signal: AbortSignal): AsyncIterable<LogLineView>;
 }

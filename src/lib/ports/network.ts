@@ -1,9 +1,13 @@
+/**
+ * Network interfaces that adapters implement: datagrams, streams, control links, channels and local
+ * addresses.
+ */
 import type { IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { MusterError } from '../errors.ts';
 
-/** An IP address as text, never a name, and a port. */
+/** An IP address (never a host name) and a port. */
 export interface Endpoint {
   readonly host: string;
   readonly port: number;
@@ -11,110 +15,126 @@ export interface Endpoint {
 
 /** A UDP socket on one port. */
 export interface Datagrams {
-  /** Rejects with INVALID_CONFIG when the address cannot be had. The bytes are the receiver's. */
+  /**
+   * Binds the socket. Rejects with INVALID_CONFIG if that fails. The callback owns the bytes it
+   * receives.
+   */
   start(received: (from: Endpoint, bytes: Uint8Array) => void): Promise<void>;
-  /** Never throws: what cannot be sent is lost, as any datagram can be, and counted. */
+  /** Never throws. A datagram that cannot be sent is dropped and counted in `unsent`. */
   send(to: Endpoint, bytes: Uint8Array): void;
-  /** Resolves when nothing is received any more. Idempotent. */
+  /** Closes the socket. Nothing is received after this resolves. Idempotent. */
   stop(): Promise<void>;
-  /** Datagrams that the system refused to send. */
+  /** Number of datagrams that could not be sent. */
   readonly unsent: number;
 }
 
-/** One open stream of bytes. */
+/** An open byte stream. */
 export interface ByteStream {
-  /** Bytes, and with `end` nothing after them. */
+  /** Writes bytes. If `end` is true, then closes the sending side. */
   write(bytes: Uint8Array, end: boolean): void;
-  /** Drops the stream at once. Idempotent. */
+  /** Closes the stream immediately. Idempotent. */
   destroy(): void;
 }
 
 export interface ByteStreamHandlers {
   data(chunk: Uint8Array): void;
-  /** Once. `problem` is null when either side ended it on purpose. */
+  /** Called once. `problem` is null if either side closed the stream deliberately. */
   closed(problem: MusterError | null): void;
 }
 
-/** Streams of bytes without protection of their own: what travels on them protects itself. */
+/** Unencrypted byte streams. The protocol that uses them provides its own security. */
 export interface Streams {
-  /** Rejects with INVALID_CONFIG when the address cannot be had. */
+  /** Starts listening. Rejects with INVALID_CONFIG if the address cannot be bound. */
   start(accept: (stream: ByteStream, from: Endpoint) => ByteStreamHandlers): Promise<void>;
   /**
-   * Opens a stream; it can be written at once. The stream closes after `timeoutMs`, whatever happens.
+   * Opens a stream that can be written to immediately. It closes after `timeoutMs`, regardless of
+   * activity.
    */
   dial(to: Endpoint, timeoutMs: number, handlers: ByteStreamHandlers): ByteStream;
   /** Closes every stream. Idempotent. */
   stop(): Promise<void>;
-  /** The port it listens on. */
+  /** The listening port. */
   readonly port: number;
 }
 
-/** A network interface of this machine, and whether it takes part in the talk of the local network. */
+/** A local network interface and whether it is used for LAN discovery. */
 export interface LanInterface {
   readonly name: string;
   /** IP addresses, without zones. */
   readonly addresses: readonly string[];
-  /** Why it is left out; null: it is used. */
+  /** Why the interface is not used, or null if it is. */
   readonly skipped: string | null;
-  /** What does not work on one that is used; null: nothing. */
+  /** What is failing on an interface that is in use, or null if nothing is. */
   readonly problem: string | null;
 }
 
 export interface LanHandlers {
-  /** @param isMulticast it was for everybody, not for this node alone */
+  /**
+   * @param isMulticast Whether the datagram was sent to all machines rather than only to this node.
+   */
   received(from: Endpoint, isMulticast: boolean, bytes: Uint8Array): void;
-  /** Other interfaces are used than before, or other addresses of theirs. */
+  /** Called when the set of interfaces in use, or their addresses, changes. */
   changed(): void;
 }
 
-/** Datagrams to all machines of the local networks, and to single ones. */
+/** Multicast and unicast datagrams on the local networks. */
 export interface Lan {
-  /** Resolves when it listens wherever it can; what does not work is in `interfaces`. Never rejects. */
+  /** Listens on every usable interface. Failures are reported in `interfaces`. Never rejects. */
   start(handlers: LanHandlers): Promise<void>;
-  /** To everybody, on every interface that is used. Never throws: what cannot be sent is counted. */
+  /**
+   * Sends to all machines on every interface in use. Never throws; failures are counted in
+   * `unsent`.
+   */
   announce(bytes: Uint8Array): void;
   send(to: Endpoint, bytes: Uint8Array): void;
-  /** Resolves when nothing is received any more. Idempotent. */
+  /** Stops listening. Nothing is received after this resolves. Idempotent. */
   stop(): Promise<void>;
   readonly interfaces: readonly LanInterface[];
-  /** Datagrams that the system refused to send. */
+  /** Number of datagrams that could not be sent. */
   readonly unsent: number;
 }
 
-/** The ports on which attempts of this node listen, for nobody but this machine. */
+/** Allocates and probes the loopback ports on which this node's attempts listen. */
 export interface OwnPorts {
   /**
-   * A free port for each name, or the one it must be. Rejects with UNAVAILABLE when it is taken.
-   * @param others for who has a network of its own, and needs a number that is none of these: in the network
-   *   of the machine anybody may have it
+   * Returns a port for each name: the requested number, or else a free one. Rejects with
+   * UNAVAILABLE if a requested port is in use.
+   * @param others For an attempt with its own network namespace, the numbers to avoid. The chosen
+   *   port need not be free on the host.
    */
   choose(
-    wanted: Readonly<Record<string, { readonly number?: number }>>,
+    requested: Readonly<Record<string, { readonly number?: number }>>,
     others?: ReadonlySet<number>,
   ): Promise<Readonly<Record<string, number>>>;
-  /** Null: none of these ports was taken by somebody else than the attempt with this folder. Else which. */
+  /**
+   * Reports a port that is held by a process outside the attempt in `directory`. Returns null if
+   * there is none.
+   */
   strangerAt(ports: readonly number[], directory: string): Promise<string | null>;
-  /** Rejects with UNAVAILABLE when nobody listens. Either side may end before the other. */
+  /** Connects to a port, allowing half-close. Rejects with UNAVAILABLE if nothing is listening. */
   connect(port: number): Promise<Duplex>;
   /**
-   * Null: it accepts a connection, and answers to this path with a status below 400. Else why not.
-   * @param path absent: any connection will do
+   * Runs a health check. Returns null if it passes, or else the reason for the failure.
+   * @param path An HTTP path that must return a status below 400. If omitted, a TCP connection is
+   *   enough.
    */
   ask(port: number, timeoutMs: number, path?: string): Promise<string | null>;
 }
 
-/** What comes on a connection. */
+/** Callbacks for the events of a `PlainStream`. */
 export interface StreamHandlers {
   data(bytes: Buffer): void;
-  /** All that was written has left. */
+  /** Called when all buffered writes have been flushed. */
   drained(): void;
-  /** @param isClean the other end said that it is done, as far as can be told */
+  /**
+   * @param isClean Whether the peer closed the connection gracefully, as far as can be determined.
+   */
   closed(isClean: boolean): void;
 }
 
-/** A connection, as requests need it: less than a socket of Node, which takes twice the time. */
+/** A minimal connection for proxied requests. A Node.js socket takes twice as long per request. */
 export interface PlainStream {
-  /** False: no more until `drained`. */
+  /** Returns false if the caller should wait for `drained` before writing more. */
   write(bytes: Uint8Array): boolean;
   pause(): void;
   resume(): void;
@@ -122,124 +142,145 @@ export interface PlainStream {
   readonly isOpen: boolean;
 }
 
-/** The network of an attempt that is to reach services there by their names. */
+/** The network namespace of an attempt that reaches services by name. */
 export interface LinkedNetwork {
-  /** Another one never has the same. */
+  /** Unique and never reused. */
   readonly id: string;
   readonly links: readonly {
     readonly service: string;
     readonly address: string;
     readonly port: number;
   }[];
-  /** Sockets that this makes belong to that network. Undefined: it is gone. */
+  /**
+   * Runs `work` so that the sockets it creates belong to this network. Returns undefined if the
+   * network no longer exists.
+   */
   within<Result>(work: () => Result): Result | undefined;
 }
 
 export interface LinkedNetworks {
   linkedNetworks(): readonly LinkedNetwork[];
-  /** Tells, for good, when there may be others. */
+  /** Registers a permanent listener that is called when the set of networks may have changed. */
   watch(changed: () => void): void;
 }
 
-/** The way to attempts that listen for nobody but this machine, by the port that it calls them. */
+/** Connects to attempts that listen only locally, by the port number that this node assigned. */
 export interface Loopback {
-  /** Rejects when nobody listens there. */
+  /** Rejects if nothing is listening on the port. */
   stream(port: number, handlers: StreamHandlers): Promise<PlainStream>;
-  /** One that is connected, or still connects. Throws when it is known that nobody listens there. */
+  /**
+   * Returns a socket that may still be connecting. Throws if it is already known that nothing is
+   * listening.
+   */
   socket(port: number): Socket;
 }
 
-/** One open, mutually authenticated stream of lines. */
+/** An open, mutually authenticated, line-oriented connection. */
 export interface LineConnection {
-  /** Node id that the peer's verified certificate names. */
+  /** The node ID in the peer's verified certificate. */
   readonly peerNodeId: string;
   /** IP address of the peer. */
   readonly address: string;
-  /** Bytes written and not yet taken by the kernel. */
+  /** Bytes written but not yet accepted by the kernel. */
   readonly backlogBytes: number;
-  /** One line with its newline. Lines of one turn of the event loop leave in one write. */
+  /** Writes one line, including its newline. Lines from the same event loop tick are coalesced. */
   write(line: string): void;
-  /** Sends what is written, then closes. Idempotent. */
+  /** Flushes pending writes, then closes. Idempotent. */
   close(): void;
 }
 
 export interface LineHandlers {
-  /** Complete lines, without newline, in order. */
+  /** Receives complete lines in order, without their newlines. */
   lines(lines: readonly string[]): void;
-  /** A line was longer than `limits.linkLineBytesMax`; nothing more can be read. */
+  /** Called if a line exceeds `limits.linkLineBytesMax`. Nothing more can be read afterwards. */
   overflow(): void;
-  /** Once. `problem` is null when either side closed on purpose. */
+  /** Called once. `problem` is null if either side closed the connection deliberately. */
   closed(problem: MusterError | null): void;
 }
 
-/** Waits for nodes that open a link. Peers without a valid certificate of a member never get here. */
+/** Accepts control links. Peers without a valid member certificate never reach `accept`. */
 export interface LineListener {
-  /** Rejects with INVALID_CONFIG when the address cannot be had. */
+  /** Starts listening. Rejects with INVALID_CONFIG if the address cannot be bound. */
   start(accept: (connection: LineConnection) => LineHandlers): Promise<void>;
   /** Closes every connection. Idempotent. */
   stop(): Promise<void>;
-  /** The port it listens on. */
+  /** The listening port. */
   readonly port: number;
 }
 
 export interface LineTarget {
-  /** Who must answer there; null: any controller of this cluster. */
+  /** The node expected at this address, or null to accept any controller of this cluster. */
   readonly nodeId: string | null;
   readonly host: string;
   readonly port: number;
 }
 
-/** Opens links. Rejects with UNAVAILABLE, UNAUTHENTICATED or TIMEOUT and says what to do. */
+/**
+ * Opens a control link. Rejects with UNAVAILABLE, UNAUTHENTICATED or TIMEOUT, including a
+ * suggestion.
+ */
 export type DialLine = (target: LineTarget, handlers: LineHandlers) => Promise<LineConnection>;
 
-/** Text is what is said about the bytes. */
+/** Strings are control messages, and bytes are data. */
 export type ChannelMessage = string | Uint8Array;
 
-/** An open connection on which both sides send messages. */
+/** A bidirectional message connection. */
 export interface Channel {
-  /** Resolves when it has left, or when the channel is closed: then it is lost. */
+  /**
+   * Resolves when the message has been sent. If the channel is closed, resolves and drops the
+   * message.
+   */
   send(message: ChannelMessage): Promise<void>;
   /**
-   * From now on messages are taken, one after the other; until `take` resolves, the other side waits.
-   * To be called once.
+   * Starts passing messages to `handler`, one at a time. The peer is paused until each call
+   * resolves. Call this only once.
    */
-  receive(take: (message: ChannelMessage) => Promise<void>): void;
-  /** Resolves when either side has closed it, or the network has. */
+  receive(handler: (message: ChannelMessage) => Promise<void>): void;
+  /** Resolves when either side closes the channel or the connection is lost. */
   readonly closed: Promise<void>;
-  /** Sends what is waiting, then closes. Idempotent. */
+  /** Flushes pending messages, then closes. Idempotent. */
   close(): void;
 }
 
-/** Makes channels of the connections that clients open. */
+/** Upgrades inbound HTTP connections to channels. */
 export interface ChannelAcceptor {
-  /** Rejects with INVALID_ARGUMENT when it is no proper handshake; the socket is closed then. */
+  /** If the handshake is invalid, closes the socket and rejects with INVALID_ARGUMENT. */
   accept(request: IncomingMessage, socket: Duplex, head: Buffer): Promise<Channel>;
 }
 
-/** Where this machine is in its networks. Looked up each time: machines move. */
+/**
+ * This machine's addresses and names. They are looked up on each call, because machines change
+ * networks.
+ */
 export interface Whereabouts {
-  /** IP addresses at which others reach its doors, the best first; empty: there is no network. */
+  /**
+   * IP addresses at which others can reach this node's servers, best first. Empty if there is no
+   * network.
+   */
   reachable(): readonly string[];
-  /** The same, to be told to others; loopback while there is no network. */
+  /** The addresses to advertise: the same as `reachable`, or loopback if there is no network. */
   advertised(): readonly string[];
-  /** Every IP address at which its doors open, and for which a CA of Muster may vouch. */
+  /** Every IP address on which this node's servers listen and which Muster's CA may certify. */
   vouchable(): readonly string[];
-  /** Every address of its interfaces that is not of this machine alone. */
+  /** All interface addresses except those that are usable only on this machine. */
   interfaces(): readonly { readonly name: string; readonly address: string }[];
-  /** What the network around calls itself, such as `lan`; null: nothing. */
+  /** The local network's domain, such as `lan`, or null if it has none. */
   domain(): string | null;
-  /** What the machine calls itself. */
+  /** The machine's host name. */
   readonly hostName: string;
-  /** Where it reaches its own doors. */
+  /** The address at which this node reaches its own servers. */
   readonly self: string;
 }
 
-/** What a controller can find out about who is who in the network around it. Never rejects. */
+/** Lets a controller probe the names and nodes on its local network. No method rejects. */
 export interface Neighbourhood {
-  /** What the network calls itself, such as `lan`; null: nothing. */
+  /** The local network's domain, such as `lan`, or null if it has none. */
   domain(): string | null;
-  /** Does this node answer there by HTTPS, and prove that it is the one? */
+  /** Returns whether the given node responds over HTTPS at `to` and proves its identity. */
   isAt(nodeId: string, to: Endpoint): Promise<boolean>;
-  /** Addresses of the machines that a name leads to, as others look it up; empty: nobody has it. */
+  /**
+   * Resolves a name as other machines on the network would. Returns an empty list if the name is
+   * unused.
+   */
   whoHas(name: string): Promise<readonly string[]>;
 }

@@ -1,7 +1,11 @@
+/**
+ * Interfaces for executables, process metrics, remote CLI commands, console assets and detached
+ * processes.
+ */
 import type { Duplex, Readable } from 'node:stream';
 import type { Platform } from '../executable.ts';
 
-/** Muster as one file, for one kind of machine. */
+/** The standalone Muster executable for one platform. */
 export interface ProgramFile {
   readonly sizeBytes: number;
   /** Lower-case hex. */
@@ -9,85 +13,94 @@ export interface ProgramFile {
   open(): Readable;
 }
 
-/** Muster as one file for each kind of machine, of the version that runs here. */
+/** Provides the executable of the running Muster version for each platform. */
 export interface ProgramFiles {
   /**
-   * Made now where it is not there yet, which takes seconds, or minutes where its runtime must be fetched
-   * first. Rejects with UNAVAILABLE when that cannot be had.
+   * Returns the executable, building it if necessary. A build takes seconds, or minutes if the
+   * runtime must be downloaded first. Rejects with UNAVAILABLE if that download fails.
    */
   get(platform: Platform): Promise<ProgramFile>;
 }
 
-/** What the process of this daemon uses, and whether it keeps up. */
+/** The daemon's resource usage and event loop delay. */
 export interface ProcessUsage {
   readonly residentBytes: number;
-  /** User and system, since its start. */
+  /** User plus system CPU time since the process started. */
   readonly cpuSeconds: number;
-  /** How late the event loop was at the 99th percentile, since the reading before. Absent: not known yet. */
+  /**
+   * 99th percentile of the event loop delay since the previous reading. Absent until it has been
+   * measured.
+   */
   readonly eventLoopDelayP99Seconds?: number;
 }
 
 export interface OwnProcess {
-  /** The memory of this machine, or of the container or service that this process is held in. */
+  /** The machine's memory, or the limit of this process's container or service if that is lower. */
   readonly memoryBytesMax: number;
-  /** The event loop is watched from the first reading on. */
+  /** Returns the current usage. The first call starts event loop monitoring. */
   read(): ProcessUsage;
   stop(): void;
 }
 
 export type CommandStream = 'stdout' | 'stderr';
 
-/** One command line of somebody elsewhere. */
-interface GuestLine {
-  /** The arguments, without the program's name. */
+/** A CLI command that runs on behalf of a remote caller. */
+interface RemoteCommand {
+  /** The arguments, without the program name. */
   readonly argv: readonly string[];
-  /** Width of the terminal; null: the output is for a program. */
+  /** Terminal width, or null if the output does not go to a terminal. */
   readonly columns: number | null;
-  /** A new connection to the API, on which the guest is known. */
+  /** Opens an API connection that is already authenticated as the caller. */
   connect(): Duplex;
-  /** Aborted when they press Ctrl-C, or are gone. */
+  /** Aborted when the caller presses Ctrl-C or disconnects. */
   readonly interrupted: AbortSignal;
-  /** Aborted when this process ends: the command is cut off, and interrupts nothing. */
+  /**
+   * Aborted when this process shuts down. The command stops without cancelling the work that it
+   * started.
+   */
   readonly stopping: AbortSignal;
-  /** Takes what is printed; resolves when there is room for more. */
+  /** Writes output. Resolves when the caller is ready for more (backpressure). */
   print(stream: CommandStream, text: string): Promise<void>;
 }
 
-/** The cluster's own command line, run in this process with the rights of somebody else. */
+/** Runs Muster's CLI in this process with a remote caller's permissions. */
 export interface CommandLine {
-  /** Resolves with the exit code; what went wrong has been printed. */
-  run(line: GuestLine): Promise<number>;
+  /** Resolves with the exit code. Any error has already been printed. */
+  run(line: RemoteCommand): Promise<number>;
 }
 
-/** How a browser takes a file; both smaller ones are made when the console is built. */
+/** The content encoding of a console file. Both compressed variants are generated at build time. */
 export type ConsoleEncoding = 'br' | 'gzip' | 'identity';
 
 /** A file of the web console. */
 export interface ConsoleFile {
   /** For `content-type`. */
   readonly type: string;
-  /** Changes with its content; quoted, for `etag`. */
+  /** Quoted value for the `etag` header. Changes with the content. */
   readonly etag: string;
-  /** Rejects when the console was built anew meanwhile. */
+  /** Rejects if the console has been rebuilt since this file was looked up. */
   read(encoding: ConsoleEncoding): Promise<Uint8Array>;
 }
 
-/** The web console as it was built. */
+/** The built assets of the web console. */
 export interface ConsoleFiles {
-  /** The page; null: the console is not built. */
+  /** Returns the HTML page, or null if the console has not been built. */
   page(): Promise<ConsoleFile | null>;
-  /** What the page loads, by its name; null: there is no such file. */
+  /** Returns an asset by name, or null if it does not exist. */
   asset(name: string): Promise<ConsoleFile | null>;
 }
 
-/** A part of Muster that runs as a process of its own and outlives the daemon. */
+/** A connection to a Muster subprocess that outlives the daemon. */
 export interface DetachedProcess<To, From> {
   tell(message: To): void;
-  /** The last thing that it is told. It hears that also when somebody has stopped it. */
+  /** Sends the final message. It is delivered even if the process was suspended with SIGSTOP. */
   end(message: To): void;
-  /** Must be called in the same turn. @param closed nobody is there any more */
+  /**
+   * Registers the handlers. Must be called in the tick in which the connection was obtained.
+   * @param closed Called when the process is gone.
+   */
   listen(message: (message: From) => void, closed: () => void): void;
-  /** Lets go of it; it goes on. */
+  /** Disconnects and leaves the process running. */
   release(): void;
 }
 
@@ -99,8 +112,8 @@ export interface UncaughtErrorReport {
 }
 
 export interface DetachedProcesses<To, From> {
-  /** Those that an earlier daemon has left. */
+  /** Connects to the processes that a previous daemon left running. */
   find(): Promise<readonly DetachedProcess<To, From>[]>;
-  /** Rejects when there can be none. */
+  /** Starts a new process. Rejects if it cannot be started. */
   start(): Promise<DetachedProcess<To, From>>;
 }

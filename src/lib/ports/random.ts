@@ -1,7 +1,9 @@
-/** Randomness, handed in so that a simulation can replay it. */
+/** The random number interface. */
+
+/** A source of randomness, injected so that a simulation can replay it. */
 export interface RandomSource {
   /** Cryptographically strong bytes. */
   bytes(count: number): Uint8Array;
-  /** 0 … 2^32 - 1; fast, for ids and jitter, not for secrets. */
+  /** A fast random integer in 0 … 2^32 - 1, for IDs and jitter. Not for secrets. */
   uint32(): number;
 }

@@ -1,12 +1,14 @@
+/** The `Clock` implementation for the real system, and helpers for waiting. */
 import { openSync, readSync } from 'node:fs';
 import type { Clock } from '../ports/clock.ts';
 
-/** Longest delay of a Node timer; a longer one would fire at once. */
+/** Longest delay of a Node.js timer. A longer one would fire immediately. */
 const timerMsMax = 2 ** 31 - 1;
 
 /**
- * The machine's clocks. Node's monotonic clock stops while a laptop sleeps, and a lease must not: so the
- * time slept is found by comparing with the boot clock, at most once a second, and added.
+ * Creates the system clock. The runtime's monotonic clock stops during suspend, but leases must
+ * keep expiring. This clock therefore compares it with the boot clock, at most once a second, and
+ * adds the time slept.
  */
 export function createSystemClock(): Clock {
   const startUptimeMs = readUptimeMs();
@@ -19,7 +21,7 @@ export function createSystemClock(): Clock {
       if (startUptimeMs !== undefined && nowMs - comparedMs >= 1000) {
         comparedMs = nowMs;
         const bootMs = (readUptimeMs() ?? startUptimeMs) - startUptimeMs;
-        // Below the resolution of /proc/uptime it is noise, not sleep.
+        // Ignore small differences, which come from the limited resolution of /proc/uptime.
         if (bootMs - (nowMs - startMs) - sleptMs > 100) sleptMs = bootMs - (nowMs - startMs);
       }
       return nowMs + sleptMs;
@@ -33,12 +35,15 @@ export function createSystemClock(): Clock {
 }
 
 const text = Buffer.alloc(64);
-/** Stays open: an idle node reads it each second, and to open it costs five times as much. */
+/**
+ * Kept open because an idle node reads it every second, and opening costs five times as much as
+ * reading.
+ */
 let file: number | undefined;
 
 /**
- * Boot time in ms, which counts suspension and is the same for all processes, shells among them (a container
- * may have one of its own); undefined where there is no /proc.
+ * Returns the time since boot in ms, or undefined without /proc. It includes suspend and is the
+ * same for all processes, including shell scripts, although a container may have its own.
  */
 export function readUptimeMs(): number | undefined {
   try {
@@ -56,7 +61,9 @@ export function pause(clock: Clock, delayMs: number): Promise<void> {
   return new Promise((resolve) => clock.after(delayMs, resolve));
 }
 
-/** Resolves when the event loop has come round: for work in pieces that must not hold it up. */
+/**
+ * Yields to the event loop, so that long-running work can be split into steps that do not block it.
+ */
 export function nextTurn(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }

@@ -1,3 +1,7 @@
+/**
+ * Manages the current process: idle garbage collection, uncaught errors, shutdown and usage
+ * metrics.
+ */
 import { readFileSync } from 'node:fs';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { defectOf } from '../errors.ts';
@@ -7,14 +11,17 @@ import type { Log } from '../ports/log.ts';
 import type { OwnProcess, ProcessUsage } from '../ports/process.ts';
 
 const checkMs = 15_000;
-/** Busier than this share of a core is not idle: a collection stops everything for some 50 ms. */
+/**
+ * CPU share below which the process counts as idle. A full collection pauses it for about 50 ms.
+ */
 const idleShareMax = 0.05;
-/** A heap that has grown by less since the last collection is left alone. */
+/** Collect only if the heap has grown by this factor since the last collection. */
 const growthMin = 1.5;
 
 /**
- * Gives the system back what a burst of work, or the start, has left of this thread's heap: by itself the
- * runtime keeps it until it needs more, which on an idle node is never. Returns how to stop.
+ * Runs a full garbage collection when the process is idle, to return memory to the OS after startup
+ * or a burst of work. The runtime collects only under allocation pressure, which an idle node never
+ * has. Returns a function that stops the checks.
  */
 export function returnIdleMemory(clock: Clock): () => void {
   let before = { atMs: clock.now(), cpu: process.cpuUsage() };
@@ -33,7 +40,7 @@ export function returnIdleMemory(clock: Clock): () => void {
   return () => cancel();
 }
 
-/** How many files this process can have open; without end where the system does not tell. */
+/** Returns this process's open file limit, or Infinity if it is unknown. */
 export function openFilesMax(): number {
   try {
     const [, max] = /^Max open files +(\d+)/m.exec(readFileSync('/proc/self/limits', 'utf8')) ?? [];
@@ -48,22 +55,24 @@ function heapBytes(): number {
 }
 
 /**
- * From here on, what nobody caught (in a timer, a handler of events, a promise) costs what it belonged
- * to, and not the node: its tasks, its doors and its cluster have nothing to do with it. Each is a
- * defect, and is logged as one.
+ * Logs uncaught exceptions and unhandled rejections instead of exiting. Each one is a bug, but it
+ * should fail only the operation involved and not the node's tasks, servers or cluster.
  */
 export function survive(log: Pick<Log, 'error'>): void {
-  const goOn = (error: unknown) => log.error(...defectOf(error));
-  process.on('uncaughtException', goOn);
-  process.on('unhandledRejection', goOn);
+  const logError = (error: unknown) => log.error(...defectOf(error));
+  process.on('uncaughtException', logError);
+  process.on('unhandledRejection', logError);
 }
 
-/** Attempts go on in either case: the second time somebody is impatient. */
+/**
+ * Calls `stop` on the first signal and exits immediately on the second. Attempts keep running
+ * either way.
+ */
 export function stopOnSignals(stop: () => void): void {
   let isStopping = false;
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
     process.on(signal, () => {
-      // oxlint-disable-next-line eslint/no-restricted-properties -- who is impatient has decided it
+      // oxlint-disable-next-line eslint/no-restricted-properties -- a second signal forces the exit
       if (isStopping) process.exit(130);
       isStopping = true;
       stop();
@@ -71,27 +80,30 @@ export function stopOnSignals(stop: () => void): void {
   }
 }
 
-/** A process whose work is done ends by itself within this time, or is ended. */
+/** Time allowed for the process to exit by itself after shutdown. */
 const endMs = 2000;
 
-/** The node has let go of everything: what still keeps this process must not keep who waits for its end. */
+/**
+ * Call after shutdown. Forces an exit if a leaked handle keeps the process alive for longer than
+ * `endMs`.
+ */
 export function endSoon(log: Log & { flush(): void }): void {
   log.flush();
   const end = () => {
     const kept = process.getActiveResourcesInfo();
-    log.warn('the process was ended: something kept it', { kept });
+    log.warn('forcing exit; open handles kept the process alive', { kept });
     log.flush();
-    // oxlint-disable-next-line eslint/no-restricted-properties -- nobody else is left to decide it
+    // oxlint-disable-next-line eslint/no-restricted-properties -- shutdown has already completed
     process.exit();
   };
-  // oxlint-disable-next-line eslint/no-restricted-globals -- a timer of the clock would keep the process
+  // oxlint-disable-next-line eslint/no-restricted-globals -- a Clock timer cannot be unref'd
   setTimeout(end, endMs).unref();
 }
 
-/** How often it is looked whether the event loop is late. */
+/** Sampling interval of the event loop monitor. */
 const resolutionMs = 20;
 
-/** Reads the use of this process, by Node's own means. */
+/** Reads this process's usage through the Node.js APIs. */
 export class NodeProcess implements OwnProcess {
   readonly memoryBytesMax = usableMemoryBytes();
   #delay: ReturnType<typeof monitorEventLoopDelay> | undefined;
@@ -117,7 +129,7 @@ export class NodeProcess implements OwnProcess {
       return {};
     }
     if (this.#delay.count === 0) return {};
-    // It measures from one look to the next.
+    // The histogram records the time between samples, so subtract the sampling interval.
     const lateMs = Math.max(0, this.#delay.percentile(99) / 1e6 - resolutionMs);
     this.#delay.reset();
     return { eventLoopDelayP99Seconds: lateMs / 1000 };

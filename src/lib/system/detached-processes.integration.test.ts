@@ -1,3 +1,4 @@
+/** Tests for discovering and supervising detached processes. */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -8,12 +9,12 @@ import { test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
 import { detachedProcesses } from './detached-processes.ts';
 
-/** Listens as such a process does, and says so. */
+/** A stub that listens like a detached process and reports when it is ready. */
 const listener = `require('node:net').createServer().listen(
   require('node:path').join(process.argv.at(-1), 'mem-' + process.pid), () => console.log('ready'))`;
 
-test('one that dies in the moment in which it is found leaves nothing behind', async (context) => {
-  const home = await mkdtemp(join(tmpdir(), 'lasting-'));
+test('the socket file is removed if a process dies just as it is found', async (context) => {
+  const home = await mkdtemp(join(tmpdir(), 'detached-'));
   const child = spawn(process.execPath, ['-e', listener, home], {
     stdio: ['ignore', 'pipe', 'inherit'],
   });
@@ -22,18 +23,18 @@ test('one that dies in the moment in which it is found leaves nothing behind', a
     await rm(home, { recursive: true, force: true });
   });
   await once(child.stdout, 'data');
-  // It no longer takes connections, but the system does for it.
+  // The stopped process accepts nothing, but the kernel still queues connections for it.
   child.kill('SIGSTOP');
   const [found, ...others] = await detachedProcesses(home, 'mem').find();
   assert.ok(found);
   assert.equal(others.length, 0);
   child.kill('SIGKILL');
-  await until('its name is gone', async () => (await readdir(home)).length === 0);
+  await until('the socket file is removed', async () => (await readdir(home)).length === 0);
 });
 
 for (const kind of ['gw', 'mem'] as const) {
   test(`the ${kind} process reports an uncaught exception and keeps running`, async (context) => {
-    const home = await mkdtemp(join(tmpdir(), 'lasting-'));
+    const home = await mkdtemp(join(tmpdir(), 'detached-'));
     context.after(() => rm(home, { recursive: true, force: true }));
     const processes = detachedProcesses<unknown, { kind: string; error?: string }>(home, kind);
     const child = await processes.start();

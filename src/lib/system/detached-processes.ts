@@ -1,3 +1,8 @@
+/**
+ * Starts and reconnects to the subprocesses that outlive the daemon (the gateway and the memory
+ * servers). Each listens on a Unix socket in the data directory and exchanges JSON lines with the
+ * daemon.
+ */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { chmod, lstat, readdir, rm } from 'node:fs/promises';
@@ -11,30 +16,40 @@ import type { DetachedProcess, DetachedProcesses, UncaughtErrorReport } from '..
 import { survive } from './current-process.ts';
 import { sendSignal } from './process-table.ts';
 
-/** How often such a process looks whether its folder is there: else nobody can reach it. */
-const lookMs = 30_000;
-/** How often one is let go on that somebody may have stopped: its connections would hang for ever. */
+/**
+ * How often a detached process checks that its socket still exists. Without it, the process is
+ * unreachable.
+ */
+const socketCheckMs = 30_000;
+/**
+ * How often the daemon sends SIGCONT, because a suspended process would leave its connections
+ * hanging.
+ */
 const wakeMs = 2000;
-/** One, and the next one while that ends. */
+/** Limit on daemon connections. There is normally one, or two while a daemon is being replaced. */
 const daemonsMax = 4;
 
-/** By the beginning of the names of their sockets, which are no longer than that of the node's own. */
+/**
+ * Keyed by socket name prefix. Prefixes are short so that the names are no longer than
+ * `muster.sock`.
+ */
 const kinds = {
   gw: { part: '__gateway', name: 'gateway' },
-  mem: { part: '__memory', name: 'remote memory' },
-  gpu: { part: '__memory', name: 'memory of GPUs' },
+  mem: { part: '__memory', name: 'memory server' },
+  gpu: { part: '__memory', name: 'GPU memory server' },
 } as const;
 type Kind = keyof typeof kinds;
 
 /**
- * The runtime would collect garbage three times a second while a little is asked, and whoever asks then
- * waits for it: the engine does that when there is much of it, and `returnIdleMemory` when there is time.
+ * Disables Bun's GC timer, which collects three times a second under light load and delays
+ * requests. JavaScriptCore still collects under allocation pressure, and `returnIdleMemory`
+ * collects when idle.
  */
-const calmEnvironment = { BUN_GC_TIMER_DISABLE: '1' };
+const gcEnvironment = { BUN_GC_TIMER_DISABLE: '1' };
 
 /**
- * Freed memory goes back to the system after a second, not at once: every large write to a region would have
- * it mapped anew, which takes as long as to copy what was written.
+ * Delays returning freed memory to the OS by one second. Otherwise, every large write to a region
+ * would map memory again, which takes as long as copying the data.
  */
 const memoryEnvironment = { MIMALLOC_PURGE_DELAY: '1000' };
 
@@ -43,8 +58,8 @@ function socketPath(home: string, kind: Kind, pid: number): string {
 }
 
 /**
- * Processes of this kind of the node with this folder.
- * @param libraries folders of libraries that are at no usual place, as LD_LIBRARY_PATH has them
+ * Returns the manager of one kind of detached process for the node in `home`.
+ * @param libraries Extra library directories, in LD_LIBRARY_PATH format.
  */
 export function detachedProcesses<To, From>(
   home: string,
@@ -56,7 +71,7 @@ export function detachedProcesses<To, From>(
   return {
     async find() {
       const names = (await readdir(home)).filter((file) => pattern.test(file));
-      const found = await Promise.all(names.map((file) => reach<To, From>(join(home, file))));
+      const found = await Promise.all(names.map((file) => attach<To, From>(join(home, file))));
       return found.filter((each) => each !== null);
     },
     async start() {
@@ -65,10 +80,10 @@ export function detachedProcesses<To, From>(
         [...subprocessArguments(part, import.meta.url), home, kind],
         {
           cwd: '/',
-          // Nothing else that the daemon was told by its environment is its business.
+          // Do not inherit the daemon's environment.
           env: {
             ...longRunningEnvironment,
-            ...calmEnvironment,
+            ...gcEnvironment,
             ...(part === '__memory' && memoryEnvironment),
             ...(libraries && { LD_LIBRARY_PATH: libraries }),
           },
@@ -76,22 +91,25 @@ export function detachedProcesses<To, From>(
           detached: true,
         },
       );
-      // It says a word once it hears.
+      // The process writes to stdout once it is listening.
       const isReady = once(child.stdout, 'data').then(() => true);
       const isGone = Promise.race([once(child, 'exit'), once(child, 'error')]).then(() => false);
       const path = socketPath(home, kind, child.pid ?? 0);
-      const found = (await Promise.race([isReady, isGone])) ? await reach<To, From>(path) : null;
+      const found = (await Promise.race([isReady, isGone])) ? await attach<To, From>(path) : null;
       child.stdout.destroy();
       child.unref();
       if (found !== null) return found;
       throw new MusterError('UNAVAILABLE', `the ${name} of this node did not start`, {
-        suggestion: 'has this machine memory left? it is tried again',
+        suggestion: 'check that this machine has free memory; Muster will retry',
       });
     },
   };
 }
 
-/** In such a process: hears its daemons. Resolves when it is to end: that was said, or its folder is gone. */
+/**
+ * Runs in a detached process and accepts connections from daemons. Resolves when the process should
+ * exit: `ended` has resolved, or its socket has been deleted.
+ */
 export async function outliveDaemon(
   home: string,
   kind: Kind,
@@ -107,7 +125,7 @@ export async function outliveDaemon(
   });
   server.maxConnections = daemonsMax;
   await rm(path, { force: true });
-  // Nobody else may connect in the moment before its mode is set.
+  // Stop other users from connecting before the socket's mode is set.
   process.umask(0o177);
   await once(server.listen(path), 'listening');
   await chmod(path, 0o600);
@@ -123,21 +141,25 @@ export async function outliveDaemon(
   });
   process.stdout.write('ready\n');
   const gone = Promise.withResolvers<void>();
-  const look = () => void clock.after(lookMs, () => void lstat(path).then(look, gone.resolve));
-  look();
+  const scheduleCheck = () =>
+    void clock.after(socketCheckMs, () => void lstat(path).then(scheduleCheck, gone.resolve));
+  scheduleCheck();
   await Promise.race([deps.ended, gone.promise]);
   await rm(path, { force: true });
 }
 
-/** Null: nobody is there any more, or somebody else is. */
-async function reach<To, From>(path: string): Promise<DetachedProcess<To, From> | null> {
+/**
+ * Connects to a detached process. Returns null if it is gone or the socket belongs to another user.
+ */
+async function attach<To, From>(path: string): Promise<DetachedProcess<To, From> | null> {
   try {
     const found = await lstat(path);
     if (!found.isSocket() || found.uid !== process.getuid?.()) return null;
-    const socket = await knock(path);
+    const socket = await tryConnect(path);
     if (socket === null) return null;
-    // One that was killed leaves its name, even when it died in the moment it was found.
-    socket.once('close', () => void knock(path).then((other) => other?.destroy()));
+    // A killed process leaves its socket file behind, even if it dies just as we connect. Probe to
+    // remove it.
+    socket.once('close', () => void tryConnect(path).then((other) => other?.destroy()));
     const wake = () => sendSignal(Number(/\d+$/.exec(path)?.[0]), 'SIGCONT');
     const waking = setInterval(wake, wakeMs).unref();
     socket.on('close', () => clearInterval(waking));
@@ -158,20 +180,24 @@ async function reach<To, From>(path: string): Promise<DetachedProcess<To, From> 
       },
     };
   } catch {
-    // It went away meanwhile.
+    // The process exited in the meantime.
     return null;
   }
 }
 
-/** Null: nobody listens there, and the name of somebody who did is gone. Never rejects. */
-async function knock(path: string): Promise<Socket | null> {
+/**
+ * Connects to a socket, or returns null on failure. Removes the file if nothing listens on it.
+ * Never rejects.
+ */
+async function tryConnect(path: string): Promise<Socket | null> {
   const socket = connect(path);
   try {
     await once(socket, 'connect');
     socket.on('error', () => {});
     return socket;
   } catch (error) {
-    // Any other reason is one of this process, and the other one ends without its socket.
+    // Any other error is local to this process, and removing the socket would make the other one
+    // exit.
     const isGone = error instanceof Error && 'code' in error && error.code === 'ECONNREFUSED';
     if (isGone) await rm(path, { force: true }).catch(() => undefined);
     return null;
@@ -179,17 +205,21 @@ async function knock(path: string): Promise<Socket | null> {
 }
 
 /**
- * Messages as lines of JSON between two processes of one user. Must be called in the turn in which the
+ * Reads JSON lines from another process of the same user. Must be called in the tick in which the
  * socket opened.
  */
-export function readJsonLines<Message>(socket: Socket, heard: (message: Message) => void): void {
+export function readJsonLines<Message>(
+  socket: Socket,
+  onMessage: (message: Message) => void,
+): void {
   let unread = '';
   socket.setEncoding('utf8');
   socket.on('data', (text: string) => {
     const lines = (unread + text).split('\n');
     unread = lines.pop() ?? '';
-    // Our own program wrote it, of whatever version: what it does not say is checked where it is used.
-    for (const line of lines) heard(JSON.parse(line) as Message);
+    // The peer is Muster, but possibly another version, so missing fields are checked where they
+    // are used.
+    for (const line of lines) onMessage(JSON.parse(line) as Message);
   });
 }
 

@@ -1,3 +1,4 @@
+/** Tests for the data directory lock. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
@@ -7,10 +8,10 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { lockHome } from './directory-lock.ts';
 
-test('a node whose process is in another container keeps its home for as long as it answers', async (t) => {
+test('a node in another container keeps the lock while its socket accepts connections', async (t) => {
   const home = await mkdtemp(join(tmpdir(), 'muster-lock-'));
   t.after(() => rm(home, { recursive: true }));
-  // Seen from here, its pid is nobody's.
+  // The recorded process does not exist in this pid namespace.
   await writeFile(join(home, 'muster.pid'), JSON.stringify({ pid: 7, startTicks: 1, bootId: '-' }));
   const other = createServer().listen(join(home, 'muster.sock'));
   t.after(() => other.close());

@@ -1,3 +1,4 @@
+/** Tests for storing CA files. */
 import assert from 'node:assert/strict';
 import { mkdtemp, rm, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -5,7 +6,7 @@ import { join } from 'node:path';
 import test from 'node:test';
 import { readAuthorityFiles, removeAuthorityFiles, writeAuthorityFiles } from './private-files.ts';
 
-test('the CAs are kept where only the user of the daemon can read them, until they are removed', async () => {
+test('CA files are private to the daemon user and can be removed', async () => {
   const home = await mkdtemp(join(tmpdir(), 'trust-ca-'));
   try {
     assert.deepEqual(await readAuthorityFiles(home), []);

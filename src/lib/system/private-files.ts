@@ -1,3 +1,4 @@
+/** Stores secrets, CA files and service keys in files that only the daemon's user can read. */
 import { randomBytes } from 'node:crypto';
 import { chmod, mkdir, open, readdir, readFile, rename, rm, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -7,10 +8,10 @@ import { toHex } from '../bytes.ts';
 import type { RandomSource } from '../ports/random.ts';
 
 const secretBytes = 32;
-/** Only the daemon's user may read it. */
+/** Readable and writable only by the daemon's user. */
 const fileMode = 0o600;
 
-/** On disk, or not there at all: a crash leaves the old file or the new one. */
+/** Writes a file atomically and durably. A crash leaves either the old content or the new. */
 export async function writePrivateFile(path: string, text: string): Promise<void> {
   const temporary = `${path}.${randomBytes(6).toString('hex')}.new`;
   try {
@@ -30,8 +31,8 @@ export async function writePrivateFile(path: string, text: string): Promise<void
 }
 
 /**
- * Undefined when there is none. A file that others may read (copied, restored from an archive) is
- * made private again.
+ * Reads a private file, or returns undefined if it does not exist. Resets the mode if other users
+ * can access the file, for example after a copy or restore.
  */
 export async function readPrivateFile(path: string): Promise<string | undefined> {
   try {
@@ -44,16 +45,16 @@ export async function readPrivateFile(path: string): Promise<string | undefined>
   }
 }
 
-/** The secret in this file, hexadecimal; made when there is none. */
+/** Returns the hex secret stored at `path`, creating it if necessary. */
 export async function ownSecret(path: string, random: RandomSource): Promise<string> {
-  const known = (await readPrivateFile(path))?.trim();
-  if (known !== undefined && known !== '') return known;
-  const made = toHex(random.bytes(secretBytes));
-  await writePrivateFile(path, `${made}\n`);
-  return made;
+  const existing = (await readPrivateFile(path))?.trim();
+  if (existing !== undefined && existing !== '') return existing;
+  const secret = toHex(random.bytes(secretBytes));
+  await writePrivateFile(path, `${secret}\n`);
+  return secret;
 }
 
-/** Makes durable what a file, or a folder of names, holds now. */
+/** Flushes a file's content or a directory's entries to disk (fsync). */
 export async function syncPath(path: string): Promise<void> {
   await using directory = await open(path, 'r');
   await directory.sync();
@@ -63,12 +64,15 @@ const directoryName = 'ca';
 const keyExtension = '.key';
 const certificateExtension = '.pem';
 
-/** An own name for each CA: while one replaces another, both are there. */
+/** Each CA has its own name, because two exist during a rotation. */
 interface NamedAuthorityFiles extends AuthorityFiles {
   readonly name: string;
 }
 
-/** None on a node that is no controller; more than one only after a crash while the CA was replaced. */
+/**
+ * Reads the stored CAs. A non-controller has none. There are several only after a crash during
+ * rotation.
+ */
 export async function readAuthorityFiles(home: string): Promise<readonly NamedAuthorityFiles[]> {
   const directory = join(home, directoryName);
   const names = (await namesIn(directory)).filter((name) => name.endsWith(certificateExtension));
@@ -83,7 +87,7 @@ export async function readAuthorityFiles(home: string): Promise<readonly NamedAu
   return found.flat();
 }
 
-/** The certificate last: without it there is nothing. */
+/** Stores a CA. The certificate is written last, because readers ignore a key without one. */
 export async function writeAuthorityFiles(
   home: string,
   { name, keyPem, certificatePem }: NamedAuthorityFiles,
@@ -95,7 +99,7 @@ export async function writeAuthorityFiles(
   await syncPath(home);
 }
 
-/** Destroys the key, and forgets the certificate. */
+/** Deletes a CA's key and certificate. */
 export async function removeAuthorityFiles(home: string, name: string): Promise<void> {
   const directory = join(home, directoryName);
   await rm(join(directory, name + keyExtension), { force: true });

@@ -1,32 +1,35 @@
+/** Reads process information from procfs: status, ancestry, memory, owners and environments. */
 import { readFileSync } from 'node:fs';
 import { open, readdir, readFile } from 'node:fs/promises';
 import { nextTurn } from './clock.ts';
 
-/** What the kernel says of one process in `/proc/PID/stat` (proc(5)). */
+/** Fields of `/proc/PID/stat` (proc(5)). */
 export interface ProcessStat {
   readonly pid: number;
   readonly parentPid: number;
   readonly session: number;
   /** CPU time of the process and its waited-for children, in ms. */
   readonly cpuMs: number;
-  /** Start in clock ticks since boot. With the pid it names a process while the machine runs. */
+  /**
+   * Start time in clock ticks since boot. With the pid, it identifies a process within one boot.
+   */
   readonly startTicks: number;
-  /** Ended, and only waiting for its parent to notice. */
+  /** Whether the process has exited but has not been reaped. */
   readonly isZombie: boolean;
-  /** By SIGSTOP, or a debugger. */
+  /** Whether the process is stopped by SIGSTOP or a debugger. */
   readonly isStopped: boolean;
 }
 
-/** USER_HZ: the unit of times in /proc, 100 per second on every Linux. */
+/** USER_HZ, the unit of times in /proc. It is 100 per second on Linux. */
 const ticksPerSecond = 100;
 
-/** Parses the one line of `/proc/PID/stat`; undefined if it is not such a line. */
+/** Parses the content of `/proc/PID/stat`. Returns undefined if it is malformed. */
 export function parseProcessStat(line: string): ProcessStat | undefined {
-  // The command name stands in parentheses and may itself hold spaces and parentheses.
+  // The command name is in parentheses and may itself contain spaces and parentheses.
   const nameEnd = line.lastIndexOf(')');
   if (nameEnd < 0) return undefined;
   const pid = Number.parseInt(line, 10);
-  // Field 3 of the manual, the state, is index 0 here.
+  // Index 0 is field 3 in proc(5), the state.
   const fields = line.slice(nameEnd + 2).split(' ');
   const field = (manualNumber: number) => Number(fields[manualNumber - 3]);
   const numbers = {
@@ -41,7 +44,7 @@ export function parseProcessStat(line: string): ProcessStat | undefined {
   return { ...numbers, isZombie: /^[ZX]$/.test(state), isStopped: /^[Tt]$/.test(state) };
 }
 
-/** The process as it is now; undefined when it is gone. One small read of procfs, about 20 µs. */
+/** Reads a process's current status, or returns undefined if it is gone. Takes about 20 µs. */
 export function readProcessStat(pid: number): ProcessStat | undefined {
   try {
     return parseProcessStat(readFileSync(`/proc/${pid}/stat`, 'latin1'));
@@ -50,10 +53,10 @@ export function readProcessStat(pid: number): ProcessStat | undefined {
   }
 }
 
-/** Processes read per turn of the event loop: about half a millisecond. */
-const readsPerTurn = 25;
+/** Processes read per event loop tick, which takes about half a millisecond. */
+const readsPerTick = 25;
 
-/** The pids of this machine, ascending. */
+/** Returns all pids in ascending order. */
 export async function listPids(): Promise<number[]> {
   const names = await readdir('/proc');
   return names
@@ -62,23 +65,25 @@ export async function listPids(): Promise<number[]> {
     .sort((a, b) => a - b);
 }
 
-/** Every process (or only those of `pids`). What ends during the walk is left out. */
+/**
+ * Reads every process, or only those in `pids`. Processes that exit during the scan are omitted.
+ */
 export async function readProcessTable(pids?: readonly number[]): Promise<ProcessStat[]> {
   const table: ProcessStat[] = [];
-  let turnReads = 0;
+  let tickReads = 0;
   for (const pid of pids ?? (await listPids())) {
-    if (turnReads === readsPerTurn) {
+    if (tickReads === readsPerTick) {
       await nextTurn();
-      turnReads = 0;
+      tickReads = 0;
     }
-    turnReads += 1;
+    tickReads += 1;
     const stat = readProcessStat(pid);
     if (stat) table.push(stat);
   }
   return table;
 }
 
-/** Pids below `root` in the tree of parents, without `root` itself. */
+/** Returns the pids of all descendants of `root`, excluding `root` itself. */
 export function descendants(table: readonly ProcessStat[], root: number): number[] {
   const children = new Map<number, number[]>();
   for (const { pid, parentPid } of table) {
@@ -95,15 +100,15 @@ export function descendants(table: readonly ProcessStat[], root: number): number
   return found;
 }
 
-/** Names one process of one boot of this machine; a pid alone is reused. */
+/** Identifies one process in one boot of this machine. A pid alone can be reused. */
 export interface ProcessIdentity {
   readonly pid: number;
   readonly startTicks: number;
-  /** `/proc/sys/kernel/random/boot_id`, or `-` where the system hides it. */
+  /** `/proc/sys/kernel/random/boot_id`, or `-` if it is not readable. */
   readonly bootId: string;
 }
 
-/** The id of this boot of the machine, or `-` where the system hides it (some Androids). */
+/** Returns the kernel's boot ID, or `-` if it is not readable, as on some Android devices. */
 export async function readBootId(): Promise<string> {
   try {
     return (await readFile('/proc/sys/kernel/random/boot_id', 'latin1')).trim();
@@ -112,7 +117,7 @@ export async function readBootId(): Promise<string> {
   }
 }
 
-/** Does exactly this process still exist? */
+/** Returns whether this exact process is still running. */
 export function isAlive(identity: ProcessIdentity, bootId: string): boolean {
   if (identity.bootId !== bootId) return false;
   const stat = readProcessStat(identity.pid);
@@ -121,7 +126,7 @@ export function isAlive(identity: ProcessIdentity, bootId: string): boolean {
 
 interface ProcessMemory {
   readonly residentBytes: number;
-  /** The most it ever had resident. */
+  /** Peak resident set size. */
   readonly peakBytes: number;
 }
 
@@ -146,12 +151,12 @@ export function readProcessMemory(pid: number): ProcessMemory | undefined {
   }
 }
 
-/** Signals a process that may have ended by itself meanwhile. */
+/** Sends a signal, ignoring the error if the process has already exited. */
 export function sendSignal(pid: number, signal: NodeJS.Signals): void {
   try {
     process.kill(pid, signal);
   } catch {
-    // Gone, or not ours any more: there is nothing to signal.
+    // The process has exited, or its pid now belongs to another user.
   }
 }
 
@@ -160,8 +165,8 @@ interface Owner {
   readonly threads: number;
 }
 
-/** Processes read per turn of the event loop: about half a millisecond. */
-const ownersPerTurn = 15;
+/** Processes read per event loop tick, which takes about half a millisecond. */
+const ownersPerTick = 15;
 
 function readOwner(pid: number): Owner | undefined {
   try {
@@ -174,52 +179,64 @@ function readOwner(pid: number): Owner | undefined {
   }
 }
 
-/** The real uid of a process; undefined when it is gone. */
+/** Returns a process's real uid, or undefined if the process is gone. */
 export function processUid(pid: number): number | undefined {
   return readOwner(pid)?.uid;
 }
 
-/** How many threads each uid of this machine has: what RLIMIT_NPROC counts. */
+/** Returns the number of threads per uid, which is what RLIMIT_NPROC limits. */
 export async function threadsByUid(): Promise<Map<number, number>> {
   const counts = new Map<number, number>();
   for (const [index, pid] of (await listPids()).entries()) {
-    if (index % ownersPerTurn === ownersPerTurn - 1) await nextTurn();
+    if (index % ownersPerTick === ownersPerTick - 1) await nextTurn();
     const owner = readOwner(pid);
     if (owner) counts.set(owner.uid, (counts.get(owner.uid) ?? 0) + owner.threads);
   }
   return counts;
 }
 
-/** The variable by which the processes of an attempt are found again. `runner.sh` knows it, too. */
+/** The environment variable that marks an attempt's processes. `runner.sh` uses the same name. */
 export const attemptVariable = 'MUSTER_ATTEMPT';
 
-/** Environments read at once. */
-const readsAtOnce = 32;
-/** Nearly every environment is smaller. The kernel bounds them by a quarter of the stack: 2 MiB. */
+/** Environments read concurrently. */
+const concurrentReads = 32;
+/**
+ * Initial read size, enough for nearly every environment. The kernel's limit is 2 MiB (1/4 of the
+ * stack).
+ */
 const firstReadBytes = 32 << 10;
-/** Looks at a process that executes a program; it takes a millisecond, and many where CPUs are scarce. */
+/**
+ * Retries while a process is in `exec`, which takes a millisecond, or much longer under CPU
+ * contention.
+ */
 const triesMax = 1000;
-/** For a moment of its start every process looks as if it had an empty environment. */
-const emptyLooksMax = 3;
+/**
+ * Consecutive empty reads to require, because a starting process briefly appears to have no
+ * environment.
+ */
+const emptyReadsMax = 3;
 
 /**
- * The environment that a process was started with, `NAME=value` and NUL for each variable; undefined when
- * it is gone or belongs to another user.
+ * Returns a process's initial environment as NUL-terminated `NAME=value` entries, or undefined if
+ * the process is gone or belongs to another user.
  */
 export async function readEnvironment(pid: number): Promise<string | undefined> {
-  let emptyLooks = 0;
-  for (let tries = 0; tries < triesMax && emptyLooks < emptyLooksMax; tries++) {
+  let emptyReads = 0;
+  for (let tries = 0; tries < triesMax && emptyReads < emptyReadsMax; tries++) {
     const text = await readAtOnce(`/proc/${pid}/environ`).catch(() => undefined);
-    // While it executes a program, the kernel shows none.
+    // The environment reads as empty during `exec`.
     if (text !== '') return text;
     const size = await environmentSize(pid);
     if (size === undefined) return '';
-    emptyLooks = size === 0 ? emptyLooks + 1 : 0;
+    emptyReads = size === 0 ? emptyReads + 1 : 0;
   }
   return '';
 }
 
-/** In one call: between two the process may execute another program, and the rest would be missing. */
+/**
+ * Reads with a single syscall. If the process called `exec` between two reads, the rest would be
+ * missing.
+ */
 async function readAtOnce(path: string): Promise<string> {
   await using file = await open(path);
   for (let size = firstReadBytes; ; size *= 4) {
@@ -229,12 +246,12 @@ async function readAtOnce(path: string): Promise<string> {
 }
 
 /**
- * How long the kernel says that it is. Undefined: the process has no memory, and will have no environment.
- * NaN: it is being set up.
+ * Returns the environment's size according to the kernel: NaN while it is being set up, or
+ * undefined if the process has no address space and so will never have one.
  */
 async function environmentSize(pid: number): Promise<number | undefined> {
   const stat = await readFile(`/proc/${pid}/stat`, 'latin1').catch(() => '');
-  // Field 3 of the manual (proc(5)) comes first behind the name.
+  // The first field after the command name is field 3 in proc(5).
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
   const [memoryBytes = 0, start = 0, end = 0] = [23, 50, 51].map((at) => Number(fields[at - 3]));
   if (!(memoryBytes > 0)) return undefined;
@@ -242,9 +259,9 @@ async function environmentSize(pid: number): Promise<number | undefined> {
 }
 
 /**
- * The value of a variable in the environment that each of the processes was started with, for those
- * that have it. Children inherit it, so it finds what left the process group and session of its
- * ancestor. Processes of other users cannot be read, and are left out.
+ * Returns the value of an environment variable for each process that was started with it. Children
+ * inherit variables, so this also finds descendants that have left their process group and session.
+ * Other users' processes are unreadable and are omitted.
  */
 export async function environmentValues(
   pids: readonly number[],
@@ -256,8 +273,8 @@ export async function environmentValues(
     const line = environment?.split('\0').find((entry) => entry.startsWith(`${variable}=`));
     if (line !== undefined) values.set(pid, line.slice(variable.length + 1));
   };
-  for (let at = 0; at < pids.length; at += readsAtOnce) {
-    await Promise.all(pids.slice(at, at + readsAtOnce).map(read));
+  for (let at = 0; at < pids.length; at += concurrentReads) {
+    await Promise.all(pids.slice(at, at + concurrentReads).map(read));
   }
   return values;
 }

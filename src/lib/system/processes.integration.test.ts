@@ -1,3 +1,4 @@
+/** Tests for reading processes from procfs, and for descriptor inheritance. */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -24,7 +25,7 @@ import {
   threadsByUid,
 } from './process-table.ts';
 
-test('a process is read whatever its name', () => {
+test('/proc/PID/stat is parsed for any command name', () => {
   const rest = 'S 77 5 6 0 -1 4194304 0 0 0 0 100 50 25 25 20 0 1 0 236404 1 2';
   const plainName = fc.string({ maxLength: 16 }).filter((name) => !name.includes('\n'));
   fc.assert(
@@ -44,7 +45,7 @@ test('a process is read whatever its name', () => {
   assert.equal(parseProcessStat(''), undefined);
 });
 
-test('children and grandchildren are found below their ancestor', async (t) => {
+test('descendants includes children and grandchildren', async (t) => {
   const child = spawn('sh', ['-c', 'sh -c "sleep 60; :" & echo ready; wait'], {
     stdio: ['ignore', 'pipe', 'ignore'],
     detached: true,
@@ -62,7 +63,7 @@ test('children and grandchildren are found below their ancestor', async (t) => {
   assert.equal(readProcessStat(pid)?.parentPid, process.pid);
 });
 
-test('a process is found again by its environment', async (t) => {
+test('a process is found by an environment variable', async (t) => {
   const child = spawn('sleep', ['60'], { env: { MUSTER_TEST_MARK: String(process.pid) } });
   t.after(() => child.kill('SIGKILL'));
   await once(child, 'spawn');
@@ -70,7 +71,7 @@ test('a process is found again by its environment', async (t) => {
   assert.deepEqual([...values], [[child.pid, String(process.pid)]]);
 });
 
-test('a process is found while it executes one program after the other', async (t) => {
+test('a process is found while it calls exec repeatedly', async (t) => {
   const directory = await mkdtemp(join(tmpdir(), 'muster-process-'));
   const script = join(directory, 'again');
   await writeFile(script, `exec sh ${script}\n`);
@@ -81,12 +82,12 @@ test('a process is found while it executes one program after the other', async (
   });
   await once(child, 'spawn');
   const { pid = 0 } = child;
-  for (let look = 0; look < 1000; look++) {
+  for (let round = 0; round < 1000; round++) {
     assert.equal((await environmentValues([pid], 'MUSTER_TEST_MARK')).get(pid), 'again');
   }
 });
 
-test('no environment is none, of others or of nobody', async (t) => {
+test('an empty environment reads as empty, and a missing process as undefined', async (t) => {
   const child = spawn('sleep', ['60'], { env: {} });
   t.after(() => child.kill('SIGKILL'));
   await once(child, 'spawn');
@@ -94,14 +95,14 @@ test('no environment is none, of others or of nobody', async (t) => {
   assert.equal(await readEnvironment(2 ** 22 + 1), undefined);
 });
 
-test('an identity holds for one process of one boot', async () => {
+test('an identity matches only the same process in the same boot', async () => {
   const bootId = await readBootId();
   const { startTicks = 0 } = readProcessStat(process.pid) ?? {};
-  const own = { pid: process.pid, startTicks, bootId };
-  assert.equal(isAlive(own, bootId), true);
-  assert.equal(isAlive({ ...own, startTicks: startTicks + 1 }, bootId), false);
-  assert.equal(isAlive(own, 'another boot'), false);
-  assert.equal(isAlive({ ...own, pid: 2 ** 22 + 1 }, bootId), false);
+  const identity = { pid: process.pid, startTicks, bootId };
+  assert.equal(isAlive(identity, bootId), true);
+  assert.equal(isAlive({ ...identity, startTicks: startTicks + 1 }, bootId), false);
+  assert.equal(isAlive(identity, 'another boot'), false);
+  assert.equal(isAlive({ ...identity, pid: 2 ** 22 + 1 }, bootId), false);
 });
 
 test('memory is read in bytes, and a kernel thread has none', () => {
@@ -111,13 +112,13 @@ test('memory is read in bytes, and a kernel thread has none', () => {
   assert.ok((readProcessMemory(process.pid)?.residentBytes ?? 0) > 1e7);
 });
 
-test('owners are counted by their threads', async () => {
+test('threads are counted per uid', async () => {
   const uid = process.getuid?.() ?? 0;
   assert.equal(processUid(process.pid), uid);
   assert.ok(((await threadsByUid()).get(uid) ?? 0) >= 5);
 });
 
-test('a child gets no descriptor that it was not given, whoever left it open', async (t) => {
+test('a child does not inherit stray file descriptors', async (t) => {
   const file = await open('/dev/null');
   t.after(() => file.close());
   const probe =

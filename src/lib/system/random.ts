@@ -1,7 +1,8 @@
+/** The `RandomSource` implementation backed by the OS. */
 import { randomBytes } from 'node:crypto';
 import type { RandomSource } from '../ports/random.ts';
 
-/** Numbers are taken from a block of random bytes: one call to the kernel serves a thousand ids. */
+/** `uint32` reads from a buffer of this size, so one syscall serves about a thousand IDs. */
 const blockBytes = 4096;
 
 export function createSystemRandom(): RandomSource {

@@ -1,10 +1,11 @@
+/** Tests that uncaught errors do not terminate the process. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
 
-/** Fails in every way that nobody catches, and then does its work. */
+/** A program that raises each kind of uncaught error and then prints a line. */
 const program = `
   import { EventEmitter } from 'node:events';
   import { survive } from '${join(import.meta.dirname, 'current-process.ts')}';
@@ -12,16 +13,16 @@ const program = `
   setTimeout(() => { throw new Error('in a timer'); });
   setTimeout(() => void Promise.reject(new Error('in a promise')), 1);
   setTimeout(() => new EventEmitter().emit('error', new Error('in an event')), 2);
-  setTimeout(() => console.log('it goes on'), 3);
+  setTimeout(() => console.log('still running'), 3);
 `;
 
-test('what nobody caught is logged, and the node goes on', async () => {
+test('uncaught errors are logged and the process keeps running', async () => {
   const { stdout } = await promisify(execFile)(process.execPath, ['-e', program]);
   const lines = stdout.trim().split('\n').toSorted();
   assert.deepEqual(lines, [
     'Error: in a promise',
     'Error: in a timer',
     'Error: in an event',
-    'it goes on',
+    'still running',
   ]);
 });

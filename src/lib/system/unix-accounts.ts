@@ -1,3 +1,4 @@
+/** Looks up Unix users and groups. */
 import { execFile } from 'node:child_process';
 import { userInfo } from 'node:os';
 import { promisify } from 'node:util';
@@ -6,7 +7,10 @@ import type { Config } from '../../platform/config/model/config.ts';
 import { groupSocketPath } from '../data-directory.ts';
 import { MusterError } from '../errors.ts';
 
-/** The user that this process runs as. In a container there may be no account for it. */
+/**
+ * Returns the user that this process runs as, or a fallback if it has no passwd entry, as in a
+ * container.
+ */
 export function ownAccount(): {
   readonly username: string;
   readonly homedir: string;
@@ -22,19 +26,24 @@ export function ownAccount(): {
 
 const run = promisify(execFile);
 
-/** The number of a group of this system, wherever that keeps them. Rejects with INVALID_CONFIG. */
+/**
+ * Resolves a group name to its gid with `getent`. Rejects with INVALID_CONFIG if it does not exist.
+ */
 async function systemGroupId(name: string): Promise<number> {
   const { stdout } = await run('getent', ['group', name]).catch((cause: unknown) => {
     throw new MusterError('INVALID_CONFIG', `this system has no group ${name}`, {
-      details: 'socket_group names it: its members may use this node',
-      suggestion: `make it: groupadd ${name}; then add people: usermod -aG ${name} USER`,
+      details: 'socket_group is set to this group so that its members can use this node',
+      suggestion: `create it: groupadd ${name}; then add users: usermod -aG ${name} USER`,
       cause,
     });
   });
   return Number(stdout.split(':')[2]);
 }
 
-/** Where a group of this system uses the node; undefined: none does. Rejects with INVALID_CONFIG. */
+/**
+ * Returns the settings of the group socket, or undefined if `socket_group` is not set. Rejects with
+ * INVALID_CONFIG if the group does not exist.
+ */
 export async function groupSocketOf({ socket_group: { text: name } }: Config, nodeId: string) {
   if (name === null) return undefined;
   return { path: groupSocketPath, gid: await systemGroupId(name), nodeId };

@@ -1,3 +1,4 @@
+/** Tests for the seeded random number generator. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../tests/support/properties.ts';
@@ -8,7 +9,7 @@ const draw = (seed: number, count = 8) => {
   return Array.from({ length: count }, () => random.uint32());
 };
 
-test('the same seed gives the same stream, another seed another', () => {
+test('equal seeds produce equal sequences, and different seeds differ', () => {
   fc.assert(
     fc.property(fc.maxSafeInteger(), fc.maxSafeInteger(), (a, b) => {
       assert.deepEqual(draw(a), draw(a));
@@ -17,11 +18,11 @@ test('the same seed gives the same stream, another seed another', () => {
   );
 });
 
-test('the stream does not change from one version to the next', () => {
+test('the sequence is stable across versions', () => {
   assert.deepEqual(draw(1, 3), [2_012_149_540, 1_872_316_204, 1_707_632_675]);
 });
 
-test('numbers are spread evenly over their range', () => {
+test('integers are uniformly distributed', () => {
   const random = new Random(7);
   const counts = Array.from({ length: 10 }, () => 0);
   for (let i = 0; i < 100_000; i++) {
@@ -31,7 +32,7 @@ test('numbers are spread evenly over their range', () => {
   for (const count of counts) assert.ok(Math.abs(count - 10_000) < 500, String(counts));
 });
 
-test('every kind of number stays in its range', () => {
+test('every distribution stays within its range', () => {
   const random = new Random(3);
   for (let i = 0; i < 10_000; i++) {
     const float = random.float();
@@ -47,7 +48,7 @@ test('every kind of number stays in its range', () => {
   assert.equal(random.chance(1), true);
 });
 
-test('exponential times have their mean', () => {
+test('exponential values have the requested mean', () => {
   const random = new Random(5);
   let sum = 0;
   for (let i = 0; i < 100_000; i++) sum += random.exponential(40);

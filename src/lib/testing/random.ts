@@ -1,18 +1,17 @@
-/**
- * A small seeded generator (sfc32 of PractRand): fast, and it replays exactly. For simulations and
- * tests; never for secrets.
- */
+/** A deterministic random number generator for tests and simulations. */
+
+/** A small, fast seeded generator (sfc32 from PractRand). Never use it for secrets. */
 export class Random {
   #a = 0;
   #b: number;
   #c: number;
   #count = 1;
 
-  /** @param seed any integer; each gives a stream of its own */
+  /** @param seed Any integer. Each seed produces a different sequence. */
   constructor(seed: number) {
     this.#b = seed | 0;
     this.#c = Math.floor(seed / 2 ** 32) | 0;
-    // The first outputs still show how alike two seeds are.
+    // Discard the first outputs, which are correlated for similar seeds.
     for (let round = 0; round < 12; round++) this.uint32();
   }
 
@@ -31,28 +30,30 @@ export class Random {
     return this.uint32() / 2 ** 32;
   }
 
-  /** A whole number from `min` to `max`, both included; at most 2^32 apart. */
+  /** Returns an integer from `min` to `max` inclusive. The range must not exceed 2^32. */
   integer(min: number, max: number): number {
     return min + Math.floor(this.float() * (max - min + 1));
   }
 
-  /** True with this probability. */
+  /** Returns true with the given probability. */
   chance(probability: number): boolean {
     return this.float() < probability;
   }
 
-  /** One of the items, of which there must be one. */
+  /** Returns a random item. `items` must not be empty. */
   pick<Item>(items: readonly Item[]): Item {
-    // The index is below the length, and the caller vouches for one item.
+    // The index is in range because the caller guarantees at least one item.
     return items[this.integer(0, items.length - 1)] as Item;
   }
 
-  /** From `min` to `max`, as often from 1 to 10 as from 10 to 100: for sizes and times. */
+  /** Returns a log-uniform value from `min` to `max`. Useful for sizes and durations. */
   logarithmic(min: number, max: number): number {
     return min * (max / min) ** this.float();
   }
 
-  /** Time until the next of events that come at random, `mean` apart on average. */
+  /**
+   * Returns an exponentially distributed value: the wait for the next event of a Poisson process.
+   */
   exponential(mean: number): number {
     return -Math.log(1 - this.float()) * mean;
   }

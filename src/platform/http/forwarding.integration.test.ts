@@ -276,7 +276,7 @@ test('without a controller every call says which were tried and why they failed'
   const answer = await caller.call('POST', '/api/v1/tasks', { key, json: spec });
   assert.deepEqual([answer.status, answer.json['error_code']], [503, 'UNAVAILABLE']);
   assert.equal(answer.headers['retry-after'], '5');
-  assert.match(answer.text, new RegExp(`${https}: nothing listens there`));
+  assert.match(answer.text, new RegExp(`${https}: connection refused`));
   assert.equal((await caller.call('GET', '/health')).status, 200);
   await caller.close();
   await nowhere.door.stop();

@@ -354,7 +354,7 @@ test('when a download fails, the error shows how to fetch the files later', asyn
     output: () => 'y',
   });
   const { stderr } = await runCli(['run', '-o', 'x', '--', 'x'], { home, cwd });
-  assert.match(stderr, new RegExp(`arrived damaged[^]*fetch ${id}`));
+  assert.match(stderr, new RegExp(`corrupted in transit[^]*fetch ${id}`));
 });
 
 test('an output path outside the directory is rejected', async (t) => {
@@ -366,7 +366,7 @@ test('an output path outside the directory is rejected', async (t) => {
   });
   const { code, stderr } = await runCli(['run', '-o', 'x', '--', 'x'], { home, cwd });
   assert.equal(code, 7);
-  assert.match(stderr, /leads out of the folder/);
+  assert.match(stderr, /outside the output directory/);
   assert.deepEqual(await readdir(cwd), []);
 });
 

@@ -72,7 +72,7 @@ test('a client that trusts the CA accepts a node at its address and by its name'
   const { clientError } = await handshake(server, authority.certificatePem, {
     servername: 'other.muster.internal',
   });
-  assert.match(tlsError(clientError)?.message ?? '', /for another address/);
+  assert.match(tlsError(clientError)?.message ?? '', /does not match this address/);
 });
 
 test('a different node at the expected address is rejected by its id', async () => {
