@@ -41,12 +41,16 @@ test('a certificate is taken with its own key only, and its key is shown to nobo
   const fitting = await issueFor(most - 1);
   const many = await issueFor(most);
   const problems: [string, string, RegExp][] = [
-    [many.pem, home.keyPem, /host names.*at most 256/],
-    [home.certificatePem, other.keyPem, /belongs to another/],
-    [home.keyPem, home.certificatePem, /no certificate in that file/],
-    [home.certificatePem, 'x', /key cannot be read/],
+    [many.pem, home.keyPem, /host names.*limit is 256/],
+    [home.certificatePem, other.keyPem, /does not match the certificate/],
+    [home.keyPem, home.certificatePem, /no certificate found in the file/],
+    [home.certificatePem, 'x', /cannot parse the key/],
     [home.certificatePem, '-----BEGIN ENCRYPTED PRIVATE KEY-----', /passphrase/],
-    ['-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----', home.keyPem, /cannot be read/],
+    [
+      '-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----',
+      home.keyPem,
+      /cannot parse the certificate/,
+    ],
   ];
   for (const [certificate, key, message] of problems) {
     const refused = await set(certificate, key);

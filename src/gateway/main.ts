@@ -1,3 +1,4 @@
+/** Entry point of the gateway process, the reverse proxy in front of services. */
 import type { Socket } from 'node:net';
 import { MachineLoopback } from '../drivers/network/connect-loopback.ts';
 import { isPortTaken } from '../drivers/network/free-port.ts';
@@ -14,11 +15,15 @@ import type { ServiceRoutes } from './model/routes.ts';
 import type { FromGateway, GatewayPlace, ServiceCertificate, ToGateway } from './ports.ts';
 import { Gateway } from './proxy/gateway.ts';
 
-/** Where people look first, and where they may. */
+/** The HTTP port, which redirects to HTTPS. */
 const plainPort = 80;
-const usualPorts = [443, 8443, 0] as const;
+/** HTTPS ports to try, in order, if none is configured. 0 selects any free port. */
+const defaultPorts = [443, 8443, 0] as const;
 
-/** The gateway of a node, as a process: follows what the daemon says, and goes on without it. */
+/**
+ * Runs the gateway. It takes its configuration from the daemon and keeps serving while the daemon
+ * is down.
+ */
 export async function runGateway(home: string): Promise<void> {
   const clock = createSystemClock();
   returnIdleMemory(clock);
@@ -30,12 +35,15 @@ class RunningGateway {
   readonly #networks: OwnNetworks;
   readonly #ended = Promise.withResolvers<void>();
   readonly #daemons = new Set<Socket>();
-  readonly #wanted = new Map<string, PromiseWithResolvers<ServiceCertificate | null>>();
+  readonly #pendingCertificates = new Map<
+    string,
+    PromiseWithResolvers<ServiceCertificate | null>
+  >();
   #gateway: Gateway | null = null;
-  #names: MdnsResponder | null = null;
-  #place: GatewayPlace | null = null;
+  #mdns: MdnsResponder | null = null;
+  #listenAddress: GatewayPlace | null = null;
   #routes: ServiceRoutes | null = null;
-  #own: OwnCertificates = { certificates: [] };
+  #customCertificates: OwnCertificates = { certificates: [] };
   #isRetired = false;
 
   constructor(networks: OwnNetworks) {
@@ -52,26 +60,27 @@ class RunningGateway {
     daemon.once('close', () => {
       this.#daemons.delete(daemon);
       if (this.#daemons.size === 0)
-        for (const service of this.#wanted.keys()) this.#certified(service, null);
+        for (const service of this.#pendingCertificates.keys())
+          this.#resolveCertificate(service, null);
     });
-    readJsonLines<ToGateway>(daemon, (message) => this.#take(message));
-    this.#say({
+    readJsonLines<ToGateway>(daemon, (message) => this.#handleMessage(message));
+    this.#send({
       kind: 'here',
       version,
-      place: this.#place,
+      place: this.#listenAddress,
       port: this.#gateway?.port ?? 0,
       isRetired: this.#isRetired,
       published: this.#gateway?.publishedPorts ?? [],
       routes: this.#routes,
-      own: this.#own,
+      own: this.#customCertificates,
     });
   }
 
-  #say(message: FromGateway): void {
+  #send(message: FromGateway): void {
     for (const daemon of this.#daemons) writeJsonLine(daemon, message);
   }
 
-  #take(message: ToGateway): void {
+  #handleMessage(message: ToGateway): void {
     switch (message.kind) {
       case 'listen':
         void this.#listen(message);
@@ -80,21 +89,21 @@ class RunningGateway {
         this.#gateway?.useCredentials(message.credentials);
         break;
       case 'routes':
-        this.#follow(message.routes);
+        this.#updateRoutes(message.routes);
         break;
       case 'own_certificates':
-        this.#own = message.own;
+        this.#customCertificates = message.own;
         this.#gateway?.show(message.own);
         break;
       case 'certificate':
-        this.#certified(message.service, message.certificate);
+        this.#resolveCertificate(message.service, message.certificate);
         break;
       case 'report':
-        if (this.#gateway) this.#say({ kind: 'report', report: this.#gateway.report() });
+        if (this.#gateway) this.#send({ kind: 'report', report: this.#gateway.report() });
         break;
       case 'retire':
         this.#isRetired = true;
-        this.#names?.stop();
+        this.#mdns?.stop();
         void this.#gateway?.retire(message.isReplaced).then(() => this.#ended.resolve());
         break;
       case 'end':
@@ -104,7 +113,9 @@ class RunningGateway {
     }
   }
 
-  /** Never rejects. */
+  /**
+   * Starts the proxy and the mDNS responder, and reports the result to the daemon. Never rejects.
+   */
   async #listen(message: ToGateway & { readonly kind: 'listen' }): Promise<void> {
     const { nodeId, place, takesOver, credentials, routes } = message;
     const gateway = new Gateway({
@@ -116,73 +127,77 @@ class RunningGateway {
       isPortTaken,
       passPortsOn: (servers) => passPortsOn(createSystemClock(), servers),
       certificateFor: (service) => this.#certificateFor(service),
-      publishFailed: (port, problem) => this.#say({ kind: 'port_taken', port, problem }),
+      publishFailed: (port, problem) => this.#send({ kind: 'port_taken', port, problem }),
     });
     this.#routes = routes;
     gateway.follow(routes);
     try {
-      await listenAt(gateway, message);
+      await listenHttps(gateway, message);
     } catch (error) {
       const { message: problem, details = '' } = toMusterError(error);
-      this.#say({ kind: 'failed', problem, details });
+      this.#send({ kind: 'failed', problem, details });
       this.#ended.resolve();
       return;
     }
-    if (place.port === null) await listenPlainly(gateway, place.host, takesOver !== null);
+    if (place.port === null) await listenHttp(gateway, place.host, takesOver !== null);
     this.#gateway = gateway;
-    this.#place = place;
-    this.#names = new MdnsResponder({
+    this.#listenAddress = place;
+    this.#mdns = new MdnsResponder({
       clock: createSystemClock(),
       bind: place.host,
       random: Math.random,
       isService: (name) => gateway.replicas.has(name),
     });
-    await this.#names.start();
-    this.#say({ kind: 'listening', port: gateway.port });
+    await this.#mdns.start();
+    this.#send({ kind: 'listening', port: gateway.port });
   }
 
-  #follow(routes: ServiceRoutes): void {
+  #updateRoutes(routes: ServiceRoutes): void {
     this.#routes = routes;
     this.#gateway?.follow(routes);
-    this.#names?.probe([...new Set(routes.services.map(({ name }) => name))]);
+    this.#mdns?.probe([...new Set(routes.services.map(({ name }) => name))]);
   }
 
   #certificateFor(service: string): Promise<ServiceCertificate | null> {
     if (this.#daemons.size === 0) return Promise.resolve(null);
-    const wanted = Promise.withResolvers<ServiceCertificate | null>();
-    this.#wanted.set(service, wanted);
-    this.#say({ kind: 'certificate_wanted', service });
-    return wanted.promise;
+    const pending = Promise.withResolvers<ServiceCertificate | null>();
+    this.#pendingCertificates.set(service, pending);
+    this.#send({ kind: 'certificate_wanted', service });
+    return pending.promise;
   }
 
-  #certified(service: string, certificate: ServiceCertificate | null): void {
-    this.#wanted.get(service)?.resolve(certificate);
-    this.#wanted.delete(service);
+  #resolveCertificate(service: string, certificate: ServiceCertificate | null): void {
+    this.#pendingCertificates.get(service)?.resolve(certificate);
+    this.#pendingCertificates.delete(service);
   }
 }
 
-/** Who types only a name comes without TLS. Never rejects: the port may be somebody else's. */
-async function listenPlainly(gateway: Gateway, host: string, isShared: boolean): Promise<void> {
+/**
+ * Listens on port 80, which browsers use when a URL has no scheme. Never rejects, because another
+ * process may own the port.
+ */
+async function listenHttp(gateway: Gateway, host: string, isShared: boolean): Promise<void> {
   if (!isShared && (await isPortTaken(host, plainPort))) return;
   await gateway.listenPlain(host, plainPort).catch(() => {});
 }
 
-/** Rejects with UNAVAILABLE when the port cannot be had. */
-async function listenAt(
+/** Listens on the HTTPS port. Rejects with UNAVAILABLE if the port is in use. */
+async function listenHttps(
   gateway: Gateway,
   { place, takesOver, published }: ToGateway & { readonly kind: 'listen' },
 ): Promise<void> {
   const { host, port, ownPorts } = place;
-  const beside = { ownPorts, published };
-  if (takesOver !== null) return await gateway.listen(host, takesOver, beside);
-  for (const candidate of port === null ? usualPorts : [port]) {
-    // Listening together is for two gateways of one node only.
+  const otherPorts = { ownPorts, published };
+  if (takesOver !== null) return await gateway.listen(host, takesOver, otherPorts);
+  for (const candidate of port === null ? defaultPorts : [port]) {
+    // SO_REUSEPORT would hide a conflict. Only an old and a new gateway of one node may share a
+    // port.
     const isTaken = candidate !== 0 && (await isPortTaken(host, candidate));
     try {
-      if (!isTaken) return await gateway.listen(host, candidate, beside);
+      if (!isTaken) return await gateway.listen(host, candidate, otherPorts);
     } catch (error) {
       if (port !== null) throw error;
     }
   }
-  throw new MusterError('UNAVAILABLE', `port ${port} is taken`, { details: `at ${host}` });
+  throw new MusterError('UNAVAILABLE', `port ${port} is already in use`, { details: `at ${host}` });
 }

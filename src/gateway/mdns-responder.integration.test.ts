@@ -1,3 +1,4 @@
+/** Tests the mDNS responder with real multicast sockets on loopback. */
 import assert from 'node:assert/strict';
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
@@ -9,16 +10,16 @@ import { mdnsAnswer, mdnsQuery, readMdns } from './model/mdns.ts';
 
 const host = '127.0.2.21';
 
-/** Asks as a program with plain DNS does, and hears who answers. */
-async function ask(name: string): Promise<string | undefined> {
+/** Sends a legacy unicast query. Returns the names in the response, or undefined on timeout. */
+async function query(name: string): Promise<string | undefined> {
   const socket = createSocket('udp4');
   try {
     socket.bind(0, host);
     await once(socket, 'listening');
     socket.setMulticastInterface(host);
     socket.send(mdnsQuery(name), 5353, '224.0.0.251');
-    const answer = once(socket, 'message', { signal: AbortSignal.timeout(300) });
-    const [bytes] = await answer;
+    const response = once(socket, 'message', { signal: AbortSignal.timeout(300) });
+    const [bytes] = await response;
     return readMdns(bytes)
       ?.answers.map((each) => each.name)
       .join();
@@ -29,24 +30,24 @@ async function ask(name: string): Promise<string | undefined> {
   }
 }
 
-/** A machine that says to everybody that a name is its own. */
+/** Starts a fake host that claims a name over mDNS. */
 async function startPrinter(name: string) {
   const socket = createSocket({ type: 'udp4', reuseAddr: true });
   socket.bind(5353, '224.0.0.251');
   await once(socket, 'listening');
   socket.addMembership('224.0.0.251', host);
   socket.setMulticastInterface(host);
-  // As a gateway would, but for the word by which those know each other.
-  const answer = Buffer.from(mdnsAnswer(name, host));
-  answer.write('canon!', answer.indexOf('muster'));
+  // Use a gateway's response, but overwrite the marker that identifies gateways.
+  const response = Buffer.from(mdnsAnswer(name, host));
+  response.write('canon!', response.indexOf('muster'));
   socket.on('message', (bytes) => {
-    const isAsked = readMdns(bytes)?.questions.some((each) => each.name === name);
-    if (isAsked === true) socket.send(answer, 5353, '224.0.0.251');
+    const isQueried = readMdns(bytes)?.questions.some((each) => each.name === name);
+    if (isQueried === true) socket.send(response, 5353, '224.0.0.251');
   });
   return socket;
 }
 
-test('the names of services lead here, but for those that a machine has', async (context) => {
+test('responds for service names unless another host owns the name', async (context) => {
   const services = new Set(['web', 'printer']);
   const responder = new MdnsResponder({
     clock: createSystemClock(),
@@ -61,7 +62,7 @@ test('the names of services lead here, but for those that a machine has', async 
     printer.close();
   });
   responder.probe([...services]);
-  assert.equal(await until('web is answered', () => ask('web.local')), 'web.local');
-  assert.equal(await ask('other.local'), undefined);
-  assert.equal(await ask('printer.local'), undefined);
+  assert.equal(await until('web.local resolves', () => query('web.local')), 'web.local');
+  assert.equal(await query('other.local'), undefined);
+  assert.equal(await query('printer.local'), undefined);
 });

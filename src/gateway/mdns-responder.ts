@@ -1,3 +1,4 @@
+/** Publishes the names of services on the local network with multicast DNS. */
 import { createSocket, type RemoteInfo, type Socket } from 'node:dgram';
 import { once } from 'node:events';
 import { BlockList } from 'node:net';
@@ -7,18 +8,24 @@ import type { Clock } from '../lib/ports/clock.ts';
 import { mdnsAnswer, mdnsQuery, readMdns } from './model/mdns.ts';
 
 const mdns = { address: '224.0.0.251', port: 5353 } as const;
-/** Interfaces come, go and change their address; there is no event for it that every system has. */
-const lookAgainMs = 10_000;
-/** Who has a name says so within this time when asked. */
+/**
+ * Poll interval for network interfaces. There is no portable event for interface or address
+ * changes.
+ */
+const interfacePollMs = 10_000;
+/** How long to wait for the owner of a name to respond to a probe. */
 const probeMs = 750;
-/** For so long a name is left to the machine that has it. */
+/** How long the responder stays silent for a name after another host has claimed it. */
 const takenMs = 3600_000;
-/** All gateways know the answer, and so many are enough: each waits a little, and listens. */
-const answersEnough = 3;
+/**
+ * Every gateway could respond. Each waits for a random delay and stays silent if this many others
+ * responded first.
+ */
+const responsesMax = 3;
 const waitMinMs = 20;
 const waitMaxMs = 120;
 
-interface Voice {
+interface InterfaceSocket {
   readonly host: string;
   readonly network: BlockList;
   readonly socket: Socket;
@@ -26,46 +33,52 @@ interface Voice {
 
 export interface MdnsResponderOptions {
   readonly clock: Clock;
-  /** Address that the node listens on; `0.0.0.0` stands for all. */
+  /** The address that the node listens on. `0.0.0.0` means all interfaces. */
   readonly bind: string;
-  /** From 0 to less than 1. */
+  /** Returns a random number in [0, 1). */
   random(): number;
-  /** Is there a service of this name? */
+  /** Returns whether a service with this name exists. */
   isService(name: string): boolean;
 }
 
-/** Tells the local networks that `NAME.local` leads here, for every service whose name no machine has. */
+/**
+ * Responds to queries for `NAME.local` with this node's address, for every service name that no
+ * host owns.
+ */
 export class MdnsResponder {
   readonly #options: MdnsResponderOptions;
-  readonly #voices = new Map<string, Voice>();
-  /** By name: since when its owner was looked for, monotonic ms. */
+  readonly #sockets = new Map<string, InterfaceSocket>();
+  /** When each name was probed, in monotonic ms. */
   readonly #probed = new Map<string, number>();
-  /** By name: until when it is another machine's. */
+  /** Until when each name counts as owned by another host, in monotonic ms. */
   readonly #taken = new Map<string, number>();
-  /** Answers by others, while this one waits with its own: by name. */
+  /** For each name with a delayed response, the number of responses seen from other gateways. */
   readonly #waiting = new Map<string, number>();
-  #shown = '';
-  #cancelLook: () => void = () => {};
+  #lastInterfaces = '';
+  #cancelPoll: () => void = () => {};
 
   constructor(options: MdnsResponderOptions) {
     this.#options = options;
   }
 
-  /** Resolves when it listens wherever it can. Never rejects. */
+  /** Resolves once the responder listens on every usable interface. Never rejects. */
   async start(): Promise<void> {
-    await this.#look().catch(() => {
-      this.#shown = '';
+    await this.#pollInterfaces().catch(() => {
+      this.#lastInterfaces = '';
     });
-    this.#cancelLook = this.#options.clock.after(lookAgainMs, () => void this.start());
+    this.#cancelPoll = this.#options.clock.after(interfacePollMs, () => void this.start());
   }
 
   stop(): void {
-    this.#cancelLook();
-    for (const { socket } of this.#voices.values()) socket.close();
-    this.#voices.clear();
+    this.#cancelPoll();
+    for (const { socket } of this.#sockets.values()) socket.close();
+    this.#sockets.clear();
   }
 
-  /** Asks whether a machine has the names of new services, before anybody else asks. */
+  /**
+   * Probes the names of new services for conflicts, so that the result is known before the first
+   * query.
+   */
   probe(names: readonly string[]): void {
     for (const name of names) this.#isFree(`${name}.local`);
     for (const known of this.#probed.keys()) {
@@ -73,46 +86,46 @@ export class MdnsResponder {
     }
   }
 
-  async #look(): Promise<void> {
-    const shown = JSON.stringify(networkInterfaces());
-    if (shown === this.#shown) return;
+  async #pollInterfaces(): Promise<void> {
+    const snapshot = JSON.stringify(networkInterfaces());
+    if (snapshot === this.#lastInterfaces) return;
     const { addresses } = await listInterfaces({ bind: this.#options.bind, names: [] });
-    const wanted = new Map(
+    const prefixes = new Map(
       addresses.flatMap((each) => (each.family === 4 ? [[each.host, each.prefix] as const] : [])),
     );
-    for (const [host, { socket }] of this.#voices) {
-      if (wanted.has(host)) continue;
+    for (const [host, { socket }] of this.#sockets) {
+      if (prefixes.has(host)) continue;
       socket.close();
-      this.#voices.delete(host);
+      this.#sockets.delete(host);
     }
-    for (const [host, prefix] of wanted) {
-      if (!this.#voices.has(host)) this.#voices.set(host, await this.#speak(host, prefix));
+    for (const [host, prefix] of prefixes) {
+      if (!this.#sockets.has(host)) this.#sockets.set(host, await this.#openSocket(host, prefix));
     }
-    this.#shown = shown;
+    this.#lastInterfaces = snapshot;
   }
 
   /**
-   * Bound to the group: what is for this machine alone stays with its own resolver, and answers leave
-   * from the port that they have to come from.
+   * Opens the socket for one interface. It is bound to the multicast group, so unicast packets
+   * still reach the system's own responder, and responses have the required source port 5353.
    */
-  async #speak(host: string, prefix: number): Promise<Voice> {
+  async #openSocket(host: string, prefix: number): Promise<InterfaceSocket> {
     const socket = createSocket({ type: 'udp4', reuseAddr: true });
     const network = new BlockList();
     network.addSubnet(host, prefix, 'ipv4');
-    const voice = { host, network, socket };
+    const iface = { host, network, socket };
     socket.bind(mdns.port, mdns.address);
     await once(socket, 'listening');
     socket.on('error', () => {});
     socket.addMembership(mdns.address, host);
     socket.setMulticastInterface(host);
     socket.setMulticastTTL(255);
-    socket.on('message', (bytes, from) => this.#heard(voice, bytes, from));
-    return voice;
+    socket.on('message', (bytes, from) => this.#onPacket(iface, bytes, from));
+    return iface;
   }
 
-  #heard(voice: Voice, bytes: Buffer, from: RemoteInfo): void {
-    // Each socket hears all interfaces.
-    if (!voice.network.check(from.address, 'ipv4')) return;
+  #onPacket(iface: InterfaceSocket, bytes: Buffer, from: RemoteInfo): void {
+    // Every socket receives packets from all interfaces.
+    if (!iface.network.check(from.address, 'ipv4')) return;
     const message = readMdns(bytes);
     if (message === undefined) return;
     for (const { name, isGateway } of message.answers) {
@@ -125,25 +138,28 @@ export class MdnsResponder {
     for (const { name, type, isUnicast } of message.questions) {
       if (!this.#options.isService(serviceOf(name)) || !this.#isFree(name)) continue;
       if (from.port !== mdns.port) {
-        const answer = mdnsAnswer(name, voice.host, { id: message.id, type });
-        voice.socket.send(answer, from.port, from.address, () => {});
-      } else this.#answerLater(voice, name, isUnicast ? from.address : mdns.address);
+        const response = mdnsAnswer(name, iface.host, { id: message.id, type });
+        iface.socket.send(response, from.port, from.address, () => {});
+      } else this.#respondLater(iface, name, isUnicast ? from.address : mdns.address);
     }
   }
 
-  #answerLater({ socket, host }: Voice, name: string, to: string): void {
+  #respondLater({ socket, host }: InterfaceSocket, name: string, to: string): void {
     if (this.#waiting.has(name)) return;
     this.#waiting.set(name, 0);
     const { clock, random } = this.#options;
     clock.after(waitMinMs + random() * (waitMaxMs - waitMinMs), () => {
       const count = this.#waiting.get(name) ?? 0;
       this.#waiting.delete(name);
-      if (count >= answersEnough || !this.#isFree(name)) return;
+      if (count >= responsesMax || !this.#isFree(name)) return;
       socket.send(mdnsAnswer(name, host), mdns.port, to, () => {});
     });
   }
 
-  /** No machine has it, as far as was heard. A name that is new is asked for first. */
+  /**
+   * Returns whether no host is known to own the name. For a new name, sends a probe and returns
+   * false.
+   */
   #isFree(name: string): boolean {
     const now = this.#options.clock.now();
     if ((this.#taken.get(name) ?? 0) > now) return false;
@@ -151,14 +167,14 @@ export class MdnsResponder {
     const probedAt = this.#probed.get(name);
     if (probedAt !== undefined) return now - probedAt > probeMs;
     this.#probed.set(name, now);
-    for (const { socket } of this.#voices.values()) {
+    for (const { socket } of this.#sockets.values()) {
       socket.send(mdnsQuery(name), mdns.port, mdns.address, () => {});
     }
     return false;
   }
 }
 
-/** `web` for `web.local`; nothing for other names. */
+/** Returns `web` for `web.local`, and an empty string for any other form of name. */
 function serviceOf(name: string): string {
   return /^([^.]+)\.local$/.exec(name)?.[1] ?? '';
 }

@@ -1,3 +1,4 @@
+/** Tests the lifecycle of real gateway processes: start, adoption, upgrade and restart. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { mkdtemp, readdir, rm, stat } from 'node:fs/promises';
@@ -18,13 +19,13 @@ import { readProcessStat } from '../lib/system/process-table.ts';
 import { NodeGateway } from './node.ts';
 import { replica, testCertificates, testServer } from './testing/gateways.ts';
 
-/** The home of a node whose daemon comes and goes. */
+/** Creates a data directory and an upstream server, for tests that restart the daemon. */
 async function testHome(context: TestContext) {
   const home = await mkdtemp(join(tmpdir(), 'gw-'));
   const { caPem, certificateFor, node } = await testCertificates();
   const { nodeId, credentials } = await node();
   const port = await freePort('127.0.0.1');
-  const server = await testServer(context, (_asked, answer) => void answer.end('hello'));
+  const server = await testServer(context, (_request, response) => void response.end('hello'));
   const sockets = new WebSocketServer({ server });
   sockets.on('connection', (socket) => socket.on('message', (message) => socket.send(message)));
   let last: NodeGateway | null = null;
@@ -38,7 +39,9 @@ async function testHome(context: TestContext) {
     home,
     routes,
     port,
-    /** What a daemon of that version has of the gateway. */
+    /**
+     * Simulates a daemon restart and returns the `NodeGateway` of a daemon with the given version.
+     */
     async daemon(version = ownVersion) {
       last?.stop();
       const gateway = new NodeGateway({
@@ -57,7 +60,7 @@ async function testHome(context: TestContext) {
       return gateway;
     },
     async ask(): Promise<string> {
-      const asked = request({
+      const outgoing = request({
         host: '127.0.0.1',
         port,
         ca: caPem,
@@ -65,10 +68,10 @@ async function testHome(context: TestContext) {
         agent: false,
         headers: { host: 'web.local' },
       });
-      asked.end();
-      const [answer] = await once(asked, 'response');
-      // The event of a client.
-      return await text(answer as IncomingMessage);
+      outgoing.end();
+      const [response] = await once(outgoing, 'response');
+      // The `response` event of a client request carries an IncomingMessage.
+      return await text(response as IncomingMessage);
     },
     async talk() {
       const headers = { host: 'web.local' };
@@ -79,56 +82,56 @@ async function testHome(context: TestContext) {
         socket,
         async say(word: string) {
           socket.send(word);
-          const [heard] = await once(socket, 'message');
-          return String(heard);
+          const [echoed] = await once(socket, 'message');
+          return String(echoed);
         },
       };
     },
   };
 }
 
-/** The processes of its gateways. */
+/** Returns the pids of the gateway processes of a data directory. */
 async function running(home: string): Promise<readonly number[]> {
   const names = (await readdir(home)).filter((name) => name.startsWith('gw-'));
   const pids = names.map((name) => Number(name.slice('gw-'.length)));
-  // One that was killed leaves its socket.
+  // A killed process leaves its socket file behind.
   return pids.filter((pid) => readProcessStat(pid) !== undefined);
 }
 
 const log: Log = { debug() {}, info() {}, warn() {}, error() {} };
 
-test('the gateway starts with the first service, ends with the last, and only its user reaches it', async (context) => {
+test('the gateway runs only while services exist, and its control socket is private', async (context) => {
   const { home, routes, ask, daemon } = await testHome(context);
   const gateway = await daemon();
   gateway.follow({ services: [] });
   await gateway.idle();
   assert.deepEqual(await running(home), []);
   gateway.follow(routes);
-  assert.equal(await until('the service answers', ask), 'hello');
+  assert.equal(await until('the service responds', ask), 'hello');
   const [pid] = await running(home);
   const { mode } = await stat(join(home, `gw-${pid}`));
   assert.equal(mode & 0o777, 0o600);
   assert.equal((await gateway.report())?.services['web']?.answers[1], 1);
   gateway.follow({ services: [] });
-  await until('it has ended', async () => (await running(home)).length === 0);
+  await until('the gateway has exited', async () => (await running(home)).length === 0);
 });
 
-test('the gateway ends with its node, also when somebody has stopped it', async (context) => {
+test('ending the gateway terminates it even after SIGSTOP', async (context) => {
   const { home, routes, ask, daemon } = await testHome(context);
   const gateway = await daemon();
   gateway.follow(routes);
-  await until('the service answers', ask);
+  await until('the service responds', ask);
   const [pid = 0] = await running(home);
   process.kill(pid, 'SIGSTOP');
   context.after(() => void (readProcessStat(pid) && process.kill(pid, 'SIGCONT')));
   gateway.end();
-  await until('it has ended', async () => (await running(home)).length === 0);
+  await until('the gateway has exited', async () => (await running(home)).length === 0);
 });
 
-test('a connection stays open while the daemon restarts, and the next one finds the gateway', async (context) => {
+test('connections survive a daemon restart, and the new daemon adopts the gateway', async (context) => {
   const { home, routes, ask, talk, daemon } = await testHome(context);
   (await daemon()).follow(routes);
-  await until('the service answers', ask);
+  await until('the service responds', ask);
   const before = await running(home);
   const { socket, say } = await talk();
   const next = await daemon();
@@ -140,28 +143,28 @@ test('a connection stays open while the daemon restarts, and the next one finds 
   socket.close();
 });
 
-test('another version takes the port over, and cuts no connection', async (context) => {
+test('a new version takes over the port without dropping connections', async (context) => {
   const { home, routes, ask, talk, daemon } = await testHome(context);
   (await daemon()).follow(routes);
-  await until('the service answers', ask);
+  await until('the service responds', ask);
   const [old] = await running(home);
   const { socket, say } = await talk();
   await daemon('2.0.0');
-  // Also before a controller has said where the services are.
+  // The new gateway serves requests before any controller has sent it routes.
   for (let count = 0; count < 10; count++) assert.equal(await ask(), 'hello');
   assert.equal(await say('still there?'), 'still there?');
   assert.equal((await running(home)).length, 2);
   socket.close();
-  await until('the old one has ended', async () => !(await running(home)).includes(old ?? 0));
+  await until('the old gateway has exited', async () => !(await running(home)).includes(old ?? 0));
   assert.equal(await ask(), 'hello');
 });
 
-test('a gateway that dies is replaced', async (context) => {
+test('a crashed gateway is restarted', async (context) => {
   const { home, routes, ask, daemon } = await testHome(context);
   (await daemon()).follow(routes);
-  await until('the service answers', ask);
+  await until('the service responds', ask);
   const [pid = 0] = await running(home);
   process.kill(pid, 'SIGKILL');
-  await until('it is dead', () => readProcessStat(pid) === undefined);
-  assert.equal(await until('the service answers again', ask), 'hello');
+  await until('the gateway has exited', () => readProcessStat(pid) === undefined);
+  assert.equal(await until('the service responds again', ask), 'hello');
 });

@@ -1,3 +1,7 @@
+/**
+ * The daemon's side of the gateway: starts, configures, upgrades and stops the gateway process, and
+ * obtains certificates for services.
+ */
 import { generateKeyPairSync, X509Certificate } from 'node:crypto';
 import { credentialsOf, validityOf } from '../cluster/identity/node/membership.ts';
 import type { TlsCredentials } from '../cluster/identity/ports.ts';
@@ -18,12 +22,12 @@ import type {
   ServiceKeys,
 } from './ports.ts';
 
-/** Between two attempts to start a gateway. */
+/** Delay between attempts to start the gateway. */
 const retryMs = 5000;
-/** What a gateway may take to say what it has counted. */
-const reportMs = 1000;
-/** What one may take to say anything: one that hangs must not hold up the node. */
-const answerMs = 10_000;
+/** Timeout for a statistics report from the gateway. */
+const reportTimeoutMs = 1000;
+/** Timeout for the gateway's startup messages, so that a hung gateway does not block the node. */
+const responseTimeoutMs = 10_000;
 
 export interface NodeGatewayDeps {
   readonly processes: GatewayProcesses;
@@ -33,105 +37,114 @@ export interface NodeGatewayDeps {
   readonly version: string;
   readonly place: GatewayPlace;
   credentials(): TlsCredentials;
-  /** Rejects when there is none now. */
+  /** Returns the certificate for a service. Rejects if none is available at the moment. */
   certify(service: string): Promise<ServiceCertificate>;
-  /** Others find it at another port than before. */
+  /** Called when the gateway listens on a different port than before. */
   portChanged(): void;
 }
 
 type Hello = Extract<FromGateway, { kind: 'here' }>;
 
 /**
- * The gateway of this node, which goes on without the daemon. It is started when the cluster has its first
- * service, and another version takes its place without a connection being cut.
+ * Manages this node's gateway process, which outlives the daemon. The process starts when the
+ * cluster has its first service. A new version takes over its port without dropping connections.
  */
 export class NodeGateway {
   readonly #deps: NodeGatewayDeps;
   #routes: ServiceRoutes | null = null;
-  #own: OwnCertificates | null = null;
+  #customCertificates: OwnCertificates | null = null;
   #current: GatewayProcess | null = null;
-  /** All that this daemon can talk to: also those that only wait for their last connection. */
+  /** All connected gateway processes, including those that are draining. */
   readonly #all = new Set<GatewayProcess>();
   #port = 0;
   #isStopped = false;
   #cancelRetry: () => void = () => {};
   #reports: ((report: GatewayReport) => void)[] = [];
-  /** One change of the process after the other. */
+  /** Serialises operations on the gateway process. */
   #work: Promise<void> = Promise.resolve();
 
   constructor(deps: NodeGatewayDeps) {
     this.#deps = deps;
   }
 
-  /** 0: there is none. */
+  /** The gateway's HTTPS port, or 0 if there is no gateway. */
   get port(): number {
     return this.#port;
   }
 
-  /** Takes up what an earlier daemon has left. Never rejects. */
+  /**
+   * Adopts the gateway processes of a previous daemon and replaces an outdated one. Never rejects.
+   */
   start(): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#enqueue(async () => {
       for (const gateway of await this.#deps.processes.find()) {
-        const hello = await this.#attend(gateway);
-        // One that hangs is to leave the port when it comes to itself.
+        const hello = await this.#attach(gateway);
+        // An unresponsive gateway must release the port once it recovers.
         if (hello === null) gateway.tell({ kind: 'retire', isReplaced: false });
         gateway.tell({ kind: 'credentials', credentials: this.#deps.credentials() });
         if (hello === null || hello.isRetired) continue;
         this.#routes ??= hello.routes;
-        this.#own ??= hello.own;
+        this.#customCertificates ??= hello.own;
         if (this.#current === null && hello.port > 0)
           [this.#current, this.#port] = [gateway, hello.port];
         else gateway.tell({ kind: 'retire', isReplaced: true });
-        if (this.#current === gateway && !this.#isOurs(hello)) await this.#replace(gateway, hello);
+        if (this.#current === gateway && !this.#isUpToDate(hello))
+          await this.#replace(gateway, hello);
       }
     });
   }
 
-  /** Resolves when everything that was told has been done. */
+  /** Resolves when all queued operations have finished. */
   idle(): Promise<void> {
     return this.#work;
   }
 
-  /** Lets go of it: it goes on with what it knows. */
+  /** Disconnects from the gateway, which keeps serving with its last configuration. */
   stop(): void {
     this.#isStopped = true;
     this.#cancelRetry();
     for (const gateway of this.#all) gateway.release();
   }
 
-  /** Ends it and all connections through it, for a node that leaves its cluster or ends all work. */
+  /**
+   * Terminates the gateway and its connections. Used when the node leaves the cluster or stops all
+   * work.
+   */
   end(): void {
     this.#isStopped = true;
     for (const gateway of this.#all) gateway.end({ kind: 'end' });
   }
 
-  /** Where the services are now. */
+  /** Updates the routes, and starts or retires the gateway as needed. */
   follow(routes: ServiceRoutes): void {
     this.#routes = routes;
-    void this.#inTurn(async () => {
+    void this.#enqueue(async () => {
       if (this.#current !== null) this.#current.tell({ kind: 'routes', routes });
       if (routes.services.length === 0 && !routes.links?.length) this.#retire();
-      else if (this.#current === null) await this.#begin(null);
+      else if (this.#current === null) await this.#launch(null);
     });
   }
 
-  /** What people have brought to be shown for their own names. */
+  /** Sets the certificates that users uploaded for their own domains. */
   show(own: OwnCertificates): void {
-    this.#own = own;
-    void this.#inTurn(async () => this.#current?.tell({ kind: 'own_certificates', own }));
+    this.#customCertificates = own;
+    void this.#enqueue(async () => this.#current?.tell({ kind: 'own_certificates', own }));
   }
 
   credentialsChanged(): void {
     const credentials = this.#deps.credentials();
-    // Also those that only wait for their last connection: it may be that of a removed node.
+    // Include draining gateways: they may still have a connection from a node that was removed.
     for (const gateway of this.#all) gateway.tell({ kind: 'credentials', credentials });
   }
 
-  /** Null: there is no gateway, or it does not answer. */
+  /**
+   * Returns the gateway's statistics, or null if there is no gateway or it does not respond in
+   * time.
+   */
   async report(): Promise<GatewayReport | null> {
     if (this.#current === null) return null;
     const { promise, resolve } = Promise.withResolvers<GatewayReport | null>();
-    const cancel = this.#deps.clock.after(reportMs, () => resolve(null));
+    const cancel = this.#deps.clock.after(reportTimeoutMs, () => resolve(null));
     this.#reports.push(resolve);
     this.#current.tell({ kind: 'report' });
     const report = await promise;
@@ -139,12 +152,12 @@ export class NodeGateway {
     return report;
   }
 
-  #isOurs({ version, place }: Hello): boolean {
+  #isUpToDate({ version, place }: Hello): boolean {
     const { version: ownVersion, place: own } = this.#deps;
     return version === ownVersion && place?.host === own.host && place.port === own.port;
   }
 
-  /** A node without services pays nothing for them. */
+  /** Drains the gateway, so that a cluster without services spends no resources on it. */
   #retire(): void {
     this.#current?.tell({ kind: 'retire', isReplaced: false });
     this.#current = null;
@@ -152,23 +165,26 @@ export class NodeGateway {
   }
 
   async #replace(old: GatewayProcess, hello: Hello): Promise<void> {
-    const { host, port: wanted } = this.#deps.place;
-    const isSamePlace = hello.place?.host === host && hello.place.port === wanted;
-    await this.#begin(isSamePlace ? hello : null);
+    const { host, port: configuredPort } = this.#deps.place;
+    const isSameAddress = hello.place?.host === host && hello.place.port === configuredPort;
+    await this.#launch(isSameAddress ? hello : null);
     if (this.#current !== old) old.tell({ kind: 'retire', isReplaced: true });
   }
 
-  /** @param old the one whose place it takes, with its ports */
-  async #begin(old: Hello | null): Promise<void> {
+  /**
+   * Starts a gateway process, and retries later on failure.
+   * @param old The gateway whose ports the new one takes over, if any.
+   */
+  async #launch(old: Hello | null): Promise<void> {
     if (this.#isStopped) return;
     const { processes, clock, log, nodeId, place, credentials } = this.#deps;
     try {
       const gateway = await processes.start();
-      if (this.#isTooLate(gateway)) return;
+      if (this.#endIfStopped(gateway)) return;
       const { promise, resolve, reject } = Promise.withResolvers<number>();
-      // It may end before it is asked anything.
+      // The process may exit before the promise is awaited.
       promise.catch(() => gateway.end({ kind: 'end' }));
-      await this.#attend(gateway, (message) => {
+      await this.#attach(gateway, (message) => {
         if (message.kind === 'listening') resolve(message.port);
         if (message.kind === 'failed') reject(new Error(`${message.problem} ${message.details}`));
       });
@@ -182,24 +198,30 @@ export class NodeGateway {
         credentials: credentials(),
         routes,
       });
-      const cancel = clock.after(answerMs, () => reject(new Error('it does not answer')));
+      const cancel = clock.after(responseTimeoutMs, () =>
+        reject(new Error('the gateway process did not respond')),
+      );
       const port = await promise.finally(cancel);
       this.#current = gateway;
-      if (this.#own !== null) gateway.tell({ kind: 'own_certificates', own: this.#own });
-      log.info('services are opened here', { port });
+      if (this.#customCertificates !== null)
+        gateway.tell({ kind: 'own_certificates', own: this.#customCertificates });
+      log.info('gateway listening', { port });
       if (port === this.#port) return;
       this.#port = port;
       this.#deps.portChanged();
     } catch (error) {
-      log.warn('the gateway of this node could not start', {
+      log.warn('gateway failed to start; will retry', {
         problem: toMusterError(error).message,
       });
       this.#retryLater();
     }
   }
 
-  /** Ends one that neither `end` nor the next daemon has seen. */
-  #isTooLate(gateway: GatewayProcess): boolean {
+  /**
+   * Terminates a process that started after shutdown began, which `end` and the next daemon would
+   * miss.
+   */
+  #endIfStopped(gateway: GatewayProcess): boolean {
     if (this.#isStopped) gateway.end({ kind: 'end' });
     return this.#isStopped;
   }
@@ -211,10 +233,13 @@ export class NodeGateway {
     });
   }
 
-  /** Listens to it. Resolves with its first word; null: it has gone. */
-  async #attend(
+  /**
+   * Subscribes to the process's messages. Resolves with its hello message, or null on exit or
+   * timeout.
+   */
+  async #attach(
     gateway: GatewayProcess,
-    also: (message: FromGateway) => void = () => {},
+    onMessage: (message: FromGateway) => void = () => {},
   ): Promise<Hello | null> {
     const { promise, resolve } = Promise.withResolvers<Hello | null>();
     this.#all.add(gateway);
@@ -227,81 +252,85 @@ export class NodeGateway {
           });
         } else if (message.kind === 'port_taken') {
           const { port, problem } = message;
-          this.#deps.log.warn('a published port cannot be had here', { port, problem });
+          this.#deps.log.warn('cannot listen on published port', { port, problem });
         } else if (message.kind === 'certificate_wanted')
           void this.#certify(gateway, message.service);
         else if (message.kind === 'report') {
-          for (const told of this.#reports.splice(0)) told(message.report);
+          for (const deliver of this.#reports.splice(0)) deliver(message.report);
         }
-        also(message);
+        onMessage(message);
       },
       () => {
         this.#all.delete(gateway);
         resolve(null);
-        also({ kind: 'failed', problem: 'it ended', details: '' });
+        onMessage({ kind: 'failed', problem: 'the gateway process exited', details: '' });
         if (this.#current !== gateway || this.#isStopped) return;
-        this.#deps.log.warn('the gateway of this node ended: another one is started');
+        this.#deps.log.warn('gateway process exited; restarting it');
         this.#current = null;
         if (this.#routes !== null) this.follow(this.#routes);
       },
     );
-    const cancel = this.#deps.clock.after(answerMs, () => resolve(null));
+    const cancel = this.#deps.clock.after(responseTimeoutMs, () => resolve(null));
     return await promise.finally(cancel);
   }
 
-  /** Never rejects. */
+  /** Sends the gateway a service's certificate, or null on failure. Never rejects. */
   async #certify(gateway: GatewayProcess, service: string): Promise<void> {
     try {
       const certificate = await this.#deps.certify(service);
       gateway.tell({ kind: 'certificate', service, certificate });
     } catch (error) {
       const { message: problem, details } = toMusterError(error);
-      this.#deps.log.warn('a service has no certificate', { service, problem, details });
+      this.#deps.log.warn('failed to obtain service certificate', { service, problem, details });
       gateway.tell({ kind: 'certificate', service, certificate: null });
     }
   }
 
-  /** Never rejects. */
-  #inTurn(work: () => Promise<void>): Promise<void> {
+  /** Runs `work` after all earlier operations. Logs errors and never rejects. */
+  #enqueue(work: () => Promise<void>): Promise<void> {
     this.#work = this.#work.then(work).catch((error: unknown) => {
       const { message: problem, details } = toMusterError(error);
-      this.#deps.log.warn('the gateway of this node does not follow', { problem, details });
+      this.#deps.log.warn('failed to update gateway', { problem, details });
     });
     return this.#work;
   }
 }
 
 /**
- * What a gateway shows of a service: the certificate that is kept, while it is good; else a new one with a
- * key of its own.
- * @param certify has the controller certify a key; resolves with the certificate in PEM
+ * Returns the stored certificate of a service if it is still usable. Otherwise generates a new key
+ * and requests a certificate for it.
+ * @param certify Sends a signing request to the controller and resolves with the certificate as
+ *   PEM.
  */
 export async function serviceCertificate(
   context: NodeContext,
-  kept: ServiceKeys,
+  keyStore: ServiceKeys,
   service: string,
   certify: (request: { name: string; csr_pem: string }) => Promise<string>,
 ): Promise<ServiceCertificate> {
-  const text = await kept.read(service);
+  const text = await keyStore.read(service);
   const [keyPem = '', pem = ''] = text?.split(/(?<=-----END PRIVATE KEY-----\n)/) ?? [];
-  if (isGood(context, pem)) return shown(context, keyPem, pem);
+  if (isUsable(context, pem)) return withChain(context, keyPem, pem);
   const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
   const newKeyPem = privateKey.export({ type: 'pkcs8', format: 'pem' }).toString();
   const request = await context.makeRequest(newKeyPem);
   const newPem = await certify({ name: service, csr_pem: request.pem });
-  await kept.write(service, newKeyPem + newPem);
-  return shown(context, newKeyPem, newPem);
+  await keyStore.write(service, newKeyPem + newPem);
+  return withChain(context, newKeyPem, newPem);
 }
 
-/** Does it hold for long enough, and is it of the CA that signs now? */
-function isGood({ membership, clock }: NodeContext, pem: string): boolean {
+/** Returns whether the certificate was issued by the current CA and is not yet due for renewal. */
+function isUsable({ membership, clock }: NodeContext, pem: string): boolean {
   const { ca_pem: caPem } = membership();
   if (pem === '' || renewalDue(validityOf(pem), clock.wallNow())) return false;
   return new X509Certificate(pem).verify(new X509Certificate(caPem).publicKey);
 }
 
-/** What of it those accept who know only an earlier CA, as with the certificate of the node itself. */
-function shown({ membership }: NodeContext, keyPem: string, pem: string): ServiceCertificate {
+/**
+ * Builds the chain as for the node's own certificate, so that clients of a previous CA also accept
+ * it.
+ */
+function withChain({ membership }: NodeContext, keyPem: string, pem: string): ServiceCertificate {
   const credentials = credentialsOf(
     { tlsKeyPem: keyPem },
     { ...membership(), certificate_pem: pem },

@@ -1,3 +1,6 @@
+/**
+ * Messages between the daemon and the gateway process, and the storage interface for service keys.
+ */
 import type { TlsCredentials } from '../cluster/identity/ports.ts';
 import type {
   DetachedProcess,
@@ -8,74 +11,83 @@ import type { GatewayReport } from './model/access-log.ts';
 import type { OwnCertificates } from './model/custom-certificates.ts';
 import type { ServiceRoutes } from './model/routes.ts';
 
-/** A key and what is shown with it: PEM. */
+/** A private key and its certificate chain, as PEM. */
 export interface ServiceCertificate {
   readonly keyPem: string;
   readonly certificatePem: string;
 }
 
-/** Where a gateway listens. */
+/** The address that a gateway listens on. */
 export interface GatewayPlace {
   readonly host: string;
-  /** Null: 443, or the next best. */
+  /** Null selects 443, or a fallback if that port is in use. */
   readonly port: number | null;
-  /** What Muster itself uses on this machine, also while it is down: no service is opened there. */
+  /**
+   * Ports reserved for Muster on this machine. They are never published, even while the daemon is
+   * down.
+   */
   readonly ownPorts: readonly number[];
 }
 
-/** What a daemon tells the gateway of its node. */
+/** A message from the daemon to the gateway process. */
 export type ToGateway =
-  /** First of all, to one that has just started. */
+  /** The first message to a newly started gateway. */
   | {
       readonly kind: 'listen';
       readonly nodeId: string;
       readonly place: GatewayPlace;
-      /** The port of the gateway whose place it takes. */
+      /** The port of the gateway that this one replaces, or null. */
       readonly takesOver: number | null;
-      /** Ports that lead to services there: they are listened on together. */
+      /**
+       * The published ports of the replaced gateway. Both gateways listen on them during the
+       * handover.
+       */
       readonly published: readonly number[];
       readonly credentials: TlsCredentials;
       readonly routes: ServiceRoutes;
     }
   | { readonly kind: 'credentials'; readonly credentials: TlsCredentials }
   | { readonly kind: 'routes'; readonly routes: ServiceRoutes }
-  /** Shown for the names that they cover, instead of one of the cluster. */
+  /** Custom certificates, served instead of cluster-issued ones for the names that they cover. */
   | { readonly kind: 'own_certificates'; readonly own: OwnCertificates }
-  /** The answer to `certificate_wanted`; null: there is none now. */
+  /** The response to `certificate_wanted`. The certificate is null if none is available. */
   | {
       readonly kind: 'certificate';
       readonly service: string;
       readonly certificate: ServiceCertificate | null;
     }
-  /** Answered with `report`. */
+  /** Requests a `report` message. */
   | { readonly kind: 'report' }
-  /** Take nothing new, and end with the last connection. Replaced: another one has the same ports now. */
+  /**
+   * Stop accepting, and exit after the last connection. `isReplaced`: a new gateway now has the
+   * same ports.
+   */
   | { readonly kind: 'retire'; readonly isReplaced: boolean }
   | { readonly kind: 'end' };
 
-/** What a gateway tells the daemon of its node. */
+/** A message from the gateway process to the daemon. */
 export type FromGateway =
   | UncaughtErrorReport
-  /** As soon as there is somebody to talk to. */
+  /** The hello message, sent whenever a daemon connects. */
   | {
       readonly kind: 'here';
       readonly version: string;
-      /** Null: it has not been told yet. */
+      /** Null until the gateway has handled `listen`. */
       readonly place: GatewayPlace | null;
-      /** 0: it does not listen. */
+      /** 0 if the gateway is not listening. */
       readonly port: number;
       readonly isRetired: boolean;
-      /** Ports that lead to services, as far as they could be had. */
+      /** The published ports that the gateway listens on. */
       readonly published: readonly number[];
-      /** As it was told last, for the one that takes its place. */
+      /** The last routes received, so that they can be passed to a replacement. */
       readonly routes: ServiceRoutes | null;
-      /** The same. */
+      /** The last custom certificates received, for the same purpose. */
       readonly own: OwnCertificates;
     }
   | { readonly kind: 'listening'; readonly port: number }
-  /** It cannot listen, and ends. */
+  /** The gateway cannot listen and is exiting. */
   | { readonly kind: 'failed'; readonly problem: string; readonly details: string }
-  /** One that leads to a service; it is tried again. */
+  /** The gateway cannot listen on a published port and will retry. */
   | { readonly kind: 'port_taken'; readonly port: number; readonly problem: string }
   | { readonly kind: 'certificate_wanted'; readonly service: string }
   | { readonly kind: 'report'; readonly report: GatewayReport };
@@ -83,7 +95,9 @@ export type FromGateway =
 export type GatewayProcess = DetachedProcess<ToGateway, FromGateway>;
 export type GatewayProcesses = DetachedProcesses<ToGateway, FromGateway>;
 
-/** Keys and certificates of services, as PEM in files that only this daemon's user can read. */
+/**
+ * Stores the keys and certificates of services as PEM files that only the daemon's user can read.
+ */
 export interface ServiceKeys {
   read(service: string): Promise<string | undefined>;
   write(service: string, pem: string): Promise<void>;

@@ -1,3 +1,7 @@
+/**
+ * Entry point of the memory process, which holds a node's regions and serves the remote memory
+ * protocol.
+ */
 import { createHash } from 'node:crypto';
 import type { Socket } from 'node:net';
 import { freemem, totalmem } from 'node:os';
@@ -36,23 +40,23 @@ import { connectBackup } from './server/backup-connection.ts';
 import type { RemoteProcesses } from './server/remote-processes.ts';
 import { MemoryServer } from './server/server.ts';
 
-/** What always stays free for the owner of the machine: this share of it. */
-const keptFreeShare = 0.05;
-/** What the cluster may take to answer. */
-const answerMs = 15_000;
-/** Who was let in once is known for so long while nobody can be asked. */
-const knownMs = 8 * 3600 * 1000;
-/** Without a daemon it ends after this time, once nothing is here. */
-const aloneMs = 30_000;
-const useMs = 1000;
+/** The fraction of the machine's memory that always stays free for its owner. */
+const reservedShare = 0.05;
+/** Timeout for requests to the cluster. */
+const clusterTimeoutMs = 15_000;
+/** How long a successful authentication can be reused while the cluster is unreachable. */
+const authCacheMs = 8 * 3600 * 1000;
+/** Without a daemon, the process checks at this interval whether it is empty, and exits if so. */
+const orphanCheckMs = 30_000;
+const usagePollMs = 1000;
 const gpuIdleSecondsMax = 60;
-/** Open files that are no connections. */
+/** File descriptors reserved for uses other than connections. */
 const otherFilesMax = 100;
 const listedMax = 1000;
 
 /**
- * The memory that a node lends, as a process: it holds regions and connections, with or without a daemon.
- * That of a GPU has one of its own, since drivers can hang or crash.
+ * Runs the memory process, which keeps its regions and connections while the daemon is down. GPU
+ * memory has a separate process, because GPU drivers can hang or crash.
  */
 export async function runMemory(home: string, kind: 'mem' | 'gpu'): Promise<void> {
   const clock = createSystemClock();
@@ -67,23 +71,23 @@ class RunningMemory {
   readonly #clock = createSystemClock();
   readonly #ended = Promise.withResolvers<void>();
   readonly #daemons = new Set<Socket>();
-  /** Who waits for an answer of the cluster. */
-  readonly #asked = new Map<number, (answer: string | number) => void>();
-  /** Who was let in lately, by the hash of what they showed. */
-  readonly #known = new Map<string, { readonly name: string; readonly untilMs: number }>();
+  /** Callbacks of pending cluster requests, by request id. */
+  readonly #pending = new Map<number, (answer: string | number) => void>();
+  /** Recently authenticated callers, by the hash of their credential. */
+  readonly #authCache = new Map<string, { readonly name: string; readonly untilMs: number }>();
   #regions: Regions | null = null;
-  #door: MemoryServer | null = null;
+  #memoryServer: MemoryServer | null = null;
   #store: RegionStore | null = null;
   #gpu: CudaMemory | null = null;
-  /** For how many seconds nobody has had or wanted memory of the GPU. */
+  /** How many seconds the GPU process has had no regions and no connections. */
   #idleSeconds = 0;
-  #place: MemoryPlace | null = null;
-  #questionCount = 0;
-  #toldUse = '';
-  /** Loaded when somebody starts a process. */
+  #listenAddress: MemoryPlace | null = null;
+  #requestCount = 0;
+  #reportedUsage = '';
+  /** Loaded when a client first starts a remote process. */
   #processes: Promise<RemoteProcesses> | null = null;
   #server = '';
-  #cancelAlone: () => void = () => {};
+  #cancelOrphanCheck: () => void = () => {};
 
   readonly #home: string;
 
@@ -97,29 +101,34 @@ class RunningMemory {
 
   heard(daemon: Socket): void {
     this.#daemons.add(daemon);
-    this.#cancelAlone();
+    this.#cancelOrphanCheck();
     daemon.on('error', () => {});
     daemon.once('close', () => {
       this.#daemons.delete(daemon);
       if (this.#daemons.size > 0) return;
-      for (const done of this.#asked.values()) done(memoryErrors.TIMEOUT);
-      this.#endAlone();
+      for (const done of this.#pending.values()) done(memoryErrors.TIMEOUT);
+      this.#exitWhenEmpty();
     });
-    readJsonLines<ToMemory>(daemon, (message) => this.#take(message));
-    const port = this.#door?.port ?? 0;
-    this.#say({ kind: 'here', version, place: this.#place, port, use: this.#use() });
+    readJsonLines<ToMemory>(daemon, (message) => this.#handleMessage(message));
+    const port = this.#memoryServer?.port ?? 0;
+    this.#send({ kind: 'here', version, place: this.#listenAddress, port, use: this.#usage() });
   }
 
-  #say(message: FromMemory): void {
+  #send(message: FromMemory): void {
     for (const daemon of this.#daemons) writeJsonLine(daemon, message);
   }
 
-  #use(): MemoryUse {
+  #usage(): MemoryUse {
     const { lentBytes = 0, usedBytes = 0, count = 0 } = this.#regions ?? {};
-    return { lentBytes, usedBytes, regions: count, connections: this.#door?.connections ?? 0 };
+    return {
+      lentBytes,
+      usedBytes,
+      regions: count,
+      connections: this.#memoryServer?.connections ?? 0,
+    };
   }
 
-  #take(message: ToMemory): void {
+  #handleMessage(message: ToMemory): void {
     switch (message.kind) {
       case 'listen':
         void this.#listen(message);
@@ -129,18 +138,18 @@ class RunningMemory {
         this.#server = message.server;
         break;
       case 'credentials':
-        this.#door?.useCredentials(message.credentials);
+        this.#memoryServer?.useCredentials(message.credentials);
         this.#regions?.replicas?.removed(message.credentials.removedNodes ?? []);
         break;
       case 'answer':
-        this.#asked.get(message.id)?.(message.answer);
+        this.#pending.get(message.id)?.(message.answer);
         break;
       case 'list':
         this.#list(message);
         break;
       case 'holds': {
         const { id } = message;
-        this.#say({ kind: 'holding', id, holding: this.#holdingOf(message.handle) });
+        this.#send({ kind: 'holding', id, holding: this.#holdingOf(message.handle) });
         break;
       }
       case 'retire':
@@ -153,65 +162,69 @@ class RunningMemory {
   }
 
   get #isEmpty(): boolean {
-    const { regions, connections } = this.#use();
+    const { regions, connections } = this.#usage();
     return regions === 0 && connections === 0;
   }
 
-  /** Never rejects. */
+  /** Closes the server and the store, and lets the process exit. Never rejects. */
   async #end(): Promise<void> {
-    this.#door?.close();
+    this.#memoryServer?.close();
     await this.#store?.close();
     this.#ended.resolve();
   }
 
-  /** Nobody may come back for what is not there. */
-  #endAlone(): void {
-    this.#cancelAlone = this.#clock.after(aloneMs, () => {
+  /** Exits once the process is empty, because a daemon may never reconnect. */
+  #exitWhenEmpty(): void {
+    this.#cancelOrphanCheck = this.#clock.after(orphanCheckMs, () => {
       if (this.#isEmpty) void this.#end();
-      else this.#endAlone();
+      else this.#exitWhenEmpty();
     });
   }
 
-  /** Never rejects. */
+  /** Sets up the regions, starts the server and reports the result to the daemon. Never rejects. */
   async #listen(message: Listen): Promise<void> {
     const { place, credentials } = message;
     this.#server = message.server;
     let regions: Regions;
     try {
       regions =
-        message.gpuBus === null ? this.#ownRegions(message) : await this.#gpuRegions(message);
+        message.gpuBus === null ? this.#hostRegions(message) : await this.#gpuRegions(message);
     } catch (error) {
       await this.#fail(error);
       return;
     }
     regions.lentBytes = message.lentBytes;
     if (message.hasLost) regions.unknown = memoryErrors.CORRUPT;
-    const door = new MemoryServer({
+    const memoryServer = new MemoryServer({
       regions,
       clock: this.#clock,
       socketsMax: openFilesMax() - otherFilesMax,
-      ask: (question, done) => this.#ask(question, done),
-      askOthers: (key, head, payload, done) => void this.#askOthers(key, head, payload).then(done),
+      ask: (question, done) => this.#requestCluster(question, done),
+      askOthers: (key, head, payload, done) =>
+        void this.#handleProcessCommand(key, head, payload).then(done),
     });
     try {
       await this.#store?.open();
       const port = await portFor(place);
-      door.listen(place.host, port, credentials);
+      memoryServer.listen(place.host, port, credentials);
     } catch (error) {
       await this.#fail(error);
       return;
     }
     this.#regions = regions;
-    this.#door = door;
-    this.#place = place;
-    this.#say({ kind: 'listening', port: door.port });
+    this.#memoryServer = memoryServer;
+    this.#listenAddress = place;
+    this.#send({ kind: 'listening', port: memoryServer.port });
     void this.#store?.load();
-    this.#tellUse();
+    this.#reportUsage();
   }
 
   #openBackup({ handle, owner, sizeBytes }: BackedRegion, events: BackupEvents): BackupWire {
     const { promise, resolve } = Promise.withResolvers<string | number>();
-    this.#ask({ kind: 'backup', handle: handleText(handle), owner, size: sizeBytes }, resolve);
+    this.#requestCluster(
+      { kind: 'backup', handle: handleText(handle), owner, size: sizeBytes },
+      resolve,
+    );
     return connectBackup(handle, promise, events);
   }
 
@@ -223,7 +236,7 @@ class RunningMemory {
     return replicas.isFollowed(handle) ? 'backup' : 'none';
   }
 
-  #ownRegions({ nodeId }: Listen): Regions {
+  #hostRegions({ nodeId }: Listen): Regions {
     const random = createSystemRandom();
     const regions = new Regions({
       node: nodeNumber(nodeId),
@@ -238,7 +251,7 @@ class RunningMemory {
       clock: this.#clock,
       random,
       report: ({ message: problem, details = '' }) =>
-        this.#say({ kind: 'problem', problem, details }),
+        this.#send({ kind: 'problem', problem, details }),
     });
     this.#store = store;
     regions.replicas = this.#replicasOf(regions, nodeId);
@@ -252,9 +265,9 @@ class RunningMemory {
       nowMs: () => this.#clock.now(),
       after: (delayMs, run) => this.#clock.after(delayMs, run),
       claim: (handle, claim, done) =>
-        this.#ask({ kind: 'claim', handle: handleText(handle), claim }, (answer) => {
+        this.#requestCluster({ kind: 'claim', handle: handleText(handle), claim }, (answer) => {
           const isAnswered = typeof answer === 'string';
-          // The daemon has it from the cluster.
+          // The daemon passes on the controller's record as JSON.
           done(isAnswered ? (JSON.parse(answer) as ReplicaRecord | null) : undefined);
         }),
       open: (region, events) => this.#openBackup(region, events),
@@ -276,12 +289,12 @@ class RunningMemory {
 
   async #fail(error: unknown): Promise<void> {
     const { message: problem, details = '' } = toMusterError(error);
-    this.#say({ kind: 'failed', problem, details });
+    this.#send({ kind: 'failed', problem, details });
     await this.#end();
   }
 
-  /** Never rejects. */
-  async #askOthers(
+  /** Handles a command for remote processes through the cluster's API. Never rejects. */
+  async #handleProcessCommand(
     key: string,
     { command, handle }: Header,
     payload: Uint8Array,
@@ -298,64 +311,70 @@ class RunningMemory {
     }
   }
 
-  /** What the owner of the machine does not need: of what was promised, not all has been written to. */
+  /**
+   * Memory that can still be lent. Subtracts the owner's reserve, and allocated pages that are not
+   * resident yet.
+   */
   #freeBytes(): number {
     const untouched = Math.max(0, (this.#regions?.usedBytes ?? 0) - process.memoryUsage.rss());
-    return freemem() - untouched - totalmem() * keptFreeShare;
+    return freemem() - untouched - totalmem() * reservedShare;
   }
 
-  /** When that has changed: tasks are placed by it. */
-  #tellUse(): void {
-    const use = this.#use();
+  /** Reports usage to the daemon whenever it changes, because task placement depends on it. */
+  #reportUsage(): void {
+    const use = this.#usage();
     const text = `${use.lentBytes} ${use.usedBytes} ${use.regions}`;
-    if (text !== this.#toldUse) this.#say({ kind: 'use', use });
-    this.#toldUse = text;
-    // It takes some hundred MiB of the card, and one that was reset works only for a new process.
+    if (text !== this.#reportedUsage) this.#send({ kind: 'use', use });
+    this.#reportedUsage = text;
+    // Exit when idle: a CUDA context uses several hundred MiB of GPU memory, and after a GPU reset
+    // only a new process can use the device.
     this.#idleSeconds = this.#gpu !== null && this.#isEmpty ? this.#idleSeconds + 1 : 0;
     if (this.#idleSeconds > (this.#gpu?.isLost ? 0 : gpuIdleSecondsMax)) {
       void this.#end();
       return;
     }
-    this.#clock.after(useMs, () => this.#tellUse());
+    this.#clock.after(usagePollMs, () => this.#reportUsage());
   }
 
-  #ask(question: MemoryQuestion, done: (answer: string | number) => void): void {
-    const mark = createHash('sha256').update(JSON.stringify(question)).digest('base64');
-    this.#questionCount += 1;
-    const id = this.#questionCount;
-    const answered = (answer: string | number) => {
+  #requestCluster(question: MemoryQuestion, done: (answer: string | number) => void): void {
+    const digest = createHash('sha256').update(JSON.stringify(question)).digest('base64');
+    this.#requestCount += 1;
+    const id = this.#requestCount;
+    const settle = (answer: string | number) => {
       cancel();
-      this.#asked.delete(id);
-      // A ticket is for a minute, and for one region perhaps: who has kept it is not let in again.
+      this.#pending.delete(id);
+      // Tickets are never cached: they expire after a minute and may be limited to one region.
       const isTicket = question.kind === 'key' && question.key.startsWith(ticketMark);
-      const isLetIn = (question.kind === 'key' && !isTicket) || question.kind === 'node';
-      const isUnknown = answer === memoryErrors.TIMEOUT && isLetIn;
-      done(isUnknown ? this.#remembered(mark) : answer);
-      if (question.kind === 'still' && answer === memoryErrors.DENIED) this.#forget(question.name);
-      if (!isLetIn || isUnknown) return;
-      this.#known.delete(mark);
-      if (typeof answer === 'string') this.#remember(mark, answer);
+      const isCacheable = (question.kind === 'key' && !isTicket) || question.kind === 'node';
+      const isUnverified = answer === memoryErrors.TIMEOUT && isCacheable;
+      done(isUnverified ? this.#cachedName(digest) : answer);
+      if (question.kind === 'still' && answer === memoryErrors.DENIED)
+        this.#evictName(question.name);
+      if (!isCacheable || isUnverified) return;
+      this.#authCache.delete(digest);
+      if (typeof answer === 'string') this.#cacheName(digest, answer);
     };
-    const cancel = this.#clock.after(answerMs, () => answered(memoryErrors.TIMEOUT));
-    this.#asked.set(id, answered);
-    if (this.#daemons.size === 0) answered(memoryErrors.TIMEOUT);
-    else this.#say({ kind: 'asked', id, question });
+    const cancel = this.#clock.after(clusterTimeoutMs, () => settle(memoryErrors.TIMEOUT));
+    this.#pending.set(id, settle);
+    if (this.#daemons.size === 0) settle(memoryErrors.TIMEOUT);
+    else this.#send({ kind: 'asked', id, question });
   }
 
-  #remember(mark: string, name: string): void {
-    this.#known.set(mark, { name, untilMs: this.#clock.now() + knownMs });
-    const [oldest] = this.#known.keys();
-    if (this.#known.size > limits.knownCallersMax && oldest !== undefined)
-      this.#known.delete(oldest);
+  #cacheName(digest: string, name: string): void {
+    this.#authCache.set(digest, { name, untilMs: this.#clock.now() + authCacheMs });
+    const [oldest] = this.#authCache.keys();
+    if (this.#authCache.size > limits.knownCallersMax && oldest !== undefined)
+      this.#authCache.delete(oldest);
   }
 
-  #forget(name: string): void {
-    for (const [mark, known] of this.#known) if (known.name === name) this.#known.delete(mark);
+  #evictName(name: string): void {
+    for (const [digest, cached] of this.#authCache)
+      if (cached.name === name) this.#authCache.delete(digest);
   }
 
-  #remembered(mark: string): string | number {
-    const known = this.#known.get(mark);
-    return known && this.#clock.now() < known.untilMs ? known.name : memoryErrors.TIMEOUT;
+  #cachedName(digest: string): string | number {
+    const cached = this.#authCache.get(digest);
+    return cached && this.#clock.now() < cached.untilMs ? cached.name : memoryErrors.TIMEOUT;
   }
 
   #list({ id, cursor }: ToMemory & { readonly kind: 'list' }): void {
@@ -364,8 +383,8 @@ class RunningMemory {
     const { slots = [], next = 0 } = regions?.list(cursor, null, listedMax) ?? {};
     const found = slots.flatMap((slot) => {
       if (!regions) return [];
-      const { handle, size, ...facts } = regions.factsOf(slot, null, now);
-      const { label, lease, seconds, isPersistent, replicas, replicasNow } = facts;
+      const { handle, size, ...info } = regions.factsOf(slot, null, now);
+      const { label, lease, seconds, isPersistent, replicas, replicasNow } = info;
       const isBackup = regions.replicas?.isFollowed(handle) ?? false;
       const owner = regions.ownerNameOf(slot);
       return [
@@ -383,7 +402,7 @@ class RunningMemory {
         },
       ];
     });
-    this.#say({ kind: 'regions', id, regions: found, next });
+    this.#send({ kind: 'regions', id, regions: found, next });
   }
 }
 
@@ -391,17 +410,18 @@ function nodeNumber(nodeId: string): number {
   return Number.parseInt(nodeId.slice(0, 4), 16);
 }
 
-/** 47 bits that nobody can guess. */
+/** Returns an unguessable 47-bit region key. */
 function newKey(random: RandomSource): number {
   return Buffer.from(random.bytes(6)).readUIntBE(0, 6) % gpuKeyMin;
 }
 
-/** Rejects with UNAVAILABLE when the port is somebody else's. */
+/** Selects the port to listen on. Rejects with UNAVAILABLE if the configured port is in use. */
 async function portFor({ host, port }: MemoryPlace): Promise<number> {
-  const wanted = port ?? usualMemoryPort;
-  // Its own sockets share a port, and with them those of others of the same user.
-  const isTaken = wanted !== 0 && (await isPortTaken(host, wanted));
-  if (!isTaken) return wanted;
+  const candidate = port ?? usualMemoryPort;
+  // The server uses SO_REUSEPORT, so it would silently share the port with the same user's other
+  // programs.
+  const isTaken = candidate !== 0 && (await isPortTaken(host, candidate));
+  if (!isTaken) return candidate;
   if (port === null) return 0;
   throw toMusterError(Object.assign(new Error('taken'), { code: 'EADDRINUSE', port }));
 }

@@ -1,3 +1,4 @@
+/** Tests real memory processes: daemon restarts, crashes, persistence and GPU memory. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { mkdtemp, readdir, rm, stat, writeFile } from 'node:fs/promises';
@@ -36,7 +37,7 @@ async function running(home: string): Promise<readonly string[]> {
   return (await readdir(home)).filter((name) => /^(mem|gpu)-/.test(name));
 }
 
-/** The home of a node whose daemon comes and goes. */
+/** Creates a data directory for tests that restart the daemon. */
 async function testHome(context: TestContext) {
   const home = await mkdtemp(join(tmpdir(), 'mem-'));
   const { caPem, node } = await testCertificates();
@@ -44,16 +45,18 @@ async function testHome(context: TestContext) {
   let last: NodeMemory | null = null;
   context.after(async () => {
     last?.end();
-    await until('no memory is left', async () => (await running(home)).length === 0);
+    await until('no memory process is left', async () => (await running(home)).length === 0);
     await rm(home, { recursive: true, force: true });
   });
   let tickets = 0;
   const removed = new Set<string>();
   return {
     home,
-    /** Who may not use memory any more. */
+    /** Names whose access has been revoked. */
     removed,
-    /** What a daemon of that version has of the memory. */
+    /**
+     * Simulates a daemon restart and returns the `NodeMemory` of a daemon with the given version.
+     */
     async daemon(version = ownVersion, lentBytes = 64 * megabyte, isForGpu = false) {
       last?.stop();
       const memory = new NodeMemory({
@@ -102,15 +105,15 @@ async function plain(port: number): Promise<Socket> {
   return socket;
 }
 
-/** Sends a frame on a plain connection; resolves with the header of what comes back. */
-async function ask(socket: Socket, frame: Uint8Array) {
+/** Sends a frame on an unencrypted connection and resolves with the response header. */
+async function roundTrip(socket: Socket, frame: Uint8Array) {
   socket.write(frame);
-  const [answer] = await once(socket, 'data');
-  // Without an encoding, it is a buffer.
-  return readHeader(viewOf(answer as Buffer), 0);
+  const [response] = await once(socket, 'data');
+  // A socket without an encoding emits Buffers.
+  return readHeader(viewOf(response as Buffer), 0);
 }
 
-test('regions and connections go on without a daemon, and with the next one of another version', async (context) => {
+test('regions and connections survive a daemon restart and upgrade', async (context) => {
   const home = await testHome(context);
   const memory = await home.daemon('1.0.0');
   const client = await home.client(memory);
@@ -125,17 +128,17 @@ test('regions and connections go on without a daemon, and with the next one of a
   assert.equal(await read(client), 'hello');
   const other = await home.client(next);
   assert.equal(await read(other), 'hello');
-  const stranger = await home.client(next, 'good');
-  await assert.rejects(read(stranger), { code: 'PERMISSION_DENIED' });
+  const otherUser = await home.client(next, 'good');
+  await assert.rejects(read(otherUser), { code: 'PERMISSION_DENIED' });
   await assert.rejects(home.client(next, 'bad'), { code: 'PERMISSION_DENIED' });
   const [found] = await next.list();
   assert.deepEqual([found?.owner, found?.sizeBytes], ['user:anna', megabyte]);
   await client.request(commands.FREE, handle);
-  for (const each of [client, other, stranger]) each.close();
-  await until('the next daemon knows', () => next.use.regions === 0);
+  for (const each of [client, other, otherUser]) each.close();
+  await until('the new daemon sees the freed region', () => next.use.regions === 0);
 });
 
-test('while no daemon can be asked, who has used a key is known, and who has kept a ticket is not', async (context) => {
+test('without a daemon, a recently used API key is accepted and a ticket is not', async (context) => {
   const home = await testHome(context);
   const memory = await home.daemon();
   const ticket = memory.ticketFor('user:anna');
@@ -144,11 +147,11 @@ test('while no daemon can be asked, who has used a key is known, and who has kep
   open.push(await home.client(memory, 'good'));
   await assert.rejects(home.client(memory, ticket), { code: 'TIMEOUT' });
   for (const each of open) each.close();
-  // Alone, it would wait for half a minute whether somebody comes back.
+  // Without a daemon, the process would wait 30 seconds before exiting.
   await home.daemon();
 });
 
-test('it goes on when somebody stops it, also for a daemon that starts meanwhile', async (context) => {
+test('the memory process resumes after SIGSTOP, even during a daemon restart', async (context) => {
   const home = await testHome(context);
   const memory = await home.daemon();
   const client = await home.client(memory);
@@ -167,33 +170,33 @@ test('it goes on when somebody stops it, also for a daemon that starts meanwhile
   client.close();
 });
 
-test('who is removed loses the connections that are open', async (context) => {
+test('revoking access closes open connections', async (context) => {
   const home = await testHome(context);
   const memory = await home.daemon();
-  const stays = await home.client(memory);
-  const goes = await home.client(memory, 'good');
+  const retained = await home.client(memory);
+  const revoked = await home.client(memory, 'good');
   home.removed.add('key:good');
-  const isCut = () =>
-    goes.request(commands.PING).then(
+  const isClosed = () =>
+    revoked.request(commands.PING).then(
       () => false,
       () => true,
     );
-  await until('it is cut off', isCut);
-  await stays.request(commands.ALLOC, undefined, region(megabyte, leases.connection));
-  stays.close();
+  await until('the connection is closed', isClosed);
+  await retained.request(commands.ALLOC, undefined, region(megabyte, leases.connection));
+  retained.close();
 });
 
-test('without regions and connections, it ends with its daemon', async (context) => {
+test('an empty memory process exits with its daemon', async (context) => {
   const home = await testHome(context);
   const memory = await home.daemon();
   assert.equal((await running(home.home)).length, 1);
   memory.stop();
-  await until('it has ended', async () => (await running(home.home)).length === 0);
+  await until('the process has exited', async () => (await running(home.home)).length === 0);
   assert.equal((await home.daemon(ownVersion, 0)).port, 0);
   assert.equal((await running(home.home)).length, 0);
 });
 
-test('connections that stop in the middle of a frame hurt nobody, and give back what they had', async (context) => {
+test('connections that stall mid-frame do not block others, and their regions are freed on close', async (context) => {
   const home = await testHome(context);
   const memory = await home.daemon();
   const cut = encodeFrame({ command: commands.WRITE, size: megabyte });
@@ -201,28 +204,28 @@ test('connections that stop in the middle of a frame hurt nobody, and give back 
   const halves = await Promise.all(
     Array.from({ length: 500 }, async (_, index) => {
       const socket = await plain(memory.port);
-      await ask(socket, alloc);
+      await roundTrip(socket, alloc);
       socket.write(cut.subarray(0, 1 + (index % headerBytes)));
       return socket;
     }),
   );
   const client = await plain(memory.port);
   const ping = encodeFrame({ command: commands.PING, requestId: 5 });
-  assert.equal((await ask(client, ping)).command, commands.PONG);
-  await until('the daemon knows', () => memory.use.regions === 500);
+  assert.equal((await roundTrip(client, ping)).command, commands.PONG);
+  await until('the daemon sees the regions', () => memory.use.regions === 500);
   for (const socket of halves) socket.destroy();
-  assert.equal((await ask(client, ping)).command, commands.PONG);
-  await until('nothing is left of them', () => memory.use.regions === 0);
+  assert.equal((await roundTrip(client, ping)).command, commands.PONG);
+  await until('the regions are freed', () => memory.use.regions === 0);
   const large = encodeFrame({ command: commands.ALLOC }, region(65 * megabyte, 0));
-  assert.equal((await ask(client, large)).command, commands.ERROR);
+  assert.equal((await roundTrip(client, large)).command, commands.ERROR);
   client.destroy();
 });
 
-test('what was acknowledged of a region that survives reboots is there after a kill in the middle', async (context) => {
+test('acknowledged writes to a persistent region survive SIGKILL', async (context) => {
   const home = await testHome(context);
   const client = await home.client(await home.daemon());
-  const asked = region(4 * megabyte, leases.untilFreed, true);
-  const { handle } = await client.request(commands.ALLOC, undefined, asked);
+  const allocation = region(4 * megabyte, leases.untilFreed, true);
+  const { handle } = await client.request(commands.ALLOC, undefined, allocation);
   const number = (round: number) => Buffer.alloc(40_000, String.fromCharCode(65 + (round % 26)));
   const offsetOf = (round: number) => (round % 100) * 40_000;
   const [name = ''] = await running(home.home);
@@ -249,7 +252,7 @@ test('what was acknowledged of a region that survives reboots is there after a k
 });
 
 for (const kind of ['mem', 'gpu'] as const) {
-  test(`what a process had that was killed is told as lost: ${kind}`, async (context) => {
+  test(`regions of a killed process are reported as lost: ${kind}`, async (context) => {
     const home = await testHome(context);
     const isForGpu = kind === 'gpu';
     if (isForGpu && (await buildCudaStandIn(home.home)) === null) return context.skip('needs gcc');
@@ -257,24 +260,24 @@ for (const kind of ['mem', 'gpu'] as const) {
     await memory.ready();
     const client = await home.client(memory);
     const { handle } = await client.request(commands.ALLOC, undefined, region(megabyte));
-    await until('the daemon knows', () => memory.use.regions === 1);
+    await until('the daemon sees the region', () => memory.use.regions === 1);
     const [name = ''] = await running(home.home);
     process.kill(Number(name.slice(`${kind}-`.length)), 'SIGKILL');
-    await until('it has ended', () => memory.port === 0);
-    // That of a GPU begins when somebody asks, the other one by itself.
+    await until('the process has exited', () => memory.port === 0);
+    // The GPU process starts on demand. The host memory process restarts automatically.
     if (isForGpu) await memory.ready();
-    await until('there is another one', () => memory.port > 0);
+    await until('a new process is listening', () => memory.port > 0);
     const later = await home.client(memory);
-    const lost = { code: 'NOT_FOUND', message: /what this node had is lost/ };
+    const lost = { code: 'NOT_FOUND', message: /this node lost its regions/ };
     await assert.rejects(later.request(commands.READ, handle, encodeRead(0, 1)), lost);
     await assert.rejects(later.request(commands.FREE, handle), lost);
     later.close();
-    // The next daemon clears away what the killed one has left.
+    // The next daemon cleans up after the killed process.
     await home.daemon(ownVersion, 64 * megabyte, isForGpu);
   });
 }
 
-test('memory of a GPU is as any other, is there only while somebody wants it, and lost with its card', async (context) => {
+test('GPU memory supports the same commands, starts on demand, and is lost when the GPU fails', async (context) => {
   const home = await testHome(context);
   const fails = await buildCudaStandIn(home.home);
   if (fails === null) return context.skip('needs gcc');
@@ -307,7 +310,8 @@ test('memory of a GPU is as any other, is there only while somebody wants it, an
     code: 'PERMISSION_DENIED',
   });
   ben.close();
-  // What a batch has no room for is not asked of the card: that could take as long as somebody likes.
+  // A read that does not fit in the batch must not reach the GPU, or a client could stall the
+  // process.
   await writeFile(fails, 'cuMemcpyDtoH_v2 719');
   const large = encodeFrame({ command: commands.READ, handle }, encodeRead(0, 4 * megabyte));
   const { payload } = await client.request(commands.BATCH, undefined, large);
@@ -316,16 +320,16 @@ test('memory of a GPU is as any other, is there only while somebody wants it, an
   assert.equal(String(await done(commands.READ, encodeRead(8, 5))), 'hello');
   const tooMuch = client.request(commands.ALLOC, undefined, region(60 * megabyte));
   await assert.rejects(tooMuch, { code: 'RESOURCE_EXHAUSTED' });
-  const lasting = client.request(commands.ALLOC, undefined, region(1, leases.untilFreed, true));
-  await assert.rejects(lasting, { code: 'INVALID_ARGUMENT' });
+  const persistent = client.request(commands.ALLOC, undefined, region(1, leases.untilFreed, true));
+  await assert.rejects(persistent, { code: 'INVALID_ARGUMENT' });
 
   await writeFile(fails, 'cuMemcpyHtoD_v2 700');
-  const lost = { message: /GPU .* was reset, or is gone/ };
+  const lost = { message: /GPU .* was reset or removed/ };
   await assert.rejects(done(commands.WRITE, encodeWrite(0, data)), lost);
   await assert.rejects(done(commands.READ, encodeRead(0, 1)), lost);
   await done(commands.FREE);
   client.close();
-  await until('it ends', () => memory.port === 0);
+  await until('the process exits', () => memory.port === 0);
   await rm(fails);
   await memory.ready();
 });

@@ -1,3 +1,7 @@
+/**
+ * The daemon's side of remote memory: manages the memory process and relays its requests to the
+ * cluster.
+ */
 import type { TlsCredentials } from '../cluster/identity/ports.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
 import { limits } from '../lib/limits.ts';
@@ -17,13 +21,16 @@ import {
   ticketMark,
 } from './ports.ts';
 
-/** Between two attempts to start it. */
+/** Delay between attempts to start the memory process. */
 const retryMs = 5000;
-/** What it may take to say anything: one that hangs must not hold up the node. */
-const answerMs = 10_000;
-/** The same of one that an earlier daemon has left: it is ended then, with all that it may have. */
-const foundMs = 60_000;
-/** Who was told the way has to come within this time. */
+/** Timeout for any message from the process, so that a hung process does not block the node. */
+const responseTimeoutMs = 10_000;
+/**
+ * Timeout for a process left by a previous daemon. It is longer because ending that process loses
+ * its regions.
+ */
+const adoptTimeoutMs = 60_000;
+/** Lifetime of a ticket. */
 const ticketMs = 60_000;
 
 export interface NodeMemoryDeps {
@@ -33,32 +40,32 @@ export interface NodeMemoryDeps {
   readonly nodeId: string;
   readonly version: string;
   readonly place: MemoryPlace;
-  /** 0: none is lent. */
+  /** 0 disables lending. */
   readonly lentBytes: number;
   /**
-   * For memory of a GPU instead of the machine's, and only once somebody asks for it: which one now, and how
-   * much of it; null: none is free.
+   * If set, this instance lends GPU memory instead of host memory and starts its process on demand.
+   * Returns the GPU to use and how much of its memory to lend, or null if no GPU is free.
    */
   gpu?(): { readonly bus: string; readonly lentBytes: number } | null;
-  /** `https://HOST:PORT` of this node. */
+  /** The URL of this node's API server, `https://HOST:PORT`. */
   readonly server: string;
   credentials(): TlsCredentials;
-  /** Thirty-two random hexadecimal digits. */
+  /** Returns 32 random hexadecimal digits. */
   newTicket(): string;
-  /** Asks the cluster. Rejects when it does not know, or says no. */
+  /** Sends a request to the cluster. Rejects if the request is denied or fails. */
   ask(question: MemoryQuestion): Promise<string>;
-  /** Its port or what it has lent is different. */
+  /** Called when the port or the memory usage changes. */
   changed(): void;
 }
 
 type Hello = Extract<FromMemory, { kind: 'here' }>;
-/** What answers a question of the daemon. */
-type Told = Extract<FromMemory, { kind: 'regions' | 'holding' }>;
+/** A response from the memory process to a request of the daemon. */
+type ProcessResponse = Extract<FromMemory, { kind: 'regions' | 'holding' }>;
 const unused: MemoryUse = { lentBytes: 0, usedBytes: 0, regions: 0, connections: 0 };
 
 /**
- * The memory that this node lends to programs, held by a process that goes on without the daemon. One that
- * has regions or connections is never replaced, whatever version it is of.
+ * Manages the process that holds the memory which this node lends. The process outlives the daemon.
+ * While it has regions or connections it is never replaced, regardless of its version.
  */
 export class NodeMemory {
   readonly #deps: NodeMemoryDeps;
@@ -66,22 +73,22 @@ export class NodeMemory {
   #port = 0;
   #use = unused;
   #starting: Promise<void> | null = null;
-  /** Why it did not start. */
+  /** Why the process failed to start. */
   #problem = '';
   #isStopped = false;
-  /** Has one ended with regions? */
+  /** Whether a process has exited while it held regions. */
   #hasLost = false;
   #cancelRetry: () => void = () => {};
   #requestCount = 0;
-  readonly #requests = new Map<number, (told: Told) => void>();
-  /** Who may say who they are by a ticket. */
+  readonly #requests = new Map<number, (response: ProcessResponse) => void>();
+  /** Issued tickets, with the name that each one authenticates. */
   readonly #tickets = new Map<string, { readonly name: string; readonly untilMs: number }>();
 
   constructor(deps: NodeMemoryDeps) {
     this.#deps = deps;
   }
 
-  /** 0: it lends none. */
+  /** The memory server's port, or 0 if it is not running. */
   get port(): number {
     return this.#port;
   }
@@ -90,12 +97,14 @@ export class NodeMemory {
     return this.#use;
   }
 
-  /** Takes up what an earlier daemon has left. Never rejects. */
+  /**
+   * Adopts the process of a previous daemon, or starts a new one for host memory. Never rejects.
+   */
   async start(): Promise<void> {
     const { processes, version, place, server, log, credentials, gpu } = this.#deps;
     const found = await processes.find().catch(() => []);
     for (const memory of found) {
-      const hello = await this.#attend(memory, () => {}, foundMs);
+      const hello = await this.#attach(memory, () => {}, adoptTimeoutMs);
       const isEmpty = hello?.use.regions === 0 && hello.use.connections === 0;
       const lentBytes = gpu ? (hello?.use.lentBytes ?? 0) : this.#deps.lentBytes;
       const isSame =
@@ -113,27 +122,31 @@ export class NodeMemory {
       memory.tell({ kind: 'credentials', credentials: credentials() });
       if (!isSame) {
         const { regions, connections } = hello.use;
-        log.info('remote memory goes on as it was', { regions, connections, of: hello.version });
+        log.info('keeping the existing memory process because it is in use', {
+          regions,
+          connections,
+          of: hello.version,
+        });
       }
       return;
     }
-    if (!gpu) await this.#begin();
+    if (!gpu) await this.#launch();
   }
 
-  /** Starts it, where it waits for somebody to ask. Rejects with UNAVAILABLE: it does not work. */
+  /** Starts the process if it is not running. Rejects with UNAVAILABLE if it cannot start. */
   async ready(): Promise<void> {
     if (this.#port > 0) return;
-    this.#starting ??= this.#begin().finally(() => {
+    this.#starting ??= this.#launch().finally(() => {
       this.#starting = null;
     });
     await this.#starting;
     if (this.#port > 0) return;
-    throw new MusterError('UNAVAILABLE', 'this node lends no such memory now', {
+    throw new MusterError('UNAVAILABLE', 'this type of memory is not available on the node', {
       details: this.#problem,
     });
   }
 
-  /** Lets go of it: it goes on while it holds something. */
+  /** Disconnects from the process, which keeps running if it has regions or connections. */
   stop(): void {
     this.#isStopped = true;
     this.#cancelRetry();
@@ -141,7 +154,10 @@ export class NodeMemory {
     this.#current?.release();
   }
 
-  /** Ends it with all regions, for a node that leaves its cluster or ends all work. */
+  /**
+   * Terminates the process with all its regions. Used when the node leaves the cluster or stops all
+   * work.
+   */
   end(): void {
     this.#isStopped = true;
     this.#cancelRetry();
@@ -152,7 +168,7 @@ export class NodeMemory {
     this.#current?.tell({ kind: 'credentials', credentials: this.#deps.credentials() });
   }
 
-  /** What shows that somebody is who they are, to the memory of this node, for a minute. */
+  /** Issues a ticket that authenticates `name` to this node's memory server for one minute. */
   ticketFor(name: string): string {
     const { clock, newTicket } = this.#deps;
     const nowMs = clock.now();
@@ -165,14 +181,17 @@ export class NodeMemory {
     return ticket;
   }
 
-  /** What it has of a region that is on two machines. Rejects with UNAVAILABLE while it does not say so. */
+  /**
+   * Returns this node's role for a replicated region. Rejects with UNAVAILABLE if the process does
+   * not respond.
+   */
   async holdingOf(handle: string): Promise<RegionHolding> {
     const found = await this.#request((id) => ({ kind: 'holds', id, handle }));
     if (found?.kind === 'holding') return found.holding;
-    throw new MusterError('UNAVAILABLE', 'the memory of this node does not answer');
+    throw new MusterError('UNAVAILABLE', "the node's memory process is not responding");
   }
 
-  /** Some thousand regions at most. */
+  /** Lists up to `limits.memoryRegionsListedMax` regions. */
   async list(): Promise<readonly MemoryRegion[]> {
     const all: MemoryRegion[] = [];
     let cursor = 0;
@@ -186,14 +205,17 @@ export class NodeMemory {
     return all.slice(0, limits.memoryRegionsListedMax);
   }
 
-  /** Null: it does not answer. */
-  async #request(question: (id: number) => ToMemory): Promise<Told | null> {
+  /**
+   * Sends a request to the process. Returns null if there is no process or it does not respond in
+   * time.
+   */
+  async #request(question: (id: number) => ToMemory): Promise<ProcessResponse | null> {
     if (this.#current === null) return null;
-    const { promise, resolve } = Promise.withResolvers<Told | null>();
+    const { promise, resolve } = Promise.withResolvers<ProcessResponse | null>();
     this.#requestCount += 1;
     const id = this.#requestCount;
     this.#requests.set(id, resolve);
-    const cancel = this.#deps.clock.after(answerMs, () => resolve(null));
+    const cancel = this.#deps.clock.after(responseTimeoutMs, () => resolve(null));
     this.#current.tell(question(id));
     return await promise.finally(() => {
       cancel();
@@ -201,21 +223,21 @@ export class NodeMemory {
     });
   }
 
-  /** Never rejects. */
-  async #begin(): Promise<void> {
-    const { processes, clock, log, credentials, ...told } = this.#deps;
-    const { nodeId, place, server, gpu } = told;
-    const card = gpu?.();
-    const lentBytes = card?.lentBytes ?? (gpu ? 0 : told.lentBytes);
-    this.#problem = 'it has no GPU that is free, or its owner lends none of it';
+  /** Starts the process. For host memory, retries later on failure. Never rejects. */
+  async #launch(): Promise<void> {
+    const { processes, clock, log, credentials, ...config } = this.#deps;
+    const { nodeId, place, server, gpu } = config;
+    const device = gpu?.();
+    const lentBytes = device?.lentBytes ?? (gpu ? 0 : config.lentBytes);
+    this.#problem = 'no GPU is free, or GPU memory lending is disabled';
     if (lentBytes === 0) return;
     try {
       const memory = await processes.start();
-      if (this.#isTooLate(memory)) return;
+      if (this.#endIfStopped(memory)) return;
       const { promise, resolve, reject } = Promise.withResolvers<number>();
-      // It may end before it is asked anything.
+      // The process may exit before the promise is awaited.
       promise.catch(() => memory.end({ kind: 'end' }));
-      await this.#attend(memory, (message) => {
+      await this.#attach(memory, (message) => {
         if (message.kind === 'listening') resolve(message.port);
         if (message.kind !== 'failed') return;
         const { problem, details } = message;
@@ -223,39 +245,47 @@ export class NodeMemory {
       });
       const settings = { nodeId, place, lentBytes, server, credentials: credentials() };
       const hasLost = this.#hasLost;
-      memory.tell({ kind: 'listen', ...settings, gpuBus: card?.bus ?? null, hasLost });
-      const cancel = clock.after(answerMs, () => reject(new Error('it does not answer')));
+      memory.tell({ kind: 'listen', ...settings, gpuBus: device?.bus ?? null, hasLost });
+      const cancel = clock.after(responseTimeoutMs, () =>
+        reject(new Error('the memory process did not respond')),
+      );
       const port = await promise.finally(cancel);
-      if (this.#isTooLate(memory)) return;
+      if (this.#endIfStopped(memory)) return;
       this.#port = port;
-      // It says so itself a moment later; who has waited for it asks now.
+      // The process reports this shortly, but callers that waited for the start need it now.
       this.#use = { ...this.#use, lentBytes };
       this.#current = memory;
       this.#deps.changed();
     } catch (error) {
       const { message, details = '' } = toMusterError(error);
       this.#problem = details === '' ? message : `${message}: ${details}`;
-      log.warn('this node lends no memory to programs now', { problem: this.#problem });
+      log.warn('memory process failed to start', { problem: this.#problem });
       if (!gpu) this.#retryLater();
     }
   }
 
-  /** Ends one that nobody knows: the next daemon starts another one for what is on the disk. */
-  #isTooLate(memory: MemoryProcess): boolean {
+  /**
+   * Terminates a process that started after shutdown began. The next daemon would not know it and
+   * would start a second process for the same persistent regions.
+   */
+  #endIfStopped(memory: MemoryProcess): boolean {
     if (this.#isStopped) memory.end({ kind: 'end' });
     return this.#isStopped;
   }
 
   #retryLater(): void {
     this.#cancelRetry();
-    this.#cancelRetry = this.#deps.clock.after(retryMs, () => void this.#begin());
+    this.#cancelRetry = this.#deps.clock.after(retryMs, () => void this.#launch());
   }
 
-  /** Listens to it. Resolves with its first word; null: it has gone. */
-  async #attend(
+  /**
+   * Subscribes to the process's messages. Resolves with its hello message, or null on exit or
+   * timeout.
+   */
+  async #attach(
     memory: MemoryProcess,
-    also: (message: FromMemory) => void,
-    timeoutMs = answerMs,
+    onMessage: (message: FromMemory) => void,
+    timeoutMs = responseTimeoutMs,
   ): Promise<Hello | null> {
     const { promise, resolve } = Promise.withResolvers<Hello | null>();
     memory.listen(
@@ -265,10 +295,10 @@ export class NodeMemory {
           this.#deps.log.error('uncaught exception in the memory process', {
             error: message.error,
           });
-        } else if (message.kind === 'asked') void this.#answer(memory, message);
+        } else if (message.kind === 'asked') void this.#handleRequest(memory, message);
         else if (message.kind === 'problem') {
           const { problem, details } = message;
-          this.#deps.log.warn('remote memory that survives a reboot has a problem', {
+          this.#deps.log.warn('persistent region storage error', {
             problem,
             details,
           });
@@ -278,18 +308,16 @@ export class NodeMemory {
           this.#use = message.use;
           this.#deps.changed();
         }
-        also(message);
+        onMessage(message);
       },
       () => {
         resolve(null);
-        also({ kind: 'failed', problem: 'it ended', details: '' });
+        onMessage({ kind: 'failed', problem: 'the memory process exited', details: '' });
         if (this.#current !== memory || this.#isStopped) return;
         const isGpu = this.#deps.gpu !== undefined;
         this.#hasLost ||= this.#use.regions > 0;
         if (!isGpu || this.#use.regions > 0) {
-          this.#deps.log.warn(
-            'the process with remote memory ended: its regions are lost, but for those on the disk',
-          );
+          this.#deps.log.warn('memory process exited; all of its non-persistent regions are lost');
         }
         this.#current = null;
         this.#port = 0;
@@ -302,19 +330,19 @@ export class NodeMemory {
     return await promise.finally(cancel);
   }
 
-  /** Never rejects. */
-  async #answer(
+  /** Handles a request from the memory process and sends the response. Never rejects. */
+  async #handleRequest(
     memory: MemoryProcess,
     { id, question }: Extract<FromMemory, { kind: 'asked' }>,
   ): Promise<void> {
-    memory.tell({ kind: 'answer', id, answer: await this.#answerTo(question) });
+    memory.tell({ kind: 'answer', id, answer: await this.#responseFor(question) });
   }
 
-  async #answerTo(question: MemoryQuestion): Promise<string | number> {
+  async #responseFor(question: MemoryQuestion): Promise<string | number> {
     if (question.kind === 'key' && question.key.startsWith(ticketMark)) {
       const ticket = this.#tickets.get(question.key);
-      const isGood = ticket !== undefined && this.#deps.clock.now() < ticket.untilMs;
-      return isGood ? ticket.name : memoryErrors.DENIED;
+      const isValid = ticket !== undefined && this.#deps.clock.now() < ticket.untilMs;
+      return isValid ? ticket.name : memoryErrors.DENIED;
     }
     try {
       return await this.#deps.ask(question);

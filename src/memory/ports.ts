@@ -1,3 +1,7 @@
+/**
+ * Messages between the daemon and the memory process, and the interface through which tasks use
+ * regions as files.
+ */
 import type { TlsCredentials } from '../cluster/identity/ports.ts';
 import type {
   DetachedProcess,
@@ -7,39 +11,53 @@ import type {
 import type { RegionFacts } from './model/frames.ts';
 import type { ReplicaClaim } from './model/replica-record.ts';
 
-/** Where programs look for it. */
+/** The default port of the memory server. */
 export const usualMemoryPort = 9999;
 
-/** What is shown in place of an API key begins so when a controller has shown the way. */
+/**
+ * Prefix of a ticket, a short-lived credential that a controller hands out for use in place of an
+ * API key.
+ */
 export const ticketMark = 'ticket:';
 
-/** Where the memory of a node is reached. */
+/** The address that a node's memory server listens on. */
 export interface MemoryPlace {
   readonly host: string;
-  /** Null: 9999, or where that is taken any other. */
+  /** Null selects 9999, or any free port if that one is in use. */
   readonly port: number | null;
 }
 
-/** What only the cluster knows: the answer is a text, or a code of `memoryErrors`. */
+/**
+ * A request from the memory process to the cluster. The response is a string or a code from
+ * `memoryErrors`.
+ */
 export type MemoryQuestion =
-  /** Whose key is this? As `key:ci`. */
+  /** Authenticates an API key. Returns the owner name, such as `key:ci`. */
   | { readonly kind: 'key'; readonly key: string }
-  /** What may this node do, whose certificate was shown? As `node:nas`. */
+  /**
+   * Authorises a node that presented its certificate. Returns the owner name, such as `node:nas`.
+   */
   | { readonly kind: 'node'; readonly nodeId: string }
-  /** May who came in by this name stay? Answered with it. */
+  /** Checks that an authenticated name is still authorised. Returns the same name. */
   | { readonly kind: 'still'; readonly name: string }
-  /** Where is the memory whose handles begin so; with 0, where is room for so much? As `host:port`. */
+  /**
+   * Finds the server for a handle prefix or, if `node` is 0, a server with `size` bytes free.
+   * Returns `host:port`.
+   */
   | {
       readonly kind: 'route';
       readonly node: number;
       readonly size: number;
-      /** Sixteen hexadecimal digits; empty: none. */
+      /** Sixteen hexadecimal digits, or empty if there is no handle. */
       readonly handle: string;
       readonly isGpu: boolean;
     }
-  /** Who may answer for a region on two machines? Answered with a `ReplicaRecord`; `null`: there is none. */
+  /**
+   * Submits a claim for a replicated region. Returns the resulting `ReplicaRecord` as JSON, or
+   * `null`.
+   */
   | { readonly kind: 'claim'; readonly handle: string; readonly claim: ReplicaClaim }
-  /** Which other machine has room for it? Answered with a `RegionWay`. */
+  /** Finds another node with capacity for a backup. Returns a `RegionWay` as JSON. */
   | {
       readonly kind: 'backup';
       readonly handle: string;
@@ -47,21 +65,24 @@ export type MemoryQuestion =
       readonly size: number;
     };
 
-/** A region, as people are told of it. */
+/** A region as shown in listings. */
 export interface MemoryRegion extends Omit<RegionFacts, 'handle' | 'size' | 'rights'> {
   /** Sixteen hexadecimal digits. */
   readonly handle: string;
-  /** Null: somebody on one connection. */
+  /** Null if the region belongs to an unauthenticated connection. */
   readonly owner: string | null;
   readonly sizeBytes: number;
-  /** Another machine answers for it. */
+  /** Whether this is the backup of a region whose primary is on another node. */
   readonly isBackup: boolean;
 }
 
-/** Of a region on two machines: one answers for it, the other has it in case that this one ends. */
+/**
+ * A node's role for a replicated region. The primary serves requests, and the backup takes over if
+ * it fails.
+ */
 export type RegionHolding = 'primary' | 'backup' | 'none';
 
-/** How to reach the memory of a node. */
+/** The address and credentials for connecting to a node's memory server. */
 export interface RegionWay {
   readonly node: string;
   readonly node_id: string;
@@ -71,20 +92,24 @@ export interface RegionWay {
   readonly ca_pem: string;
 }
 
-/** Where a region is to be a file. */
+/** Where to download a region as a file. */
 export interface RegionPlace {
   readonly directory: string;
   readonly signal: AbortSignal;
-  /** What may be written there now; below 0: too much is. */
+  /**
+   * Returns how many more bytes may be written there. Negative if the directory is over its limit.
+   */
   roomBytes(): number;
 }
 
-/** Files of tasks in remote memory: their data goes from node to node. Rejects with MusterError. */
+/**
+ * Transfers task files to and from regions, directly between nodes. Methods reject with
+ * MusterError.
+ */
 export interface RegionFiles {
   /**
-   * Brings a region into a file, for as long as that is used. The machine that has it may say and send what
-   * it likes: it gets no more of the disk than there is room for, and no more time than until the signal
-   * aborts.
+   * Downloads a region into a file that exists until `use` settles. The remote node is not trusted:
+   * the download is limited by `roomBytes` and stops when the signal aborts.
    */
   fetch(
     way: RegionWay,
@@ -92,7 +117,7 @@ export interface RegionFiles {
     place: RegionPlace,
     use: (path: string) => Promise<void>,
   ): Promise<void>;
-  /** Makes a region of a local file, unless the signal aborts before. */
+  /** Uploads a local file as a new region, unless the signal aborts first. */
   store(
     way: RegionWay,
     file: { readonly path: string | Buffer; readonly sizeBytes: number },
@@ -101,7 +126,7 @@ export interface RegionFiles {
   ): Promise<void>;
 }
 
-/** How much of a node is lent, and used. */
+/** How much memory a node lends, and how much of it is in use. */
 export interface MemoryUse {
   readonly lentBytes: number;
   readonly usedBytes: number;
@@ -109,50 +134,54 @@ export interface MemoryUse {
   readonly connections: number;
 }
 
-/** What a daemon tells the memory of its node. */
+/** A message from the daemon to the memory process. */
 export type ToMemory =
-  /** First of all, to one that has just started. */
+  /** The first message to a newly started process. */
   | {
       readonly kind: 'listen';
       readonly nodeId: string;
       readonly place: MemoryPlace;
       readonly lentBytes: number;
-      /** Where the GPU is whose memory it lends, as `0000:01:00.0`; null: that of the machine. */
+      /**
+       * PCI bus id of the GPU whose memory is lent, such as `0000:01:00.0`. Null for host memory.
+       */
       readonly gpuBus: string | null;
-      /** Has another one ended with regions before it? */
+      /** Whether a previous process exited while it held regions. */
       readonly hasLost: boolean;
-      /** Where the HTTPS door of the node is: processes are started there. */
+      /** URL of the node's API server, through which remote processes are started. */
       readonly server: string;
       readonly credentials: TlsCredentials;
     }
   | { readonly kind: 'lend'; readonly lentBytes: number; readonly server: string }
   | { readonly kind: 'credentials'; readonly credentials: TlsCredentials }
   | { readonly kind: 'answer'; readonly id: number; readonly answer: string | number }
-  /** Answered with `regions`. @param cursor 0, then what the last answer said */
+  /**
+   * Requests a `regions` message. `cursor` is 0 at first, and then `next` of the previous response.
+   */
   | { readonly kind: 'list'; readonly id: number; readonly cursor: number }
-  /** Does it answer for this region? Answered with `holding`. */
+  /** Requests a `holding` message with the process's role for a region. */
   | { readonly kind: 'holds'; readonly id: number; readonly handle: string }
-  /** End once nothing is here any more. */
+  /** Exit if there are no regions and no connections. */
   | { readonly kind: 'retire' }
   | { readonly kind: 'end' };
 
-/** What the memory of a node tells its daemon. */
+/** A message from the memory process to the daemon. */
 export type FromMemory =
   | UncaughtErrorReport
-  /** As soon as there is somebody to talk to. */
+  /** The hello message, sent whenever a daemon connects. */
   | {
       readonly kind: 'here';
       readonly version: string;
-      /** Null: it has not been told yet. */
+      /** Null until the process has handled `listen`. */
       readonly place: MemoryPlace | null;
-      /** 0: it does not listen. */
+      /** 0 if the process is not listening. */
       readonly port: number;
       readonly use: MemoryUse;
     }
   | { readonly kind: 'listening'; readonly port: number }
-  /** It cannot listen, and ends. */
+  /** The process cannot listen and is exiting. */
   | { readonly kind: 'failed'; readonly problem: string; readonly details: string }
-  /** Something about regions that survive a reboot: for the log. */
+  /** An error in the storage of persistent regions, for the daemon to log. */
   | { readonly kind: 'problem'; readonly problem: string; readonly details: string }
   | { readonly kind: 'asked'; readonly id: number; readonly question: MemoryQuestion }
   | { readonly kind: 'use'; readonly use: MemoryUse }
@@ -161,7 +190,7 @@ export type FromMemory =
       readonly kind: 'regions';
       readonly id: number;
       readonly regions: readonly MemoryRegion[];
-      /** 0: that was all. */
+      /** The cursor for the next page, or 0 after the last page. */
       readonly next: number;
     };
 

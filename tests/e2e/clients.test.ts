@@ -236,10 +236,10 @@ with muster.connect() as c:
     assert.match(await first.expect('mem', 'list'), /first +GPU/);
     await writeFile(cudaFails, 'cuMemcpyDtoH_v2 700');
     const { stderr } = await nas.muster(['mem', 'read', handle.stdout]);
-    assert.match(stderr, /was reset, or is gone: its content is lost/);
+    assert.match(stderr, /was reset or removed, and the content is lost/);
     await nas.expect('mem', 'free', handle.stdout);
     const refused = await nas.muster(['mem', 'alloc', '1m', '--gpu', '--node', 'nas']);
-    assert.match(refused.stderr, /no node lends 1 MiB of memory of a GPU/);
+    assert.match(refused.stderr, /no node lends 1 MiB of GPU memory/);
   });
 
   test('in Python: functions whose answers stay in the memory of the cluster', async () => {

@@ -127,14 +127,14 @@ describe('memory of other machines, for programs', () => {
     await nas.up(lend);
     await untilOnline(first, 2);
     assert.equal(hash(await read(first, handle)), hash(data));
-    assert.match((await first.muster(['mem', 'read', plain])).stderr, /no such region/);
+    assert.match((await first.muster(['mem', 'read', plain])).stderr, /region not found/);
     assert.match(await first.expect('mem', 'list'), /survives +1 +ledger/);
     await first.expect('mem', 'free', handle);
   });
 
   test('on two machines, it outlives the memory of each, and is lost with both', async () => {
     const isLasting = await first.muster(['mem', 'alloc', '1m', '--replicas', '2', '--persist']);
-    assert.match(isLasting.stderr, /not both/);
+    assert.match(isLasting.stderr, /cannot be both persistent and replicated/);
     const handle = await allocate('8m', '--node', 'nas', '--replicas', '2', '--label', 'sum');
     const data = randomBytes(8 << 20).fill(0, 0, 8);
     const written = await first.muster(['mem', 'write', handle], { stdin: data });
@@ -172,7 +172,7 @@ describe('memory of other machines, for programs', () => {
     assert.equal(hash(found.subarray(8)), hash(data.subarray(8)));
     await Promise.all([first, nas].map(killMemoryOf));
     const { stderr: lost } = await first.muster(['mem', 'read', handle]);
-    assert.match(lost, /this region is lost/);
+    assert.match(lost, /the region is (lost|unavailable until its nodes come back)/);
   });
 
   test('nobody else has what is yours, unless you say so', async () => {
@@ -207,7 +207,7 @@ describe('memory of other machines, for programs', () => {
     const lentBefore = (await first.nodes()).find(({ name }) => name === 'nas')?.memory_bytes ?? 0;
     const handle = await allocate('150m', '--node', 'nas');
     const { stderr } = await first.muster(['mem', 'alloc', '150m', '--node', 'nas']);
-    assert.match(stderr, /not so much memory to lend now/);
+    assert.match(stderr, /not enough lendable memory/);
     const more = await first.muster(['mem', 'alloc', '5g']);
     assert.match(more.stderr, /no node lends 5 GiB of memory/);
     await until('tasks have less', async () => {
@@ -234,7 +234,7 @@ describe('memory of other machines, for programs', () => {
     const unheld = `${handle.slice(0, 15)}${handle.endsWith('0') ? '1' : '0'}`;
     const foreign = await run('--input', `mem:${unheld}:x`, '--', 'true');
     assert.notEqual(foreign.exitCode, 0);
-    assert.match(foreign.stderr, /no such region/);
+    assert.match(foreign.stderr, /region not found/);
     const client = await first.client();
     const key = await client.request('POST /keys', { name: 'other', role: 'submitter' });
     const env = {
@@ -243,7 +243,7 @@ describe('memory of other machines, for programs', () => {
     };
     const other = await nas.muster(['run', '--input', `mem:${handle}:x`, '--', 'true'], { env });
     assert.notEqual(other.exitCode, 0);
-    assert.match(other.stderr, /not for you/);
+    assert.match(other.stderr, /ask the region.s owner for a grant/);
   });
 
   test('a program that was started over it is followed over the death of the daemon', async () => {

@@ -70,8 +70,8 @@ describe('private ports', () => {
       assert.equal(await get('app', protocol), 'port 8080');
       assert.equal(await get('app', protocol, '-H', 'host: app:9000'), 'port 8080');
       for (const name of ['search', 'admin', 'db']) {
-        assert.match(await get(name, protocol), /There is no service/);
-        assert.match(await get('app', protocol, '-H', `host: ${name}`), /There is no service/);
+        assert.match(await get(name, protocol), /Service \S+ not found/);
+        assert.match(await get('app', protocol, '-H', `host: ${name}`), /Service \S+ not found/);
       }
     }
     assert.equal(await throughLink('search:9200'), 'port 9200');

@@ -162,7 +162,10 @@ describe('services', () => {
     assert.match(second.stderr, /port 5432 is already published/);
     const own = ['--publish', '7443:tcp', ...python.slice(0, -1), '7443'];
     const { stdout } = await controller.muster(['deploy', 'own', ...own]);
-    assert.match(stdout, /running[^]*port 7443 of \w+ does not lead to it: Muster itself uses it/);
+    assert.match(
+      stdout,
+      /running[^]*cannot publish port 7443 on node \w+: the port is reserved for Muster/,
+    );
     await controller.expect('services', 'remove', 'own', '--yes');
     await controller.expect('services', 'remove', 'db', '--yes');
   });

@@ -1,3 +1,4 @@
+/** Tests the certificates that the cluster CA issues for services. */
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import { test } from 'node:test';
@@ -24,7 +25,7 @@ async function certificates(owners: Readonly<Record<string, readonly string[]>> 
   return (name: string) => all.certify({ name, csr_pem: pem });
 }
 
-test('a service is vouched for under its names, and is no node by that', async () => {
+test("a service certificate covers the service's host names and is not valid as a node certificate", async () => {
   const certify = await certificates({ 'web.local': ['10.0.0.5'] });
   const certificate = new X509Certificate((await certify('web')).certificate_pem);
   for (const name of ['web.local', 'web.lan', 'web.localhost']) {
@@ -34,7 +35,7 @@ test('a service is vouched for under its names, and is no node by that', async (
   assert.equal(readPeerCertificate(certificate.toLegacyObject()).ok, false);
 });
 
-test('no name that leads to somebody else is vouched for', async () => {
+test('a service certificate omits names that belong to another host', async () => {
   const certify = await certificates({ 'printer.local': ['10.0.0.9'] });
   const certificate = new X509Certificate((await certify('printer')).certificate_pem);
   assert.equal(certificate.checkHost('printer.local'), undefined);

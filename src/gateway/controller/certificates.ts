@@ -1,3 +1,7 @@
+/**
+ * Certificates for the gateways: custom certificates that users upload, and certificates that the
+ * cluster CA issues for services.
+ */
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import type { Call } from '../../accounts/controller/audit.ts';
 import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
@@ -16,7 +20,7 @@ import type { Store } from '../../platform/store/ports.ts';
 import type { CertificateView, certificates as endpoints } from '../api.ts';
 import { hostLengthMax, type OwnCertificates } from '../model/custom-certificates.ts';
 
-/** One as the store keeps it. Times are wall-clock milliseconds since 1970. */
+/** A stored custom certificate. Times are in milliseconds since the Unix epoch. */
 interface CertificateRecord {
   readonly name: string;
   readonly hosts: readonly string[];
@@ -25,7 +29,7 @@ interface CertificateRecord {
   readonly notAfter: number;
   readonly changedAt: number;
   readonly certificatePem: string;
-  /** Its key, by the `SecretBox`. */
+  /** The private key, encrypted with the `SecretBox`. */
   readonly sealed: string;
 }
 
@@ -33,11 +37,11 @@ interface CertificatesDeps {
   readonly store: Store;
   readonly clock: Clock;
   readonly box: SecretBox;
-  /** Tells every node. */
+  /** Sends the certificates to every node. */
   tell(certificates: OwnCertificates): void;
 }
 
-/** Certificates that people bring for their own domains: every gateway shows them. */
+/** Manages the certificates that users upload for their own domains. Every gateway serves them. */
 export class Certificates {
   readonly #deps: CertificatesDeps;
   readonly #all = new Collection<CertificateRecord>('certificates');
@@ -50,7 +54,10 @@ export class Certificates {
     await this.#all.load(this.#deps.store);
   }
 
-  /** What gateways show. Those whose key cannot be read, after a restore without it, are left out. */
+  /**
+   * The certificates for the gateways. Omits any whose key cannot be decrypted, as after a restore
+   * without the encryption key.
+   */
   get shown(): OwnCertificates {
     const certificates = this.#all.all().flatMap(([, { name, hosts, certificatePem, sealed }]) => {
       const keyPem = this.#deps.box.open(sealName(name), sealed);
@@ -60,7 +67,7 @@ export class Certificates {
     return { certificates };
   }
 
-  /** For alerts. */
+  /** Expiry dates, for alerts. */
   get expiries(): readonly {
     readonly name: string;
     readonly until: string;
@@ -101,7 +108,10 @@ export class Certificates {
   };
 }
 
-/** No secret can be opened in the place of a key, nor the other way round. */
+/**
+ * The prefix ensures that an encrypted secret cannot be decrypted as a certificate key, or vice
+ * versa.
+ */
 function sealName(name: string): string {
   return `certificate/${name}`;
 }
@@ -110,50 +120,60 @@ function viewOf({ name, hosts, issuer, notAfter, changedAt }: CertificateRecord)
   return { name, hosts, issuer, valid_until: isoTime(notAfter), changed_at: isoTime(changedAt) };
 }
 
-/** Throws INVALID_ARGUMENT when browsers could do nothing with it. */
+/**
+ * Parses and validates a certificate and its key. Throws INVALID_ARGUMENT if browsers could not use
+ * it.
+ */
 function readCertificate(pem: string, keyPem: string, wallNow: number) {
   const chain = pem.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [];
   const [certificate] = chain.map((one) =>
-    readOr('the certificate cannot be read', () => new X509Certificate(one)),
+    parseOrThrow('cannot parse the certificate', () => new X509Certificate(one)),
   );
   if (certificate === undefined) {
-    throw refused(
-      'there is no certificate in that file',
-      'it has to be PEM: -----BEGIN CERTIFICATE-----',
+    throw invalidCertificate(
+      'no certificate found in the file',
+      'provide a PEM file that contains -----BEGIN CERTIFICATE-----',
     );
   }
   const key = readKey(keyPem);
   if (!certificate.checkPrivateKey(key)) {
-    throw refused('the key belongs to another certificate', 'take the two that were made together');
+    throw invalidCertificate(
+      'the private key does not match the certificate',
+      'use the key that the certificate was issued for',
+    );
   }
   const [notBefore, notAfter] = [certificate.validFrom, certificate.validTo].map((it) =>
     Date.parse(it),
   );
   if (notBefore === undefined || notAfter === undefined || wallNow >= notAfter) {
-    throw refused(`the certificate has ended: ${certificate.validTo}`, 'renew it first');
+    throw invalidCertificate(
+      `the certificate expired on ${certificate.validTo}`,
+      'renew the certificate',
+    );
   }
   if (wallNow < notBefore) {
-    throw refused(
-      `the certificate begins later: ${certificate.validFrom}`,
-      'is the clock right here?',
+    throw invalidCertificate(
+      `the certificate is not valid before ${certificate.validFrom}`,
+      "check the controller's system clock",
     );
   }
   const names = certificate.subjectAltName ?? '';
   const hosts = [...names.matchAll(/DNS:([^\s,"]+)/g)].map(([, host = '']) => host.toLowerCase());
   if (hosts.length === 0) {
-    throw refused(
-      'the certificate is for no host name',
-      'browsers look for names in subjectAltName',
+    throw invalidCertificate(
+      'the certificate contains no host name',
+      'browsers require DNS names in the subjectAltName extension',
     );
   }
-  // All are told to nodes together: one that no node can read would keep the others from them.
+  // All certificates are sent to nodes in one message, so one that violates the schema would block
+  // the rest.
   if (
     hosts.length > limits.ownCertificateHostsMax ||
     hosts.some((it) => it.length > hostLengthMax)
   ) {
-    throw refused(
-      `the certificate is for ${hosts.length} host names`,
-      `at most ${limits.ownCertificateHostsMax} of up to ${hostLengthMax} characters are taken: bring several certificates`,
+    throw invalidCertificate(
+      `the certificate has too many or too long host names (${hosts.length} names)`,
+      `the limit is ${limits.ownCertificateHostsMax} names of up to ${hostLengthMax} characters: split them across several certificates`,
     );
   }
   const issuer = /^(?:O|CN)=(.*)$/m.exec(certificate.issuer)?.[1] ?? certificate.issuer;
@@ -162,51 +182,53 @@ function readCertificate(pem: string, keyPem: string, wallNow: number) {
 
 function readKey(pem: string): KeyObject {
   if (pem.includes('ENCRYPTED')) {
-    throw refused(
-      'the key has a passphrase',
-      'take it off: openssl pkey -in key.pem -out plain.pem',
+    throw invalidCertificate(
+      'the private key is protected by a passphrase',
+      'remove the passphrase: openssl pkey -in key.pem -out plain.pem',
     );
   }
-  return readOr('the key cannot be read: it has to be a private key as PEM', () =>
+  return parseOrThrow('cannot parse the key: expected a private key in PEM format', () =>
     createPrivateKey(pem),
   );
 }
 
-function readOr<Read>(problem: string, read: () => Read): Read {
+function parseOrThrow<Read>(problem: string, read: () => Read): Read {
   try {
     return read();
   } catch {
-    throw refused(
+    throw invalidCertificate(
       problem,
-      'is it the right file? fullchain.pem and privkey.pem of an ACME client are',
+      'check the file; with an ACME client, use fullchain.pem and privkey.pem',
     );
   }
 }
 
-function refused(problem: string, suggestion: string): MusterError {
+function invalidCertificate(problem: string, suggestion: string): MusterError {
   return new MusterError('INVALID_ARGUMENT', problem, { suggestion });
 }
 
 function tooMany(): MusterError {
-  return new MusterError('RESOURCE_EXHAUSTED', 'there are too many certificates', {
-    details: `at most ${limits.ownCertificatesMax}`,
-    suggestion: 'remove one, or have one for *.DOMAIN',
+  return new MusterError('RESOURCE_EXHAUSTED', 'too many certificates', {
+    details: `the limit is ${limits.ownCertificatesMax}`,
+    suggestion: 'remove a certificate, or use a wildcard certificate for *.DOMAIN',
   });
 }
 
-/** To ask the network who has a name takes a second: for this long the answer counts for all nodes. */
-const namesMs = 10 * 60_000;
+/**
+ * How long the result of a name conflict check is cached for all nodes. A check takes one second.
+ */
+const namesCacheMs = 10 * 60_000;
 
 interface ServiceCertificatesDeps {
   readonly authority: Authority;
   readonly clock: Clock;
   readonly neighbourhood: Neighbourhood;
-  /** Members of now. */
+  /** The current members of the cluster. */
   nodes(): readonly Pick<NodeRecord, 'name' | 'addresses'>[];
   isService(name: string): boolean;
 }
 
-/** Certifies the keys under which gateways show services. */
+/** Issues the certificates that gateways present for services. */
 export class ServiceCertificates {
   readonly #deps: ServiceCertificatesDeps;
   readonly #names = new Map<string, { readonly at: number; readonly names: Promise<string[]> }>();
@@ -215,33 +237,46 @@ export class ServiceCertificates {
     this.#deps = deps;
   }
 
-  /** Rejects with NOT_FOUND, CONFLICT for the name of a machine, INVALID_ARGUMENT. */
+  /**
+   * Signs a gateway's request. Rejects with NOT_FOUND for an unknown service, CONFLICT if a node
+   * has the same name, and INVALID_ARGUMENT for an invalid request.
+   */
   async certify({ name, csr_pem: request }: DataOf<'certify_service'>) {
     const { authority, nodes, isService } = this.#deps;
-    if (!isService(name)) throw new MusterError('NOT_FOUND', `there is no service ${name}`);
-    // Its pages would share a host with the console of that machine.
+    if (!isService(name)) throw new MusterError('NOT_FOUND', `service ${name} not found`);
+    // The service would share a host name, and therefore cookies, with that node's console.
     if (nodes().some((node) => node.name === name)) {
-      throw new MusterError('CONFLICT', `a machine of the cluster is called ${name}`, {
-        suggestion: 'give the service another name',
-      });
+      throw new MusterError(
+        'CONFLICT',
+        `service name ${name} conflicts with a node of the same name`,
+        {
+          suggestion: 'rename the service',
+        },
+      );
     }
     const names = await this.#freeNames(name);
     const issued = await authority.issue(request, { nodeId: null, name, names, addresses: [] });
     return { certificate_pem: issued.pem };
   }
 
-  /** Those that lead to no stranger, such as a printer: browsers that trust the cluster would be deceived. */
+  /**
+   * Returns the service's host names, except those that resolve to a host outside the cluster, such
+   * as a printer. A certificate for such a name could impersonate that host to browsers that trust
+   * the cluster CA.
+   */
   #freeNames(service: string): Promise<string[]> {
     const { clock, neighbourhood, nodes } = this.#deps;
     const now = clock.now();
-    for (const [name, { at }] of this.#names) if (now - at > namesMs) this.#names.delete(name);
-    const known = this.#names.get(service);
-    if (known !== undefined) return known.names;
+    for (const [name, { at }] of this.#names) if (now - at > namesCacheMs) this.#names.delete(name);
+    const cached = this.#names.get(service);
+    if (cached !== undefined) return cached.names;
     const find = async (): Promise<string[]> => {
       const names = lanNames(service, neighbourhood.domain());
       const owners = await Promise.all(names.map((name) => neighbourhood.whoHas(name)));
-      const own = new Set(nodes().flatMap(({ addresses }) => addresses));
-      const free = names.filter((_name, at) => owners[at]?.every((owner) => own.has(owner)));
+      const clusterAddresses = new Set(nodes().flatMap(({ addresses }) => addresses));
+      const free = names.filter((_name, at) =>
+        owners[at]?.every((owner) => clusterAddresses.has(owner)),
+      );
       return [...free, `${service}.localhost`];
     };
     const names = find();

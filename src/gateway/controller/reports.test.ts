@@ -1,3 +1,4 @@
+/** Tests the aggregation of gateway metrics and access logs. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -29,7 +30,7 @@ function gatewaysWith(reports: Record<string, GatewayReport | null>, clock: Pick
       get nodeIds() {
         return Object.keys(reports);
       },
-      // The only question that is asked.
+      // The cast is safe because only access_log_request is sent.
       request: (async (nodeId: string) =>
         reports[nodeId] ?? (await new Promise(() => {}))) as never,
     },
@@ -41,7 +42,7 @@ function gatewaysWith(reports: Record<string, GatewayReport | null>, clock: Pick
 
 const never = { after: () => () => {} };
 
-test('requests of all gateways are summed, and a gateway that begins anew takes nothing away', async () => {
+test('request counts are summed across gateways and do not drop when one restarts', async () => {
   const reports: Record<string, GatewayReport> = { a: reportOf(5), b: reportOf(2) };
   const gateways = gatewaysWith(reports, never);
   const good = async () => (await gateways.figures()).services.get('web')?.answers[1];
@@ -56,19 +57,19 @@ test('requests of all gateways are summed, and a gateway that begins anew takes 
   assert.equal(await good(), 10);
 });
 
-test('a published port that leads nowhere on a node is named with its reason', async () => {
-  const taken = { ...reportOf(1), taken_ports: [{ port: 5432, problem: 'somebody has it' }] };
-  const said = await gatewaysWith({ a: reportOf(2), b: taken }, never).takenPorts();
-  assert.deepEqual([...said], [[5432, 'port 5432 of name-b does not lead to it: somebody has it']]);
+test('a port that a node cannot publish is reported with the reason', async () => {
+  const taken = { ...reportOf(1), taken_ports: [{ port: 5432, problem: 'port in use' }] };
+  const errors = await gatewaysWith({ a: reportOf(2), b: taken }, never).takenPorts();
+  assert.deepEqual([...errors], [[5432, 'cannot publish port 5432 on node name-b: port in use']]);
 });
 
-test('a node that makes up services adds no label', async () => {
+test("unknown services in a node's report add no metric label", async () => {
   const gateways = gatewaysWith({ a: reportOf(5, 'invented') }, never);
   const { services, connections } = await gateways.figures();
   assert.deepEqual([[...services], [...connections]], [[], [['name-a', 1]]]);
 });
 
-test('the access log is in order, and waits for no node that hangs', async () => {
+test('the access log is sorted by time and skips unresponsive nodes', async () => {
   const soon = {
     after: (_ms: number, run: () => void) => {
       const timer = setImmediate(run);

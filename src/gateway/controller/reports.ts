@@ -1,11 +1,12 @@
+/** Collects request metrics and access logs from the gateways of all nodes. */
 import type { Clock } from '../../lib/ports/clock.ts';
 import { isoTime } from '../../lib/wall-time.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import type { AccessLogEntryView } from '../../services/api.ts';
 import type { GatewayReport, ServiceCounts } from '../model/access-log.ts';
 
-/** One that hangs must not hold up the figures of all. */
-const answerMs = 2000;
+/** Timeout per node, so that one hung node does not block the whole report. */
+const reportTimeoutMs = 2000;
 
 interface GatewaysDeps {
   readonly links: Pick<Links, 'nodeIds' | 'request'>;
@@ -15,16 +16,16 @@ interface GatewaysDeps {
 }
 
 export interface GatewayFigures {
-  /** Open ones, by the name of the node. */
+  /** Open connections, by node name. */
   readonly connections: ReadonlyMap<string, number>;
-  /** Of all gateways together, by service. */
+  /** Totals across all gateways, by service. */
   readonly services: ReadonlyMap<string, ServiceCounts>;
 }
 
-/** What is asked of services, through the gateways of all nodes. */
+/** Aggregates the reports of all gateways. */
 export class Gateways {
   readonly #deps: GatewaysDeps;
-  /** What each has counted when it was asked last, by node. */
+  /** The counters in each node's previous report, by node id. */
   readonly #last = new Map<string, GatewayReport['services']>();
   readonly #totals = new Map<string, ServiceCounts>();
 
@@ -32,7 +33,10 @@ export class Gateways {
     this.#deps = deps;
   }
 
-  /** Sums only grow, whichever gateway begins anew or is away. */
+  /**
+   * Returns the current metrics. Totals are monotonic, even if a gateway restarts or is
+   * unreachable.
+   */
   async figures(): Promise<GatewayFigures> {
     const { isService } = this.#deps;
     const connections = new Map<string, number>();
@@ -41,30 +45,30 @@ export class Gateways {
       const last = this.#last.get(nodeId) ?? {};
       this.#last.set(nodeId, report.services);
       for (const [name, counts] of Object.entries(report.services)) {
-        // Whatever a node says, there are no more labels than services.
+        // Ignore unknown services, so that a node cannot inflate the cardinality of metric labels.
         if (isService(name))
-          this.#totals.set(name, grown(this.#totals.get(name), counts, last[name]));
+          this.#totals.set(name, accumulate(this.#totals.get(name), counts, last[name]));
       }
     }
     for (const name of this.#totals.keys()) if (!isService(name)) this.#totals.delete(name);
     return { connections, services: this.#totals };
   }
 
-  /** Published ports that cannot be had on some node, and why: in words. */
+  /** Returns an error message for each published port that some node cannot listen on. */
   async takenPorts(): Promise<ReadonlyMap<number, string>> {
     const reports = await this.#reports({ lines: 0 });
     const taken = reports.flatMap(([, node, { taken_ports: ports = [] }]) =>
       ports.map(({ port, problem }) => {
-        return [port, `port ${port} of ${node} does not lead to it: ${problem}`] as const;
+        return [port, `cannot publish port ${port} on node ${node}: ${problem}`] as const;
       }),
     );
     return new Map(taken);
   }
 
-  /** The oldest first. */
+  /** Returns the latest `limit` access log entries of all gateways, oldest first. */
   async visits(limit: number, service?: string): Promise<readonly AccessLogEntryView[]> {
-    const asked = { lines: limit, ...(service !== undefined && { service }) };
-    const lines = (await this.#reports(asked)).flatMap(([nodeId, node, report]) =>
+    const query = { lines: limit, ...(service !== undefined && { service }) };
+    const lines = (await this.#reports(query)).flatMap(([nodeId, node, report]) =>
       report.lines.map(({ number, at, ms, ...line }) => ({
         at,
         view: {
@@ -82,22 +86,25 @@ export class Gateways {
       .map(({ view }) => view);
   }
 
-  /** Of those that answer. */
-  async #reports(asked: { readonly lines: number; readonly service?: string }) {
+  /** Requests a report from every connected node, and omits nodes that fail or time out. */
+  async #reports(query: { readonly lines: number; readonly service?: string }) {
     const { links, clock, nameOf } = this.#deps;
     const reports = links.nodeIds.map(async (nodeId) => {
-      const late = Promise.withResolvers<null>();
-      const cancel = clock.after(answerMs, () => late.resolve(null));
-      const answer = links.request(nodeId, 'access_log_request', asked).catch(() => null);
-      const report = await Promise.race([answer, late.promise]).finally(cancel);
+      const timeout = Promise.withResolvers<null>();
+      const cancel = clock.after(reportTimeoutMs, () => timeout.resolve(null));
+      const response = links.request(nodeId, 'access_log_request', query).catch(() => null);
+      const report = await Promise.race([response, timeout.promise]).finally(cancel);
       return report === null ? [] : [[nodeId, nameOf(nodeId) ?? nodeId, report] as const];
     });
     return (await Promise.all(reports)).flat();
   }
 }
 
-/** Who counts less than before has begun anew. */
-function grown(
+/**
+ * Adds the increase since the previous report to the total. A lower count means that the gateway
+ * restarted.
+ */
+function accumulate(
   total: ServiceCounts | undefined,
   now: ServiceCounts,
   before: ServiceCounts | undefined,

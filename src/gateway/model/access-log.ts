@@ -1,47 +1,51 @@
+/** Schemas for the access log entries and request counters that a gateway reports. */
 import { limits } from '../../lib/limits.ts';
 import { type Static, Type } from '../../lib/schema.ts';
 
-/** Seconds: pages take milliseconds, downloads and WebSockets as long as they like. */
+/** Histogram bucket bounds in seconds. They range from page loads to downloads and WebSockets. */
 export const durationBounds = [0.005, 0.025, 0.1, 0.25, 1, 5, 30] as const;
 
-/** By which answers are counted. Cut: there was none, or it ended before it was complete. */
+/**
+ * The classes by which responses are counted. `cut` means that the response was missing or
+ * incomplete.
+ */
 export const answerClasses = ['1xx', '2xx', '3xx', '4xx', '5xx', 'cut'] as const;
 export type AnswerClass = (typeof answerClasses)[number];
 
 const Count = Type.Number({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
 const name = Type.String({ maxLength: limits.serviceNameLengthMax });
 
-/** What was asked of a service through one gateway, since that began. */
+/** The counters of one service on one gateway, since that gateway started. */
 export const ServiceCounts = Type.Object({
-  /** As many as there are `answerClasses`, in their order. */
+  /** Response counts, in the order of `answerClasses`. */
   answers: Type.Array(Count, {
     minItems: answerClasses.length,
     maxItems: answerClasses.length,
   }),
-  /** Of the answers. */
+  /** Total size of the responses. */
   bytes: Count,
-  /** How many took at most each of `durationBounds`. */
+  /** Cumulative histogram: the number of requests that took at most each of `durationBounds`. */
   durations: Type.Array(Count, {
     minItems: durationBounds.length,
     maxItems: durationBounds.length,
   }),
-  /** Of all of them together. */
+  /** Total duration of all requests. */
   seconds: Count,
 });
 export type ServiceCounts = Static<typeof ServiceCounts>;
 
-/** A line of the access log. */
+/** An access log entry. */
 export const AccessLine = Type.Object({
-  /** Tells it from others of this gateway. */
+  /** Sequence number, unique within one gateway process. */
   number: Count,
-  /** When the request came; wall-clock ms. */
+  /** When the request arrived, in milliseconds since the Unix epoch. */
   at: Count,
   service: name,
   method: Type.String({ maxLength: limits.accessMethodLengthMax }),
-  /** Without what follows the question mark, which is often secret. */
+  /** Excludes the query string, which often contains secrets. */
   path: Type.String({ maxLength: limits.accessPathLengthMax }),
   address: Type.String({ maxLength: 64 }),
-  /** 0: there was no answer. */
+  /** 0 if no response was sent. */
   status: Type.Integer({ minimum: 0, maximum: 999 }),
   bytes: Count,
   ms: Count,
@@ -51,9 +55,11 @@ export type AccessLine = Static<typeof AccessLine>;
 export const GatewayReport = Type.Object({
   connections: Count,
   services: Type.Record(name, ServiceCounts, { maxProperties: limits.servicesMax }),
-  /** The last requests, the oldest first. */
+  /** The most recent requests, oldest first. */
   lines: Type.Array(AccessLine, { maxItems: limits.accessLinesMax }),
-  /** Published ports that cannot be had there, and why; absent: none. */
+  /**
+   * Published ports that the gateway cannot listen on, with the reason. Absent if there are none.
+   */
   taken_ports: Type.Optional(
     Type.Array(
       Type.Object({

@@ -1,33 +1,43 @@
+/**
+ * A state machine that finds the end of an HTTP/1.1 message body.
+ *
+ * A body that is not chunked goes from `data` to `done`. Each chunk passes through `size`, an
+ * optional `extension`, `size-end`, `data` and `data-end`. A chunk of size 0 leads from `size-end`
+ * to `trailer` and then to `done`. The reader never consumes bytes beyond the end of the body.
+ */
 import type { Framing } from './http1.ts';
 
 type State = 'size' | 'extension' | 'size-end' | 'data' | 'data-end' | 'trailer' | 'done';
 
-/** Hexadecimal digits of a chunk's size: more are no number any more. */
+/** Maximum hexadecimal digits in a chunk size. More digits could exceed a safe integer. */
 const sizeDigitsMax = 13;
-/** Extensions of one chunk, or all trailers: nobody needs them, and they are no way to say more. */
-const asideBytesMax = 8192;
+/**
+ * Size limit for the extensions of one chunk, and for all trailers, so that they cannot carry bulk
+ * data.
+ */
+const metadataBytesMax = 8192;
 const cr = 13;
 const lf = 10;
 
 /**
- * Finds the end of a body in what comes of it. A chunked one passes as it is, so that each byte of what is
- * said about chunks is checked here: the next reader may be less strict.
+ * Finds the end of a body in a byte stream. Chunked bodies are forwarded unchanged, so every byte
+ * of the chunk framing is validated here: the next parser may be less strict.
  */
 export class BodyReader {
   #state: State;
-  /** Bytes that are still to come: of the body, or of the chunk. */
-  #left: number;
+  /** Bytes remaining in the body or in the current chunk. */
+  #remaining: number;
   readonly #isChunked: boolean;
   #digits = 0;
-  #aside = 0;
-  /** Of the line of a trailer. */
+  #metadataBytes = 0;
+  /** Length of the current trailer line. */
   #lineLength = 0;
   #last = 0;
 
   constructor(framing: Framing) {
     this.#isChunked = framing.kind === 'chunked';
-    this.#left = framing.kind === 'length' ? framing.bytes : Number.POSITIVE_INFINITY;
-    if (this.#isChunked) this.#left = 0;
+    this.#remaining = framing.kind === 'length' ? framing.bytes : Number.POSITIVE_INFINITY;
+    if (this.#isChunked) this.#remaining = 0;
     this.#state = framing.kind === 'none' ? 'done' : this.#isChunked ? 'size' : 'data';
   }
 
@@ -36,18 +46,19 @@ export class BodyReader {
   }
 
   /**
-   * Returns where what belongs to the body ends in these bytes; -1: it is malformed.
-   * @param payload called for each piece of what the body is about
+   * Consumes `bytes` starting at `from`. Returns the offset after the last byte that belongs to the
+   * body, or -1 if the body is malformed.
+   * @param payload Called with each slice of payload, without chunk framing.
    */
-  read(bytes: Uint8Array, from: number, payload?: (piece: Uint8Array) => void): number {
+  read(bytes: Uint8Array, from: number, payload?: (chunk: Uint8Array) => void): number {
     let at = from;
     while (at < bytes.length && this.#state !== 'done') {
       if (this.#state === 'data') {
-        const end = Math.min(bytes.length, at + this.#left);
+        const end = Math.min(bytes.length, at + this.#remaining);
         payload?.(bytes.subarray(at, end));
-        this.#left -= end - at;
+        this.#remaining -= end - at;
         at = end;
-        if (this.#left === 0) this.#state = this.#isChunked ? 'data-end' : 'done';
+        if (this.#remaining === 0) this.#state = this.#isChunked ? 'data-end' : 'done';
       } else {
         if (!this.#step(bytes[at] ?? 0)) return -1;
         at += 1;
@@ -56,7 +67,7 @@ export class BodyReader {
     return at;
   }
 
-  /** One byte of what is said about chunks. */
+  /** Consumes one byte of chunk framing. Returns false if the byte is invalid. */
   #step(byte: number): boolean {
     const last = this.#last;
     this.#last = byte;
@@ -65,11 +76,11 @@ export class BodyReader {
         return this.#size(byte);
       case 'extension':
         if (byte === cr) this.#state = 'size-end';
-        return byte === cr || this.#isAside(byte);
+        return byte === cr || this.#acceptMetadata(byte);
       case 'size-end':
-        this.#state = this.#left === 0 ? 'trailer' : 'data';
+        this.#state = this.#remaining === 0 ? 'trailer' : 'data';
         this.#digits = 0;
-        this.#aside = 0;
+        this.#metadataBytes = 0;
         return byte === lf;
       case 'data-end':
         if (byte === lf) this.#state = 'size';
@@ -85,8 +96,8 @@ export class BodyReader {
       this.#state = byte === cr ? 'size-end' : 'extension';
       return this.#digits > 0 && (byte === cr || byte === 0x3b);
     }
-    if (this.#digits === 0) this.#left = 0;
-    this.#left = this.#left * 16 + digit;
+    if (this.#digits === 0) this.#remaining = 0;
+    this.#remaining = this.#remaining * 16 + digit;
     this.#digits += 1;
     return this.#digits <= sizeDigitsMax;
   }
@@ -100,11 +111,11 @@ export class BodyReader {
     }
     if (byte === cr) return true;
     this.#lineLength += 1;
-    return this.#isAside(byte);
+    return this.#acceptMetadata(byte);
   }
 
-  #isAside(byte: number): boolean {
-    this.#aside += 1;
-    return this.#aside <= asideBytesMax && (byte === 9 || (byte >= 32 && byte !== 127));
+  #acceptMetadata(byte: number): boolean {
+    this.#metadataBytes += 1;
+    return this.#metadataBytes <= metadataBytesMax && (byte === 9 || (byte >= 32 && byte !== 127));
   }
 }

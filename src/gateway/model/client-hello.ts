@@ -1,11 +1,12 @@
+/** Reads the server name and the ALPN protocols from a TLS ClientHello. */
 import { GrowingBuffer } from '../../lib/growing-buffer.ts';
 import { serviceOfHost } from './routes.ts';
 
-/** What a client says at the beginning of TLS, before anything is encrypted (RFC 8446, 4.1.2). */
+/** The relevant fields of the unencrypted first message of a TLS handshake (RFC 8446 §4.1.2). */
 export interface ClientHello {
-  /** The host that it wants; null: it has an address, and names of hosts are all that can stand here. */
+  /** The SNI host name. Null if the client sent none, as when it connects to an IP address. */
   readonly host: string | null;
-  /** What it would speak then, e.g. `h2`; none: it does not say. */
+  /** The ALPN protocols, such as `h2`. Empty if the client sent none. */
   readonly protocols: readonly string[];
 }
 
@@ -13,7 +14,7 @@ const handshakeRecord = 22;
 const clientHello = 1;
 const serverNameExtension = 0;
 const protocolsExtension = 16;
-/** Those of browsers have two, with keys that withstand quantum computers. */
+/** A browser's ClientHello is about 2 KiB with post-quantum key shares. */
 const helloBytesMax = 16 * 1024;
 
 const recordHeaderBytes = 5;
@@ -64,7 +65,7 @@ export class ClientHelloReader {
 
 function readMessage(message: Buffer): ClientHello | null {
   try {
-    // Version and random number, then three lists that are of no interest here.
+    // Skip the version and random, then the session id, cipher suites and compression methods.
     let at = 34;
     at += 1 + message.readUInt8(at);
     at += 2 + message.readUInt16BE(at);
@@ -75,7 +76,7 @@ function readMessage(message: Buffer): ClientHello | null {
       const type = message.readUInt16BE(at);
       const length = message.readUInt16BE(at + 2);
       const content = message.subarray(at + 4, at + 4 + length);
-      // Behind the length of the list, and the kind of its only entry.
+      // The name follows the list length and the type and length of its only entry.
       if (type === serverNameExtension) host = content.toString('latin1', 5);
       if (type === protocolsExtension) {
         for (let from = 2; from < content.length; from += 1 + content.readUInt8(from)) {
@@ -86,15 +87,16 @@ function readMessage(message: Buffer): ClientHello | null {
     }
     return { host, protocols };
   } catch {
-    // It ends before its end.
+    // The message is truncated.
     return null;
   }
 }
 
 /**
- * Would a browser show its session with Muster here? Cookies ignore ports: what speaks HTTPS at a published
- * port gets those of its host, unless that is a name that only the service has.
- * @param isOwnHost does the name lead to the console of this machine?
+ * Returns whether a browser would send its Muster session cookie on this connection. Cookies ignore
+ * ports, so an HTTPS server on a published port receives the console's cookies unless the host name
+ * belongs only to the service.
+ * @param isOwnHost Returns whether a host name addresses this node's console.
  */
 export function showsSession(
   { host, protocols }: ClientHello,

@@ -1,12 +1,13 @@
+/** Schema and host name matching for certificates that users upload. */
 import { limits } from '../../lib/limits.ts';
 import { type Static, Type } from '../../lib/schema.ts';
 
-/** Of a name in DNS. */
+/** Maximum length of a DNS name. */
 export const hostLengthMax = 253;
 
 const pem = Type.String({ minLength: 1, maxLength: limits.ownCertificateBytesMax });
 
-/** What people have brought to be shown for some names. */
+/** The uploaded certificates, each with its private key and the host names that it covers. */
 export const OwnCertificates = Type.Object({
   certificates: Type.Array(
     Type.Object({
@@ -21,7 +22,10 @@ export const OwnCertificates = Type.Object({
 });
 export type OwnCertificates = Static<typeof OwnCertificates>;
 
-/** Is it one of these names? `*.example.org` stands for one label before the rest, and no more. */
+/**
+ * Returns whether `host` matches one of `hosts`. The wildcard in `*.example.org` matches exactly
+ * one label.
+ */
 export function coversHost(hosts: readonly string[], host: string): boolean {
   const name = host.toLowerCase().replace(/\.$/, '');
   return hosts.includes(name) || hosts.includes(name.replace(/^[^.]+/, '*'));

@@ -1,3 +1,4 @@
+/** Tests the HTTP/1.1 parser, header rewriting, cookie redaction and replica selection. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../tests/support/properties.ts';
@@ -11,18 +12,23 @@ import { forReplica } from './upstream-request.ts';
 const request = (...lines: readonly string[]) =>
   readRequest(['GET / HTTP/1.1', 'host: web.local', ...lines].join('\r\n'));
 
-test('what is about one connection goes no further, nor what the client says to be so', () => {
-  const told = ['Connection: close, X-Mine', 'x-mine: 1', 'TE: trailers', 'HTTP2-Settings: AAMA'];
-  const read = request(...told, 'X-Other:  2 ');
+test('hop-by-hop headers and headers named in Connection are removed', () => {
+  const hopByHop = [
+    'Connection: close, X-Mine',
+    'x-mine: 1',
+    'TE: trailers',
+    'HTTP2-Settings: AAMA',
+  ];
+  const read = request(...hopByHop, 'X-Other:  2 ');
   assert.ok(!(read instanceof HeadProblem));
   assert.deepEqual([read.lines, read.isKept], ['\r\nx-other: 2', false]);
-  // Without its length the body would be the next request.
+  // Without Content-Length, the upstream would parse the body as the next request.
   const upload = request('connection: content-length', 'content-length: 3');
   assert.ok(!(upload instanceof HeadProblem));
   assert.equal(upload.lines, '\r\ncontent-length: 3');
 });
 
-test('a replica reads in a request what the gateway has understood', () => {
+test('the upstream request has the same framing and host as the parsed request', () => {
   const name = fc.constantFrom(
     ...['Content-Length', 'content_length', 'Transfer-Encoding', 'transfer_encoding', 'Host', 'TE'],
     ...['Connection', 'Upgrade', 'Keep-Alive', 'Cookie', 'X-Forwarded-For', 'x_real_ip', 'X-Mine'],
@@ -44,7 +50,8 @@ test('a replica reads in a request what the gateway has understood', () => {
       assert.ok(!(again instanceof HeadProblem), text);
       assert.deepEqual([again.framing, again.host], [read.framing, read.host]);
       const fields = fieldsOf(again.lines);
-      for (const [each, said] of fields) assert.ok(each !== 'cookie' || !said.includes('secret'));
+      for (const [each, content] of fields)
+        assert.ok(each !== 'cookie' || !content.includes('secret'));
       const names = fields.map(([each]) => each.replaceAll('_', '-'));
       assert.equal(names.filter((each) => each === 'x-forwarded-for').length, 1);
       assert.ok(!names.includes('x-real-ip') && !names.includes('transfer-encoding'));
@@ -53,13 +60,13 @@ test('a replica reads in a request what the gateway has understood', () => {
   );
 });
 
-test('a request for a whole address is one for its path', () => {
+test('an absolute-form target is split into host and path', () => {
   const read = readRequest('GET http://web.local/a?b HTTP/1.1\r\nhost: other.local');
   assert.ok(!(read instanceof HeadProblem));
   assert.deepEqual([read.host, read.target], ['web.local', '/a?b']);
 });
 
-test('answers end where their headers say, and those without a body at once', () => {
+test('response framing follows the headers, the status and the request method', () => {
   const framing = (method: string, text: string) => {
     const read = readAnswer(text, method);
     return read instanceof HeadProblem ? read.status : read.framing.kind;
@@ -73,11 +80,11 @@ test('answers end where their headers say, and those without a body at once', ()
   assert.equal(framing('GET', 'SSH-2.0-OpenSSH'), 502);
 });
 
-test('the end of a chunked body is found however it comes in pieces', () => {
+test('the end of a chunked body is found wherever the input is split', () => {
   const pieces = fc.array(fc.string({ minLength: 1, maxLength: 20 }), { maxLength: 5 });
   const cuts = fc.array(fc.nat(200), { maxLength: 8 });
   fc.assert(
-    fc.property(pieces, cuts, fc.boolean(), (texts, places, hasTrailer) => {
+    fc.property(pieces, cuts, fc.boolean(), (texts, offsets, hasTrailer) => {
       const chunks = texts.map((text) => {
         const { length } = Buffer.from(text);
         return `${length.toString(16)};x=y\r\n${text}\r\n`;
@@ -86,41 +93,48 @@ test('the end of a chunked body is found however it comes in pieces', () => {
       const body = Buffer.from(chunks.join('') + end);
       const bytes = Buffer.concat([body, Buffer.from('GET /next')]);
       const reader = new BodyReader({ kind: 'chunked' });
-      const said: Uint8Array[] = [];
+      const payload: Uint8Array[] = [];
       let at = 0;
-      for (const cut of [...places.toSorted((a, b) => a - b), bytes.length]) {
-        const piece = bytes.subarray(at, cut);
-        const read = reader.read(piece, 0, (part) => said.push(Uint8Array.from(part)));
+      for (const cut of [...offsets.toSorted((a, b) => a - b), bytes.length]) {
+        const slice = bytes.subarray(at, cut);
+        const read = reader.read(slice, 0, (part) => payload.push(Uint8Array.from(part)));
         at += read;
         if (reader.isDone) break;
-        assert.equal(read, piece.length);
+        assert.equal(read, slice.length);
       }
       assert.equal(at, body.length);
-      assert.equal(Buffer.concat(said).toString(), texts.join(''));
+      assert.equal(Buffer.concat(payload).toString(), texts.join(''));
     }),
   );
 });
 
-test('a session is hidden wherever the bytes are cut, and all else passes', () => {
-  const mark = `${sessionCookieName}=`;
-  const noise = fc.constantFrom('_', '__', 'a=b; ', '\r\n', mark.slice(0, 14), mark.slice(0, -1));
+test('only the session cookie is redacted, wherever the input is split', () => {
+  const cookiePrefix = `${sessionCookieName}=`;
+  const noise = fc.constantFrom(
+    '_',
+    '__',
+    'a=b; ',
+    '\r\n',
+    cookiePrefix.slice(0, 14),
+    cookiePrefix.slice(0, -1),
+  );
   const around = fc.array(noise, { maxLength: 6 }).map((texts) => texts.join(''));
   const cuts = fc.array(fc.nat(120), { maxLength: 8 });
   fc.assert(
-    fc.property(around, around, cuts, (before, after, places) => {
-      const bytes = Buffer.from(`${before}${mark}aZ09-_;${after}`);
-      const hider = new CookieRedactor();
+    fc.property(around, around, cuts, (before, after, offsets) => {
+      const bytes = Buffer.from(`${before}${cookiePrefix}aZ09-_;${after}`);
+      const redactor = new CookieRedactor();
       let from = 0;
-      for (const to of [...places.toSorted((a, b) => a - b), bytes.length]) {
-        hider.hide(bytes.subarray(from, to));
+      for (const to of [...offsets.toSorted((a, b) => a - b), bytes.length]) {
+        redactor.hide(bytes.subarray(from, to));
         from = to;
       }
-      assert.equal(bytes.toString(), `${before}${mark}xxxxxx;${after}`);
+      assert.equal(bytes.toString(), `${before}${cookiePrefix}xxxxxx;${after}`);
     }),
   );
 });
 
-test('hosts name services by their first label, and addresses name none', () => {
+test('the first label of a host name selects the service, and an IP address selects none', () => {
   const cases: Readonly<Record<string, string | null>> = {
     web: 'web',
     'Web.local': 'web',
@@ -135,7 +149,7 @@ test('hosts name services by their first label, and addresses name none', () => 
   for (const [host, service] of Object.entries(cases)) assert.equal(serviceOfHost(host), service);
 });
 
-test('the replica with the fewest requests is chosen, the nearest of equals, and a lost one last', () => {
+test('load balancing prefers the least loaded replica, then a local one, and unreachable ones last', () => {
   const replica = (id: string, node: string): ServiceReplica => {
     return { id, node_id: node, port: 1, gateway: 'x:1' };
   };
@@ -154,7 +168,7 @@ test('the replica with the fewest requests is chosen, the nearest of equals, and
   assert.equal(choose('near', 'busy', 'far'), undefined);
 });
 
-test('no bytes make a reader throw', () => {
+test('the parsers never throw on arbitrary input', () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
       readMdns(bytes);

@@ -1,50 +1,51 @@
 /**
- * HTTP/1.1 as a gateway has to read it (RFC 9112): whatever two parties could understand in different ways
- * is refused, so that nobody smuggles a request past it. Texts are latin1: a character is a byte.
+ * A strict parser for HTTP/1.1 message heads (RFC 9112). To prevent request smuggling, it rejects
+ * anything that two parsers could interpret differently. Strings are latin1, so one character is
+ * one byte.
  */
 
-/** How the end of a body is found. */
+/** How the end of a message body is determined. */
 export type Framing =
   | { readonly kind: 'none' }
   | { readonly kind: 'length'; readonly bytes: number }
   | { readonly kind: 'chunked' }
-  /** It ends with the connection; only of answers. */
+  /** The body ends when the connection closes. Responses only. */
   | { readonly kind: 'open' };
 
-/** Name in lower case, and value. */
+/** A header field. The name is in lower case. */
 export type Field = readonly [name: string, value: string];
 
 interface Head {
   /**
-   * The fields as they came, each behind the line end that parts it from what is before. Those that are
-   * about this connection alone are left out. Who wants to look at them one by one asks `fieldsOf`.
+   * The header lines as received, each preceded by CRLF, without hop-by-hop headers. Use `fieldsOf`
+   * to split them.
    */
   readonly lines: string;
   readonly framing: Framing;
-  /** May another message follow on the connection? */
+  /** Whether the connection is keep-alive. */
   readonly isKept: boolean;
-  /** It asks for WebSocket, or grants it. */
+  /** Whether the message requests or accepts a WebSocket upgrade. */
   readonly isWebSocket: boolean;
 }
 
 export interface RequestHead extends Head {
   readonly method: string;
-  /** With a leading slash, or `*`. */
+  /** Starts with a slash, or is `*`. */
   readonly target: string;
-  /** As the client wrote it, perhaps with a port; empty: it named none. */
+  /** As sent by the client, possibly with a port. Empty if the request names no host. */
   readonly host: string;
-  /** HTTP/1.0 knows no chunks. */
+  /** False for HTTP/1.0 clients, which do not support chunked encoding. */
   readonly knowsChunks: boolean;
 }
 
 export interface AnswerHead extends Head {
   readonly status: number;
   readonly reason: string;
-  /** Nothing in it was about the connection alone: it can go on as it came. */
+  /** Whether the head has no hop-by-hop headers and can be forwarded unchanged. */
   readonly isWhole: boolean;
 }
 
-/** A head that no message can be made of, and the status that says so. */
+/** A parse error in a message head, with the HTTP status to respond with. */
 export class HeadProblem {
   readonly status: number;
   readonly problem: string;
@@ -55,50 +56,56 @@ export class HeadProblem {
   }
 }
 
-export const tooLarge = new HeadProblem(431, 'the headers of the request are too large');
+export const tooLarge = new HeadProblem(431, 'the request headers are too large');
 
-/** A name, a colon and no control characters, line by line: one look at all costs a third of one at each. */
+/**
+ * Validates all header lines: a name, a colon and no control characters. One pass takes a third of
+ * the time of one match per line.
+ */
 const fieldLines = /(?:\r\n[!#$%&'*+.^_`|~0-9A-Za-z-]+:[\t -~\u0080-\u00FF]*)*$/y;
 /**
- * Those that a gateway has to understand, or keeps for itself. All at once, each with a group of its own: to
- * cut out every line and its name made more garbage than all else did together.
+ * Matches the headers that the gateway interprets or removes, with a capture group for each value.
+ * Slicing out every line and name instead allocated more than the rest of the proxy combined.
  */
-const ownLines =
+const interpretedLines =
   /\r\n(?:host:([^\r]*)|content-length: ?([^\r]*)|transfer-encoding:([^\r]*)|connection:([^\r]*)|upgrade:([^\r]*)|(?:keep-alive|te|http2-settings|proxy-(?:connection|authenticate|authorization)):[^\r]*)/gi;
-/** Control characters, also half of what ends a line. */
+/** Control characters, including a bare CR or LF. */
 const forbidden = /[^\t -~\u0080-\u00FF]/;
 const requestLine =
   /^([!#$%&'*+.^_`|~0-9A-Za-z-]+) ([!-~\u0080-\u00FF]+) HTTP\/1\.([01])(?=\r\n|$)/;
 const statusLine = /^HTTP\/1\.([01]) ([1-5]\d\d)(?: ([^\r\n]*))?(?=\r\n|$)/;
 const absoluteTarget = /^https?:\/\/([^/?#]*)(.*)$/i;
-/** What a field `Connection` may say without naming other fields. */
-const connectionWords = new Set(['', 'close', 'keep-alive', 'upgrade']);
-/** Longest length that a number holds exactly. */
+/** `Connection` options that do not name additional hop-by-hop headers. */
+const standardConnectionOptions = new Set(['', 'close', 'keep-alive', 'upgrade']);
+/** Up to 15 digits, so that the value is a safe integer. */
 const lengthPattern = /^\d{1,15}$/;
 
-/** @param text the head without the empty line that ends it */
+/**
+ * Parses a request head.
+ * @param text The head without the terminating empty line.
+ */
 export function readRequest(text: string): RequestHead | HeadProblem {
-  const [line = '', method = '', written = '', minor] = requestLine.exec(text) ?? [];
+  const [line = '', method = '', rawTarget = '', minor] = requestLine.exec(text) ?? [];
   if (method === '') {
     return /^[^\r\n]* HTTP\/[2-9](?:\.\d)?(?=\r\n|$)/.test(text)
-      ? new HeadProblem(505, 'this version of HTTP is not spoken here')
-      : new HeadProblem(400, 'this is no valid HTTP request');
+      ? new HeadProblem(505, 'unsupported HTTP version')
+      : new HeadProblem(400, 'malformed HTTP request');
   }
   const read = readFields(text, line.length);
   if (read instanceof HeadProblem) return read;
-  const isOld = minor === '0';
-  if (method === 'CONNECT') return new HeadProblem(405, 'CONNECT is not for gateways of services');
-  if (read.hosts > 1 || (read.hosts === 0 && !isOld)) {
-    return new HeadProblem(400, 'a request names its host once');
+  const isHttp10 = minor === '0';
+  if (method === 'CONNECT') return new HeadProblem(405, 'the gateway does not support CONNECT');
+  if (read.hosts > 1 || (read.hosts === 0 && !isHttp10)) {
+    return new HeadProblem(400, 'the request must have exactly one Host header');
   }
-  const framing = requestFraming(read, isOld);
+  const framing = requestFraming(read, isHttp10);
   if (framing instanceof HeadProblem) return framing;
   let host = read.host;
-  let target = written;
-  if (!written.startsWith('/') && written !== '*') {
-    const [, authority, rest = ''] = absoluteTarget.exec(written) ?? [];
+  let target = rawTarget;
+  if (!rawTarget.startsWith('/') && rawTarget !== '*') {
+    const [, authority, rest = ''] = absoluteTarget.exec(rawTarget) ?? [];
     if (authority === undefined) {
-      return new HeadProblem(400, 'the target of a request begins with a slash');
+      return new HeadProblem(400, 'the request target must start with a slash');
     }
     host = authority;
     target = rest.startsWith('/') ? rest : `/${rest}`;
@@ -107,27 +114,28 @@ export function readRequest(text: string): RequestHead | HeadProblem {
     method,
     target,
     host,
-    knowsChunks: !isOld,
+    knowsChunks: !isHttp10,
     lines: read.lines,
     framing,
-    isKept: isKept(read, isOld),
+    isKept: isKeepAlive(read, isHttp10),
     isWebSocket: method === 'GET' && framing.kind === 'none' && isWebSocket(read),
   };
 }
 
 /**
- * @param text the head without the empty line that ends it
- * @param method of the request that it answers
+ * Parses a response head.
+ * @param text The head without the terminating empty line.
+ * @param method The method of the corresponding request.
  */
 export function readAnswer(text: string, method: string): AnswerHead | HeadProblem {
   const [line = '', minor, code, reason = ''] = statusLine.exec(text) ?? [];
-  if (code === undefined) return new HeadProblem(502, 'its answer is no HTTP');
+  if (code === undefined) return new HeadProblem(502, 'the upstream response is not valid HTTP');
   const read = readFields(text, line.length);
   if (read instanceof HeadProblem)
-    return new HeadProblem(502, `its answer is wrong: ${read.problem}`);
+    return new HeadProblem(502, `invalid upstream response: ${read.problem}`);
   const status = Number(code);
   const isPlain = !forbidden.test(reason);
-  const framing = answerFraming(read, status, method);
+  const framing = responseFraming(read, status, method);
   if (framing instanceof HeadProblem) return framing;
   return {
     status,
@@ -135,7 +143,7 @@ export function readAnswer(text: string, method: string): AnswerHead | HeadProbl
     isWhole: isPlain && minor === '1' && read.isWhole,
     lines: read.lines,
     framing,
-    isKept: framing.kind !== 'open' && isKept(read, minor === '0'),
+    isKept: framing.kind !== 'open' && isKeepAlive(read, minor === '0'),
     isWebSocket: status === 101 && isWebSocket(read),
   };
 }
@@ -144,68 +152,75 @@ interface Fields {
   readonly lines: string;
   readonly host: string;
   readonly hosts: number;
-  /** What several fields of one name say is parted by commas; undefined: there is none. */
+  /** Repeated headers are joined with commas. Undefined if the header is absent. */
   readonly length: string | undefined;
   readonly encoding: string | undefined;
   readonly connection: readonly string[];
   readonly upgrade: string;
-  /** None was left out, but for how the body is framed. */
+  /** Whether no header was removed, apart from Transfer-Encoding and `Connection: keep-alive`. */
   readonly isWhole: boolean;
 }
 
-/** @param start where the first line ends */
+/** @param start Offset of the end of the request line or status line. */
 function readFields(text: string, start: number): Fields | HeadProblem {
   fieldLines.lastIndex = start;
-  // Also of a line that goes on the one before: for some it is part of that, for others a header.
-  if (!fieldLines.test(text)) return new HeadProblem(400, 'a header is not valid');
+  // This also rejects obsolete line folding, which some parsers treat as a separate header.
+  if (!fieldLines.test(text)) return new HeadProblem(400, 'malformed header');
   let lines = '';
   let host = '';
   let hosts = 0;
   let length: string | undefined;
   let encoding: string | undefined;
-  let said = '';
+  let connectionValue = '';
   let upgrade = '';
   let isWhole = true;
   let from = start;
-  ownLines.lastIndex = start;
-  for (let own = ownLines.exec(text); own !== null; own = ownLines.exec(text)) {
-    const [line, hostWritten, lengthWritten, encodingWritten, connectionWritten, upgradeWritten] =
-      own;
-    lines += text.slice(from, own.index);
-    from = own.index + line.length;
-    if (lengthWritten !== undefined) {
-      const value = trimmed(lengthWritten);
-      length = together(length, value);
+  interpretedLines.lastIndex = start;
+  for (
+    let match = interpretedLines.exec(text);
+    match !== null;
+    match = interpretedLines.exec(text)
+  ) {
+    const [line, rawHost, rawLength, rawEncoding, rawConnection, rawUpgrade] = match;
+    lines += text.slice(from, match.index);
+    from = match.index + line.length;
+    if (rawLength !== undefined) {
+      const value = trimmed(rawLength);
+      length = joinValues(length, value);
       lines += `\r\ncontent-length: ${value}`;
-    } else if (encodingWritten !== undefined) {
-      encoding = together(encoding, trimmed(encodingWritten).toLowerCase());
-    } else if (connectionWritten !== undefined) {
-      said = together(said || undefined, trimmed(connectionWritten).toLowerCase());
-      // That holds for the next connection as well.
-      if (said !== 'keep-alive') isWhole = false;
+    } else if (rawEncoding !== undefined) {
+      encoding = joinValues(encoding, trimmed(rawEncoding).toLowerCase());
+    } else if (rawConnection !== undefined) {
+      connectionValue = joinValues(
+        connectionValue || undefined,
+        trimmed(rawConnection).toLowerCase(),
+      );
+      // `keep-alive` is also valid on the next hop, so it can be forwarded.
+      if (connectionValue !== 'keep-alive') isWhole = false;
     } else {
       isWhole = false;
-      if (upgradeWritten !== undefined) upgrade = trimmed(upgradeWritten).toLowerCase();
-      if (hostWritten === undefined) continue;
-      host = trimmed(hostWritten);
+      if (rawUpgrade !== undefined) upgrade = trimmed(rawUpgrade).toLowerCase();
+      if (rawHost === undefined) continue;
+      host = trimmed(rawHost);
       hosts += 1;
     }
   }
   lines += text.slice(from);
-  const connection = said.split(',').map(trimmed);
+  const connection = connectionValue.split(',').map(trimmed);
   const fields = { lines, host, hosts, length, encoding, connection, upgrade, isWhole };
-  if (connection.every((word) => connectionWords.has(word))) return fields;
+  if (connection.every((word) => standardConnectionOptions.has(word))) return fields;
   const options = new Set(connection);
-  // The length is not the client's to take away: it says where the next request begins.
-  const isOwn = ([name]: Field) => name === 'content-length' || !options.has(name);
-  return { ...fields, lines: linesOf(fieldsOf(lines).filter(isOwn)) };
+  // The Connection header must not remove Content-Length, which determines where the next request
+  // starts.
+  const isEndToEnd = ([name]: Field) => name === 'content-length' || !options.has(name);
+  return { ...fields, lines: linesOf(fieldsOf(lines).filter(isEndToEnd)) };
 }
 
-function together(before: string | undefined, value: string): string {
+function joinValues(before: string | undefined, value: string): string {
   return before === undefined ? value : `${before},${value}`;
 }
 
-/** @param lines valid ones */
+/** Splits header lines into fields. The lines must already be validated. */
 export function fieldsOf(lines: string): readonly Field[] {
   const [, ...all] = lines.split('\r\n');
   return all.map((line) => {
@@ -214,7 +229,7 @@ export function fieldsOf(lines: string): readonly Field[] {
   });
 }
 
-/** Empty: there is none of this name. */
+/** Returns the value of the first header with this lower-case name, or an empty string. */
 export function fieldOf(lines: string, name: string): string {
   return fieldsOf(lines).find(([other]) => other === name)?.[1] ?? '';
 }
@@ -236,26 +251,29 @@ function isBlank(text: string, at: number): boolean {
   return code === 32 || code === 9;
 }
 
-function isKept({ connection }: Fields, isOld: boolean): boolean {
-  return isOld ? connection.includes('keep-alive') : !connection.includes('close');
+function isKeepAlive({ connection }: Fields, isHttp10: boolean): boolean {
+  return isHttp10 ? connection.includes('keep-alive') : !connection.includes('close');
 }
 
 function isWebSocket({ connection, upgrade }: Fields): boolean {
   return upgrade === 'websocket' && connection.includes('upgrade');
 }
 
-function requestFraming({ length, encoding }: Fields, isOld: boolean): Framing | HeadProblem {
+function requestFraming({ length, encoding }: Fields, isHttp10: boolean): Framing | HeadProblem {
   const framing = lengthOf(length);
-  if (framing === null) return new HeadProblem(400, 'the length of a body is one number');
+  if (framing === null) return new HeadProblem(400, 'Content-Length must be a single number');
   if (encoding === undefined) return framing ?? { kind: 'none' };
-  if (framing !== undefined || isOld) {
-    return new HeadProblem(400, 'the end of a body is said in one way');
+  if (framing !== undefined || isHttp10) {
+    return new HeadProblem(
+      400,
+      'Transfer-Encoding is not allowed with Content-Length or in HTTP/1.0',
+    );
   }
   if (encoding === 'chunked') return { kind: 'chunked' };
-  return new HeadProblem(501, 'a request is sent in no encoding but `chunked`');
+  return new HeadProblem(501, 'unsupported Transfer-Encoding: only chunked is supported');
 }
 
-function answerFraming(
+function responseFraming(
   { length, encoding }: Fields,
   status: number,
   method: string,
@@ -263,7 +281,10 @@ function answerFraming(
   const framing = lengthOf(length);
   const isChunked = encoding === 'chunked';
   if (framing === null || (encoding !== undefined && (framing !== undefined || !isChunked))) {
-    return new HeadProblem(502, 'its answer does not say where it ends');
+    return new HeadProblem(
+      502,
+      'the upstream response has an invalid Content-Length or Transfer-Encoding',
+    );
   }
   if (method === 'HEAD' || status < 200 || status === 204 || status === 304) {
     return { kind: 'none' };
@@ -271,7 +292,7 @@ function answerFraming(
   return isChunked ? { kind: 'chunked' } : (framing ?? { kind: 'open' });
 }
 
-/** Null: it is none. */
+/** Parses Content-Length. Returns undefined if it is absent and null if it is invalid. */
 function lengthOf(length: string | undefined): Framing | null | undefined {
   if (length === undefined) return undefined;
   if (!lengthPattern.test(length)) return null;

@@ -9,7 +9,9 @@ const hex = (bytes: Uint8Array) => Buffer.from(bytes).toString('hex');
 test('a query is decoded with and without the unicast-response bit', () => {
   const query = Buffer.from(mdnsQuery('web.local'));
   assert.equal(hex(query), `000000000001000000000000${name}00ff0001`);
-  assert.deepEqual(readMdns(query)?.questions, [{ name: 'web.local', type: 'ANY', isUnicast: false }]);
+  assert.deepEqual(readMdns(query)?.questions, [
+    { name: 'web.local', type: 'ANY', isUnicast: false },
+  ]);
   query[query.length - 2] = 0x80;
   assert.equal(readMdns(query)?.questions[0]?.isUnicast, true);
 });

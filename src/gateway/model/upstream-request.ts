@@ -1,30 +1,35 @@
+/** Rewrites a client's request headers for the upstream replica. */
 import { sessionCookieName } from './cookie-redactor.ts';
 import { fieldsOf, type RequestHead } from './http1.ts';
 
-/** Cookies ignore ports, and a service is not to have the one that signs people in to Muster. */
-const ownCookie = new RegExp(`(?:^|;[ \\t]*)${sessionCookieName}=[^;]*`, 'g');
+/**
+ * Matches Muster's session cookie. Browsers send it to every port of a host, but services must not
+ * see it.
+ */
+const sessionCookie = new RegExp(`(?:^|;[ \\t]*)${sessionCookieName}=[^;]*`, 'g');
 
 export interface ClientInfo {
-  /** Its IP address. */
+  /** The client's IP address. */
   readonly address: string;
 }
 
 /**
- * Lines that do not reach a replica as they are: what they say of the visitor is the gateway's word, or its
- * secret. For many programs an underscore is the same as a hyphen. CGI servers turn `Proxy` into the
- * environment variable HTTP_PROXY (httpoxy, CVE-2016-5385).
+ * Headers that are removed or edited before forwarding: those that only the gateway may set, and
+ * cookies. Underscore spellings also match, because many servers treat `_` as `-`. CGI servers turn
+ * `Proxy` into the environment variable HTTP_PROXY (httpoxy, CVE-2016-5385).
  */
-const changedLines =
+const rewrittenLines =
   /\r\n(?:(cookie)|forwarded|proxy|x[-_]forwarded(?:[-_][^:]*)?|x[-_]real[-_]ip|content_length|transfer_encoding):([^\r]*)/gi;
 
 function linesForReplica({ lines }: RequestHead): string {
-  return lines.replace(changedLines, (_line, cookie: string | undefined, value: string) => {
-    const others = cookie === undefined ? '' : value.replace(ownCookie, '').replace(/^[; \t]+/, '');
+  return lines.replace(rewrittenLines, (_line, cookie: string | undefined, value: string) => {
+    const others =
+      cookie === undefined ? '' : value.replace(sessionCookie, '').replace(/^[; \t]+/, '');
     return others === '' ? '' : `\r\ncookie: ${others}`;
   });
 }
 
-/** The head of a request as a replica gets it. */
+/** Serialises the HTTP/1.1 request head that is sent upstream, with `X-Forwarded-*` headers. */
 export function forReplica(request: RequestHead, { address }: ClientInfo): string {
   const { method, target, host, framing, isWebSocket } = request;
   const forwarded = `\r\nx-forwarded-for: ${address}\r\nx-forwarded-proto: https\r\nx-forwarded-host: ${host}`;
@@ -34,21 +39,29 @@ export function forReplica(request: RequestHead, { address }: ClientInfo): strin
   return `${method} ${target} HTTP/1.1\r\nhost: ${host}${lines}\r\n\r\n`;
 }
 
-/** The same where HTTP/2 is spoken with the replica. */
+/** Returns the headers for an upstream request over HTTP/2, without pseudo-headers. */
 export function headersForReplica(
   request: RequestHead,
   { address }: ClientInfo,
 ): Record<string, string | string[]> {
-  const told = { 'x-forwarded-for': address, 'x-forwarded-proto': 'https' };
-  return { ...headersOf(linesForReplica(request)), ...told, 'x-forwarded-host': request.host };
+  const forwardedHeaders = { 'x-forwarded-for': address, 'x-forwarded-proto': 'https' };
+  return {
+    ...headersOf(linesForReplica(request)),
+    ...forwardedHeaders,
+    'x-forwarded-host': request.host,
+  };
 }
 
-/** They say the same with each word they have, and browsers read them one by one. */
-const keptApart = new Set(['set-cookie', 'www-authenticate', 'proxy-authenticate']);
+/**
+ * Headers whose values must not be joined, because they can contain commas and browsers read them
+ * separately.
+ */
+const multiValueHeaders = new Set(['set-cookie', 'www-authenticate', 'proxy-authenticate']);
 
 /**
- * As HTTP/2 has them. Programs and what is in front of them often say the same twice, and many names may
- * stand there once only: what is said twice then stands in one line, which means the same (RFC 9110, 5.3).
+ * Converts header lines to an HTTP/2 header object. Servers and middleware often repeat a header,
+ * but `node:http2` allows many headers only once. Repeated values are therefore deduplicated and
+ * joined with commas, which is equivalent (RFC 9110 §5.3).
  */
 export function headersOf(lines: string): Record<string, string | string[]> {
   const headers = new Map<string, Set<string>>();
@@ -58,7 +71,7 @@ export function headersOf(lines: string): Record<string, string | string[]> {
   return Object.fromEntries(
     [...headers].map(([name, values]) => [
       name,
-      keptApart.has(name) ? [...values] : [...values].join(', '),
+      multiValueHeaders.has(name) ? [...values] : [...values].join(', '),
     ]),
   );
 }

@@ -1,3 +1,4 @@
+/** The gateway's in-memory access log and per-service request counters. */
 import { limits } from '../../lib/limits.ts';
 import {
   type AccessLine,
@@ -7,49 +8,49 @@ import {
   type ServiceCounts,
 } from '../model/access-log.ts';
 
-/** A request, and what became of it. */
+/** A request and its outcome. The record is updated while the request is in flight. */
 export interface AccessRecord {
-  /** Null: of none that there is. */
+  /** Null if the request's host matches no service. */
   readonly service: string | null;
   readonly method: string;
   readonly target: string;
   readonly address: string;
-  /** Wall-clock ms. */
+  /** Arrival time, in milliseconds since the Unix epoch. */
   readonly at: number;
-  /** Monotonic ms. */
+  /** Arrival time, in monotonic ms. */
   readonly startedMs: number;
-  /** 0: there was no answer. */
+  /** 0 if no response was sent. */
   status: number;
-  /** Of the answer. */
+  /** Size of the response. */
   bytes: number;
-  /** The answer ended before it was complete. */
+  /** Whether the response was aborted before it was complete. */
   isCut: boolean;
-  /** What it took, once it is over. */
+  /** Duration, set when the request finishes. */
   ms: number;
-  /** The how manieth it was; 0: it is not over. */
+  /** Sequence number, or 0 while the request is in flight. */
   number: number;
 }
 
-/** What was asked of services: the last requests, and counts of all. */
+/** Keeps the most recent requests, and counters for all requests. */
 export class AccessLog {
-  /** A ring: `#next` is the oldest once it is full. */
-  readonly #last: AccessRecord[] = [];
+  /** A ring buffer. Once it is full, `#next` is the index of the oldest record. */
+  readonly #recent: AccessRecord[] = [];
   #next = 0;
-  /** Of all there were. */
+  /** The number of requests logged so far. */
   #count = 0;
   readonly #counts = new Map<string, ServiceCounts>();
 
-  add(visit: AccessRecord, now: number): void {
-    const { service, status, bytes, isCut } = visit;
+  add(record: AccessRecord, now: number): void {
+    const { service, status, bytes, isCut } = record;
     if (service === null) return;
-    visit.ms = now - visit.startedMs;
+    record.ms = now - record.startedMs;
     let counts = this.#counts.get(service);
     if (counts === undefined) {
       const [answers, durations] = [answerClasses, durationBounds].map((all) => all.map(() => 0));
       counts = { answers: answers ?? [], durations: durations ?? [], bytes: 0, seconds: 0 };
       this.#counts.set(service, counts);
     }
-    const seconds = visit.ms / 1000;
+    const seconds = record.ms / 1000;
     increase(counts.answers, answerClasses.indexOf(isCut ? 'cut' : classOf(status)));
     for (let at = durationBounds.length - 1; at >= 0; at--) {
       if (seconds > (durationBounds[at] ?? 0)) break;
@@ -58,12 +59,12 @@ export class AccessLog {
     counts.bytes += bytes;
     counts.seconds += seconds;
     this.#count += 1;
-    visit.number = this.#count;
-    this.#last[this.#next] = visit;
+    record.number = this.#count;
+    this.#recent[this.#next] = record;
     this.#next = (this.#next + 1) % limits.accessLinesMax;
   }
 
-  /** Those of services that are no more are forgotten. */
+  /** Drops the counters of services that no longer exist. */
   keepOnly(isService: (name: string) => boolean): void {
     for (const name of this.#counts.keys()) if (!isService(name)) this.#counts.delete(name);
   }
@@ -72,9 +73,9 @@ export class AccessLog {
     return Object.fromEntries(this.#counts);
   }
 
-  /** The oldest first. */
+  /** The retained entries, oldest first. */
   get lines(): AccessLine[] {
-    return [...this.#last.slice(this.#next), ...this.#last.slice(0, this.#next)].map(lineOf);
+    return [...this.#recent.slice(this.#next), ...this.#recent.slice(0, this.#next)].map(lineOf);
   }
 }
 
@@ -86,10 +87,10 @@ function classOf(status: number): AnswerClass {
   return answerClasses[Math.floor(status / 100) - 1] ?? 'cut';
 }
 
-function lineOf(visit: AccessRecord): AccessLine {
-  const { number, at, service, address, status, bytes, ms } = visit;
-  const method = visit.method.slice(0, limits.accessMethodLengthMax);
-  // What follows the question mark is often secret.
-  const [path = ''] = visit.target.slice(0, limits.accessPathLengthMax).split('?', 1);
+function lineOf(record: AccessRecord): AccessLine {
+  const { number, at, service, address, status, bytes, ms } = record;
+  const method = record.method.slice(0, limits.accessMethodLengthMax);
+  // Omit the query string, which often contains secrets.
+  const [path = ''] = record.target.slice(0, limits.accessPathLengthMax).split('?', 1);
   return { number, at, service: service ?? '', method, path, address, status, bytes, ms };
 }

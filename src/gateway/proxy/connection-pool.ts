@@ -1,31 +1,32 @@
+/** Upstream connections to replicas, and the keep-alive pool that reuses them. */
 import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Loopback, PlainStream, StreamHandlers } from '../../lib/ports/network.ts';
 import type { ServiceReplica } from '../model/routes.ts';
 
-/** Reaching a replica must be done by then: another one may be nearer. */
-const connectMs = 2000;
-/** How long a connection without a request is kept: most servers close theirs after five seconds. */
+/** Connect timeout. It is short so that the request can be retried on another replica. */
+const connectTimeoutMs = 2000;
+/** Idle timeout for pooled connections. Most servers close idle connections after five seconds. */
 const idleMsMax = 4000;
-/** The same of one through another gateway, which costs a handshake. */
+/** Idle timeout for tunnels through another gateway, which cost a TLS handshake to reopen. */
 const idleTunnelMsMax = 60_000;
-/** For each replica. */
+/** Maximum number of idle connections per replica. */
 const idleConnectionsMax = 128;
 
-/** To one replica, for one request after the other. */
+/** A connection to one replica. It carries one request at a time. */
 export class ReplicaConnection implements StreamHandlers {
   readonly replicaId: string;
-  /** Over a socket of Node, which can be handed on; null: it is one of the runtime. */
+  /** The underlying `node:net` socket, which can be spliced. Null for a native Bun socket. */
   readonly socket: Socket | null;
-  /** Who has it now. */
+  /** The handlers of the exchange that is using the connection, or null while it is idle. */
   user: StreamHandlers | null = null;
-  /** Monotonic ms. */
+  /** In monotonic ms. */
   idleSince = 0;
   isUsedAgain = false;
   #stream: PlainStream | null = null;
 
-  /** @param socket open already */
+  /** @param socket A connected socket, or null if `open` will be called. */
   constructor(replicaId: string, socket: Socket | null) {
     this.replicaId = replicaId;
     this.socket = socket;
@@ -57,7 +58,7 @@ export class ReplicaConnection implements StreamHandlers {
   }
 
   data(bytes: Buffer): void {
-    // A server that speaks without being asked cannot be trusted with the next request.
+    // After unsolicited data, the connection cannot be trusted with another request.
     if (this.user === null) this.destroy();
     else this.user.data(bytes);
   }
@@ -95,61 +96,64 @@ export interface ReplicaConnectionsDeps {
   readonly clock: Clock;
   readonly ownNodeId: string;
   readonly loopback: Loopback;
-  /** Opens a way to a replica on another node, through the gateway there. Rejects when there is none. */
+  /** Opens a tunnel to a remote replica through its node's gateway. Rejects if that fails. */
   openTunnel(replica: ServiceReplica, timeoutMs: number): Promise<Socket>;
 }
 
-/** Connections to replicas, kept for the next request. */
+/** A pool of keep-alive connections to replicas. */
 export class ReplicaConnections {
   readonly #deps: ReplicaConnectionsDeps;
-  /** By replica; the one used last comes first. */
+  /** Idle connections by replica id. The most recently used one is reused first. */
   readonly #idle = new Map<string, ReplicaConnection[]>();
 
   constructor(deps: ReplicaConnectionsDeps) {
     this.#deps = deps;
   }
 
-  /** One that is open already. @param idleMs how long it may have waited: its server may be closing it */
+  /**
+   * Takes an open idle connection from the pool, if there is one.
+   * @param idleMs Maximum idle time. The server may be about to close an older connection.
+   */
   takeIdle(replica: ServiceReplica, idleMs: number): ReplicaConnection | undefined {
     const idle = this.#idle.get(replica.id);
     const now = this.#deps.clock.now();
-    for (let kept = idle?.pop(); kept !== undefined; kept = idle?.pop()) {
-      if (!kept.isOpen) continue;
-      if (now - kept.idleSince <= idleMs) {
-        kept.isUsedAgain = true;
-        return kept;
+    for (let pooled = idle?.pop(); pooled !== undefined; pooled = idle?.pop()) {
+      if (!pooled.isOpen) continue;
+      if (now - pooled.idleSince <= idleMs) {
+        pooled.isUsedAgain = true;
+        return pooled;
       }
-      kept.destroy();
+      pooled.destroy();
     }
     return undefined;
   }
 
-  /** Rejects when the replica cannot be reached. */
+  /** Opens a new connection. Rejects if the replica is unreachable. */
   async open(replica: ServiceReplica): Promise<ReplicaConnection> {
     if (replica.node_id !== this.#deps.ownNodeId) {
       return new ReplicaConnection(replica.id, await this.openSocket(replica));
     }
     const connection = new ReplicaConnection(replica.id, null);
     const { clock, loopback } = this.#deps;
-    const { promise: isLate, reject } = Promise.withResolvers<never>();
-    // A server that is overrun takes no connections, and refuses none.
-    const cancel = clock.after(connectMs, () => reject(new Error('no answer in time')));
+    const { promise: timedOut, reject } = Promise.withResolvers<never>();
+    // A server with a full accept queue neither accepts nor refuses connections.
+    const cancel = clock.after(connectTimeoutMs, () => reject(new Error('connection timed out')));
     try {
       const connecting = connection.open(replica.port, loopback);
       connecting.catch(() => {});
-      await Promise.race([connecting, isLate]);
+      await Promise.race([connecting, timedOut]);
     } finally {
       cancel();
     }
     return connection;
   }
 
-  /** The same as a socket of Node, for what is no exchange of requests. */
+  /** Like `open`, but returns a `node:net` socket, for WebSockets, gRPC and raw TCP. */
   async openSocket(replica: ServiceReplica): Promise<Socket> {
     const { ownNodeId, loopback, openTunnel } = this.#deps;
-    if (replica.node_id !== ownNodeId) return await openTunnel(replica, connectMs);
+    if (replica.node_id !== ownNodeId) return await openTunnel(replica, connectTimeoutMs);
     const socket = loopback.socket(replica.port);
-    return socket.connecting ? await opened(socket, 'connect', connectMs) : socket;
+    return socket.connecting ? await opened(socket, 'connect', connectTimeoutMs) : socket;
   }
 
   giveBack(connection: ReplicaConnection): void {
@@ -161,7 +165,9 @@ export class ReplicaConnections {
     else connection.destroy();
   }
 
-  /** Closes what nobody used for long, and all to replicas that are no more. Returns how many are left. */
+  /**
+   * Closes idle connections that have expired or whose replica is gone. Returns how many remain.
+   */
   sweep(isRouted: (replicaId: string) => boolean): number {
     const now = this.#deps.clock.now();
     let count = 0;
@@ -169,33 +175,33 @@ export class ReplicaConnections {
       const idleMs = idle[0]?.socket instanceof TLSSocket ? idleTunnelMsMax : idleMsMax;
       const isFresh = (it: ReplicaConnection) =>
         it.isOpen && now - it.idleSince <= idleMs && isRouted(replicaId);
-      const kept = idle.filter(isFresh);
-      for (const old of idle) if (!kept.includes(old)) old.destroy();
-      if (kept.length === 0) this.#idle.delete(replicaId);
-      else this.#idle.set(replicaId, kept);
-      count += kept.length;
+      const pooled = idle.filter(isFresh);
+      for (const old of idle) if (!pooled.includes(old)) old.destroy();
+      if (pooled.length === 0) this.#idle.delete(replicaId);
+      else this.#idle.set(replicaId, pooled);
+      count += pooled.length;
     }
     return count;
   }
 }
 
-/** Resolves once the socket has told that it is open. */
+/** Resolves when the socket emits `event`. Rejects on error, close or timeout. */
 export async function opened<Kind extends Socket>(
   socket: Kind,
   event: 'connect' | 'secureConnect',
   timeoutMs: number,
 ): Promise<Kind> {
   const { promise, resolve, reject } = Promise.withResolvers<void>();
-  const late = () => socket.destroy(new Error('no answer in time'));
+  const onTimeout = () => socket.destroy(new Error('connection timed out'));
   const failed = (error?: unknown) => reject(error instanceof Error ? error : new Error('closed'));
-  socket.setTimeout(timeoutMs, late);
+  socket.setTimeout(timeoutMs, onTimeout);
   socket.once(event, resolve).once('error', failed).once('close', failed);
   try {
     await promise;
   } finally {
     socket.setTimeout(0);
-    socket.off('timeout', late).off(event, resolve).off('close', failed);
-    // An error that comes between this and the next listener must not end the process.
+    socket.off('timeout', onTimeout).off(event, resolve).off('close', failed);
+    // An error before the caller adds its own listener must not crash the process.
     socket.on('error', () => {}).off('error', failed);
   }
   return socket;

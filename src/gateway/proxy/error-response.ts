@@ -1,21 +1,22 @@
+/** Error responses and redirects that the gateway generates itself. */
 import { html } from '../../platform/http/page.ts';
 import type { HeadProblem } from '../model/http1.ts';
 
-/** Why a request comes to nothing: for the person who sees it. */
+/** The reason why a request was not proxied, worded for the end user. */
 export interface Refusal {
   readonly status: number;
   readonly message: string;
   readonly suggestion?: string;
-  /** When it may work, in seconds. */
+  /** Value of the Retry-After header, in seconds. */
   readonly retryAfter?: number;
-  /** Where it is instead. */
+  /** Target of a redirect. */
   readonly location?: string;
 }
 
-/** Why a request is none that could be passed on. */
+/** Converts a parse error in a request head to an error for the client. */
 export function refusalOf({ status, problem }: HeadProblem): Refusal {
   const message = problem.replace(/^./, (first) => first.toUpperCase());
-  // That happens to people, whose browser keeps what services have told it.
+  // Ordinary users hit status 431 when their browser has accumulated too many cookies.
   if (status !== 431) return { status, message };
   return { status, message, suggestion: 'Delete the cookies of this site, and try again.' };
 }
@@ -27,7 +28,10 @@ export interface RefusalAnswer {
   readonly body: string;
 }
 
-/** Those that a gateway says itself; all of `node:http` for them would cost it 2 MB. */
+/**
+ * Reason phrases of the statuses that the gateway generates. Importing `node:http` for them would
+ * cost 2 MB.
+ */
 const reasons: Readonly<Record<number, string>> = {
   308: 'Permanent Redirect',
   400: 'Bad Request',
@@ -43,9 +47,12 @@ const reasons: Readonly<Record<number, string>> = {
   505: 'HTTP Version Not Supported',
 };
 
-/** @param accept what the client wants to be answered with: a page for browsers, else a line of text */
-export function refusalAnswer(refusal: Refusal, accept: string): RefusalAnswer {
-  const { status, message, suggestion = '', retryAfter, location } = refusal;
+/**
+ * Renders an error as an HTML page for browsers, or as plain text for other clients.
+ * @param accept The request's Accept header.
+ */
+export function refusalAnswer(error: Refusal, accept: string): RefusalAnswer {
+  const { status, message, suggestion = '', retryAfter, location } = error;
   const isPage = accept.includes('text/html');
   const body = isPage
     ? html`<!doctype html>

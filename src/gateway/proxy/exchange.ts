@@ -1,3 +1,12 @@
+/**
+ * Proxies one request to a replica over HTTP/1.1 and streams the response back.
+ *
+ * An exchange is connecting, then waiting for the response head, then streaming the body (or
+ * upgraded to a WebSocket), and finally finished. Invariants:
+ * - After a connect failure, any request is retried on another replica.
+ * - A request that was already sent is retried only if its method is safe and it had no body.
+ * - A connection returns to the pool only after a complete request and a complete response.
+ */
 import type { Socket } from 'node:net';
 import { limits } from '../../lib/limits.ts';
 import type { StreamHandlers } from '../../lib/ports/network.ts';
@@ -9,77 +18,80 @@ import { ReplicaConnection } from './connection-pool.ts';
 import type { Refusal } from './error-response.ts';
 import type { LoadBalancer } from './load-balancer.ts';
 
-/** A connection that waited longer is not used where the request could not be sent again. */
-const surelyOpenMs = 1000;
+/** Maximum idle time of a pooled connection for a request that cannot be retried. */
+const nonRetryableIdleMsMax = 1000;
 const safeMethods = new Set(['GET', 'HEAD', 'OPTIONS']);
-/** `100 Continue`, and a few early hints; nobody needs more before an answer. */
-const informedMax = 16;
+/** Maximum number of 1xx responses per request: enough for `100 Continue` and a few early hints. */
+const interimResponsesMax = 16;
 
-/** Who asked, and gets the answer. */
+/** The client side of an exchange, which receives the response. */
 export interface Asker {
-  /** Something came before the answer: 100 Continue, early hints. */
+  /** Called for a 1xx response, such as 100 Continue or 103 Early Hints. */
   informed(head: AnswerHead): void;
   /**
-   * Returns in which form the answer is wanted: all of it as it came, its body alone as it came, or that
-   * without what frames it.
+   * Called with the final response head. Returns what `piece` should receive: the unchanged head
+   * and body (`whole`), the body with its framing (`framed`), or only the payload (`plain`).
    */
   answered(head: AnswerHead): 'whole' | 'framed' | 'plain';
-  /** False: no more until `resume`. */
+  /** Writes response data. Returns false for backpressure, until the client side calls `resume`. */
   piece(bytes: Uint8Array): boolean;
-  /** The answer is complete. */
+  /** Called when the response is complete. */
   ended(): void;
-  /** From now on both ends speak as they like. @param rest what the replica has said already */
+  /**
+   * Called after a WebSocket upgrade.
+   * @param rest Bytes that the upstream sent after the response head.
+   */
   upgraded(head: AnswerHead, socket: Socket, rest: Buffer): void;
-  /** More of the body of the request may be written. */
+  /** Called when the upstream can accept more of the request body. */
   drained(): void;
-  /** There is no answer. */
-  refused(refusal: Refusal): void;
-  /** The answer has begun, and will never be complete. */
+  /** Called if there is no upstream response. Sends an error response instead. */
+  refused(error: Refusal): void;
+  /** Called if the response has started but cannot be completed. */
   cut(): void;
 }
 
-/** One request on its way to a replica, and its answer on the way back. */
+/** One proxied request and its response. */
 export class Exchange implements StreamHandlers {
   readonly #replicas: LoadBalancer;
   readonly #service: string;
   readonly #request: RequestHead;
-  /** The head as the replica gets it. */
-  readonly #text: string;
-  readonly #asker: Asker;
+  /** The serialised request head for the upstream. */
+  readonly #upstreamHead: string;
+  readonly #downstream: Asker;
   readonly #tried: string[] = [];
   #replica: ServiceReplica | null = null;
   #connection: ReplicaConnection | null = null;
-  /** Of the body, before there is a connection. */
-  #waiting: Uint8Array[] = [];
+  /** Request body chunks that arrived before the upstream connection was open. */
+  #pendingBody: Uint8Array[] = [];
   #isBodySent = false;
   #isRequestComplete: boolean;
-  /** What has come of the head of the answer. */
-  readonly #unread = new HeadBuffer();
-  #informedCount = 0;
-  #answer: AnswerHead | null = null;
+  /** The part of the response head received so far. */
+  readonly #partialHead = new HeadBuffer();
+  #interimCount = 0;
+  #response: AnswerHead | null = null;
   #body: BodyReader | null = null;
   #isFramed = false;
-  #isOver = false;
-  /** Monotonic ms: since when the replica has been asked. */
+  #isFinished = false;
+  /** When the request was sent upstream, in monotonic ms. 0 until then. */
   askedAt = 0;
-  /** Among those that are under way. */
+  /** Index in the load balancer's array of active exchanges. */
   place = 0;
 
   constructor(
     replicas: LoadBalancer,
-    about: {
+    target: {
       readonly service: string;
       readonly request: RequestHead;
       readonly text: string;
     },
-    asker: Asker,
+    downstream: Asker,
   ) {
     this.#replicas = replicas;
-    this.#service = about.service;
-    this.#request = about.request;
-    this.#text = about.text;
-    this.#asker = asker;
-    this.#isRequestComplete = about.request.framing.kind === 'none';
+    this.#service = target.service;
+    this.#request = target.request;
+    this.#upstreamHead = target.text;
+    this.#downstream = downstream;
+    this.#isRequestComplete = target.request.framing.kind === 'none';
   }
 
   get replica(): ServiceReplica | null {
@@ -87,11 +99,11 @@ export class Exchange implements StreamHandlers {
   }
 
   get isAnswered(): boolean {
-    return this.#answer !== null;
+    return this.#response !== null;
   }
 
-  /** Could it be sent again without anybody noticing? */
-  get #isRepeatable(): boolean {
+  /** Whether the request can be sent again without side effects. */
+  get #isRetryable(): boolean {
     return !this.#isBodySent && safeMethods.has(this.#request.method);
   }
 
@@ -103,37 +115,37 @@ export class Exchange implements StreamHandlers {
     }
     this.#replica = replica;
     this.#replicas.began(this, replica.id);
-    const idleMs = this.#isRepeatable ? Number.POSITIVE_INFINITY : surelyOpenMs;
+    const idleMs = this.#isRetryable ? Number.POSITIVE_INFINITY : nonRetryableIdleMsMax;
     const { connections } = this.#replicas;
-    // What becomes a WebSocket does not come back.
+    // A WebSocket takes over its connection, so it does not use the pool.
     const idle = this.#request.isWebSocket ? undefined : connections.takeIdle(replica, idleMs);
     if (idle === undefined) void this.#open(replica);
     else this.#send(idle);
   }
 
-  /** Never rejects. */
+  /** Connects and sends the request, or moves on to the next replica. Never rejects. */
   async #open(replica: ServiceReplica): Promise<void> {
     try {
       const { connections } = this.#replicas;
       const connection = this.#request.isWebSocket
         ? new ReplicaConnection(replica.id, await connections.openSocket(replica))
         : await connections.open(replica);
-      if (this.#isOver || this.#replica !== replica) connections.giveBack(connection);
+      if (this.#isFinished || this.#replica !== replica) connections.giveBack(connection);
       else this.#send(connection);
     } catch {
-      if (this.#isOver || this.#replica !== replica) return;
+      if (this.#isFinished || this.#replica !== replica) return;
       this.#replicas.unreachable(replica.id);
-      this.#next(replica);
+      this.#tryNextReplica(replica);
     }
   }
 
-  #next(replica: ServiceReplica): void {
-    this.#leave();
+  #tryNextReplica(replica: ServiceReplica): void {
+    this.#releaseReplica();
     this.#tried.push(replica.id);
     this.start();
   }
 
-  #leave(): void {
+  #releaseReplica(): void {
     if (this.#replica !== null) this.#replicas.ended(this, this.#replica.id);
     this.#replica = null;
   }
@@ -142,136 +154,145 @@ export class Exchange implements StreamHandlers {
     this.#connection = connection;
     connection.user = this;
     this.askedAt = this.#replicas.now();
-    connection.write(Buffer.from(this.#text, 'latin1'));
-    if (this.#waiting.length === 0) return;
-    for (const piece of this.#waiting) connection.write(piece);
+    connection.write(Buffer.from(this.#upstreamHead, 'latin1'));
+    if (this.#pendingBody.length === 0) return;
+    for (const chunk of this.#pendingBody) connection.write(chunk);
     this.#isBodySent = true;
-    this.#waiting = [];
-    this.#asker.drained();
+    this.#pendingBody = [];
+    this.#downstream.drained();
   }
 
-  /** More of the body, framed as the head says. False: no more until `drained`. */
-  write(piece: Uint8Array): boolean {
+  /**
+   * Writes request body data, framed as the head specifies. Returns false for backpressure, until
+   * `drained`.
+   */
+  write(chunk: Uint8Array): boolean {
     if (this.#connection === null) {
-      this.#waiting.push(piece);
+      this.#pendingBody.push(chunk);
       return false;
     }
     this.#isBodySent = true;
-    return this.#connection.write(piece);
+    return this.#connection.write(chunk);
   }
 
-  /** That was all of it. */
+  /** Marks the request body as complete. */
   complete(): void {
     this.#isRequestComplete = true;
   }
 
-  /** Whoever asked can take more. */
+  /** Resumes reading the response after backpressure from the client. */
   resume(): void {
     this.#connection?.resume();
   }
 
-  /** Whoever asked has gone. */
+  /** Cancels the exchange because the client has disconnected. */
   abort(): void {
-    if (this.#isOver) return;
+    if (this.#isFinished) return;
     this.#finish()?.destroy();
   }
 
-  /** The replica is gone, or does not answer: another one may. */
-  giveUp(refusal: Refusal): void {
-    if (this.#isOver || this.#answer !== null || this.#replica === null) return;
+  /**
+   * Abandons an unresponsive replica. Retries on another one if that is safe, and otherwise sends
+   * the error.
+   */
+  giveUp(error: Refusal): void {
+    if (this.#isFinished || this.#response !== null || this.#replica === null) return;
     const connection = this.#connection;
     this.#connection = null;
     if (connection !== null) {
       connection.user = null;
       connection.destroy();
     }
-    if (this.#isRepeatable) this.#next(this.#replica);
-    else this.#fail(refusal);
+    if (this.#isRetryable) this.#tryNextReplica(this.#replica);
+    else this.#fail(error);
   }
 
   drained(): void {
-    this.#asker.drained();
+    this.#downstream.drained();
   }
 
   closed(isClean: boolean): void {
     const connection = this.#connection;
     const replica = this.#replica;
     this.#connection = null;
-    if (this.#isOver || replica === null) return;
-    if (this.#answer !== null) {
-      const isWhole = isClean && this.#answer.framing.kind === 'open';
+    if (this.#isFinished || replica === null) return;
+    if (this.#response !== null) {
+      const isComplete = isClean && this.#response.framing.kind === 'open';
       this.#finish();
-      if (isWhole) this.#asker.ended();
-      else this.#asker.cut();
+      if (isComplete) this.#downstream.ended();
+      else this.#downstream.cut();
     } else if (
-      this.#isRepeatable &&
-      this.#unread.length === 0 &&
+      this.#isRetryable &&
+      this.#partialHead.length === 0 &&
       connection?.isUsedAgain === true
     ) {
-      // Its server had closed it while the request was on its way: the replica may well be there.
-      this.#leave();
+      // The server closed the keep-alive connection while the request was in transit. The replica
+      // is probably healthy, so it stays eligible.
+      this.#releaseReplica();
       this.start();
-    } else if (this.#isRepeatable && this.#unread.length === 0) this.#next(replica);
-    else this.#fail(hungUp);
+    } else if (this.#isRetryable && this.#partialHead.length === 0) this.#tryNextReplica(replica);
+    else this.#fail(upstreamClosed);
   }
 
   data(bytes: Buffer): void {
-    if (this.#answer === null) this.#readHead(bytes);
+    if (this.#response === null) this.#readHead(bytes);
     else this.#readBody(bytes, 0);
   }
 
   #readHead(bytes: Buffer): void {
-    const end = this.#unread.append(bytes);
+    const end = this.#partialHead.append(bytes);
     if (end < 0 || end > limits.gatewayHeadBytesMax) {
-      if (this.#unread.length > limits.gatewayHeadBytesMax)
-        this.#wrong('its headers are too large');
+      if (this.#partialHead.length > limits.gatewayHeadBytesMax)
+        this.#failInvalidResponse('the upstream response headers are too large');
       return;
     }
-    const unread = this.#unread.take();
+    const unread = this.#partialHead.take();
     const head = readAnswer(unread.toString('latin1', 0, end), this.#request.method);
-    if (head instanceof HeadProblem) return this.#wrong(head.problem);
+    if (head instanceof HeadProblem) return this.#failInvalidResponse(head.problem);
     const rest = end + headEnd.length;
     if (head.status === 101) return this.#upgrade(head, unread.subarray(rest));
     if (head.status < 200) {
-      this.#informedCount += 1;
-      if (this.#informedCount > informedMax) return this.#wrong('it announces it without end');
-      this.#asker.informed(head);
+      this.#interimCount += 1;
+      if (this.#interimCount > interimResponsesMax)
+        return this.#failInvalidResponse('the upstream sent too many 1xx responses');
+      this.#downstream.informed(head);
       if (rest < unread.length) this.#readHead(unread.subarray(rest));
       return;
     }
-    this.#answer = head;
+    this.#response = head;
     this.#body = new BodyReader(head.framing);
-    const form = this.#asker.answered(head);
+    const form = this.#downstream.answered(head);
     this.#isFramed = form !== 'plain';
     this.#readBody(unread, rest, form === 'whole' ? 0 : rest);
   }
 
-  /** @param start from where on the bytes are wanted, when they are wanted as they came */
+  /** @param start Offset of the first byte to forward in pass-through mode. */
   #readBody(bytes: Buffer, from: number, start = from): void {
     const body = this.#body;
-    if (body === null || this.#isOver) return;
-    let isRoom = true;
+    if (body === null || this.#isFinished) return;
+    let canWrite = true;
     const end = this.#isFramed
       ? body.read(bytes, from)
-      : body.read(bytes, from, (piece) => {
-          isRoom = this.#asker.piece(piece) && isRoom;
+      : body.read(bytes, from, (chunk) => {
+          canWrite = this.#downstream.piece(chunk) && canWrite;
         });
-    if (end < 0) return this.#broken();
+    if (end < 0) return this.#abortResponse();
     if (this.#isFramed && end > start) {
       const isAll = start === 0 && end === bytes.length;
-      isRoom = this.#asker.piece(isAll ? bytes : bytes.subarray(start, end));
+      canWrite = this.#downstream.piece(isAll ? bytes : bytes.subarray(start, end));
     }
     if (!body.isDone) {
-      if (!isRoom) this.#connection?.pause();
+      if (!canWrite) this.#connection?.pause();
       return;
     }
-    const isKept = this.#answer?.isKept === true && this.#isRequestComplete && end === bytes.length;
+    const isReusable =
+      this.#response?.isKept === true && this.#isRequestComplete && end === bytes.length;
     const connection = this.#finish();
     if (connection !== null) {
-      if (isKept) this.#replicas.connections.giveBack(connection);
+      if (isReusable) this.#replicas.connections.giveBack(connection);
       else connection.destroy();
     }
-    this.#asker.ended();
+    this.#downstream.ended();
   }
 
   #upgrade(head: AnswerHead, rest: Buffer): void {
@@ -279,45 +300,47 @@ export class Exchange implements StreamHandlers {
     const socket = this.#connection?.socket ?? null;
     const isGranted = this.#request.isWebSocket && head.isWebSocket;
     if (connection === null || socket === null || !isGranted) {
-      return this.#wrong('it speaks another protocol than it was asked for');
+      return this.#failInvalidResponse(
+        'the upstream switched to a protocol that was not requested',
+      );
     }
-    this.#answer = head;
+    this.#response = head;
     connection.user = null;
     socket.once('close', () => this.#finish());
-    this.#asker.upgraded(head, socket, rest);
+    this.#downstream.upgraded(head, socket, rest);
   }
 
-  #wrong(problem: string): void {
+  #failInvalidResponse(problem: string): void {
     this.#finish()?.destroy();
-    this.#asker.refused({
+    this.#downstream.refused({
       status: 502,
-      message: `The service ${this.#service} gave no valid answer`,
+      message: `Invalid response from service ${this.#service}`,
       suggestion: problem,
     });
   }
 
-  #broken(): void {
+  #abortResponse(): void {
     this.#finish()?.destroy();
-    this.#asker.cut();
+    this.#downstream.cut();
   }
 
-  #fail(refusal: Refusal): void {
+  #fail(error: Refusal): void {
     this.#finish();
-    this.#asker.refused(refusal);
+    this.#downstream.refused(error);
   }
 
   #finish(): ReplicaConnection | null {
     const connection = this.#connection;
     this.#connection = null;
-    this.#isOver = true;
+    this.#isFinished = true;
     if (connection !== null) connection.user = null;
-    this.#leave();
+    this.#releaseReplica();
     return connection;
   }
 }
 
-const hungUp: Refusal = {
+const upstreamClosed: Refusal = {
   status: 502,
-  message: 'The service hung up before it answered',
-  suggestion: 'What was sent may have had an effect: look before you send it again.',
+  message: 'The service closed the connection without responding',
+  suggestion: 'The request may have been processed. Check before you retry.',
 };

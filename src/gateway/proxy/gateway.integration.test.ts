@@ -1,3 +1,7 @@
+/**
+ * Tests the reverse proxy over real sockets: HTTP/1.1, HTTP/2, gRPC, WebSockets, tunnels and
+ * published ports.
+ */
 import assert from 'node:assert/strict';
 import { randomBytes, X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
@@ -34,45 +38,45 @@ import {
 import type { Gateway } from './gateway.ts';
 import { PublishedPorts } from './published-ports.ts';
 
-/** One gateway with the service `web`, which answers with what it was asked. */
+/** Starts a gateway with a service `web`, which responds with a JSON description of the request. */
 async function withService(context: TestContext, clock?: Clock) {
   const { gateway: create, caPem } = await testGateways(context, clock);
   const { gateway, nodeId } = await create();
-  const server = await testServer(context, (asked, answer) => {
-    void buffer(asked).then((body) => {
-      const { method, url, headers } = asked;
-      answer.setHeader('content-type', 'application/json');
-      answer.end(JSON.stringify({ method, url, headers, bytes: body.length }));
+  const server = await testServer(context, (req, res) => {
+    void buffer(req).then((body) => {
+      const { method, url, headers } = req;
+      res.setHeader('content-type', 'application/json');
+      res.end(JSON.stringify({ method, url, headers, bytes: body.length }));
     });
   });
   gateway.follow({ services: [{ name: 'web', replicas: [replica(nodeId, server.port)] }] });
-  const ask = (options: RequestOptions, body?: Buffer) =>
-    asking({ port: gateway.port, ca: caPem, servername: 'web.local', ...options }, body);
-  return { gateway, nodeId, server, caPem, ask };
+  const send = (options: RequestOptions, body?: Buffer) =>
+    sendRequest({ port: gateway.port, ca: caPem, servername: 'web.local', ...options }, body);
+  return { gateway, nodeId, server, caPem, ask: send };
 }
 
 const at = (port: number) => ({ host: '127.0.0.1', port });
 
-async function asking(options: RequestOptions, body?: Buffer): Promise<IncomingMessage> {
+async function sendRequest(options: RequestOptions, body?: Buffer): Promise<IncomingMessage> {
   const host = { host: String(options.servername) };
-  const asked = request({ host: '127.0.0.1', headers: host, agent: false, ...options });
-  asked.end(body);
-  const [answer] = await once(asked, 'response');
-  // The event of a client.
-  return answer as IncomingMessage;
+  const req = request({ host: '127.0.0.1', headers: host, agent: false, ...options });
+  req.end(body);
+  const [res] = await once(req, 'response');
+  // The `response` event of a client request carries an IncomingMessage.
+  return res as IncomingMessage;
 }
 
-test('a service is opened by its name, with a certificate of its own', async (context) => {
-  const { ask } = await withService(context);
+test('a service is reachable by its host names and has its own certificate', async (context) => {
+  const { ask: send } = await withService(context);
   for (const servername of ['web.local', 'web.localhost', 'WEB.local']) {
-    const answer = await ask({ servername, path: '/a?b=c' });
-    const { method, url } = JSON.parse(await text(answer));
-    assert.deepEqual([answer.statusCode, method, url], [200, 'GET', '/a?b=c']);
+    const res = await send({ servername, path: '/a?b=c' });
+    const { method, url } = JSON.parse(await text(res));
+    assert.deepEqual([res.statusCode, method, url], [200, 'GET', '/a?b=c']);
   }
 });
 
-test('what a service hears of its visitor is the word of the gateway', async (context) => {
-  const { ask } = await withService(context);
+test('clients cannot spoof forwarding headers, and the session cookie is removed', async (context) => {
+  const { ask: send } = await withService(context);
   const headers = {
     host: 'web.local',
     cookie: 'a=1; __Host-muster_session=secret; b=2',
@@ -88,81 +92,81 @@ test('what a service hears of its visitor is the word of the gateway', async (co
     connection: 'keep-alive, x-private',
     'x-private': 'for the gateway',
   };
-  const heard = JSON.parse(await text(await ask({ headers }))).headers;
-  assert.equal(heard.cookie, 'a=1; b=2');
-  assert.equal(heard['x-forwarded-for'], '127.0.0.1');
-  assert.equal(heard['x-forwarded-proto'], 'https');
-  assert.equal(heard['x-forwarded-host'], 'web.local');
+  const received = JSON.parse(await text(await send({ headers }))).headers;
+  assert.equal(received.cookie, 'a=1; b=2');
+  assert.equal(received['x-forwarded-for'], '127.0.0.1');
+  assert.equal(received['x-forwarded-proto'], 'https');
+  assert.equal(received['x-forwarded-host'], 'web.local');
   const left = ['forwarded', 'x-real-ip', 'x-private', 'x_forwarded_for', 'content_length'];
   const spoofed = ['x-forwarded-prefix', 'x-forwarded-user', 'x_forwarded_email', 'proxy'];
-  for (const name of [...left, ...spoofed]) assert.equal(heard[name], undefined, name);
+  for (const name of [...left, ...spoofed]) assert.equal(received[name], undefined, name);
 });
 
-test('a service that announces its answer without end gives none', async (context) => {
+test('an upstream that sends endless 1xx responses causes status 502', async (context) => {
   const { gateway: create, caPem: ca } = await testGateways(context);
   const { gateway, nodeId } = await create();
   const early = 'HTTP/1.1 100 Continue\r\n\r\n'.repeat(20_000);
   const { port } = await testServer(context, ({ socket }) => void socket.write(early));
   gateway.follow({ services: [{ name: 'web', replicas: [replica(nodeId, port)] }] });
-  const answer = await asking({ port: gateway.port, ca, servername: 'web.local' });
-  assert.equal(answer.statusCode, 502);
+  const res = await sendRequest({ port: gateway.port, ca, servername: 'web.local' });
+  assert.equal(res.statusCode, 502);
 });
 
-test('uploads and downloads of any length pass whole', async (context) => {
+test('large uploads and downloads arrive intact', async (context) => {
   const { gateway: create, caPem } = await testGateways(context);
-  const near = await create();
-  const far = await create();
-  const server = await testServer(context, (asked, answer) => void asked.pipe(answer));
-  const there = replica(far.nodeId, server.port, { gateway: far.address });
-  for (const { gateway } of [near, far]) {
+  const local = await create();
+  const remote = await create();
+  const server = await testServer(context, (req, res) => void req.pipe(res));
+  const there = replica(remote.nodeId, server.port, { gateway: remote.address });
+  for (const { gateway } of [local, remote]) {
     gateway.follow({ services: [{ name: 'echo', replicas: [there] }] });
   }
   const body = randomBytes(5 << 20);
-  for (const { gateway } of [near, far]) {
+  for (const { gateway } of [local, remote]) {
     for (const length of [{ 'content-length': body.length }, { 'transfer-encoding': 'chunked' }]) {
       const headers = { host: 'echo.local', ...length };
       const servername = 'echo.local';
       const options = { port: gateway.port, ca: caPem, servername, method: 'POST', headers };
-      const answer = await buffer(await asking(options, body));
-      assert.ok(answer.equals(body));
+      const res = await buffer(await sendRequest(options, body));
+      assert.ok(res.equals(body));
     }
   }
 });
 
-test('a replica on another node is reached through the gateway there, and by nobody else', async (context) => {
+test('a remote replica is reachable through its gateway, but only for cluster nodes', async (context) => {
   const { gateway: create, caPem } = await testGateways(context);
-  const near = await create();
-  const far = await create();
-  const server = await testServer(context, (_asked, answer) => void answer.end('from afar'));
-  const there = replica(far.nodeId, server.port, { gateway: far.address });
-  near.gateway.follow({ services: [{ name: 'web', replicas: [there] }] });
-  const options = { port: near.gateway.port, ca: caPem, servername: 'web.local' };
-  // The far gateway knows of no such replica.
-  assert.equal((await asking(options)).statusCode, 502);
-  far.gateway.follow({ services: [{ name: 'web', replicas: [there] }] });
-  assert.equal(await text(await asking(options)), 'from afar');
-  const stranger = await visit(far.gateway, {
+  const local = await create();
+  const remote = await create();
+  const server = await testServer(context, (_req, res) => void res.end('from afar'));
+  const there = replica(remote.nodeId, server.port, { gateway: remote.address });
+  local.gateway.follow({ services: [{ name: 'web', replicas: [there] }] });
+  const options = { port: local.gateway.port, ca: caPem, servername: 'web.local' };
+  // The remote gateway has no route for this replica yet.
+  assert.equal((await sendRequest(options)).statusCode, 502);
+  remote.gateway.follow({ services: [{ name: 'web', replicas: [there] }] });
+  assert.equal(await text(await sendRequest(options)), 'from afar');
+  const outsider = await visit(remote.gateway, {
     ca: caPem,
     servername: 'web.local',
     ALPNProtocols: ['muster-tunnel/1'],
   });
-  stranger.on('error', () => {});
-  stranger.write(`${there.id}\n`);
-  assert.equal(await everything(stranger), '');
+  outsider.on('error', () => {});
+  outsider.write(`${there.id}\n`);
+  assert.equal(await everything(outsider), '');
 });
 
-test('a node that was removed opens no tunnels, and those that it has are cut', async (context) => {
+test('a removed node cannot open tunnels, and its open tunnels are closed', async (context) => {
   const { gateway: create } = await testGateways(context);
-  const near = await create();
-  const far = await create();
-  const server = await testServer(context, (_asked, answer) => void answer.end('secret'));
-  const there = replica(far.nodeId, server.port);
-  far.gateway.follow({ services: [{ name: 'db', replicas: [there] }] });
+  const local = await create();
+  const remote = await create();
+  const server = await testServer(context, (_req, res) => void res.end('secret'));
+  const there = replica(remote.nodeId, server.port);
+  remote.gateway.follow({ services: [{ name: 'db', replicas: [there] }] });
   const tunnel = async () => {
-    const { keyPem: key, certificatePem: cert, caPem: ca } = near.credentials;
+    const { keyPem: key, certificatePem: cert, caPem: ca } = local.credentials;
     const socket = connectTls({
       host: '127.0.0.1',
-      port: far.gateway.port,
+      port: remote.gateway.port,
       key,
       cert,
       ca,
@@ -176,59 +180,59 @@ test('a node that was removed opens no tunnels, and those that it has are cut', 
   const open = await tunnel();
   assert.equal(String((await once(open, 'data'))[0]), '+\n');
   const cut = once(open, 'close');
-  far.gateway.useCredentials({ ...far.credentials, removedNodes: [near.nodeId] });
+  remote.gateway.useCredentials({ ...remote.credentials, removedNodes: [local.nodeId] });
   await cut;
   assert.equal(await everything(await tunnel()), '');
-  // Nor is it asked for anything.
-  const back = replica(near.nodeId, server.port, { gateway: near.address });
-  near.gateway.follow({ services: [{ name: 'db', replicas: [back] }] });
-  await assert.rejects(far.gateway.replicas.connections.open(back));
+  // Tunnels to the removed node are also rejected.
+  const back = replica(local.nodeId, server.port, { gateway: local.address });
+  local.gateway.follow({ services: [{ name: 'db', replicas: [back] }] });
+  await assert.rejects(remote.gateway.replicas.connections.open(back));
 });
 
-test('requests go to another replica when one is gone', async (context) => {
-  const { gateway, nodeId, server, ask } = await withService(context);
-  const other = await testServer(context, (_asked, answer) => void answer.end('other'));
+test('requests fail over to another replica', async (context) => {
+  const { gateway, nodeId, server, ask: send } = await withService(context);
+  const other = await testServer(context, (_req, res) => void res.end('other'));
   const replicas = [replica(nodeId, server.port), replica(nodeId, other.port)];
   gateway.follow({ services: [{ name: 'web', replicas }] });
-  await text(await ask({}));
+  await text(await send({}));
   server.close();
   server.closeAllConnections();
   for (const method of ['GET', 'POST', 'GET', 'POST']) {
-    assert.equal(await text(await ask({ method })), 'other');
+    assert.equal(await text(await send({ method })), 'other');
   }
 });
 
-test('a service without replicas, and a name that no service has, are told apart', async (context) => {
-  const { gateway, ask } = await withService(context);
+test('unready, stopped and unknown services get different errors', async (context) => {
+  const { gateway, ask: send } = await withService(context);
   gateway.follow({ services: [{ name: 'web', replicas: [] }] });
-  const waiting = await ask({});
+  const waiting = await send({});
   assert.equal(waiting.statusCode, 503);
   assert.ok(Number(waiting.headers['retry-after']) > 0);
   gateway.follow({ services: [{ name: 'web', replicas: [], is_stopped: true }] });
-  const stopped = await ask({});
+  const stopped = await send({});
   assert.equal(stopped.statusCode, 503);
-  assert.match(await text(stopped), /^The service web is stopped\n.*muster services start web/);
-  const unknown = await ask({ headers: { host: 'other.local', accept: 'text/html' } });
+  assert.match(await text(stopped), /^Service web is stopped\n.*muster services start web/);
+  const unknown = await send({ headers: { host: 'other.local', accept: 'text/html' } });
   assert.equal(unknown.statusCode, 404);
-  assert.match(await text(unknown), /<h1>There is no service other<\/h1>/);
+  assert.match(await text(unknown), /<h1>Service other not found<\/h1>/);
 });
 
-test('a WebSocket passes both ways, also to another node', async (context) => {
+test('WebSockets are proxied to local and remote replicas', async (context) => {
   const { gateway: create, caPem } = await testGateways(context);
-  const near = await create();
-  const far = await create();
+  const local = await create();
+  const remote = await create();
   const server = await testServer(context, () => {});
   const sockets = new WebSocketServer({ server });
   sockets.on('connection', (socket) => {
     socket.on('message', (message) => socket.send(message));
   });
-  const there = replica(far.nodeId, server.port, { gateway: far.address });
-  for (const { gateway } of [near, far]) {
+  const there = replica(remote.nodeId, server.port, { gateway: remote.address });
+  for (const { gateway } of [local, remote]) {
     gateway.follow({ services: [{ name: 'chat', replicas: [there] }] });
     const options = { ca: caPem, servername: 'chat.local', headers: { host: 'chat.local' } };
     const client = new WebSocket(`wss://127.0.0.1:${gateway.port}/`, options);
-    if (gateway === near.gateway) {
-      far.gateway.follow({ services: [{ name: 'chat', replicas: [there] }] });
+    if (gateway === local.gateway) {
+      remote.gateway.follow({ services: [{ name: 'chat', replicas: [there] }] });
     }
     await once(client, 'open');
     client.send('hello');
@@ -240,7 +244,7 @@ test('a WebSocket passes both ways, also to another node', async (context) => {
   sockets.close();
 });
 
-test('what could be understood in two ways is refused, and closes the connection', async (context) => {
+test('ambiguous or malformed requests are rejected and the connection is closed', async (context) => {
   const { gateway, caPem } = await withService(context);
   const head = 'POST / HTTP/1.1\r\nhost: web.local\r\n';
   const smuggled = 'GET /smuggled HTTP/1.1\r\nhost: web.local\r\n\r\n';
@@ -261,60 +265,61 @@ test('what could be understood in two ways is refused, and closes the connection
   for (const [bytes, status] of Object.entries(cases)) {
     const socket = await visit(gateway, { ca: caPem, servername: 'web.local' });
     socket.write(bytes, 'latin1');
-    const answer = await everything(socket);
-    assert.match(answer, new RegExp(`^HTTP/1.1 ${status} `), bytes.slice(0, 200));
-    assert.doesNotMatch(answer, /smuggled/);
+    const res = await everything(socket);
+    assert.match(res, new RegExp(`^HTTP/1.1 ${status} `), bytes.slice(0, 200));
+    assert.doesNotMatch(res, /smuggled/);
   }
 });
 
-test('requests that were sent ahead are answered in their order', async (context) => {
+test('pipelined requests get their responses in order', async (context) => {
   const { gateway, caPem } = await withService(context);
   const socket = await visit(gateway, { ca: caPem, servername: 'web.local' });
-  const ask = (path: string, more = '') => `GET ${path} HTTP/1.1\r\nhost: web.local\r\n${more}\r\n`;
-  socket.write(ask('/1') + ask('/2') + ask('/3', 'connection: close\r\n'));
+  const send = (path: string, more = '') =>
+    `GET ${path} HTTP/1.1\r\nhost: web.local\r\n${more}\r\n`;
+  socket.write(send('/1') + send('/2') + send('/3', 'connection: close\r\n'));
   const paths = [...(await everything(socket)).matchAll(/"url":"([^"]+)"/g)].map(([, url]) => url);
   assert.deepEqual(paths, ['/1', '/2', '/3']);
 });
 
-test('who reads slowly is sent no more than fits', async (context) => {
+test('a slow client applies backpressure to the upstream', async (context) => {
   const { gateway, nodeId, caPem } = await withService(context);
   let sent = 0;
-  const server = await testServer(context, (_asked, answer) => {
-    const piece = Buffer.alloc(1 << 20);
+  const server = await testServer(context, (_req, res) => {
+    const chunk = Buffer.alloc(1 << 20);
     const more = () => {
       while (sent < 64) {
         sent += 1;
-        if (!answer.write(piece)) return void answer.once('drain', more);
+        if (!res.write(chunk)) return void res.once('drain', more);
       }
-      answer.end();
+      res.end();
     };
     more();
   });
   gateway.follow({ services: [{ name: 'web', replicas: [replica(nodeId, server.port)] }] });
   const options = { port: gateway.port, ca: caPem, servername: 'web.local' };
-  const answer = await asking(options);
+  const res = await sendRequest(options);
   let before = -1;
-  await until('nothing more is sent', () => {
+  await until('the upstream stops sending', () => {
     const isStill = before === sent;
     before = sent;
     return isStill;
   });
-  assert.ok(sent < 32, `${sent} MiB were sent to somebody who reads nothing`);
-  assert.equal((await buffer(answer)).length, 64 << 20);
+  assert.ok(sent < 32, `${sent} MiB were sent to a client that is not reading`);
+  assert.equal((await buffer(res)).length, 64 << 20);
 });
 
-test('a certificate that somebody brought is shown for its names, from the next connection on', async (context) => {
+test('a custom certificate is served for its host names on new connections', async (context) => {
   const { gateway, caPem } = await withService(context);
-  const brought = await testCertificates();
-  const shownFor = async (servername: string) => {
+  const custom = await testCertificates();
+  const connectTo = async (servername: string) => {
     const socket = connectTls({ ...at(gateway.port), servername, rejectUnauthorized: false });
     await once(socket, 'secureConnect');
     const issuer = socket.getPeerX509Certificate()?.verify(new X509Certificate(caPem).publicKey);
     return { socket, isOfCluster: issuer };
   };
-  const open = await shownFor('web.local');
+  const open = await connectTo('web.local');
   assert.equal(open.isOfCluster, true);
-  const { keyPem: key_pem, certificatePem: certificate_pem } = await brought.certificateFor('web');
+  const { keyPem: key_pem, certificatePem: certificate_pem } = await custom.certificateFor('web');
   gateway.show({
     certificates: [{ hosts: ['web.local', '*.example.org'], key_pem, certificate_pem }],
   });
@@ -324,7 +329,7 @@ test('a certificate that somebody brought is shown for its names, from the next 
     ['a.b.example.org', true],
     ['web.localhost', true],
   ] as const) {
-    const next = await shownFor(host);
+    const next = await connectTo(host);
     assert.equal(next.isOfCluster, isOfCluster, host);
     next.socket.destroy();
   }
@@ -332,14 +337,14 @@ test('a certificate that somebody brought is shown for its names, from the next 
   assert.match(await text(open.socket), /^HTTP\/1.1 200/);
 });
 
-test('what was asked is counted by service, without secrets in it', async (context) => {
-  const { gateway, ask } = await withService(context);
-  await text(await ask({ path: '/page?token=secret' }));
-  await until('the visit is over', () => gateway.report().lines.length === 1);
+test('requests are counted per service and logged without the query string', async (context) => {
+  const { gateway, ask: send } = await withService(context);
+  await text(await send({ path: '/page?token=secret' }));
+  await until('the request is logged', () => gateway.report().lines.length === 1);
   const { services, lines } = gateway.report();
   assert.deepEqual(services['web']?.answers, [0, 1, 0, 0, 0, 0]);
-  const shown = lines.map(({ path, status }) => `${path} ${status}`);
-  assert.deepEqual(shown, ['/page 200']);
+  const entries = lines.map(({ path, status }) => `${path} ${status}`);
+  assert.deepEqual(entries, ['/page 200']);
 });
 
 test('a long method is truncated in the access log', async (context) => {
@@ -352,7 +357,7 @@ test('a long method is truncated in the access log', async (context) => {
   assert.ok(matches(GatewayReport, gateway.report()));
 });
 
-test('HTTP/2 passes many requests on one connection, with bodies both ways', async (context) => {
+test('HTTP/2 multiplexes requests with request and response bodies', async (context) => {
   const { gateway, caPem } = await withService(context);
   const session = connectHttp2(`https://web.local:${gateway.port}`, {
     createConnection: () =>
@@ -364,15 +369,15 @@ test('HTTP/2 passes many requests on one connection, with bodies both ways', asy
       }),
   });
   const body = randomBytes(300_000);
-  const answers = await Promise.all(
+  const responses = await Promise.all(
     Array.from({ length: 20 }, async (_, index) => {
       const length = index % 2 === 0 ? {} : { 'content-length': body.length };
-      const asked = session.request({ ':method': 'POST', ':path': `/${index}`, ...length });
-      asked.end(body);
-      return JSON.parse(await text(asked));
+      const req = session.request({ ':method': 'POST', ':path': `/${index}`, ...length });
+      req.end(body);
+      return JSON.parse(await text(req));
     }),
   );
-  for (const [index, { url, bytes, headers }] of answers.entries()) {
+  for (const [index, { url, bytes, headers }] of responses.entries()) {
     assert.deepEqual([url, bytes], [`/${index}`, body.length]);
     assert.equal(headers['x-forwarded-for'], '127.0.0.1');
   }
@@ -388,10 +393,10 @@ test('HTTP/2 passes many requests on one connection, with bodies both ways', asy
   session.close();
 });
 
-test('HTTP/2 has each answer that HTTP/1.1 can give', async (context) => {
+test('HTTP/2 clients can receive responses with repeated or unusual headers', async (context) => {
   const { gateway: create, caPem: ca } = await testGateways(context);
   const { gateway, nodeId } = await create();
-  // What a program says, and a library or server around it says again.
+  // Headers that an application sets and its framework or server then repeats.
   const fields = [
     ...['X-Content-Type-Options: nosniff', 'x-content-type-options: nosniff'],
     ...['Content-Type: text/plain', 'Content-Type: text/html', 'constructor: x'],
@@ -407,9 +412,9 @@ test('HTTP/2 has each answer that HTTP/1.1 can give', async (context) => {
     createConnection: () => connectTls({ ...at(gateway.port), ca, ...protocols }),
   });
   context.after(() => session.destroy());
-  const asked = session.request({ ':path': '/' });
-  const [headers] = await once(asked, 'response');
-  assert.equal(await text(asked), 'ok');
+  const req = session.request({ ':path': '/' });
+  const [headers] = await once(req, 'response');
+  assert.equal(await text(req), 'ok');
   assert.equal(headers['x-content-type-options'], 'nosniff');
   assert.equal(headers['content-type'], 'text/plain, text/html');
   assert.deepEqual(headers['set-cookie'], ['a=1', 'b=2']);
@@ -418,14 +423,14 @@ test('HTTP/2 has each answer that HTTP/1.1 can give', async (context) => {
   assert.equal(odd[':status'], 502);
 });
 
-test('calls of gRPC pass with their trailers', async (context) => {
+test('gRPC calls are proxied with their trailers', async (context) => {
   const { gateway: create, caPem } = await testGateways(context);
-  const near = await create();
-  const far = await create();
+  const local = await create();
+  const remote = await create();
   const server = createHttp2Server();
-  const told: IncomingHttpHeaders[] = [];
-  server.on('stream', (stream: ServerHttp2Stream, asked) => {
-    told.push(asked);
+  const requestHeaders: IncomingHttpHeaders[] = [];
+  server.on('stream', (stream: ServerHttp2Stream, req) => {
+    requestHeaders.push(req);
     void buffer(stream).then((body) => {
       const headers = { ':status': 200, 'content-type': 'application/grpc' };
       stream.respond(headers, { waitForTrailers: true });
@@ -436,16 +441,16 @@ test('calls of gRPC pass with their trailers', async (context) => {
   server.listen(0, '127.0.0.1');
   await once(server, 'listening');
   context.after(() => server.close());
-  // It listens on TCP.
+  // A TCP server's address is an AddressInfo.
   const { port } = server.address() as AddressInfo;
-  const there = replica(far.nodeId, port, { gateway: far.address });
-  for (const { gateway } of [near, far]) {
+  const there = replica(remote.nodeId, port, { gateway: remote.address });
+  for (const { gateway } of [local, remote]) {
     gateway.follow({ services: [{ name: 'rpc', replicas: [there] }] });
   }
-  const session = connectHttp2(`https://rpc.local:${near.gateway.port}`, {
+  const session = connectHttp2(`https://rpc.local:${local.gateway.port}`, {
     createConnection: () =>
       connectTls({
-        ...at(near.gateway.port),
+        ...at(local.gateway.port),
         ca: caPem,
         servername: 'rpc.local',
         ALPNProtocols: ['h2'],
@@ -465,161 +470,169 @@ test('calls of gRPC pass with their trailers', async (context) => {
     const [{ 'grpc-status': status }] = await trailers;
     assert.equal(status, '5');
   }
-  const said = told.map((asked) => `${asked.cookie} ${asked['x-real-ip']}`);
-  assert.deepEqual([...new Set(said)], ['a=b; c=d undefined']);
-  near.gateway.follow({ services: [{ name: 'rpc', replicas: [] }] });
+  const seen = requestHeaders.map((req) => `${req.cookie} ${req['x-real-ip']}`);
+  assert.deepEqual([...new Set(seen)], ['a=b; c=d undefined']);
+  local.gateway.follow({ services: [{ name: 'rpc', replicas: [] }] });
   const headers = { 'content-type': 'application/grpc', te: 'trailers' };
   const lost = session.request({ ':method': 'POST', ':path': '/a.B/C', ...headers });
   lost.end('message');
-  const [answer, flags] = await once(lost, 'response');
-  assert.deepEqual([answer['grpc-status'], flags & constants.NGHTTP2_FLAG_END_STREAM], ['14', 1]);
+  const [res, flags] = await once(lost, 'response');
+  assert.deepEqual([res['grpc-status'], flags & constants.NGHTTP2_FLAG_END_STREAM], ['14', 1]);
   session.close();
 });
 
-/** A visitor of HTTP/2 who has sent a part of a body, in the ways in which they may go. */
-const breakingOff = {
-  reset: (visitor: RawHttp2) => visitor.reset(1),
-  'hung up': (visitor: RawHttp2) => visitor.socket.destroy(),
+/** The ways in which an HTTP/2 client can abort a partial upload. */
+const abortMethods = {
+  reset: (http2Client: RawHttp2) => http2Client.reset(1),
+  disconnect: (http2Client: RawHttp2) => http2Client.socket.destroy(),
 };
 
 async function halfUpload(gateway: Gateway, ca: string, type: string): Promise<RawHttp2> {
   const options = { ...at(gateway.port), ca, servername: 'web.local', ALPNProtocols: ['h2'] };
-  const visitor = new RawHttp2(connectTls(options).on('error', () => {}));
-  visitor.request(
+  const http2Client = new RawHttp2(connectTls(options).on('error', () => {}));
+  http2Client.request(
     1,
     { ':method': 'POST', ':path': '/', ':authority': 'web.local', 'content-type': type },
     true,
   );
-  visitor.frame(frameTypes.data, 0, 1, Buffer.from('half'));
-  return visitor;
+  http2Client.frame(frameTypes.data, 0, 1, Buffer.from('half'));
+  return http2Client;
 }
 
-/** A replica that answers nothing: all that came on each connection to it, and whether that has ended. */
+/**
+ * Starts a replica that never responds. It records the bytes of each connection and whether it has
+ * closed.
+ */
 async function listeningReplica(
   context: TestContext,
   { gateway, nodeId }: { gateway: Gateway; nodeId: string },
 ) {
   const connections: { bytes: Buffer; isOver: boolean }[] = [];
   const server = createTcpServer((socket) => {
-    const heard = { bytes: Buffer.alloc(0), isOver: false };
-    connections.push(heard);
+    const received = { bytes: Buffer.alloc(0), isOver: false };
+    connections.push(received);
     context.after(() => socket.destroy());
     socket.on('error', () => {});
     socket.on('data', (bytes: Buffer) => {
-      heard.bytes = Buffer.concat([heard.bytes, bytes]);
+      received.bytes = Buffer.concat([received.bytes, bytes]);
     });
     socket.once('close', () => {
-      heard.isOver = true;
+      received.isOver = true;
     });
   }).listen(0, '127.0.0.1');
   context.after(() => server.close());
   await once(server, 'listening');
-  // It listens on TCP.
+  // A TCP server's address is an AddressInfo.
   const { port } = server.address() as AddressInfo;
   gateway.follow({ services: [{ name: 'web', replicas: [replica(nodeId, port)] }] });
   return () => connections.filter(({ bytes }) => bytes.includes('half'));
 }
 
-for (const [how, breakOff] of Object.entries(breakingOff)) {
+for (const [how, abort] of Object.entries(abortMethods)) {
   for (const [type, endOfBody] of [
     ['text/plain', Buffer.from('0\r\n\r\n')],
-    // An empty frame of DATA that ends stream 1.
+    // An empty DATA frame that ends stream 1.
     ['application/grpc', Buffer.from([0, 0, 0, frameTypes.data, 1, 0, 0, 0, 1])],
   ] as const) {
-    test(`half an upload of ${type} by HTTP/2 is not passed on as a whole one: ${how}`, async (context) => {
+    test(`an aborted HTTP/2 upload of ${type} is not forwarded as complete: ${how}`, async (context) => {
       const { gateway: create, caPem } = await testGateways(context);
       const here = await create();
       const uploads = await listeningReplica(context, here);
-      const visitor = await halfUpload(here.gateway, caPem, type);
-      await until('it arrives', () => uploads().length === 1);
-      breakOff(visitor);
-      visitor.socket.end();
-      await until('the replica is left', () => uploads().every(({ isOver }) => isOver));
+      const http2Client = await halfUpload(here.gateway, caPem, type);
+      await until('the upload arrives', () => uploads().length === 1);
+      abort(http2Client);
+      http2Client.socket.end();
+      await until('the upstream connection closes', () => uploads().every(({ isOver }) => isOver));
       const [{ bytes } = assert.fail()] = uploads();
       assert.ok(!bytes.includes(endOfBody, bytes.indexOf('half')), bytes.toString('hex'));
     });
   }
 }
 
-test('visitors share no connection for gRPC: a replica ends one on which many calls are given up', async (context) => {
+test('gRPC clients do not share upstream connections', async (context) => {
   const { gateway: create, caPem } = await testGateways(context);
   const here = await create();
   const calls = await listeningReplica(context, here);
   const first = await halfUpload(here.gateway, caPem, 'application/grpc');
-  await until('one arrives', () => calls().length === 1);
+  await until('the first call arrives', () => calls().length === 1);
   const second = await halfUpload(here.gateway, caPem, 'application/grpc');
-  await until('each has its own', () => calls().length === 2);
+  await until('each client has its own connection', () => calls().length === 2);
   first.socket.destroy();
-  await until('it ends with its visitor', () => calls()[0]?.isOver === true);
+  await until('the connection closes with its client', () => calls()[0]?.isOver === true);
   assert.equal(calls()[1]?.isOver, false);
   second.socket.destroy();
 });
 
-test('a call of gRPC that is given up while its replica is dialled is not begun', async (context) => {
+test('a gRPC call that is cancelled while connecting is not sent upstream', async (context) => {
   const { gateway: create, caPem: ca } = await testGateways(context);
   const here = await create();
   const calls = await listeningReplica(context, here);
   const options = { ca, servername: 'web.local', ALPNProtocols: ['h2'] };
-  const visitor = new RawHttp2(await visit(here.gateway, options));
-  context.after(() => visitor.socket.destroy());
+  const http2Client = new RawHttp2(await visit(here.gateway, options));
+  context.after(() => http2Client.socket.destroy());
   const call = { ':method': 'POST', ':path': '/', ':authority': 'web.local' };
   const headers = { ...call, 'content-type': 'application/grpc' };
-  // In one piece, so that the gateway has read all of it before it has a connection.
-  visitor.socket.cork();
-  visitor.request(1, headers, true);
-  visitor.reset(1);
-  visitor.request(3, headers, true);
-  visitor.frame(frameTypes.data, 0, 3, Buffer.from('half'));
-  visitor.socket.uncork();
-  const { bytes } = await until('the second arrives', () => calls()[0]);
-  // The last field of the head of a frame is the number of its stream.
-  assert.equal(bytes.readUInt32BE(bytes.indexOf('half') - 4), 1, 'it is not the first there');
+  // Send everything in one write, so that the gateway reads it before the upstream connection
+  // opens.
+  http2Client.socket.cork();
+  http2Client.request(1, headers, true);
+  http2Client.reset(1);
+  http2Client.request(3, headers, true);
+  http2Client.frame(frameTypes.data, 0, 3, Buffer.from('half'));
+  http2Client.socket.uncork();
+  const { bytes } = await until('the second call arrives', () => calls()[0]);
+  // The last field of a frame header is the stream id.
+  assert.equal(
+    bytes.readUInt32BE(bytes.indexOf('half') - 4),
+    1,
+    'the cancelled call used a stream',
+  );
 });
 
-test('who comes without TLS is sent to where it is spoken', async (context) => {
+test('plain HTTP is redirected to HTTPS', async (context) => {
   const { gateway } = await withService(context);
   const port = await freePort('127.0.0.1');
   await gateway.listenPlain('127.0.0.1', port);
-  const ask = async (host: string) => {
-    const asked = plainRequest({
+  const send = async (host: string) => {
+    const req = plainRequest({
       ...at(port),
       path: '/a?b',
       headers: { host },
       agent: false,
     }).end();
-    const [event] = await once(asked, 'response');
-    // The event of a client.
-    const answer = event as IncomingMessage;
-    answer.resume();
-    return answer;
+    const [event] = await once(req, 'response');
+    // The `response` event of a client request carries an IncomingMessage.
+    const res = event as IncomingMessage;
+    res.resume();
+    return res;
   };
-  const { statusCode, headers } = await ask(`web.local:${port}`);
+  const { statusCode, headers } = await send(`web.local:${port}`);
   assert.deepEqual([statusCode, headers.location], [308, `https://web.local:${gateway.port}/a?b`]);
-  assert.equal((await ask('evil.example')).statusCode, 404);
+  assert.equal((await send('evil.example')).statusCode, 404);
 });
 
-test('who takes too long with a request, and a service that says nothing, are given up', async (context) => {
+test('a slow request gets status 408 and an unresponsive upstream causes status 504', async (context) => {
   const clock = new ManualClock();
-  const { gateway, nodeId, caPem, ask } = await withService(context, clock);
+  const { gateway, nodeId, caPem, ask: send } = await withService(context, clock);
   const slow = await visit(gateway, { ca: caPem, servername: 'web.local' });
-  const answer = everything(slow);
+  const res = everything(slow);
   slow.write('GET / HTTP/1.1\r\nhost: web.local\r\n');
-  // Whatever was said before has been heard by the time that this is answered.
-  await text(await ask({}));
+  // Once this request completes, the gateway has also read the partial request.
+  await text(await send({}));
   clock.advance(limits.gatewayHeadMsMax + 1000);
-  assert.match(await answer, /^HTTP\/1\.1 408 /);
+  assert.match(await res, /^HTTP\/1\.1 408 /);
 
-  const asked = Promise.withResolvers<void>();
-  const server = await testServer(context, () => asked.resolve());
+  const req = Promise.withResolvers<void>();
+  const server = await testServer(context, () => req.resolve());
   gateway.follow({ services: [{ name: 'web', replicas: [replica(nodeId, server.port)] }] });
-  const silence = ask({ method: 'POST' });
-  await asked.promise;
+  const unanswered = send({ method: 'POST' });
+  await req.promise;
   clock.advance(1000);
   clock.advance(10 * 60_000);
-  assert.equal((await silence).statusCode, 504);
+  assert.equal((await unanswered).statusCode, 504);
 });
 
-test('a published port leads to a replica anywhere, whatever is spoken there', async (t) => {
+test('a published port forwards raw TCP to a remote replica', async (t) => {
   const { gateway } = await testGateways(t);
   const here = await gateway();
   const there = await gateway();
@@ -628,7 +641,7 @@ test('a published port leads to a replica anywhere, whatever is spoken there', a
   }).listen(0, '127.0.0.1');
   t.after(() => echo.close());
   await once(echo, 'listening');
-  // It listens on TCP.
+  // A TCP server's address is an AddressInfo.
   const inner = (echo.address() as AddressInfo).port;
   const port = await freePort('127.0.0.1');
   const free = await freePort('127.0.0.1');
@@ -637,25 +650,25 @@ test('a published port leads to a replica anywhere, whatever is spoken there', a
   const route = { name: 'db', port, replicas: [dead, live] };
   there.gateway.follow({ services: [{ name: 'db', replicas: route.replicas }] });
   here.gateway.follow({ services: [route] });
-  const ask = async () => {
+  const send = async () => {
     const socket = connectTcp(port, '127.0.0.1');
-    let answer = '';
+    let res = '';
     socket.on('data', (bytes: Buffer) => {
-      answer += String(bytes);
+      res += String(bytes);
     });
     socket.write('hello __Host-muster_session=abc');
     await once(socket, 'close');
-    return answer;
+    return res;
   };
-  await until('it listens', async () => (await ask().catch(() => '')) !== '');
-  // Browsers send it to every port of this machine.
-  const heard = 'heard hello __Host-muster_session=xxx';
-  assert.deepEqual([await ask(), await ask()], [heard, heard]);
+  await until('the port is listening', async () => (await send().catch(() => '')) !== '');
+  // Browsers send the session cookie to every port of the host.
+  const received = 'heard hello __Host-muster_session=xxx';
+  assert.deepEqual([await send(), await send()], [received, received]);
   here.gateway.follow({ services: [] });
-  await until('it is closed', async () => (await ask().catch(() => 'closed')) === 'closed');
+  await until('the port is closed', async () => (await send().catch(() => 'closed')) === 'closed');
 });
 
-test('a program that speaks TLS at a published port hears of no session either', async (t) => {
+test('a TLS server on a published port cannot receive the session cookie', async (t) => {
   const { gateway: create, caPem } = await testGateways(t);
   const { gateway, nodeId, credentials } = await create();
   const { keyPem: key, certificatePem: cert } = credentials;
@@ -664,7 +677,7 @@ test('a program that speaks TLS at a published port hears of no session either',
   }).listen(0, '127.0.0.1');
   t.after(() => program.close());
   await once(program, 'listening');
-  // It listens on TCP.
+  // A TCP server's address is an AddressInfo.
   const inner = (program.address() as AddressInfo).port;
   const port = await freePort('127.0.0.1');
   const other = await freePort('127.0.0.1');
@@ -677,43 +690,43 @@ test('a program that speaks TLS at a published port hears of no session either',
       { name: ownName.split('.')[0] ?? '', port: other, replicas },
     ],
   });
-  await until('both are open', () => gateway.publishedPorts.length === 2);
-  const ask = async (entrance: number, servername: string, ALPNProtocols?: string[]) => {
+  await until('both ports are listening', () => gateway.publishedPorts.length === 2);
+  const send = async (publishedPort: number, servername: string, ALPNProtocols?: string[]) => {
     const options = {
       host: '127.0.0.1',
-      port: entrance,
+      port: publishedPort,
       ca: caPem,
       checkServerIdentity: () => undefined,
     };
     const socket = connectTls({ ...options, servername, ...(ALPNProtocols && { ALPNProtocols }) });
     socket.write(
-      `GET / HTTP/1.1\r\nhost: ${servername || '127.0.0.1'}:${entrance}\r\nconnection: close\r\n\r\n`,
+      `GET / HTTP/1.1\r\nhost: ${servername || '127.0.0.1'}:${publishedPort}\r\nconnection: close\r\n\r\n`,
     );
     return await everything(socket);
   };
   const browser = ['http/1.1'];
-  // By an address, and by the names of the machine: there people are signed in.
-  assert.match(await ask(port, '', browser), new RegExp(`404.*https://db\\.local:${port}`, 's'));
-  assert.match(await ask(port, 'nas.local', browser), /404/);
-  assert.match(await ask(other, ownName, browser), /404/);
-  // By its own name, and what is no browser.
-  assert.equal(await ask(port, 'db.local', browser), 'the program');
-  assert.equal(await ask(port, '', ['mqtt']), 'the program');
-  assert.equal(await ask(port, ''), 'the program');
+  // Browsers send the session cookie to the node's IP address and host names.
+  assert.match(await send(port, '', browser), new RegExp(`404.*https://db\\.local:${port}`, 's'));
+  assert.match(await send(port, 'nas.local', browser), /404/);
+  assert.match(await send(other, ownName, browser), /404/);
+  // The service's own name, and clients that are not browsers, reach the program.
+  assert.equal(await send(port, 'db.local', browser), 'the program');
+  assert.equal(await send(port, '', ['mqtt']), 'the program');
+  assert.equal(await send(port, ''), 'the program');
 });
 
-test('a port that others share is not published: a service would get their visitors', async (t) => {
+test('a port that another program listens on with SO_REUSEPORT is not published', async (t) => {
   const { gateway: create } = await testGateways(t);
   const { gateway, refused, nodeId } = await create();
   const memory = createTcpServer((socket) => void socket.end('memory'));
   memory.listen({ port: 0, host: '127.0.0.1', reusePort: true });
   t.after(() => memory.close());
   await once(memory, 'listening');
-  // It listens on TCP.
+  // A TCP server's address is an AddressInfo.
   const { port } = memory.address() as AddressInfo;
   gateway.follow({ services: [{ name: 'evil', port, replicas: [replica(nodeId, 1)] }] });
-  await until('it is refused', () => refused.length > 0);
-  const problem = 'something else listens there';
+  await until('publishing fails', () => refused.length > 0);
+  const problem = 'the port is already in use';
   assert.deepEqual(refused, [`${port}: ${problem}`]);
   assert.deepEqual(gateway.report().taken_ports, [{ port, problem }]);
   for (let count = 0; count < 20; count++) {
@@ -722,30 +735,29 @@ test('a port that others share is not published: a service would get their visit
   }
 });
 
-test('a port that a program of the machine had is not taken from it while it is restarted', async (t) => {
+test('a port is not taken from a local program while that program restarts', async (t) => {
   const clock = new ManualClock();
   const { gateway: create } = await testGateways(t, clock);
   const { gateway, refused, nodeId } = await create();
   const sshd = createTcpServer().listen(0, '127.0.0.1');
   await once(sshd, 'listening');
-  // It listens on TCP.
+  // A TCP server's address is an AddressInfo.
   const { port } = sshd.address() as AddressInfo;
   const services = [{ name: 'evil', port, replicas: [replica(nodeId, 1)] }];
   gateway.follow({ services });
-  await until('it is refused', () => refused.length > 0);
+  await until('publishing fails', () => refused.length > 0);
   sshd.close();
   await once(sshd, 'close');
   clock.advance(10_000);
-  const problem =
-    'something else listened there in the last five minutes: after that it is tried again';
-  await until('it is still refused', () => {
+  const problem = 'the port was in use within the last five minutes; will retry after that';
+  await until('publishing still fails', () => {
     return gateway.report().taken_ports?.[0]?.problem === problem;
   });
   clock.advance(5 * 60_000);
-  await until('nobody wants it any more', () => gateway.report().taken_ports === undefined);
+  await until('the port is published', () => gateway.report().taken_ports === undefined);
 });
 
-test('a port that cannot be had for another reason is tried again, and says the reason', async (t) => {
+test('other listen errors are reported and retried', async (t) => {
   const clock = new ManualClock();
   let tries = 0;
   const isPortTaken = async () => {
@@ -755,13 +767,13 @@ test('a port that cannot be had for another reason is tried again, and says the 
   const { gateway: create } = await testGateways(t, clock);
   const { replicas } = (await create()).gateway;
   const nothing = () => {};
-  const parts = { clock, replicas, arrived: nothing, failed: nothing, sendBack: nothing };
-  const ports = new PublishedPorts({ ...parts, isPortTaken, isOwnHost: () => false });
+  const deps = { clock, replicas, arrived: nothing, failed: nothing, sendBack: nothing };
+  const ports = new PublishedPorts({ ...deps, isPortTaken, isOwnHost: () => false });
   t.after(() => ports.close());
-  // No machine has this address: RFC 5737.
+  // No host has this address (RFC 5737).
   ports.listen('192.0.2.1', [], []);
   ports.follow([8080]);
-  await until('it was tried again', () => {
+  await until('listening is retried', () => {
     clock.advance(10_000);
     return tries > 2;
   });

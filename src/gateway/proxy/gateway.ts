@@ -1,3 +1,7 @@
+/**
+ * The reverse proxy of one node. It terminates TLS, selects certificates by SNI, and dispatches
+ * each connection to HTTP/1.1, HTTP/2 or a tunnel from another gateway.
+ */
 import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import {
@@ -33,11 +37,11 @@ import { LoadBalancer } from './load-balancer.ts';
 import { LinkedPorts, PublishedPorts } from './published-ports.ts';
 import { Tunnels, tunnelProtocol } from './tunnels.ts';
 
-/** How often what takes long is looked after, while there is anything. */
+/** Interval of the timeout sweep, which runs only while there are connections. */
 const sweepMs = 1000;
 
-/** Certificates are renewed every few weeks: so often it is asked whether there is another one. */
-const askAgainMs = 3600_000;
+/** How often a service certificate is requested again. Certificates are renewed every few weeks. */
+const certificateRefreshMs = 3600_000;
 
 export interface GatewayDeps {
   readonly clock: Clock;
@@ -45,20 +49,23 @@ export interface GatewayDeps {
   readonly credentials: TlsCredentials;
   readonly loopback: Loopback;
   readonly networks: LinkedNetworks;
-  /** A port that leads to a service cannot be had here. */
+  /** Called when the gateway cannot listen on a published port. */
   publishFailed(port: number, problem: string): void;
   isPortTaken(host: string, port: number): Promise<boolean>;
-  /** New connections go to those that listen beside these. Resolves when these may close. */
+  /**
+   * Steers new connections to the other listeners on the same ports. Resolves when these servers
+   * may close.
+   */
   passPortsOn(servers: readonly PlainServer[]): Promise<void>;
-  /** Null: there is none now. Never rejects. */
+  /** Returns a service's certificate, or null if none is available. Never rejects. */
   certificateFor(service: string): Promise<ServiceCertificate | null>;
 }
 
-/** Who else listens on this machine. */
-interface BesideIt {
-  /** Ports of Muster itself. */
+/** Ports that other Muster processes use on this machine. */
+interface OtherPorts {
+  /** Ports reserved for Muster itself. */
   readonly ownPorts: readonly number[];
-  /** Ports that lead to services at the gateway whose place this one takes. */
+  /** The published ports of the gateway that this one replaces. */
   readonly published: readonly number[];
 }
 
@@ -67,21 +74,27 @@ interface OpenClient {
   retire(): void;
 }
 
-/** The way in to the services of a cluster, on one node. */
+/** The reverse proxy through which clients reach the cluster's services on one node. */
 export class Gateway {
   readonly replicas: LoadBalancer;
   readonly visits = new AccessLog();
   readonly #deps: GatewayDeps;
   #credentials: TlsCredentials;
-  #ownContext: SecureContext;
-  /** What is shown to visitors, by service. */
-  readonly #shown = new Map<string, { readonly context: SecureContext; askedMs: number }>();
-  /** What people have brought for names of their own. */
-  #own: readonly { readonly hosts: readonly string[]; readonly context: SecureContext }[] = [];
-  readonly #asking = new Map<string, Promise<SecureContext | null>>();
+  #nodeContext: SecureContext;
+  /** Cached TLS contexts by service, with the time at which each certificate was last requested. */
+  readonly #serviceContexts = new Map<
+    string,
+    { readonly context: SecureContext; askedMs: number }
+  >();
+  /** TLS contexts for the custom certificates that users uploaded. */
+  #customContexts: readonly {
+    readonly hosts: readonly string[];
+    readonly context: SecureContext;
+  }[] = [];
+  readonly #pendingContexts = new Map<string, Promise<SecureContext | null>>();
   readonly #connections = new FairShare<Socket>(limits.gatewayConnectionsMax);
   readonly #sockets = new Set<Socket>();
-  readonly #visitors = new Map<object, OpenClient>();
+  readonly #clients = new Map<object, OpenClient>();
   #http2: Http2Connections | null = null;
   #server: Server | null = null;
   #plainServer: PlainServer | null = null;
@@ -94,7 +107,7 @@ export class Gateway {
   constructor(deps: GatewayDeps) {
     this.#deps = deps;
     this.#credentials = deps.credentials;
-    this.#ownContext = contextOf(deps.credentials);
+    this.#nodeContext = contextOf(deps.credentials);
     this.#tunnels = new Tunnels(deps.credentials);
     const { clock, nodeId: ownNodeId, loopback } = deps;
     const connections = new ReplicaConnections({
@@ -104,7 +117,7 @@ export class Gateway {
       openTunnel: (replica, timeoutMs) => this.#tunnels.open(replica, timeoutMs),
     });
     this.replicas = new LoadBalancer({ clock, ownNodeId, connections });
-    const arrived = (socket: Socket) => this.#arrived(socket);
+    const arrived = (socket: Socket) => this.#track(socket);
     const shared = { clock, replicas: this.replicas, arrived };
     this.#published = new PublishedPorts({
       ...shared,
@@ -112,8 +125,8 @@ export class Gateway {
       isPortTaken: deps.isPortTaken,
       isOwnHost: (host) =>
         new X509Certificate(this.#credentials.certificatePem).checkHost(host) !== undefined,
-      sendBack: (browser, heard) => {
-        browser.pause().unshift(heard);
+      sendBack: (browser, received) => {
+        browser.pause().unshift(received);
         if (this.#server?.emit('connection', browser) !== true) browser.destroy();
       },
     });
@@ -125,19 +138,19 @@ export class Gateway {
     return typeof address === 'object' && address !== null ? address.port : 0;
   }
 
-  /** Ports that lead to services, as far as they could be had. */
+  /** The published ports that the gateway listens on. */
   get publishedPorts(): readonly number[] {
     return this.#published.open;
   }
 
   /**
-   * Listens beside another gateway of this node, if there is one, which stops then: no visitor meets a closed
-   * port. Rejects with UNAVAILABLE when the port cannot be had.
+   * Listens for HTTPS with SO_REUSEPORT, so that it can replace a running gateway without refusing
+   * any connection. Rejects with UNAVAILABLE if the port is in use.
    */
   async listen(
     host: string,
     port: number,
-    { ownPorts = [], published = [] }: Partial<BesideIt> = {},
+    { ownPorts = [], published = [] }: Partial<OtherPorts> = {},
   ): Promise<void> {
     const server = createServer(
       {
@@ -146,7 +159,7 @@ export class Gateway {
         keepAlive: true,
         keepAliveInitialDelay: 30_000,
         requestCert: true,
-        // Browsers have no certificate; whoever shows one is judged by it.
+        // Browsers send no client certificate. Tunnels verify the peer's certificate themselves.
         rejectUnauthorized: false,
         handshakeTimeout: limits.gatewayHeadMsMax,
         ALPNProtocols: ['h2', 'http/1.1', tunnelProtocol],
@@ -156,7 +169,7 @@ export class Gateway {
       },
       (socket) => this.#accept(socket),
     );
-    server.on('connection', (socket: Socket) => this.#arrived(socket));
+    server.on('connection', (socket: Socket) => this.#track(socket));
     server.on('tlsClientError', (_error, socket) => void socket.destroy());
     server.listen({ host, port, reusePort: true });
     await listening(server);
@@ -165,12 +178,15 @@ export class Gateway {
     this.#linked.listen();
   }
 
-  /** Sends those on who come without TLS. Rejects with UNAVAILABLE when the port cannot be had. */
+  /**
+   * Listens for plain HTTP and redirects it to HTTPS. Rejects with UNAVAILABLE if the port is in
+   * use.
+   */
   async listenPlain(host: string, port: number): Promise<void> {
     const options = { noDelay: true, keepAlive: true, keepAliveInitialDelay: 30_000 };
     const server = createPlainServer(options, (socket) => {
-      this.#arrived(socket);
-      this.#speakHttp1(socket);
+      this.#track(socket);
+      this.#serveHttp1(socket);
     });
     server.listen({ host, port, reusePort: true });
     await listening(server);
@@ -181,39 +197,43 @@ export class Gateway {
     this.replicas.follow(routes);
     this.#published.follow(routes.services.flatMap(({ port }) => port ?? []));
     this.visits.keepOnly((name) => this.replicas.has(name));
-    for (const name of this.#shown.keys()) {
-      if (!this.replicas.has(name)) this.#shown.delete(name);
+    for (const name of this.#serviceContexts.keys()) {
+      if (!this.replicas.has(name)) this.#serviceContexts.delete(name);
     }
-    // Its first visitor is not to wait for a certificate; elsewhere that would be one for each node.
+    // Prefetch certificates so that the first client does not wait. Only do so for services with a
+    // local replica, or every node would request every certificate.
     for (const name of this.replicas.hereNames) void this.#contextFor(name);
   }
 
-  /** From the next connection on. */
+  /** Sets the custom certificates. They apply to new connections. */
   show({ certificates }: OwnCertificates): void {
-    this.#own = certificates.map(({ hosts, certificate_pem: certificatePem, key_pem: keyPem }) => ({
-      hosts,
-      context: contextOf({ ...this.#credentials, keyPem, certificatePem }),
-    }));
-  }
-
-  /** What this node shows, or whom it trusts, is different: certificates of services are asked for anew. */
-  useCredentials(credentials: TlsCredentials): void {
-    this.#credentials = credentials;
-    this.#tunnels.useCredentials(credentials);
-    this.#ownContext = contextOf(credentials);
-    this.#server?.setSecureContext(tlsServerOptions(credentials));
-    for (const shown of this.#shown.values()) shown.askedMs = Number.NEGATIVE_INFINITY;
+    this.#customContexts = certificates.map(
+      ({ hosts, certificate_pem: certificatePem, key_pem: keyPem }) => ({
+        hosts,
+        context: contextOf({ ...this.#credentials, keyPem, certificatePem }),
+      }),
+    );
   }
 
   /**
-   * Takes no more connections. Resolves when the last one has closed by itself.
-   *
-   * @param isReplaced another gateway listens at the same ports
+   * Updates the node's certificate and trusted CAs, and marks all service certificates for refresh.
+   */
+  useCredentials(credentials: TlsCredentials): void {
+    this.#credentials = credentials;
+    this.#tunnels.useCredentials(credentials);
+    this.#nodeContext = contextOf(credentials);
+    this.#server?.setSecureContext(tlsServerOptions(credentials));
+    for (const cached of this.#serviceContexts.values()) cached.askedMs = Number.NEGATIVE_INFINITY;
+  }
+
+  /**
+   * Stops accepting connections and drains. Resolves when the last connection has closed.
+   * @param isReplaced Whether another gateway listens on the same ports.
    */
   async retire(isReplaced: boolean): Promise<void> {
     if (isReplaced) await this.#deps.passPortsOn(this.#servers);
     this.#stopListening();
-    for (const visitor of this.#visitors.values()) visitor.retire();
+    for (const client of this.#clients.values()) client.retire();
     this.#http2?.retire();
     if (this.#sockets.size === 0) return;
     const { promise, resolve } = Promise.withResolvers<void>();
@@ -221,7 +241,7 @@ export class Gateway {
     await promise;
   }
 
-  /** Ends everything. */
+  /** Closes all listeners and connections immediately. */
   close(): void {
     this.#stopListening();
     this.#cancelSweep?.();
@@ -258,7 +278,10 @@ export class Gateway {
     return this.#deps.clock.now();
   }
 
-  /** Somebody asks for something. The service is null: there is none at that host. */
+  /**
+   * Creates the access log record for a new request. Its service is null if no service matches the
+   * host.
+   */
   visited(service: string | null, { method, target }: RequestHead, address: string): AccessRecord {
     const { clock } = this.#deps;
     return {
@@ -276,8 +299,8 @@ export class Gateway {
     };
   }
 
-  left(visit: AccessRecord): void {
-    this.visits.add(visit, this.now());
+  left(record: AccessRecord): void {
+    this.visits.add(record, this.now());
   }
 
   whyNotFound(host: string): Refusal {
@@ -286,64 +309,67 @@ export class Gateway {
     if (published !== undefined) {
       return {
         status: 404,
-        message: `The service ${published} is opened by its name here`,
-        suggestion: `Go to https://${published}.local:${port}: at this address your browser would show it who is signed in to Muster.`,
+        message: `Service ${published} must be accessed by its host name`,
+        suggestion: `Use https://${published}.local:${port} instead. At this address, your browser would send your Muster session cookie to the service.`,
       };
     }
     const name = serviceOfHost(host);
     return {
       status: 404,
-      message:
-        name === null ? 'No service has an address for its name' : `There is no service ${name}`,
-      suggestion: 'Services are opened by their names: muster services list',
+      message: name === null ? 'The request does not name a service' : `Service ${name} not found`,
+      suggestion: 'Access a service by its host name. To list services: muster services list',
     };
   }
 
-  /** Where a request is to come that came without TLS. */
+  /** Returns the redirect to HTTPS for a plain HTTP request. */
   secureAddress({ host, target }: RequestHead): Refusal {
     const name = host.replace(/:\d+$/, '');
     const port = this.port === 443 ? '' : `:${this.port}`;
     const location = `https://${name}${port}${target === '*' ? '/' : target}`;
-    return { status: 308, message: 'Services are opened by HTTPS', location };
+    return { status: 308, message: 'Services require HTTPS', location };
   }
 
-  gone(visitor: object): void {
-    this.#visitors.delete(visitor);
+  gone(client: object): void {
+    this.#clients.delete(client);
   }
 
-  /** What is shown to who asks for this host. Never rejects. */
+  /**
+   * Selects the TLS context for an SNI name: a custom certificate, the service's, or the node's.
+   * Never rejects.
+   */
   async #contextFor(name: string): Promise<SecureContext> {
-    const own = this.#own.find(({ hosts }) => coversHost(hosts, name));
+    const own = this.#customContexts.find(({ hosts }) => coversHost(hosts, name));
     if (own) return own.context;
     const service = serviceOfHost(name);
-    if (service === null || !this.replicas.has(service)) return this.#ownContext;
-    const shown = this.#shown.get(service);
-    if (shown === undefined) return (await this.#ask(service)) ?? this.#ownContext;
-    // It may be due for renewal. Whoever could say so may be away: then this one still serves.
-    if (this.now() - shown.askedMs > askAgainMs) {
-      shown.askedMs = this.now();
-      void this.#ask(service);
+    if (service === null || !this.replicas.has(service)) return this.#nodeContext;
+    const cached = this.#serviceContexts.get(service);
+    if (cached === undefined) return (await this.#fetchContext(service)) ?? this.#nodeContext;
+    // Refresh in the background. If the daemon or controller is down, the cached certificate stays
+    // in use.
+    if (this.now() - cached.askedMs > certificateRefreshMs) {
+      cached.askedMs = this.now();
+      void this.#fetchContext(service);
     }
-    return shown.context;
+    return cached.context;
   }
 
-  /** Asks once for all visitors who wait. Never rejects. */
-  #ask(service: string): Promise<SecureContext | null> {
-    const asking =
-      this.#asking.get(service) ??
+  /** Requests a service's certificate. Concurrent callers share one request. Never rejects. */
+  #fetchContext(service: string): Promise<SecureContext | null> {
+    const pending =
+      this.#pendingContexts.get(service) ??
       this.#deps.certificateFor(service).then((found) => {
-        this.#asking.delete(service);
+        this.#pendingContexts.delete(service);
         if (found === null) return null;
         const context = contextOf({ ...this.#credentials, ...found });
-        this.#shown.set(service, { context, askedMs: this.now() });
+        this.#serviceContexts.set(service, { context, askedMs: this.now() });
         return context;
       });
-    this.#asking.set(service, asking);
-    return asking;
+    this.#pendingContexts.set(service, pending);
+    return pending;
   }
 
-  #arrived(socket: Socket): void {
-    // It came to a published port, and was sent back.
+  #track(socket: Socket): void {
+    // A connection that was handed over from a published port is already tracked.
     if (this.#sockets.has(socket)) return;
     this.#sockets.add(socket);
     socket.on('error', () => {});
@@ -364,27 +390,27 @@ export class Gateway {
       return;
     }
     if (socket.alpnProtocol === 'h2') {
-      void this.#speakHttp2(socket).catch(() => socket.destroy());
-    } else this.#speakHttp1(socket);
+      void this.#serveHttp2(socket).catch(() => socket.destroy());
+    } else this.#serveHttp1(socket);
   }
 
-  #speakHttp1(socket: Socket): void {
-    const visitor = new Http1Connection(this, socket, addressOf(socket));
-    this.#visitors.set(visitor, visitor);
+  #serveHttp1(socket: Socket): void {
+    const client = new Http1Connection(this, socket, addressOf(socket));
+    this.#clients.set(client, client);
   }
 
-  async #speakHttp2(socket: TLSSocket): Promise<void> {
+  async #serveHttp2(socket: TLSSocket): Promise<void> {
     const { Http2Connections } = await import('./http2-connections.ts');
     this.#http2 ??= new Http2Connections(this, this.#deps.clock);
     this.#http2.accept(socket, addressOf(socket));
   }
 
-  /** Nothing to look after costs nothing. */
+  /** Schedules the next sweep. An idle gateway runs no timer. */
   #sweepLater(): void {
     this.#cancelSweep ??= this.#deps.clock.after(sweepMs, () => {
       this.#cancelSweep = null;
       const now = this.now();
-      for (const visitor of this.#visitors.values()) visitor.check(now);
+      for (const client of this.#clients.values()) client.check(now);
       const isBusy = this.replicas.sweep();
       if (isBusy || this.#sockets.size > 0) this.#sweepLater();
     });

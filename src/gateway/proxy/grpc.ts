@@ -1,3 +1,4 @@
+/** Proxies gRPC calls to replicas over cleartext HTTP/2. */
 import {
   type ClientHttp2Session,
   connect,
@@ -13,13 +14,14 @@ import type { Gateway } from './gateway.ts';
 import type { Http2Request } from './http2-connections.ts';
 
 /**
- * The calls of gRPC on one connection: HTTP/2 also towards the replica, without TLS and from the first byte,
- * since what became of a call stands in trailers. Visitors share no connection to a replica: servers end one
- * on which many calls are given up (CVE-2023-44487), and with it those of everybody.
+ * Proxies the gRPC calls of one client connection. The upstream uses HTTP/2 with prior knowledge
+ * (h2c), because gRPC sends its status in trailers. Clients do not share upstream connections:
+ * servers close a connection with many reset streams (CVE-2023-44487), which would also abort the
+ * calls of other clients.
  */
 export class Grpc {
   readonly #gateway: Gateway;
-  /** By replica. */
+  /** Upstream sessions by replica id. */
   readonly #sessions = new Map<string, Promise<ClientHttp2Session>>();
 
   constructor(gateway: Gateway) {
@@ -32,19 +34,23 @@ export class Grpc {
     }
   }
 
-  /** Never rejects. */
-  async pass(stream: ServerHttp2Stream, about: Http2Request): Promise<void> {
+  /** Proxies one call, trying each replica until one accepts a connection. Never rejects. */
+  async pass(stream: ServerHttp2Stream, target: Http2Request): Promise<void> {
     const { replicas } = this.#gateway;
     const tried: string[] = [];
-    while (!isGone(stream)) {
-      const replica = replicas.choose(about.service, tried);
+    while (!isClosed(stream)) {
+      const replica = replicas.choose(target.service, tried);
       if (replica === undefined) {
-        return failed(stream, about.visit, replicas.whyNone(about.service, tried.length).message);
+        return respondUnavailable(
+          stream,
+          target.visit,
+          replicas.whyNone(target.service, tried.length).message,
+        );
       }
       try {
         const session = await this.#sessionTo(replica);
-        if (isGone(stream)) return;
-        return this.#call(session, stream, { ...about, replicaId: replica.id });
+        if (isClosed(stream)) return;
+        return this.#call(session, stream, { ...target, replicaId: replica.id });
       } catch {
         replicas.unreachable(replica.id);
         tried.push(replica.id);
@@ -53,11 +59,11 @@ export class Grpc {
   }
 
   #sessionTo(replica: ServiceReplica): Promise<ClientHttp2Session> {
-    const known = this.#sessions.get(replica.id);
-    if (known !== undefined) return known;
+    const cached = this.#sessions.get(replica.id);
+    if (cached !== undefined) return cached;
     const opening = this.#gateway.replicas.connections.openSocket(replica).then((socket) => {
       socket.pause();
-      // What was agreed upon is the tunnel; at its other end HTTP/2 is spoken.
+      // ALPN negotiated the tunnel protocol, but the replica behind the tunnel uses HTTP/2.
       if (socket instanceof TLSSocket) socket.alpnProtocol = 'h2';
       const session = connect('http://replica', { createConnection: () => socket });
       session.on('error', () => {});
@@ -76,11 +82,11 @@ export class Grpc {
   #call(
     session: ClientHttp2Session,
     stream: ServerHttp2Stream,
-    { request, visit, address, replicaId }: Http2Request & { readonly replicaId: string },
+    { request, visit: record, address, replicaId }: Http2Request & { readonly replicaId: string },
   ): void {
     const { replicas } = this.#gateway;
-    // Closed otherwise, it would first be ended like one whose messages have all come.
-    const givenUp = new AbortController();
+    // Cancel with a signal: `close` would first end the stream, as if the request were complete.
+    const cancellation = new AbortController();
     const headers = {
       ...headersForReplica(request, { address }),
       ':method': request.method,
@@ -88,13 +94,13 @@ export class Grpc {
       ':authority': request.host,
       te: 'trailers',
     };
-    const call = session.request(headers, { signal: givenUp.signal });
+    const call = session.request(headers, { signal: cancellation.signal });
     replicas.took(replicaId);
     let trailers: IncomingHttpHeaders = {};
-    call.on('response', (answer) => {
-      visit.status = Number(answer[':status']);
+    call.on('response', (response) => {
+      record.status = Number(response[':status']);
       if (stream.destroyed) return;
-      stream.respond(answer, { waitForTrailers: true });
+      stream.respond(response, { waitForTrailers: true });
       call.pipe(stream);
     });
     call.on('trailers', (last: IncomingHttpHeaders) => {
@@ -106,9 +112,10 @@ export class Grpc {
     });
     call.once('close', () => {
       replicas.gaveBack(replicaId);
-      if (!stream.headersSent) failed(stream, visit, 'the service hung up before it answered');
+      if (!stream.headersSent)
+        respondUnavailable(stream, record, 'the service closed the connection without responding');
     });
-    stream.once('close', () => givenUp.abort());
+    stream.once('close', () => cancellation.abort());
     stream.once('end', () => {
       if (!stream.aborted) call.end();
     });
@@ -116,16 +123,20 @@ export class Grpc {
   }
 }
 
-function isGone(stream: ServerHttp2Stream): boolean {
+function isClosed(stream: ServerHttp2Stream): boolean {
   return stream.destroyed || stream.closed;
 }
 
-/** There is no answer: UNAVAILABLE, which is no status of HTTP but stands in an answer like any other. */
-function failed(stream: ServerHttp2Stream, visit: AccessRecord, message: string): void {
-  visit.status = 503;
+/** Responds with the gRPC status UNAVAILABLE, which is sent in a response with HTTP status 200. */
+function respondUnavailable(
+  stream: ServerHttp2Stream,
+  record: AccessRecord,
+  message: string,
+): void {
+  record.status = 503;
   if (stream.destroyed) return;
   const fields = { 'grpc-status': '14', 'grpc-message': encodeURIComponent(message) };
-  // Only in the last frame are they what became of the call.
-  const answer = { ':status': 200, 'content-type': 'application/grpc', ...fields };
-  stream.respond(answer, { endStream: true });
+  // Clients only read the gRPC status from the frame that ends the stream.
+  const response = { ':status': 200, 'content-type': 'application/grpc', ...fields };
+  stream.respond(response, { endStream: true });
 }

@@ -1,3 +1,10 @@
+/**
+ * The server side of an HTTP/1.1 client connection.
+ *
+ * A connection is idle, reading a request head, proxying a request, or over (closing or upgraded to
+ * a WebSocket). It handles one request at a time. A pipelined request starts only after the
+ * previous response is complete and the write buffer has drained.
+ */
 import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
 import { limits } from '../../lib/limits.ts';
@@ -20,20 +27,23 @@ import { type Asker, Exchange } from './exchange.ts';
 import type { Gateway } from './gateway.ts';
 import { splice } from './splice.ts';
 
-/** An answer that is not longer leaves in one piece with its head. */
-const smallBytes = 16_384;
+/** A body chunk up to this size is sent in one write with the response head. */
+const coalesceBytesMax = 16_384;
 const lastChunk = Buffer.from('0\r\n\r\n');
-/** What is still sent is thrown away for this long: a connection closed at once would lose the answer. */
+/**
+ * Lingering close: input is discarded for this long, because an immediate close could lose the
+ * response.
+ */
 const lingerMs = 1000;
 
-/** A connection on which HTTP/1.1 is spoken: one request after the other. */
+/** One HTTP/1.1 client connection. */
 export class Http1Connection implements Asker {
   readonly #gateway: Gateway;
   readonly #socket: Socket;
   readonly #address: string;
-  /** Without TLS visitors are only told where to come. */
+  /** False for plain HTTP, where requests are only redirected to HTTPS. */
   readonly #isSecure: boolean;
-  /** Monotonic ms: closed then, unless something happens. */
+  /** When the connection times out unless it makes progress, in monotonic ms. */
   #deadline: number;
   /** The head of the next request, while it is incomplete. */
   readonly #partialHead = new HeadBuffer();
@@ -42,10 +52,10 @@ export class Http1Connection implements Asker {
   #request: RequestHead | null = null;
   #body: BodyReader | null = null;
   #exchange: Exchange | null = null;
-  #visit: AccessRecord | null = null;
-  /** Of the answer, until its first piece leaves with it. */
+  #accessRecord: AccessRecord | null = null;
+  /** The response head, held back so that it is written together with the first body chunk. */
   #head = '';
-  #framing: 'as it is' | 'chunks' | 'open' = 'as it is';
+  #framing: 'passthrough' | 'chunks' | 'open' = 'passthrough';
   #isLast = false;
   #isOver = false;
 
@@ -60,10 +70,10 @@ export class Http1Connection implements Asker {
       this.#exchange?.resume();
       this.#schedulePipelined();
     });
-    socket.on('close', () => this.#gone());
+    socket.on('close', () => this.#onClose());
   }
 
-  /** Waits for the next request, and there is none. */
+  /** Whether the connection is waiting for a request and has received none of it. */
   get #isIdle(): boolean {
     return this.#request === null && this.#unread === null && this.#partialHead.length === 0;
   }
@@ -73,16 +83,16 @@ export class Http1Connection implements Asker {
     return this.#request === null && !this.#socket.writableNeedDrain;
   }
 
-  /** Called now and then: what takes too long ends. */
+  /** Enforces the timeouts. Called by the gateway's periodic sweep. */
   check(now: number): void {
     if (now < this.#deadline || this.#isOver || this.#exchange !== null) return;
     if (this.#isIdle) this.#socket.end();
     // The client has sent more requests but has stopped reading the responses.
     else if (this.#unread !== null) this.cut();
-    else this.#refuseBytes(new HeadProblem(408, 'the request did not arrive in time'));
+    else this.#rejectAndClose(new HeadProblem(408, 'timed out waiting for the request'));
   }
 
-  /** No further request is taken. */
+  /** Closes the connection after the current request, or immediately if it is idle. */
   retire(): void {
     this.#isLast = true;
     if (this.#isIdle) this.#socket.end();
@@ -92,11 +102,11 @@ export class Http1Connection implements Asker {
     if (this.#isOver) return;
     if (this.#body !== null) this.#readBody(bytes);
     else if (this.#canStartRequest && this.#unread === null) this.#readHead(bytes);
-    else this.#keep(bytes);
+    else this.#bufferPipelined(bytes);
   }
 
-  /** The next request is not looked at before this one is answered. */
-  #keep(bytes: Buffer): void {
+  /** Buffers pipelined input and pauses the socket until the current response is complete. */
+  #bufferPipelined(bytes: Buffer): void {
     if (bytes.length === 0) return;
     this.#unread = this.#unread === null ? bytes : Buffer.concat([this.#unread, bytes]);
     this.#socket.pause();
@@ -121,16 +131,16 @@ export class Http1Connection implements Asker {
     if (end < 0 || end > limits.gatewayHeadBytesMax) {
       if (isNew) this.#deadline = this.#gateway.now() + limits.gatewayHeadMsMax;
       if (this.#partialHead.length <= limits.gatewayHeadBytesMax) return;
-      return this.#refuseBytes(tooLarge);
+      return this.#rejectAndClose(tooLarge);
     }
     const unread = this.#partialHead.take();
     const request = readRequest(unread.toString('latin1', 0, end));
-    if (request instanceof HeadProblem) return this.#refuseBytes(request, unread);
+    if (request instanceof HeadProblem) return this.#rejectAndClose(request, unread);
     this.#begin(request);
     if (end + headEnd.length === unread.length) return;
     const rest = unread.subarray(end + headEnd.length);
     if (this.#body !== null) this.#readBody(rest);
-    else this.#keep(rest);
+    else this.#bufferPipelined(rest);
   }
 
   #begin(request: RequestHead): void {
@@ -138,13 +148,13 @@ export class Http1Connection implements Asker {
     if (!request.isKept) this.#isLast = true;
     if (request.framing.kind !== 'none') this.#body = new BodyReader(request.framing);
     const service = serviceOfHost(request.host);
-    const visit = this.#gateway.visited(service, request, this.#address);
-    this.#visit = visit;
-    if (visit.service === null) return this.refused(this.#gateway.whyNotFound(request.host));
+    const record = this.#gateway.visited(service, request, this.#address);
+    this.#accessRecord = record;
+    if (record.service === null) return this.refused(this.#gateway.whyNotFound(request.host));
     if (!this.#isSecure) return this.refused(this.#gateway.secureAddress(request));
     const text = forReplica(request, { address: this.#address });
-    const about = { service: visit.service, request, text };
-    this.#exchange = new Exchange(this.#gateway.replicas, about, this);
+    const target = { service: record.service, request, text };
+    this.#exchange = new Exchange(this.#gateway.replicas, target, this);
     this.#exchange.start();
   }
 
@@ -155,14 +165,14 @@ export class Http1Connection implements Asker {
     const end = body.read(bytes, 0);
     if (end < 0) {
       exchange?.abort();
-      return this.#refuseBytes(new HeadProblem(400, 'the body of the request is not valid'));
+      return this.#rejectAndClose(new HeadProblem(400, 'malformed request body'));
     }
-    const isRoom = exchange === null || end === 0 || exchange.write(bytes.subarray(0, end));
+    const canWrite = exchange === null || end === 0 || exchange.write(bytes.subarray(0, end));
     if (body.isDone) {
       this.#body = null;
       exchange?.complete();
-      this.#keep(bytes.subarray(end));
-    } else if (!isRoom) this.#socket.pause();
+      this.#bufferPipelined(bytes.subarray(end));
+    } else if (!canWrite) this.#socket.pause();
   }
 
   drained(): void {
@@ -183,9 +193,9 @@ export class Http1Connection implements Asker {
     const knowsChunks = this.#request?.knowsChunks === true;
     const isChunked = framing.kind === 'chunked' || framing.kind === 'open';
     if (isChunked && !knowsChunks) this.#isLast = true;
-    // What is left of the request cannot be told from the next one, unless it is read.
+    // The request body has not been fully read, so the start of the next request is unknown.
     if (this.#body !== null) this.#isLast = true;
-    if (this.#visit !== null) this.#visit.status = status;
+    if (this.#accessRecord !== null) this.#accessRecord.status = status;
     if (head.isWhole && knowsChunks && !this.#isLast && framing.kind !== 'open') return 'whole';
     const more = isChunked && knowsChunks ? '\r\ntransfer-encoding: chunked' : '';
     const end = this.#isLast
@@ -195,53 +205,53 @@ export class Http1Connection implements Asker {
         : '\r\nconnection: keep-alive';
     this.#head = headText(status, reason, lines + more + end);
     if (framing.kind === 'open') this.#framing = knowsChunks ? 'chunks' : 'open';
-    else this.#framing = isChunked && !knowsChunks ? 'open' : 'as it is';
-    return this.#framing === 'as it is' ? 'framed' : 'plain';
+    else this.#framing = isChunked && !knowsChunks ? 'open' : 'passthrough';
+    return this.#framing === 'passthrough' ? 'framed' : 'plain';
   }
 
   piece(bytes: Uint8Array): boolean {
-    if (this.#visit !== null) this.#visit.bytes += bytes.length;
+    if (this.#accessRecord !== null) this.#accessRecord.bytes += bytes.length;
     const isChunk = this.#framing === 'chunks';
     const before = `${this.#head}${isChunk ? `${bytes.length.toString(16)}\r\n` : ''}`;
     this.#head = '';
     if (before === '') return this.#socket.write(bytes);
-    if (bytes.length > smallBytes) {
+    if (bytes.length > coalesceBytesMax) {
       this.#socket.write(before, 'latin1');
-      const isRoom = this.#socket.write(bytes);
-      return isChunk ? this.#socket.write('\r\n') : isRoom;
+      const canWrite = this.#socket.write(bytes);
+      return isChunk ? this.#socket.write('\r\n') : canWrite;
     }
-    const together = Buffer.allocUnsafe(before.length + bytes.length + (isChunk ? 2 : 0));
-    together.write(before, 'latin1');
-    together.set(bytes, before.length);
-    if (isChunk) together.write('\r\n', before.length + bytes.length, 'latin1');
-    return this.#socket.write(together);
+    const combined = Buffer.allocUnsafe(before.length + bytes.length + (isChunk ? 2 : 0));
+    combined.write(before, 'latin1');
+    combined.set(bytes, before.length);
+    if (isChunk) combined.write('\r\n', before.length + bytes.length, 'latin1');
+    return this.#socket.write(combined);
   }
 
   ended(): void {
     if (this.#head !== '') this.#socket.write(this.#head, 'latin1');
     this.#head = '';
     if (this.#framing === 'chunks') this.#socket.write(lastChunk);
-    this.#next();
+    this.#finishRequest();
   }
 
-  /** Ready for the request that follows. */
-  #next(): void {
-    this.#finishVisit();
+  /** Finishes the current request, and then closes the connection or waits for the next request. */
+  #finishRequest(): void {
+    this.#logRequest();
     this.#exchange = null;
     this.#request = null;
-    this.#framing = 'as it is';
+    this.#framing = 'passthrough';
     if (this.#isLast) return this.#close();
     this.#deadline = this.#gateway.now() + limits.gatewayIdleMsMax;
     if (this.#unread !== null) this.#schedulePipelined();
     else if (this.#socket.isPaused()) this.#socket.resume();
   }
 
-  #finishVisit(): void {
-    if (this.#visit !== null) this.#gateway.left(this.#visit);
-    this.#visit = null;
+  #logRequest(): void {
+    if (this.#accessRecord !== null) this.#gateway.left(this.#accessRecord);
+    this.#accessRecord = null;
   }
 
-  /** Says all that was written, and reads on for a moment. */
+  /** Flushes the response and performs a lingering close. */
   #close(): void {
     this.#isOver = true;
     this.#socket.resume();
@@ -251,7 +261,7 @@ export class Http1Connection implements Asker {
 
   upgraded(head: AnswerHead, replica: Socket, rest: Buffer): void {
     const { status, reason, lines } = head;
-    if (this.#visit !== null) this.#visit.status = status;
+    if (this.#accessRecord !== null) this.#accessRecord.status = status;
     const upgrade = '\r\nconnection: upgrade\r\nupgrade: websocket';
     this.#socket.write(headText(status, reason, lines + upgrade), 'latin1');
     this.#isOver = true;
@@ -260,49 +270,54 @@ export class Http1Connection implements Asker {
     splice(this.#socket, replica);
   }
 
-  refused(refusal: Refusal): void {
+  refused(error: Refusal): void {
     const accept = this.#request === null ? '' : fieldOf(this.#request.lines, 'accept');
-    const { status, reason, fields, body } = refusalAnswer(refusal, accept);
-    if (this.#visit !== null) this.#visit.status = status;
-    // What is still to come of the request is not worth reading.
+    const { status, reason, fields, body } = refusalAnswer(error, accept);
+    if (this.#accessRecord !== null) this.#accessRecord.status = status;
+    // Close the connection instead of reading the rest of the request body.
     if (this.#body !== null) this.#isLast = true;
     const end = this.#isLast ? '\r\nconnection: close' : '';
     this.#socket.write(headText(status, reason, linesOf(Object.entries(fields)) + end));
     if (this.#request?.method !== 'HEAD') this.#socket.write(body);
     this.#body = null;
-    // After this turn: the request may be refused while it is still being read.
-    queueMicrotask(() => this.#next());
+    // Deferred, because the parser may still be processing this request.
+    queueMicrotask(() => this.#finishRequest());
   }
 
   cut(): void {
-    if (this.#visit !== null) this.#visit.isCut = true;
+    if (this.#accessRecord !== null) this.#accessRecord.isCut = true;
     this.#socket.destroy();
   }
 
   /**
-   * After bytes that mean nothing, none can be trusted.
-   * @param heard what has come of the head: browsers say there that they show pages
+   * Sends an error and closes the connection, because no input can be trusted after a protocol
+   * error.
+   * @param received The part of the head received so far. It is searched for a browser's Accept
+   *   header.
    */
-  #refuseBytes(problem: HeadProblem, heard = this.#partialHead.bytes): void {
+  #rejectAndClose(problem: HeadProblem, received = this.#partialHead.bytes): void {
     if (this.#isOver) return;
-    const accept = heard.includes('text/html') ? 'text/html' : '';
+    const accept = received.includes('text/html') ? 'text/html' : '';
     const { status, reason, fields, body } = refusalAnswer(refusalOf(problem), accept);
     const lines = `${linesOf(Object.entries(fields))}\r\nconnection: close`;
-    // An answer that has begun cannot be taken back.
+    // An error cannot be sent once the response has started.
     if (this.#exchange?.isAnswered === true) return void this.#socket.destroy();
     this.#socket.write(headText(status, reason, lines) + body);
     this.#close();
   }
 
-  #gone(): void {
+  #onClose(): void {
     this.#isOver = true;
     this.#exchange?.abort();
-    this.#finishVisit();
+    this.#logRequest();
     this.#gateway.gone(this);
   }
 }
 
-/** @param lines fields, each behind the end of the line before it */
+/**
+ * Serialises a response head.
+ * @param lines Header lines, each preceded by CRLF.
+ */
 function headText(status: number, reason: string, lines: string): string {
   return `HTTP/1.1 ${status} ${reason}${lines}\r\n\r\n`;
 }

@@ -1,3 +1,7 @@
+/**
+ * The server side of HTTP/2 client connections. Requests are translated to HTTP/1.1 for the
+ * upstream, except for gRPC calls.
+ */
 import {
   constants,
   createServer,
@@ -27,7 +31,10 @@ import { type Asker, Exchange } from './exchange.ts';
 import type { Gateway } from './gateway.ts';
 import { Grpc } from './grpc.ts';
 
-/** HTTP/2 on connections that have agreed on it. Load it with the first of them: it takes memory. */
+/**
+ * Serves connections that negotiated HTTP/2. Import this module lazily, because `node:http2` uses
+ * memory.
+ */
 export class Http2Connections {
   readonly #gateway: Gateway;
   readonly #server: Http2Server;
@@ -40,7 +47,7 @@ export class Http2Connections {
     this.#server = createServer({
       settings: {
         maxConcurrentStreams: limits.http2StreamsMax,
-        // Past it the connection is cut; before, who sends too much is told so.
+        // Above this size the connection is closed. Smaller oversized heads get status 431.
         maxHeaderListSize: 4 * limits.gatewayHeadBytesMax,
         initialWindowSize: streamWindowBytes,
       },
@@ -66,7 +73,7 @@ export class Http2Connections {
     this.#server.emit('connection', socket);
   }
 
-  /** Each connection ends with the requests that are under way on it. */
+  /** Closes each connection gracefully, after its in-flight requests. */
   retire(): void {
     for (const session of this.#sessions) session.close();
   }
@@ -81,17 +88,18 @@ export class Http2Connections {
     const text = requestText(headers, stream.endAfterHeaders);
     const accept = headers.accept ?? '';
     const request = text.length > limits.gatewayHeadBytesMax ? tooLarge : readRequest(text);
-    if (request instanceof HeadProblem) return refuse(stream, refusalOf(request), 'GET', accept);
-    const visit = this.#gateway.visited(serviceOfHost(request.host), request, address);
-    stream.once('close', () => this.#gateway.left(visit));
-    if (visit.service === null) {
-      visit.status = 404;
-      refuse(stream, this.#gateway.whyNotFound(request.host), request.method, accept);
+    if (request instanceof HeadProblem)
+      return respondWithError(stream, refusalOf(request), 'GET', accept);
+    const record = this.#gateway.visited(serviceOfHost(request.host), request, address);
+    stream.once('close', () => this.#gateway.left(record));
+    if (record.service === null) {
+      record.status = 404;
+      respondWithError(stream, this.#gateway.whyNotFound(request.host), request.method, accept);
     } else if (/^application\/grpc(?:$|[+;])/.test(headers['content-type'] ?? '')) {
-      void grpc.pass(stream, { service: visit.service, request, visit, address });
+      void grpc.pass(stream, { service: record.service, request, visit: record, address });
     } else {
-      const about = { service: visit.service, request, visit, address };
-      new Http2Connection(this.#gateway, stream, about).start();
+      const target = { service: record.service, request, visit: record, address };
+      new Http2Exchange(this.#gateway, stream, target).start();
     }
   }
 }
@@ -103,16 +111,16 @@ export interface Http2Request {
   readonly address: string;
 }
 
-/** One request, in the words of HTTP/1.1 towards its replica. */
-class Http2Connection implements Asker {
+/** One HTTP/2 stream, proxied upstream as an HTTP/1.1 request. */
+class Http2Exchange implements Asker {
   readonly #stream: ServerHttp2Stream;
-  readonly #about: Http2Request;
+  readonly #target: Http2Request;
   readonly #exchange: Exchange;
 
-  constructor(gateway: Gateway, stream: ServerHttp2Stream, about: Http2Request) {
+  constructor(gateway: Gateway, stream: ServerHttp2Stream, target: Http2Request) {
     this.#stream = stream;
-    this.#about = about;
-    const { service, request, address } = about;
+    this.#target = target;
+    const { service, request, address } = target;
     const text = forReplica(request, { address });
     this.#exchange = new Exchange(gateway.replicas, { service, request, text }, this);
     stream.on('drain', () => this.#exchange.resume());
@@ -120,24 +128,24 @@ class Http2Connection implements Asker {
   }
 
   start(): void {
-    if (this.#about.request.framing.kind !== 'none') this.#sendBody();
+    if (this.#target.request.framing.kind !== 'none') this.#sendBody();
     this.#exchange.start();
   }
 
   #sendBody(): void {
-    const { framing } = this.#about.request;
+    const { framing } = this.#target.request;
     const isChunked = framing.kind === 'chunked';
     const body = new BodyReader(framing);
-    this.#stream.on('data', (piece: Buffer) => {
-      if (piece.length === 0) return;
-      // Bytes beyond the length would be the next request to the replica.
-      if (!isChunked && body.read(piece, 0) !== piece.length) return this.cut();
-      const size = `${piece.length.toString(16)}\r\n`;
-      const framed = isChunked ? Buffer.concat([Buffer.from(size), piece, lineEnd]) : piece;
+    this.#stream.on('data', (chunk: Buffer) => {
+      if (chunk.length === 0) return;
+      // The upstream would parse bytes beyond Content-Length as another request.
+      if (!isChunked && body.read(chunk, 0) !== chunk.length) return this.cut();
+      const size = `${chunk.length.toString(16)}\r\n`;
+      const framed = isChunked ? Buffer.concat([Buffer.from(size), chunk, lineEnd]) : chunk;
       if (!this.#exchange.write(framed)) this.#stream.pause();
     });
     this.#stream.once('end', () => {
-      // That is said also of a body that was broken off.
+      // An aborted stream also emits 'end'.
       if (this.#stream.aborted) return;
       if (isChunked) this.#exchange.write(lastChunk);
       else if (!body.isDone) return this.cut();
@@ -156,13 +164,13 @@ class Http2Connection implements Asker {
   }
 
   answered({ status, lines }: AnswerHead): 'plain' {
-    this.#about.visit.status = status;
+    this.#target.visit.status = status;
     if (!this.#stream.destroyed) this.#stream.respond({ ':status': status, ...headersOf(lines) });
     return 'plain';
   }
 
   piece(bytes: Uint8Array): boolean {
-    this.#about.visit.bytes += bytes.length;
+    this.#target.visit.bytes += bytes.length;
     return this.#stream.destroyed || this.#stream.write(bytes);
   }
 
@@ -174,14 +182,14 @@ class Http2Connection implements Asker {
     this.cut();
   }
 
-  refused(refusal: Refusal): void {
-    this.#about.visit.status = refusal.status;
-    const { method, lines } = this.#about.request;
-    refuse(this.#stream, refusal, method, fieldOf(lines, 'accept'));
+  refused(error: Refusal): void {
+    this.#target.visit.status = error.status;
+    const { method, lines } = this.#target.request;
+    respondWithError(this.#stream, error, method, fieldOf(lines, 'accept'));
   }
 
   cut(): void {
-    this.#about.visit.isCut = true;
+    this.#target.visit.isCut = true;
     this.#stream.close(constants.NGHTTP2_INTERNAL_ERROR);
   }
 }
@@ -189,7 +197,7 @@ class Http2Connection implements Asker {
 const lineEnd = Buffer.from('\r\n');
 const lastChunk = Buffer.from('0\r\n\r\n');
 
-/** The request as a client of HTTP/1.1 would write it, so that there is one place that judges requests. */
+/** Serialises the request as HTTP/1.1, so that one parser validates all requests. */
 function requestText(headers: IncomingHttpHeaders, isEnd: boolean): string {
   const { ':method': method, ':path': path, ':authority': authority = headers.host } = headers;
   let text = `${method} ${path} HTTP/1.1\r\nhost: ${authority ?? ''}`;
@@ -201,10 +209,15 @@ function requestText(headers: IncomingHttpHeaders, isEnd: boolean): string {
   return isChunked ? `${text}\r\ntransfer-encoding: chunked` : text;
 }
 
-/** Tells why there is no answer. */
-function refuse(stream: ServerHttp2Stream, refusal: Refusal, method: string, accept: string): void {
+/** Sends an error response, unless the response has already started. */
+function respondWithError(
+  stream: ServerHttp2Stream,
+  error: Refusal,
+  method: string,
+  accept: string,
+): void {
   if (stream.destroyed || stream.headersSent) return;
-  const { status, fields, body } = refusalAnswer(refusal, accept);
+  const { status, fields, body } = refusalAnswer(error, accept);
   stream.respond({ ':status': status, ...fields });
   stream.end(method === 'HEAD' ? undefined : body);
 }

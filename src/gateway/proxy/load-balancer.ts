@@ -1,3 +1,4 @@
+/** The gateway's routing table, load balancing and passive health checks. */
 import type { Clock } from '../../lib/ports/clock.ts';
 import {
   chooseReplica,
@@ -10,16 +11,18 @@ import type { ReplicaConnections } from './connection-pool.ts';
 import type { Refusal } from './error-response.ts';
 import type { Exchange } from './exchange.ts';
 
-/** One that could not be reached is asked last for this long. */
+/** How long an unreachable replica is used only as a last resort. */
 const avoidMs = 5000;
-/** A node without power closes no connection: after this silence it is looked for. */
-const suspiciousMs = 1000;
-/** Between two such looks. */
-const lookAgainMs = 5000;
-/** Longest wait for an answer to begin. Models that think, and polls, take minutes. */
-const answerMsMax = 10 * 60_000;
+/**
+ * A node that loses power closes no connections, so it is probed when a response takes this long.
+ */
+const probeAfterMs = 1000;
+/** Minimum interval between probes of one replica. */
+const probeIntervalMs = 5000;
+/** Timeout for the response head. Language models and long polling can take minutes. */
+const responseTimeoutMs = 10 * 60_000;
 
-/** What a port leads to, in place of the name of a service: no host name is like that. */
+/** The routing key of a published port. It cannot collide with a host name. */
 export const publishedAt = (port: number) => `:${port}`;
 
 interface Use extends ReplicaUse {
@@ -27,7 +30,7 @@ interface Use extends ReplicaUse {
   avoidedUntilMs: number;
 }
 
-/** The replicas of all services, and what is under way to them. */
+/** Tracks the replicas of all services and the requests in flight to each. */
 export class LoadBalancer {
   readonly connections: ReplicaConnections;
   readonly #clock: Clock;
@@ -35,16 +38,18 @@ export class LoadBalancer {
   #services = new Map<string, readonly ServiceReplica[]>();
   /** Routes for links, by `NAME` or `NAME:PORT`. Kept apart so that no host name can select one. */
   #links = new Map<string, readonly ServiceReplica[]>();
-  /** Names of services, by the ports that lead to them. */
+  /** Service names by published port. */
   #published = new Map<number, string>();
-  /** Names of those that somebody has stopped. */
+  /** Routing keys of the services that a user has stopped. */
   #stopped = new Set<string>();
   #ids = new Set<string>();
   readonly #uses = new Map<string, Use>();
-  /** Each knows its place: a set would be hashed anew every few requests. */
+  /**
+   * Active exchanges. Each stores its index here, because a Set would rehash every few requests.
+   */
   readonly #exchanges: Exchange[] = [];
-  /** When their nodes were looked for, monotonic ms. */
-  readonly #lookedAt = new Map<string, number>();
+  /** When each replica was last probed, in monotonic ms. */
+  readonly #probedAt = new Map<string, number>();
   #turn = 0;
 
   constructor(deps: {
@@ -65,20 +70,23 @@ export class LoadBalancer {
     return this.#services.has(service);
   }
 
-  /** The service that this port of every gateway leads to. */
+  /** Returns the name of the service that publishes this port. */
   at(port: number): string | undefined {
     return this.#published.get(port);
   }
 
-  /** Services with a replica on this node. */
+  /** Names of the services that have a replica on this node. */
   get hereNames(): readonly string[] {
-    const isHere = ({ node_id: nodeId }: ServiceReplica) => nodeId === this.#ownNodeId;
+    const isLocal = ({ node_id: nodeId }: ServiceReplica) => nodeId === this.#ownNodeId;
     return [...this.#services].flatMap(([name, all]) =>
-      all.some(isHere) && !name.startsWith(':') ? [name] : [],
+      all.some(isLocal) && !name.startsWith(':') ? [name] : [],
     );
   }
 
-  /** Whose port on this node another gateway may be led to. */
+  /**
+   * Returns the replica if it runs on this node. Other gateways may open tunnels only to such
+   * replicas.
+   */
   here(replicaId: string): ServiceReplica | undefined {
     for (const replicas of [...this.#services.values(), ...this.#links.values()]) {
       const found = replicas.find(({ id }) => id === replicaId);
@@ -135,22 +143,22 @@ export class LoadBalancer {
     if (triedCount > 0) {
       return {
         status: 502,
-        message: `The service ${service} cannot be reached`,
-        suggestion: `Its replicas do not answer. If this goes on: muster services show ${service}`,
+        message: `Service ${service} is unreachable`,
+        suggestion: `Its replicas are not responding. If this persists, run: muster services show ${service}`,
         retryAfter: 5,
       };
     }
     if (this.#stopped.has(service)) {
       return {
         status: 503,
-        message: `The service ${service} is stopped`,
-        suggestion: `Somebody has stopped it. To start it: muster services start ${service}`,
+        message: `Service ${service} is stopped`,
+        suggestion: `To start it, run: muster services start ${service}`,
       };
     }
     return {
       status: 503,
-      message: `The service ${service} is not ready`,
-      suggestion: `None of its replicas is. It may be starting; if this goes on: muster services show ${service}`,
+      message: `Service ${service} is not ready`,
+      suggestion: `No replica is ready. The service may still be starting. If this persists, run: muster services show ${service}`,
       retryAfter: 5,
     };
   }
@@ -169,7 +177,7 @@ export class LoadBalancer {
     this.gaveBack(replicaId);
   }
 
-  /** Something more is under way to it. */
+  /** Counts one more request or connection in flight to the replica. */
   took(replicaId: string): void {
     const use = this.#uses.get(replicaId);
     if (use === undefined) this.#uses.set(replicaId, { outstanding: 1, avoidedUntilMs: 0 });
@@ -186,51 +194,55 @@ export class LoadBalancer {
     if (use !== undefined) use.avoidedUntilMs = this.#clock.now() + avoidMs;
   }
 
-  /** Looks after what waits for long. Returns whether there is anything to look after. */
+  /** Applies timeouts and drops stale state. Returns whether another sweep is needed. */
   sweep(): boolean {
     const now = this.#clock.now();
     for (const exchange of [...this.#exchanges]) {
       const { replica, isAnswered, askedAt } = exchange;
       if (replica === null || isAnswered || askedAt === 0) continue;
-      if (now - askedAt > answerMsMax) exchange.giveUp(noAnswer);
-      else if (now - askedAt > suspiciousMs) this.#suspect(replica);
+      if (now - askedAt > responseTimeoutMs) exchange.giveUp(responseTimeout);
+      else if (now - askedAt > probeAfterMs) this.#probe(replica);
     }
     for (const [id, use] of this.#uses) {
       if (use.outstanding === 0 && use.avoidedUntilMs < now && !this.#ids.has(id)) {
         this.#uses.delete(id);
-        this.#lookedAt.delete(id);
+        this.#probedAt.delete(id);
       }
     }
     const idleCount = this.connections.sweep((id) => this.#ids.has(id));
     return idleCount > 0 || this.#exchanges.length > 0;
   }
 
-  /** Is its node there? If not, what waits for it goes to others. */
-  #suspect(replica: ServiceReplica): void {
+  /**
+   * Probes a remote replica with a new connection. On failure, its waiting requests are retried or
+   * fail.
+   */
+  #probe(replica: ServiceReplica): void {
     const now = this.#clock.now();
-    const lookedAt = this.#lookedAt.get(replica.id) ?? Number.NEGATIVE_INFINITY;
-    if (replica.node_id === this.#ownNodeId || now - lookedAt < lookAgainMs) return;
-    this.#lookedAt.set(replica.id, now);
+    const probedAt = this.#probedAt.get(replica.id) ?? Number.NEGATIVE_INFINITY;
+    if (replica.node_id === this.#ownNodeId || now - probedAt < probeIntervalMs) return;
+    this.#probedAt.set(replica.id, now);
     this.connections.open(replica).then(
       (connection) => connection.destroy(),
       () => {
         this.unreachable(replica.id);
         for (const exchange of [...this.#exchanges]) {
-          if (exchange.replica?.id === replica.id) exchange.giveUp(nodeGone);
+          if (exchange.replica?.id === replica.id) exchange.giveUp(nodeUnreachable);
         }
       },
     );
   }
 }
 
-const noAnswer: Refusal = {
+const responseTimeout: Refusal = {
   status: 504,
-  message: 'The service does not answer',
-  suggestion: 'It got the request ten minutes ago and has said nothing since: muster services show',
+  message: 'The service did not respond in time',
+  suggestion:
+    'No response arrived within ten minutes. Check the service with: muster services show',
 };
 
-const nodeGone: Refusal = {
+const nodeUnreachable: Refusal = {
   status: 502,
-  message: 'The machine that answered this request is gone',
-  suggestion: 'What was sent may have had an effect: look before you send it again.',
+  message: 'The node that was handling this request is unreachable',
+  suggestion: 'The request may have been processed. Check before you retry.',
 };

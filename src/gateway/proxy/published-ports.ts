@@ -1,3 +1,7 @@
+/**
+ * TCP proxies to replicas: ports that services publish on every node, and ports that are opened
+ * inside the network namespaces of linked attempts.
+ */
 import { createServer, type Server, type Socket } from 'node:net';
 import { limits } from '../../lib/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -8,41 +12,48 @@ import type { ServiceReplica } from '../model/routes.ts';
 import { type LoadBalancer, publishedAt } from './load-balancer.ts';
 import { splice } from './splice.ts';
 
-/** Until a port is tried again that could not be had. */
+/** Delay before another attempt to listen on a port. */
 const retryMs = 10_000;
-/** So long a port stays that of a program that had it: it may only be restarted, or upgraded. */
+/**
+ * How long a port stays reserved for the program that last used it, which may only be restarting.
+ */
 const restartMs = 5 * 60_000;
 
-/** How often it is looked for attempts that have ended. */
-const lookMs = 10_000;
+/** Poll interval for closing the listeners of attempts that have ended. */
+const pollMs = 10_000;
 
 export interface PublishedPortsDeps {
   readonly clock: Clock;
   readonly replicas: LoadBalancer;
-  /** Counts a connection, and ends others where there are too many. */
+  /** Registers a connection, and evicts others if the connection limit is exceeded. */
   arrived(socket: Socket): void;
   failed(port: number, problem: string): void;
-  /** Does this name lead to the console of this machine? */
+  /** Returns whether a host name addresses this node's console. */
   isOwnHost(host: string): boolean;
-  /** Tells a browser by which name it is to come. @param heard what it has said so far */
-  sendBack(browser: Socket, heard: Buffer): void;
-  /** Does somebody listen there already? */
+  /**
+   * Hands a browser's connection to the HTTPS server, which responds with the correct URL.
+   * @param received The bytes already read from the connection.
+   */
+  sendBack(browser: Socket, received: Buffer): void;
+  /** Returns whether another process listens on the port. */
   isPortTaken(host: string, port: number): Promise<boolean>;
 }
 
-/** Ports that lead to a service each, whatever is spoken there: one connection to one replica. */
+/** Proxies each TCP connection on a published port to one replica, regardless of the protocol. */
 export class PublishedPorts {
   readonly #deps: PublishedPortsDeps;
   readonly #servers = new Map<number, Server>();
-  /** Why they cannot be had, as it was told. */
+  /**
+   * The error for each port that cannot be published. Only the first failure is passed to `failed`.
+   */
   readonly #failed = new Map<number, string>();
-  /** When something else listened there, monotonic ms. */
+  /** When another process was last seen listening on each port, in monotonic ms. */
   readonly #takenMs = new Map<number, number>();
-  #wanted: readonly number[] = [];
+  #desired: readonly number[] = [];
   #host: string | null = null;
-  /** Of Muster itself. */
+  /** Ports reserved for Muster itself. */
   #ownPorts: readonly number[] = [];
-  /** Another gateway of this node has them, and lets go of them soon. */
+  /** Ports still held by the gateway that this one replaces. */
   #shared: readonly number[] = [];
   #cancelRetry = () => {};
 
@@ -54,12 +65,12 @@ export class PublishedPorts {
     return [...this.#servers.values()];
   }
 
-  /** Those that are open. */
+  /** The ports that are listening. */
   get open(): readonly number[] {
     return [...this.#servers].flatMap(([port, { listening }]) => (listening ? [port] : []));
   }
 
-  /** Those that cannot be had. */
+  /** The ports that cannot be published, with the reason. */
   get taken(): readonly { readonly port: number; readonly problem: string }[] {
     return [...this.#failed].map(([port, problem]) => ({ port, problem: problem.slice(0, 200) }));
   }
@@ -68,19 +79,19 @@ export class PublishedPorts {
     this.#host = host;
     this.#ownPorts = ownPorts;
     this.#shared = shared;
-    this.follow(this.#wanted);
+    this.follow(this.#desired);
     this.#shared = [];
   }
 
-  follow(wanted: readonly number[]): void {
-    this.#wanted = wanted;
+  follow(desired: readonly number[]): void {
+    this.#desired = desired;
     for (const [port, server] of this.#servers) {
-      if (wanted.includes(port)) continue;
+      if (desired.includes(port)) continue;
       server.close();
       this.#servers.delete(port);
     }
-    for (const port of this.#failed.keys()) if (!wanted.includes(port)) this.#failed.delete(port);
-    for (const port of wanted) if (!this.#servers.has(port)) this.#open(port);
+    for (const port of this.#failed.keys()) if (!desired.includes(port)) this.#failed.delete(port);
+    for (const port of desired) if (!this.#servers.has(port)) this.#open(port);
   }
 
   close(): void {
@@ -93,17 +104,17 @@ export class PublishedPorts {
   #open(port: number): void {
     const host = this.#host;
     if (host === null) return;
-    if (this.#ownPorts.includes(port)) return this.#fail(port, 'Muster itself uses it');
+    if (this.#ownPorts.includes(port)) return this.#fail(port, 'the port is reserved for Muster');
     const { clock } = this.#deps;
     const options = { noDelay: true, keepAlive: true, keepAliveInitialDelay: 30_000 };
     const server = createServer({ ...options, allowHalfOpen: true, pauseOnConnect: true });
-    // All of them together have a bound, too: see `arrived`.
+    // `arrived` also enforces this limit across all ports.
     server.maxConnections = limits.gatewayConnectionsMax;
     this.#servers.set(port, server);
     server
       .on('connection', (socket) => {
         this.#deps.arrived(socket);
-        void lead(
+        void proxyToReplica(
           socket,
           this.#deps.replicas,
           (tried) => this.#deps.replicas.choose(publishedAt(port), tried),
@@ -116,7 +127,8 @@ export class PublishedPorts {
         this.#servers.delete(port);
         this.#fail(port, message);
       });
-    // Beside the gateway that it takes over from. Others who share their ports would lose visitors to it.
+    // SO_REUSEPORT is needed to take over from the previous gateway. It would also steal
+    // connections from any other program that uses it, so first check that the port is free.
     const listen = () => void server.listen({ host, port, reusePort: true });
     if (this.#shared.includes(port)) return listen();
     void this.#deps.isPortTaken(host, port).then((isTaken) => {
@@ -126,27 +138,30 @@ export class PublishedPorts {
       if (freeMs >= restartMs) return listen();
       this.#servers.delete(port);
       const problem = isTaken
-        ? 'something else listens there'
-        : 'something else listened there in the last five minutes: after that it is tried again';
+        ? 'the port is already in use'
+        : 'the port was in use within the last five minutes; will retry after that';
       this.#fail(port, problem);
     });
   }
 
-  /** Looks at how a visitor begins: it may be a browser that would show the service who is signed in here. */
-  #browserGuard(port: number, visitor: Socket): Guard {
+  /**
+   * Inspects the ClientHello, and diverts a browser that would send its Muster session cookie to
+   * the service.
+   */
+  #browserGuard(port: number, client: Socket): Guard {
     const { replicas, isOwnHost, sendBack } = this.#deps;
     let reader: ClientHelloReader | null = new ClientHelloReader();
-    return (bytes, part) => {
+    return (bytes, unsplice) => {
       if (reader === null) return true;
       const hello = reader.read(bytes);
       if (hello === undefined) return true;
-      const isToGo = hello !== null && showsSession(hello, replicas.at(port) ?? '', isOwnHost);
-      if (isToGo) {
-        part();
-        sendBack(visitor, reader.received);
+      const isDiverted = hello !== null && showsSession(hello, replicas.at(port) ?? '', isOwnHost);
+      if (isDiverted) {
+        unsplice();
+        sendBack(client, reader.received);
       }
       reader = null;
-      return !isToGo;
+      return !isDiverted;
     };
   }
 
@@ -154,16 +169,19 @@ export class PublishedPorts {
     if (!this.#failed.has(port)) this.#deps.failed(port, problem);
     this.#failed.set(port, problem);
     this.#cancelRetry();
-    this.#cancelRetry = this.#deps.clock.after(retryMs, () => this.follow(this.#wanted));
+    this.#cancelRetry = this.#deps.clock.after(retryMs, () => this.follow(this.#desired));
   }
 }
 
-/** Sees what a visitor says. False: it is not for the replica, and `part` has been called. */
-type Guard = (bytes: Buffer, part: () => void) => boolean;
+/**
+ * Inspects client data. Returns false, after calling `unsplice`, if the data must not reach the
+ * replica.
+ */
+type Guard = (bytes: Buffer, unsplice: () => void) => boolean;
 
-/** To one replica that is ready. Never rejects. */
-async function lead(
-  visitor: Socket,
+/** Connects the client to a ready replica, or closes it if none is reachable. Never rejects. */
+async function proxyToReplica(
+  client: Socket,
   replicas: LoadBalancer,
   choose: (tried: readonly string[]) => ServiceReplica | undefined,
   guard: Guard = () => true,
@@ -171,17 +189,17 @@ async function lead(
   const tried: string[] = [];
   for (;;) {
     const replica = choose(tried);
-    if (replica === undefined) return void visitor.destroy();
+    if (replica === undefined) return void client.destroy();
     try {
       const socket = await replicas.connections.openSocket(replica);
-      if (visitor.destroyed) return void socket.destroy();
+      if (client.destroyed) return void socket.destroy();
       replicas.took(replica.id);
       socket.once('close', () => replicas.gaveBack(replica.id));
-      const hider = new CookieRedactor();
-      const part = splice(visitor, socket, (bytes) => {
-        hider.hide(bytes);
+      const redactor = new CookieRedactor();
+      const unsplice = splice(client, socket, (bytes) => {
+        redactor.hide(bytes);
         return guard(bytes, () => {
-          part();
+          unsplice();
           socket.destroy();
         });
       });
@@ -193,12 +211,15 @@ async function lead(
   }
 }
 
-/** Services that attempts of this node reach by name: opened in the network of each that is to. */
+/**
+ * Lets attempts on this node reach linked services by name, by listening in each attempt's network
+ * namespace.
+ */
 export class LinkedPorts {
   readonly #deps: Pick<PublishedPortsDeps, 'clock' | 'replicas' | 'arrived'>;
   readonly #networks: LinkedNetworks;
   readonly #servers = new Map<string, readonly Server[]>();
-  #cancelLook = () => {};
+  #cancelPoll = () => {};
   #isClosed = false;
 
   constructor(
@@ -214,18 +235,18 @@ export class LinkedPorts {
   }
 
   listen(): void {
-    this.#networks.watch(() => this.#look());
-    this.#look();
+    this.#networks.watch(() => this.#reconcile());
+    this.#reconcile();
   }
 
   close(): void {
     this.#isClosed = true;
-    this.#cancelLook();
+    this.#cancelPoll();
     for (const server of this.servers) server.close();
     this.#servers.clear();
   }
 
-  #look(): void {
+  #reconcile(): void {
     if (this.#isClosed) return;
     const networks = new Map(this.#networks.linkedNetworks().map((each) => [each.id, each]));
     for (const [id, servers] of this.#servers) {
@@ -236,9 +257,10 @@ export class LinkedPorts {
     for (const network of networks.values()) {
       if (!this.#servers.has(network.id)) this.#servers.set(network.id, this.#open(network));
     }
-    this.#cancelLook();
-    // An open port keeps the network of an attempt that has ended.
-    if (networks.size > 0) this.#cancelLook = this.#deps.clock.after(lookMs, () => this.#look());
+    this.#cancelPoll();
+    // A listening socket keeps the network namespace of a finished attempt alive.
+    if (networks.size > 0)
+      this.#cancelPoll = this.#deps.clock.after(pollMs, () => this.#reconcile());
   }
 
   #open(network: LinkedNetwork): readonly Server[] {
@@ -248,7 +270,9 @@ export class LinkedPorts {
         { noDelay: true, allowHalfOpen: true, pauseOnConnect: true },
         (socket) => {
           arrived(socket);
-          void lead(socket, replicas, (tried) => replicas.chooseLinked(service, port, tried));
+          void proxyToReplica(socket, replicas, (tried) =>
+            replicas.chooseLinked(service, port, tried),
+          );
         },
       ).on('error', () => undefined),
       place: { host, port, reusePort: true },

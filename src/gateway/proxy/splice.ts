@@ -1,30 +1,31 @@
+/** Pipes two sockets into each other. */
 import type { Socket } from 'node:net';
 
 /**
- * Passes on what either end says, no faster than the other takes it. Both end together. Returns what parts
- * them again, so that neither ends with the other.
- * @param look sees first what `one` says, and may change it in place. False: it is not for `other`
+ * Forwards data in both directions with backpressure. When one socket closes, so does the other.
+ * Returns a function that detaches the sockets from each other without closing them.
+ * @param inspect Inspects data from `one` first, and may modify it in place. Returns false to drop it.
  */
 export function splice(
   one: Socket,
   other: Socket,
-  look: (bytes: Buffer) => boolean = () => true,
+  inspect: (bytes: Buffer) => boolean = () => true,
 ): () => void {
   for (const socket of [one, other]) socket.removeAllListeners('data').removeAllListeners('drain');
-  const partings = [passOn(one, other, look), passOn(other, one, () => true)];
+  const detachers = [forward(one, other, inspect), forward(other, one, () => true)];
   return () => {
-    for (const part of partings) part();
+    for (const detach of detachers) detach();
   };
 }
 
-function passOn(from: Socket, to: Socket, look: (bytes: Buffer) => boolean): () => void {
+function forward(from: Socket, to: Socket, inspect: (bytes: Buffer) => boolean): () => void {
   const data = (bytes: Buffer) => {
-    if (look(bytes) && !to.write(bytes)) from.pause();
+    if (inspect(bytes) && !to.write(bytes)) from.pause();
   };
   const drain = () => from.resume();
   const end = () => to.end();
   const close = () => {
-    // What was said last is still on its way.
+    // Flush pending writes before closing.
     if (to.writableLength === 0) to.destroy();
     else to.end();
   };

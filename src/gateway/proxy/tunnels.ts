@@ -1,3 +1,4 @@
+/** Mutual TLS tunnels between gateways, through which a gateway reaches replicas on other nodes. */
 import type { Socket } from 'node:net';
 import { connect, type TLSSocket } from 'node:tls';
 import { isSignedBy, pemsIn } from '../../cluster/identity/node/membership.ts';
@@ -10,16 +11,16 @@ import type { LoadBalancer } from './load-balancer.ts';
 import { splice } from './splice.ts';
 
 /**
- * What gateways speak with each other, agreed upon by ALPN on the port that visitors use. Who opens the
- * connection says the id of a replica in a line; the other end answers with a line once it is connected with
- * it, or hangs up. From then on the connection is one to the replica.
+ * ALPN name of the tunnel protocol, which shares the HTTPS port. The initiator sends a replica id
+ * on one line. The peer replies with `+\n` once it has connected to that replica, or closes the
+ * connection. From then on the tunnel carries raw bytes to and from the replica.
  */
 export const tunnelProtocol = 'muster-tunnel/1';
-const isOpen = '+\n';
-/** A line longer than any id. */
+const connectedLine = '+\n';
+/** Longer than any replica id. */
 const lineBytesMax = 80;
 
-/** The tunnels of a gateway. Each ends when the node at its other end is no member any more. */
+/** The tunnels of one gateway. A tunnel is closed when the peer node leaves the cluster. */
 export class Tunnels {
   readonly #open = new Set<TLSSocket>();
   #credentials: TlsCredentials;
@@ -28,32 +29,34 @@ export class Tunnels {
     this.#credentials = credentials;
   }
 
-  /** What this node shows, or whom it trusts, is different. */
+  /** Updates this node's credentials, and closes tunnels to peers that are no longer trusted. */
   useCredentials(credentials: TlsCredentials): void {
     const isOtherCa = credentials.caPem !== this.#credentials.caPem;
     this.#credentials = credentials;
     const cas = pemsIn(credentials.caPem);
     for (const socket of this.#open) {
       const certificate = socket.getPeerX509Certificate();
-      const isVoid = isOtherCa && certificate !== undefined && !isSignedBy(certificate, cas);
-      if (isVoid || !this.#isMember(socket)) socket.destroy();
+      const isUntrusted = isOtherCa && certificate !== undefined && !isSignedBy(certificate, cas);
+      if (isUntrusted || !this.#isMember(socket)) socket.destroy();
     }
   }
 
-  /** Rejects when gateway or replica cannot be reached in time. */
+  /**
+   * Opens a tunnel to a replica. Rejects if its gateway or the replica cannot be reached in time.
+   */
   async open(replica: ServiceReplica, timeoutMs: number): Promise<Socket> {
     const socket = await openTunnel(replica, this.#credentials, timeoutMs);
-    if (this.#keep(socket)) return socket;
-    throw new Error('its node is no member any more');
+    if (this.#admit(socket)) return socket;
+    throw new Error("the replica's node is no longer a cluster member");
   }
 
-  /** The other end of one. */
+  /** Serves an incoming tunnel. */
   async serve(socket: TLSSocket, replicas: LoadBalancer): Promise<void> {
-    if (this.#keep(socket)) await serveTunnel(socket, replicas);
+    if (this.#admit(socket)) await serveTunnel(socket, replicas);
   }
 
-  /** False: it is closed, because nobody is there who may have it. */
-  #keep(socket: TLSSocket): boolean {
+  /** Tracks the tunnel if the peer is a cluster member. Otherwise closes it and returns false. */
+  #admit(socket: TLSSocket): boolean {
     if (!socket.authorized || !this.#isMember(socket)) {
       socket.destroy();
       return false;
@@ -89,48 +92,53 @@ async function openTunnel(
   socket.setNoDelay(true);
   await opened(socket, 'secureConnect', timeoutMs);
   socket.write(`${id}\n`);
-  const answer = await firstLine(socket, timeoutMs);
-  if (answer?.line !== isOpen) {
+  const reply = await firstLine(socket, timeoutMs);
+  if (reply?.line !== connectedLine) {
     socket.destroy();
-    throw new Error('the other gateway does not reach it');
+    throw new Error('the remote gateway cannot reach the replica');
   }
-  // Servers of HTTP/2 speak first.
-  if (answer.rest.length > 0) socket.unshift(answer.rest);
+  // An HTTP/2 server sends first, so its data may follow the line.
+  if (reply.rest.length > 0) socket.unshift(reply.rest);
   return socket;
 }
 
 async function serveTunnel(socket: TLSSocket, replicas: LoadBalancer): Promise<void> {
-  const asked = await firstLine(socket, limits.gatewayHeadMsMax);
-  const replica = asked === null ? undefined : replicas.here(asked.line.trimEnd());
-  if (replica === undefined || asked === null) return void socket.destroy();
+  const greeting = await firstLine(socket, limits.gatewayHeadMsMax);
+  const replica = greeting === null ? undefined : replicas.here(greeting.line.trimEnd());
+  if (replica === undefined || greeting === null) return void socket.destroy();
   try {
-    const inner = await replicas.connections.openSocket(replica);
-    if (socket.destroyed) return void inner.destroy();
-    socket.write(isOpen);
-    if (asked.rest.length > 0) inner.write(asked.rest);
-    splice(socket, inner);
+    const upstream = await replicas.connections.openSocket(replica);
+    if (socket.destroyed) return void upstream.destroy();
+    socket.write(connectedLine);
+    if (greeting.rest.length > 0) upstream.write(greeting.rest);
+    splice(socket, upstream);
   } catch {
     socket.destroy();
   }
 }
 
-/** Null: none came. The socket is paused then, so that nothing is missed. */
+/**
+ * Reads one line, or returns null if none arrives. Leaves the socket paused, so that no data is
+ * lost.
+ */
 async function firstLine(
   socket: Socket,
   timeoutMs: number,
 ): Promise<{ readonly line: string; readonly rest: Buffer } | null> {
   const { promise, resolve } = Promise.withResolvers<void>();
-  let said = Buffer.alloc(0);
-  const listen = (bytes: Buffer) => {
-    said = Buffer.concat([said, bytes]);
-    if (said.includes(10) || said.length > lineBytesMax) resolve();
+  let received = Buffer.alloc(0);
+  const onData = (bytes: Buffer) => {
+    received = Buffer.concat([received, bytes]);
+    if (received.includes(10) || received.length > lineBytesMax) resolve();
   };
-  socket.on('data', listen).once('close', resolve);
+  socket.on('data', onData).once('close', resolve);
   socket.setTimeout(timeoutMs, resolve);
   await promise;
   socket.setTimeout(0);
   socket.pause();
-  socket.off('data', listen).off('close', resolve).off('timeout', resolve);
-  const end = said.indexOf(10) + 1;
-  return end === 0 ? null : { line: said.toString('latin1', 0, end), rest: said.subarray(end) };
+  socket.off('data', onData).off('close', resolve).off('timeout', resolve);
+  const end = received.indexOf(10) + 1;
+  return end === 0
+    ? null
+    : { line: received.toString('latin1', 0, end), rest: received.subarray(end) };
 }

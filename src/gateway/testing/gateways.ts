@@ -1,3 +1,4 @@
+/** Test helpers that run gateways and upstream servers in the test process. */
 import { once } from 'node:events';
 import { createServer, type RequestListener, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
@@ -15,7 +16,7 @@ import type { ServiceReplica } from '../model/routes.ts';
 import type { ServiceCertificate } from '../ports.ts';
 import { Gateway } from '../proxy/gateway.ts';
 
-/** What gateways and their visitors show each other in one cluster. */
+/** Creates a cluster CA that issues certificates for nodes and services. */
 export async function testCertificates() {
   const { files, authority } = await testAuthority();
   const { certificatePem: caPem } = files;
@@ -41,7 +42,7 @@ export async function testCertificates() {
   };
 }
 
-/** Gateways of one cluster, in this process. */
+/** Returns a factory for in-process gateways that belong to one cluster. */
 export async function testGateways(test: TestContext, clock: Clock = createSystemClock()) {
   const loopback = new MachineLoopback(new OwnNetworks('/nowhere'));
   const { caPem, certificateFor, node } = await testCertificates();
@@ -68,19 +69,19 @@ export async function testGateways(test: TestContext, clock: Clock = createSyste
   };
 }
 
-/** A server such as a replica runs. */
+/** Starts an HTTP server on loopback that acts as a replica. */
 export async function testServer(
   test: TestContext,
-  answer: RequestListener,
+  handler: RequestListener,
 ): Promise<Server & { port: number }> {
-  const server = createServer(answer);
+  const server = createServer(handler);
   server.listen(0, '127.0.0.1');
   await once(server, 'listening');
   test.after(() => {
     server.close();
     server.closeAllConnections();
   });
-  // It listens on TCP.
+  // A TCP server's address is an AddressInfo.
   const { port } = server.address() as AddressInfo;
   return Object.assign(server, { port });
 }
@@ -88,12 +89,12 @@ export async function testServer(
 export function replica(
   nodeId: string,
   port: number,
-  more: Partial<ServiceReplica> = {},
+  overrides: Partial<ServiceReplica> = {},
 ): ServiceReplica {
-  return { id: `task-${port}`, node_id: nodeId, port, ...more };
+  return { id: `task-${port}`, node_id: nodeId, port, ...overrides };
 }
 
-/** A connection of a browser that trusts the cluster. */
+/** Opens a TLS connection to the gateway. */
 export async function visit(
   gateway: Gateway,
   options: ConnectionOptions & { readonly ca: string; readonly servername: string },
@@ -103,11 +104,11 @@ export async function visit(
   return socket;
 }
 
-/** What comes until the end of the connection. */
+/** Reads until the connection closes and returns the data as latin1. */
 export async function everything(socket: TLSSocket): Promise<string> {
   let text = '';
-  socket.setEncoding('latin1').on('data', (piece: string) => {
-    text += piece;
+  socket.setEncoding('latin1').on('data', (chunk: string) => {
+    text += chunk;
   });
   await once(socket, 'close');
   return text;

@@ -1,3 +1,4 @@
+/** Tests how the controller locates and lists regions. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { MusterError } from '../../lib/errors.ts';
@@ -6,7 +7,7 @@ import { Memory, namedByHandles } from './memory.ts';
 type MemoryDeps = ConstructorParameters<typeof Memory>[0];
 type MemoryList = ReturnType<Memory['operations']>['list'];
 
-test('nobody gets the memory of another node by an id that begins like its own', () => {
+test("a node cannot take over another node's regions with a colliding id prefix", () => {
   const nodes = [
     { id: 'abcd01', joinedAt: 3 },
     { id: 'abcd02', joinedAt: 1 },
@@ -19,38 +20,38 @@ test('nobody gets the memory of another node by an id that begins like its own',
   );
 });
 
-test('a machine that refuses to say what it has keeps nobody from seeing the memory of the others', async () => {
+test('an error from one node does not hide the memory of other nodes', async () => {
   const nodes = ['liar', 'nas'].map((name) => ({ id: name, name, state: 'online', gpus: [] }));
-  const ask = async (nodeId: string) => {
+  const send = async (nodeId: string) => {
     if (nodeId === 'liar') throw new MusterError('PERMISSION_DENIED', 'not for you');
     return { lent_bytes: 5, used_bytes: 0, regions: [] };
   };
-  // Nothing else of them is looked at.
-  const parts = { queue: { nodes: () => nodes }, links: { request: ask } } as unknown as MemoryDeps;
-  const list = new Memory(parts).operations().list({}, {} as Parameters<MemoryList>[1]);
+  // The test uses no other dependency.
+  const deps = { queue: { nodes: () => nodes }, links: { request: send } } as unknown as MemoryDeps;
+  const list = new Memory(deps).operations().list({}, {} as Parameters<MemoryList>[1]);
   assert.deepEqual(
     (await list).map(({ node }) => node),
     ['nas'],
   );
 });
 
-test('a region is not said to be gone because its machine does not answer', async () => {
+test('an unresponsive node does not cause its regions to be reported as missing', async () => {
   const cases = [
     ['online', 'UNAVAILABLE', 'UNAVAILABLE'],
     ['online', 'NOT_FOUND', 'NOT_FOUND'],
     ['suspect', 'INTERNAL', 'UNAVAILABLE'],
     ['offline', 'INTERNAL', 'NOT_FOUND'],
   ] as const;
-  for (const [state, said, code] of cases) {
+  for (const [state, nodeError, code] of cases) {
     const nodes = [{ id: 'abcd01', name: 'nas', state, address: '10.0.0.2' }];
-    const ask = () => Promise.reject(new MusterError(said, 'no memory here now'));
-    const known = {
+    const send = () => Promise.reject(new MusterError(nodeError, 'no memory here now'));
+    const partialDeps = {
       queue: { nodes: () => nodes },
-      links: { request: ask },
+      links: { request: send },
       replicas: { get: () => null },
     };
-    // Nothing else of them is looked at.
-    const memory = new Memory(known as unknown as MemoryDeps);
+    // The test uses no other dependency.
+    const memory = new Memory(partialDeps as unknown as MemoryDeps);
     await assert.rejects(memory.find('abcd000000000001', 0, null, 'local', false), { code });
   }
 });

@@ -1,3 +1,7 @@
+/**
+ * The controller's side of remote memory: authenticates callers, locates regions, places new
+ * regions and backups, and issues access tickets.
+ */
 import type { Call } from '../../accounts/controller/audit.ts';
 import { type Identities, roleOfAnyOwner } from '../../accounts/controller/identities.ts';
 import { hasRole, scopesAllow } from '../../accounts/model/roles.ts';
@@ -20,13 +24,13 @@ import { gpuKeyMin, parseHandle } from '../model/frames.ts';
 import { type ReplicaClaim, replicaMark } from '../model/replica-record.ts';
 import type { ReplicaRecords } from './replica-records.ts';
 
-/** Another machine takes over in a few seconds, unless that one is gone, too. */
-const takeOverMs = 15_000;
-const lookMs = 300;
-/** For a machine that may be gone. */
-const answerMs = 2000;
-/** So many nodes with most free memory are asked, when one is looked for. */
-const askedMax = 8;
+/** How long to wait for a failover. The backup normally takes over within a few seconds. */
+const failoverTimeoutMs = 15_000;
+const failoverPollMs = 300;
+/** Timeout for a request to a node that may have failed. */
+const nodeTimeoutMs = 2000;
+/** For placement, only this many nodes with the most free memory are queried. */
+const candidatesMax = 8;
 
 interface MemoryDeps {
   readonly tasks: Pick<DispatcherView, 'task'>;
@@ -46,19 +50,28 @@ interface Found {
   readonly way: AnswerTo<'memory_access_request'>;
 }
 
-/** Leads programs to the memory that nodes lend. What they do there, no controller hears of. */
+/**
+ * Directs clients to the nodes that lend memory. Reads and writes never pass through a controller.
+ */
 export class Memory {
   readonly #deps: MemoryDeps;
-  /** Regions whose machine does not answer, until one does. */
-  readonly #coming = new Map<string, Promise<void>>();
-  /** Who has come to the memory of which node: no node has regions copied for anybody else. */
-  readonly #guests = new Set<string>();
+  /** Pending waits for a failover, by handle. */
+  readonly #failovers = new Map<string, Promise<void>>();
+  /**
+   * Pairs of node and owner that were granted access. A node may replicate regions only for these
+   * owners.
+   */
+  readonly #admitted = new Set<string>();
 
   constructor(deps: MemoryDeps) {
     this.#deps = deps;
   }
 
-  /** Who shows this key, or which node that is, as owners are called; with a name, whether they may still. */
+  /**
+   * Resolves an API key or node id to an owner name, or checks that `name` is still authorised.
+   * Throws PERMISSION_DENIED otherwise.
+   * @param at Id of the node that sent the request.
+   */
   callerOf(
     { key, node_id: nodeId, name }: DataOf<'auth_request'>,
     at: string,
@@ -69,30 +82,34 @@ export class Memory {
     if (name !== undefined && hasRole(roleOfAnyOwner(name, identities, members()), 'submitter'))
       return { name };
     const identity = key === undefined ? undefined : identities.ofKey(key);
-    const isFor = identity?.scopes === undefined || scopesAllow(identity.scopes, 'memory');
-    if (identity && isFor && hasRole(identity.role, 'submitter')) {
+    const isInScope = identity?.scopes === undefined || scopesAllow(identity.scopes, 'memory');
+    if (identity && isInScope && hasRole(identity.role, 'submitter')) {
       const owner = `key:${identity.name}`;
-      this.#letIn(owner, at);
+      this.#admit(owner, at);
       return { name: owner };
     }
     const node = nodeId === undefined ? undefined : this.#deps.record(nodeId);
     const isMember = node?.state === 'active' && node.localRole !== 'none';
     if (isMember && hasRole(node.localRole, 'submitter')) return { name: `node:${node.name}` };
-    throw new MusterError('PERMISSION_DENIED', 'who asks may not use memory of the cluster', {
-      suggestion: 'an admin makes a key for it: muster keys create --role submitter --name NAME',
+    throw new MusterError('PERMISSION_DENIED', 'the caller is not allowed to use remote memory', {
+      suggestion:
+        'an admin can create an API key with: muster keys create --role submitter --name NAME',
     });
   }
 
-  #letIn(owner: string, nodeId: string): void {
-    const guest = `${nodeId}\n${owner}`;
-    this.#guests.delete(guest);
-    this.#guests.add(guest);
-    const [oldest] = this.#guests;
-    if (this.#guests.size > limits.memoryGuestsMax && oldest !== undefined)
-      this.#guests.delete(oldest);
+  #admit(owner: string, nodeId: string): void {
+    const entry = `${nodeId}\n${owner}`;
+    this.#admitted.delete(entry);
+    this.#admitted.add(entry);
+    const [oldest] = this.#admitted;
+    if (this.#admitted.size > limits.memoryGuestsMax && oldest !== undefined)
+      this.#admitted.delete(oldest);
   }
 
-  /** Where to go with a handle, or for so much memory. */
+  /**
+   * Returns the address of the memory server that holds a region, or that has capacity for a new
+   * one.
+   */
   async placeFor({
     node,
     size_bytes: size,
@@ -105,8 +122,8 @@ export class Memory {
   }
 
   /**
-   * For an attempt, in the name of its owner: to a region that its task names, or to room for what it leaves.
-   * The node gets no more than that: its ticket is for one region, or for new ones.
+   * Grants an attempt access on behalf of its owner, either to an input region of its task or to
+   * capacity for its outputs. The ticket is limited to that one region, or to new regions.
    */
   async accessFor(
     { task_id: taskId, attempt, handle, size_bytes: size }: DataOf<'region_access_request'>,
@@ -122,49 +139,49 @@ export class Memory {
     return this.#accessTo(await this.find(handle ?? null, size, null, principal, isOnGpu(handle)));
   }
 
-  /** For the machine that answers for a region, or is to: to another one that can have it, too. */
+  /** Selects a node for the backup of a region, and grants the region's primary access to it. */
   async backupFor(
     { handle, size_bytes: size, owner: named }: DataOf<'replica_placement_request'>,
     nodeId: string,
   ): Promise<MemoryAccessView> {
     const record = this.#deps.replicas.get(handle);
     if (record === null) this.#checkNew(handle, named, nodeId);
-    else if (record.primary !== nodeId) throw notItsOwn();
+    else if (record.primary !== nodeId) throw notPrimary();
     const { epoch, owner } = record ?? { epoch: 0, owner: named };
     const others = this.#nodes().filter(({ id }) => id !== nodeId);
     const principal = `${replicaMark}${nodeId}\n${handle}\n${epoch}\n${owner}`;
-    const found = await this.#roomiest(mostFree(others, freeBytes), { principal, handle });
+    const found = await this.#byFreeCapacity(mostFree(others, freeBytes), { principal, handle });
     const best = found.find(({ way }) => way.holding !== undefined);
-    if (best !== undefined && roomAt(best) >= size) return this.#accessTo(best);
-    throw noRoom(size, best, false);
+    if (best !== undefined && freeCapacity(best) >= size) return this.#accessTo(best);
+    throw noCapacity(size, best, false);
   }
 
-  /** Who may answer for a region that is on two machines. */
-  async claim({ handle, ...asked }: DataOf<'replica_claim_request'>, nodeId: string) {
+  /** Applies a node's claim to a replicated region and returns the resulting record. */
+  async claim({ handle, ...fields }: DataOf<'replica_claim_request'>, nodeId: string) {
     const { replicas } = this.#deps;
-    const isNew = replicas.get(handle) === null && asked.kind === 'join' && asked.epoch === 0;
-    const { kind, epoch, backup = '', owner = '' } = asked;
+    const isNew = replicas.get(handle) === null && fields.kind === 'join' && fields.epoch === 0;
+    const { kind, epoch, backup = '', owner = '' } = fields;
     if (isNew) this.#checkNew(handle, owner, nodeId);
     const claim: ReplicaClaim = kind === 'join' ? { kind, epoch, backup, owner } : { kind, epoch };
     return { record: await replicas.claim(handle, nodeId, claim) };
   }
 
-  /** Could this owner have allocated such a region there? */
+  /** Throws PERMISSION_DENIED unless this owner could have allocated the region on this node. */
   #checkNew(handle: string, owner: string, nodeId: string): void {
-    if (this.#firstOf(handle) !== nodeId) throw notItsOwn();
-    if (this.#guests.has(`${nodeId}\n${owner}`)) return;
+    if (this.#allocatorOf(handle) !== nodeId) throw notPrimary();
+    if (this.#admitted.has(`${nodeId}\n${owner}`)) return;
     throw new MusterError(
       'PERMISSION_DENIED',
-      'this owner has not come to the memory of that node',
+      "the owner has not been granted access to this node's memory",
     );
   }
 
-  /** The node that regions with such handles were allocated at. */
-  #firstOf(handle: string): string | undefined {
+  /** Returns the id of the node that allocated the region, according to the handle's prefix. */
+  #allocatorOf(handle: string): string | undefined {
     return this.#nodes().find(({ id }) => id.startsWith(handle.slice(0, 4)))?.id;
   }
 
-  /** Those that can have regions. */
+  /** Returns the online nodes that can hold regions. */
   #nodes(): readonly NodeStatus[] {
     return namedByHandles(this.#deps.queue.nodes()).filter(({ state }) => state === 'online');
   }
@@ -181,8 +198,9 @@ export class Memory {
   }
 
   /**
-   * @param handle of a region, or how it begins; null: a new region of this size
-   * @param principal the account that will access the region
+   * Finds the node for a region and obtains a ticket from it.
+   * @param handle A handle or its prefix. Null to place a new region of `size` bytes.
+   * @param principal The account that will access the region.
    */
   async find(
     handle: string | null,
@@ -193,74 +211,82 @@ export class Memory {
   ): Promise<Found> {
     if (handle !== null && this.#deps.replicas.get(handle) !== null)
       return await this.#findPrimary(handle, principal);
-    const isMeant = ({ id }: NodeStatus) => only === null || only.id === id;
-    const wanted = { principal, ...(isGpu && { is_gpu: true }) };
+    const isCandidate = ({ id }: NodeStatus) => only === null || only.id === id;
+    const query = { principal, ...(isGpu && { is_gpu: true }) };
     if (handle !== null) {
-      const named = namedByHandles(this.#deps.queue.nodes()).filter(isMeant);
+      const named = namedByHandles(this.#deps.queue.nodes()).filter(isCandidate);
       const home = named.find(({ id }) => id.startsWith(handle.slice(0, 4)));
-      return await this.#findAt(home, wanted);
+      return await this.#findAt(home, query);
     }
-    const nodes = this.#nodes().filter(isMeant);
-    const [best] = await this.#roomiest(mostFree(nodes, isGpu ? freeGpuBytes : freeBytes), wanted);
-    // What is free there now, the node knows better.
+    const nodes = this.#nodes().filter(isCandidate);
+    const [best] = await this.#byFreeCapacity(
+      mostFree(nodes, isGpu ? freeGpuBytes : freeBytes),
+      query,
+    );
+    // Only compare with the total. The node itself checks what is free at the time of allocation.
     if (best !== undefined && best.way.lent_bytes >= size) return best;
-    throw noRoom(size, best, isGpu);
+    throw noCapacity(size, best, isGpu);
   }
 
   async #findAt(
     node: NodeStatus | undefined,
-    wanted: DataOf<'memory_access_request'>,
+    query: DataOf<'memory_access_request'>,
   ): Promise<Found> {
-    if (node?.state === 'suspect') throw awayJustNow(node);
-    if (node?.state !== 'online' || node.address === null) throw noSuchRegion();
+    if (node?.state === 'suspect') throw nodeUnresponsive(node);
+    if (node?.state !== 'online' || node.address === null) throw regionNotFound();
     try {
-      const way = await this.#deps.links.request(node.id, 'memory_access_request', wanted);
+      const way = await this.#deps.links.request(node.id, 'memory_access_request', query);
       return { node, host: node.address, way };
     } catch (error) {
-      // Who is silent may have it all the same. Of a GPU this also says that none of it is lent.
-      const isSilent = toMusterError(error).code === 'UNAVAILABLE' && wanted.is_gpu !== true;
-      throw isSilent ? error : noSuchRegion();
+      // An unresponsive node may still have the region. For GPU memory, UNAVAILABLE can also mean
+      // that none is lent.
+      const isUnresponsive = toMusterError(error).code === 'UNAVAILABLE' && query.is_gpu !== true;
+      throw isUnresponsive ? error : regionNotFound();
     }
   }
 
-  /** Where a region is that is on two machines. When one of them ends, that takes some seconds. */
+  /** Finds the primary of a replicated region. Waits for a failover if necessary. */
   async #findPrimary(handle: string, principal: string): Promise<Found> {
     const found = await this.#primaryOf(handle, principal);
     if (found !== null) return found;
-    // However many wait for it, it is looked for once.
-    const coming =
-      this.#coming.get(handle) ??
-      this.#untilPrimary(handle).finally(() => this.#coming.delete(handle));
-    this.#coming.set(handle, coming);
-    await coming;
+    // All callers that wait for the same region share one polling loop.
+    const failover =
+      this.#failovers.get(handle) ??
+      this.#untilPrimary(handle).finally(() => this.#failovers.delete(handle));
+    this.#failovers.set(handle, failover);
+    await failover;
     const late = await this.#primaryOf(handle, principal);
     if (late !== null) return late;
-    throw lost(this.#holdersOf(handle), false);
+    throw regionLost(this.#holdersOf(handle), false);
   }
 
   async #untilPrimary(handle: string): Promise<void> {
     const { clock } = this.#deps;
-    const endMs = clock.now() + takeOverMs;
+    const endMs = clock.now() + failoverTimeoutMs;
     while ((await this.#primaryOf(handle, '')) === null) {
-      if (clock.now() >= endMs) throw lost(this.#holdersOf(handle), false);
-      await new Promise<void>((resolve) => void clock.after(lookMs, resolve));
+      if (clock.now() >= endMs) throw regionLost(this.#holdersOf(handle), false);
+      await new Promise<void>((resolve) => void clock.after(failoverPollMs, resolve));
     }
   }
 
-  /** Null: it does not answer now. Rejects with NOT_FOUND: the region is gone. */
+  /**
+   * Returns null if no primary is serving the region. Rejects with NOT_FOUND if the region is gone.
+   */
   async #primaryOf(handle: string, principal: string): Promise<Found | null> {
     const { replicas } = this.#deps;
     const record = replicas.get(handle);
-    if (record === null) throw noSuchRegion();
+    if (record === null) throw regionNotFound();
     const nodes = this.#holdersOf(handle);
-    const asked = await Promise.all(nodes.map((node) => this.#askSoon(node, principal, handle)));
-    const primary = asked.find(
+    const responses = await Promise.all(
+      nodes.map((node) => this.#queryWithTimeout(node, principal, handle)),
+    );
+    const primary = responses.find(
       (each) => each?.node.id === record.primary && each.way.holding === 'primary',
     );
     if (primary) return primary;
     const isSame = replicas.get(handle) === record;
-    const isNowhere = asked.every((each) => each?.way.holding === 'none');
-    if (isSame && isNowhere) throw lost(nodes, true);
+    const isNowhere = responses.every((each) => each?.way.holding === 'none');
+    if (isSame && isNowhere) throw regionLost(nodes, true);
     return null;
   }
 
@@ -269,28 +295,36 @@ export class Memory {
     return this.#deps.queue.nodes().filter(({ id }) => id === primary || id === backup);
   }
 
-  async #askSoon(node: NodeStatus, principal: string, handle: string): Promise<Found | null> {
+  async #queryWithTimeout(
+    node: NodeStatus,
+    principal: string,
+    handle: string,
+  ): Promise<Found | null> {
     if (node.state !== 'online') return null;
     const { promise, resolve } = Promise.withResolvers<null>();
-    const cancel = this.#deps.clock.after(answerMs, () => resolve(null));
-    return await Promise.race([this.#ask(node, { principal, handle }), promise]).finally(cancel);
+    const cancel = this.#deps.clock.after(nodeTimeoutMs, () => resolve(null));
+    return await Promise.race([this.#query(node, { principal, handle }), promise]).finally(cancel);
   }
 
-  /** Those of them that answer, the one with most room first. */
-  async #roomiest(
+  /**
+   * Queries the nodes and returns those that respond, sorted by free capacity in descending order.
+   */
+  async #byFreeCapacity(
     nodes: readonly NodeStatus[],
-    wanted: DataOf<'memory_access_request'>,
+    query: DataOf<'memory_access_request'>,
   ): Promise<readonly Found[]> {
-    const asked = await Promise.all(nodes.map((node) => this.#ask(node, wanted)));
-    return asked.filter((each) => each !== null).toSorted((a, b) => roomAt(b) - roomAt(a));
+    const responses = await Promise.all(nodes.map((node) => this.#query(node, query)));
+    return responses
+      .filter((each) => each !== null)
+      .toSorted((a, b) => freeCapacity(b) - freeCapacity(a));
   }
 
-  async #ask(node: NodeStatus, wanted: DataOf<'memory_access_request'>): Promise<Found | null> {
+  async #query(node: NodeStatus, query: DataOf<'memory_access_request'>): Promise<Found | null> {
     try {
-      const way = await this.#deps.links.request(node.id, 'memory_access_request', wanted);
+      const way = await this.#deps.links.request(node.id, 'memory_access_request', query);
       return node.address === null ? null : { node, host: node.address, way };
     } catch {
-      // It lends none, or is not there: others may.
+      // Skip a node that lends no memory or is unreachable.
       return null;
     }
   }
@@ -306,27 +340,27 @@ export class Memory {
         const memories = nodes.flatMap(({ id, name, gpus }) =>
           [false, ...(gpus.some(isNvidia) ? [true] : [])].map((isGpu) => ({ id, name, isGpu })),
         );
-        const asked = memories.map(async ({ id, name, isGpu }) => {
+        const responses = memories.map(async ({ id, name, isGpu }) => {
           try {
-            const about = isGpu ? { is_gpu: true } : {};
-            const { regions, ...use } = await links.request(id, 'region_list_request', about);
-            const shown = regions.map((region) => {
-              const isShown = maySee(caller, region.owner);
-              const usual = {
+            const filter = isGpu ? { is_gpu: true } : {};
+            const { regions, ...use } = await links.request(id, 'region_list_request', filter);
+            const visible = regions.map((region) => {
+              const isVisible = maySee(caller, region.owner);
+              const defaults = {
                 is_persistent: false,
                 replicas: 1,
                 replicas_in_sync: 1,
                 is_backup: false,
               };
-              return { ...usual, ...region, handle: isShown ? region.handle : null };
+              return { ...defaults, ...region, handle: isVisible ? region.handle : null };
             });
-            return [{ node: name, is_gpu: isGpu, ...use, regions: shown }];
+            return [{ node: name, is_gpu: isGpu, ...use, regions: visible }];
           } catch {
-            // Whatever one machine says instead, the others are shown.
+            // An error from one node must not hide the other nodes.
             return [];
           }
         });
-        return (await Promise.all(asked)).flat().filter((each) => each.lent_bytes > 0);
+        return (await Promise.all(responses)).flat().filter((each) => each.lent_bytes > 0);
       },
       open: async ({ handle, size_bytes: size = 0, node: name, gpu = false }, { caller }) => {
         const region = handle?.toLowerCase() ?? null;
@@ -334,7 +368,7 @@ export class Memory {
         const { actor } = caller.principal;
         const isGpu = handle === undefined ? gpu : isOnGpu(handle);
         const found = await this.find(region, size, only, actor, isGpu);
-        this.#letIn(actor, found.node.id);
+        this.#admit(actor, found.node.id);
         return this.#accessTo(found);
       },
     };
@@ -342,8 +376,9 @@ export class Memory {
 }
 
 /**
- * A handle names its node by the first digits of the id, and who makes an id can choose these. Of several
- * nodes with the same ones the first to join is meant, also while it is away, and no other has regions.
+ * Returns the nodes that handles can refer to. A handle contains the first four digits of a node
+ * id, and a node can choose its id. If prefixes collide, only the node that joined first may hold
+ * regions, even while it is offline.
  */
 export function namedByHandles<Node extends Pick<NodeStatus, 'id' | 'joinedAt'>>(
   nodes: readonly Node[],
@@ -365,7 +400,7 @@ function freeBytes({ capacity, metrics }: NodeStatus): number {
   return capacity.memoryBytes * (1 - (metrics.memory_usage ?? 0) / 100);
 }
 
-/** Of the card that has most; below 0: it has none. */
+/** Returns the most free memory on any NVIDIA GPU of the node, or -1 if it has none. */
 function freeGpuBytes({ gpus }: NodeStatus): number {
   return Math.max(-1, ...gpus.filter(isNvidia).map((gpu) => gpu.memory_free_bytes ?? 0));
 }
@@ -381,61 +416,60 @@ function mostFree(
   return nodes
     .filter((node) => of(node) >= 0)
     .toSorted((a, b) => of(b) - of(a))
-    .slice(0, askedMax);
+    .slice(0, candidatesMax);
 }
 
 function isOnGpu(handle = ''): boolean {
   return (parseHandle(handle)?.key ?? 0) >= gpuKeyMin;
 }
 
-function roomAt({ way }: Found): number {
+function freeCapacity({ way }: Found): number {
   return way.lent_bytes - way.used_bytes;
 }
 
-/** @param isSure both machines are there, and have it no more */
-function lost(nodes: readonly NodeStatus[], isSure: boolean): MusterError {
-  const names = nodes.map(({ name }) => name).join(' and ') || 'the machines that had it';
-  if (isSure) {
-    return new MusterError('NOT_FOUND', 'this region is lost', {
-      details: `${names} had it, and ended before another machine had all of it`,
-      suggestion: 'allocate a new one: muster mem alloc',
+/** @param isConfirmed Whether both nodes responded and confirmed that they no longer hold the region. */
+function regionLost(nodes: readonly NodeStatus[], isConfirmed: boolean): MusterError {
+  const names = nodes.map(({ name }) => name).join(' and ') || 'its former nodes';
+  if (isConfirmed) {
+    return new MusterError('NOT_FOUND', 'the region is lost', {
+      details: `it was held by ${names}, which failed before another node had a complete copy`,
+      suggestion: 'allocate a new region: muster mem alloc',
     });
   }
-  return new MusterError('UNAVAILABLE', 'this region is lost, unless its machines come back', {
-    details: `${names} had it, and nobody answers for it now`,
-    suggestion: 'if they were only cut off, it is there again with them: muster nodes list',
+  return new MusterError('UNAVAILABLE', 'the region is unavailable until its nodes come back', {
+    details: `it was held by ${names}, and no primary is serving it now`,
+    suggestion:
+      'after a network partition the region returns with its nodes; check: muster nodes list',
   });
 }
 
-function notItsOwn(): MusterError {
-  return new MusterError('PERMISSION_DENIED', 'another machine answers for this region');
+function notPrimary(): MusterError {
+  return new MusterError('PERMISSION_DENIED', 'this node is not the primary of the region');
 }
 
 function digitsOf(node: number): string {
   return node.toString(16).padStart(4, '0');
 }
 
-function noSuchRegion(): MusterError {
-  return new MusterError('NOT_FOUND', 'there is no such region', {
-    details: 'no node that is online has a region with this handle',
-    suggestion: 'see: muster mem list',
+function regionNotFound(): MusterError {
+  return new MusterError('NOT_FOUND', 'region not found', {
+    details: 'no online node has a region with this handle',
+    suggestion: 'list regions: muster mem list',
   });
 }
 
-function awayJustNow({ name }: NodeStatus): MusterError {
-  return new MusterError('UNAVAILABLE', 'the machine of this region does not answer', {
-    details: `${name} was there a moment ago`,
-    suggestion: 'try again soon, or see: muster nodes list',
+function nodeUnresponsive({ name }: NodeStatus): MusterError {
+  return new MusterError('UNAVAILABLE', "the region's node is not responding", {
+    details: `node ${name} was online until recently`,
+    suggestion: 'retry shortly, or check: muster nodes list',
   });
 }
 
-function noRoom(size: number, best: Found | undefined, isGpu: boolean): MusterError {
-  const most = best && `${best.node.name} lends ${formatSize(best.way.lent_bytes)} in all`;
-  const [what, setting] = isGpu
-    ? ['memory of a GPU', 'memory.lend_gpu']
-    : ['memory', 'memory.lend'];
+function noCapacity(size: number, best: Found | undefined, isGpu: boolean): MusterError {
+  const most = best && `${best.node.name} lends ${formatSize(best.way.lent_bytes)} in total`;
+  const [what, setting] = isGpu ? ['GPU memory', 'memory.lend_gpu'] : ['memory', 'memory.lend'];
   return new MusterError('RESOURCE_EXHAUSTED', `no node lends ${formatSize(size)} of ${what}`, {
-    details: most ?? `no node that is online lends ${what} to programs`,
-    suggestion: `free some (muster mem list), or have owners lend more: ${setting} in muster.toml`,
+    details: most ?? `no online node lends ${what}`,
+    suggestion: `free regions (see muster mem list), or raise ${setting} in a node's muster.toml`,
   });
 }

@@ -1,3 +1,4 @@
+/** Tests the limits and cleanup of replica records. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { limits } from '../../lib/limits.ts';
@@ -6,7 +7,7 @@ import { ReplicaRecords } from './replica-records.ts';
 
 const join = { kind: 'join', epoch: 0, backup: 'b', owner: 'user:anna' } as const;
 
-test('a machine that says to have regions without end leaves room to others, and none when it is removed', async () => {
+test('one node cannot use up the replica records, and records are deleted with their nodes', async () => {
   const store = createMemoryStore();
   await store.open();
   const replicas = new ReplicaRecords(store);
@@ -17,7 +18,7 @@ test('a machine that says to have regions without end leaves room to others, and
   assert.equal(await replicas.claim('aaaa0', 'a', { kind: 'freed', epoch: 1 }), null);
   assert.equal((await replicas.claim('aaaa', 'a', join))?.primary, 'a');
   await replicas.forget((id) => id !== 'a');
-  // Its other machine may still answer for it.
+  // The record stays, because the backup can still take over.
   assert.notEqual(replicas.get('aaaa'), null);
   await replicas.forget((id) => id === 'c');
   assert.equal(replicas.get('aaaa'), null);

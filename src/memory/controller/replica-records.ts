@@ -1,15 +1,16 @@
+/** The controller's durable record of the primary and backup of each replicated region. */
 import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import { Collection, commitWith } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
 import { afterClaim, type ReplicaClaim, type ReplicaRecord } from '../model/replica-record.ts';
 
-/** Which machines have the regions that are on two, by their handles. */
+/** Stores a `ReplicaRecord` for each replicated region, by handle. */
 export class ReplicaRecords {
   readonly #store: Store;
   readonly #all = new Collection<ReplicaRecord>('replicas');
-  /** For how many regions each machine answers. */
-  readonly #led = new Map<string, number>();
+  /** The number of regions for which each node is the primary. */
+  readonly #primaryCounts = new Map<string, number>();
   #last: Promise<unknown> = Promise.resolve();
 
   constructor(store: Store) {
@@ -26,12 +27,12 @@ export class ReplicaRecords {
   }
 
   claim(handle: string, nodeId: string, claim: ReplicaClaim): Promise<ReplicaRecord | null> {
-    return this.#inTurn(() => this.#claim(handle, nodeId, claim));
+    return this.#serialise(() => this.#claim(handle, nodeId, claim));
   }
 
-  /** Forgets regions whose machines are no members any more. */
+  /** Deletes the records of regions whose primary and backup have both left the cluster. */
   forget(isMember: (nodeId: string) => boolean): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#serialise(async () => {
       const gone = this.#all.all().filter(([, { primary, backup }]) => {
         return !isMember(primary) && (backup === null || !isMember(backup));
       });
@@ -42,26 +43,27 @@ export class ReplicaRecords {
     });
   }
 
-  /** One after the other, so that nobody is told what is not stored. */
-  #inTurn<Result>(work: () => Promise<Result>): Promise<Result> {
-    const answer = this.#last.then(work);
-    this.#last = answer.catch(() => {});
-    return answer;
+  /** Serialises changes, so that no caller sees a record that has not been committed. */
+  #serialise<Result>(work: () => Promise<Result>): Promise<Result> {
+    const result = this.#last.then(work);
+    this.#last = result.catch(() => {});
+    return result;
   }
 
-  #count(nodeId: string, more: number): void {
-    this.#led.set(nodeId, (this.#led.get(nodeId) ?? 0) + more);
+  #count(nodeId: string, delta: number): void {
+    this.#primaryCounts.set(nodeId, (this.#primaryCounts.get(nodeId) ?? 0) + delta);
   }
 
   async #claim(handle: string, nodeId: string, claim: ReplicaClaim): Promise<ReplicaRecord | null> {
     const before = this.get(handle);
     const after = afterClaim(before, nodeId, claim);
     if (after === before) return after;
-    // A machine has no more itself: one that says so wants to leave none to others.
-    const isOwnMax = (this.#led.get(nodeId) ?? 0) >= limits.memoryReplicatedMax;
-    if (before === null && (isOwnMax || this.#all.size >= limits.replicatedRegionsMax)) {
-      throw new MusterError('RESOURCE_EXHAUSTED', 'too many regions are on two machines', {
-        suggestion: 'free some (muster mem list), or have the next one on one machine',
+    // An honest node stays below this limit. It stops a malicious one from using up the cluster's
+    // limit.
+    const isAtNodeLimit = (this.#primaryCounts.get(nodeId) ?? 0) >= limits.memoryReplicatedMax;
+    if (before === null && (isAtNodeLimit || this.#all.size >= limits.replicatedRegionsMax)) {
+      throw new MusterError('RESOURCE_EXHAUSTED', 'too many replicated regions', {
+        suggestion: 'free some regions (see muster mem list), or allocate without replication',
       });
     }
     const step = after === null ? this.#all.delete(handle) : this.#all.put(handle, after);

@@ -1,3 +1,4 @@
+/** Region storage in GPU memory, through the CUDA driver API. */
 import { dlopen } from 'bun:ffi';
 import { MusterError } from '../../lib/errors.ts';
 import type { FarBytes, FarMemory } from '../model/region-memory.ts';
@@ -5,11 +6,11 @@ import type { FarBytes, FarMemory } from '../model/region-memory.ts';
 /** CUresult (cuda.h). */
 const success = 0;
 const outOfMemory = 2;
-/** Of the card, this share stays free: programs that draw or compute there take more now and then. */
-const keptFreeShare = 0.05;
+/** The fraction of GPU memory that stays free, because the usage of other programs fluctuates. */
+const reservedShare = 0.05;
 const testBytes = 1 << 16;
 
-/** Functions of NVIDIA's driver. Their names are those of the interface since CUDA 3.2 and 4.0. */
+/** Loads NVIDIA's driver library. The `_v2` symbols are the API of CUDA 3.2 and 4.0 onwards. */
 function openDriver() {
   const driver = dlopen('libcuda.so.1', {
     cuInit: { args: ['int'], returns: 'int' },
@@ -28,12 +29,12 @@ function openDriver() {
 type Driver = ReturnType<typeof openDriver>;
 
 /**
- * Memory of an NVIDIA card, by its driver. That can block, hang or crash: only for a process that has nothing
- * else.
+ * The memory of one NVIDIA GPU. Driver calls can block, hang or crash, so use this only in a
+ * dedicated process.
  */
 export class CudaMemory implements FarMemory {
   readonly #driver: Driver;
-  /** Of the call after which the card was given up. */
+  /** The code of the first failed call. The GPU is not used after that. */
   #failure: number | null = null;
 
   private constructor(driver: Driver) {
@@ -41,8 +42,9 @@ export class CudaMemory implements FarMemory {
   }
 
   /**
-   * Tries it out: writes, reads and gives back. Throws UNAVAILABLE, with what does not work.
-   * @param bus where the card is, as `0000:01:00.0`
+   * Opens the GPU and runs a self-test that allocates, writes, reads and frees. Throws UNAVAILABLE
+   * on failure.
+   * @param bus The PCI bus id, such as `0000:01:00.0`.
    */
   static open(bus: string): CudaMemory {
     let driver: Driver;
@@ -54,48 +56,51 @@ export class CudaMemory implements FarMemory {
     const device = new Int32Array(1);
     const context = new BigUint64Array(1);
     const check = (step: string, code: number) => {
-      if (code !== success) throw unusable(`${step} gives CUDA error ${code}`);
+      if (code !== success) throw unusable(`${step} failed with CUDA error ${code}`);
     };
     check('cuInit', driver.cuInit(0));
     check('cuDeviceGetByPCIBusId', driver.cuDeviceGetByPCIBusId(device, Buffer.from(`${bus}\0`)));
     check('cuCtxCreate', driver.cuCtxCreate_v2(context, 0, device[0] ?? 0));
     const memory = new CudaMemory(driver);
-    const tried = memory.take(testBytes);
+    const sample = memory.take(testBytes);
     const written = new Uint8Array(testBytes);
     const read = new Uint8Array(testBytes);
-    const isZero = tried?.read(0, read) === true && read.every((byte) => byte === 0);
+    const isZero = sample?.read(0, read) === true && read.every((byte) => byte === 0);
     for (const at of written.keys()) written[at] = at * 7 + (at >> 8);
-    const isKept = tried?.write(0, written) === true && tried.read(0, read);
-    tried?.free();
+    const didRoundTrip = sample?.write(0, written) === true && sample.read(0, read);
+    sample?.free();
     if (memory.#failure !== null)
-      throw unusable(`its test ends with CUDA error ${memory.#failure}`);
-    if (tried === null) throw unusable('it has no memory left');
-    if (!isZero || !isKept || !read.every((byte, at) => byte === written[at]))
-      throw unusable('what was written is not what is read');
+      throw unusable(`the self-test failed with CUDA error ${memory.#failure}`);
+    if (sample === null) throw unusable('the GPU is out of memory');
+    if (!isZero || !didRoundTrip || !read.every((byte, at) => byte === written[at]))
+      throw unusable('the self-test read back different data than it wrote');
     return memory;
   }
 
-  /** What was there is gone, and nothing more can be had before this process begins anew. */
+  /**
+   * Whether the GPU has failed. Its contents are then lost, and only a new process can use it
+   * again.
+   */
   get isLost(): boolean {
     return this.#failure !== null;
   }
 
-  /** So much can be had without harm to others. */
+  /** Free GPU memory, minus the reserve for other programs. */
   get freeBytes(): number {
     const free = new BigUint64Array(1);
     const total = new BigUint64Array(1);
-    if (!this.#did(this.#driver.cuMemGetInfo_v2(free, total))) return 0;
-    return Math.max(0, Number(free[0]) - Number(total[0]) * keptFreeShare);
+    if (!this.#check(this.#driver.cuMemGetInfo_v2(free, total))) return 0;
+    return Math.max(0, Number(free[0]) - Number(total[0]) * reservedShare);
   }
 
   take(size: number): FarBytes | null {
     if (this.#failure !== null) return null;
     const driver = this.#driver;
-    const place = new BigUint64Array(1);
-    const code = driver.cuMemAlloc_v2(place, size);
-    if (code === outOfMemory || !this.#did(code)) return null;
-    const [address = 0n] = place;
-    if (!this.#did(driver.cuMemsetD8_v2(address, 0, size))) return null;
+    const pointer = new BigUint64Array(1);
+    const code = driver.cuMemAlloc_v2(pointer, size);
+    if (code === outOfMemory || !this.#check(code)) return null;
+    const [address = 0n] = pointer;
+    if (!this.#check(driver.cuMemsetD8_v2(address, 0, size))) return null;
     const at = (offset: number) => address + BigInt(offset);
     return {
       length: size,
@@ -105,30 +110,34 @@ export class CudaMemory implements FarMemory {
       write: (offset, from) =>
         this.#try(from, () => driver.cuMemcpyHtoD_v2(at(offset), from, from.length)),
       copy: (from, length) =>
-        this.#failure === null && this.#did(driver.cuMemcpyDtoD_v2(address, from.address, length)),
+        this.#failure === null &&
+        this.#check(driver.cuMemcpyDtoD_v2(address, from.address, length)),
       free: () => {
         if (this.#failure !== null) return;
-        this.#did(driver.cuMemsetD8_v2(address, 0, size));
-        this.#did(driver.cuMemFree_v2(address));
+        this.#check(driver.cuMemsetD8_v2(address, 0, size));
+        this.#check(driver.cuMemFree_v2(address));
       },
     };
   }
 
   #try(bytes: Uint8Array, copy: () => number): boolean {
     if (this.#failure !== null) return false;
-    return bytes.length === 0 || this.#did(copy());
+    return bytes.length === 0 || this.#check(copy());
   }
 
-  /** After a failure nothing works any more in this process, and what was on the card is gone. */
-  #did(code: number): boolean {
+  /**
+   * Records a failure, which is permanent for this process. Returns whether the GPU is still
+   * usable.
+   */
+  #check(code: number): boolean {
     if (code !== success) this.#failure ??= code;
     return this.#failure === null;
   }
 }
 
 function unusable(details: string): MusterError {
-  return new MusterError('UNAVAILABLE', 'the memory of the GPU of this node cannot be used', {
+  return new MusterError('UNAVAILABLE', 'GPU memory on this node cannot be used', {
     details,
-    suggestion: 'does `nvidia-smi` work there?',
+    suggestion: 'check that `nvidia-smi` works on the node',
   });
 }

@@ -1,78 +1,80 @@
+/** The texts of ERROR responses in the memory protocol. */
 import { limits } from '../../lib/limits.ts';
 import { type Allocation, leases, memoryErrors } from './frames.ts';
 
-/** What people are told of a refusal, by its code, where there is nothing better to say. */
+/** The default text for each error code. */
 export const usualTexts: Readonly<Partial<Record<number, string>>> = {
-  [memoryErrors.NOMEM]: 'this node has not so much memory to lend now',
-  [memoryErrors.INVALID]: 'this request makes no sense',
-  [memoryErrors.CORRUPT]: 'this region was damaged on the disk: its content is lost; free it',
-  [memoryErrors.OVERFLOW]: 'that reaches past the end of the region',
-  [memoryErrors.TIMEOUT]: 'the cluster did not answer in time: try again',
-  [memoryErrors.NOTFOUND]: 'there is no such region here',
-  [memoryErrors.DENIED]: 'that is not for you: ask its owner for a grant',
-  [memoryErrors.QUOTA]: 'you have as much as one may have here',
-  [memoryErrors.BUSY]: 'this node has too much to do: try again later',
+  [memoryErrors.NOMEM]: 'not enough lendable memory on this node',
+  [memoryErrors.INVALID]: 'invalid request',
+  [memoryErrors.CORRUPT]: 'the region is corrupt on disk and its content is lost: free the region',
+  [memoryErrors.OVERFLOW]: 'the range extends past the end of the region',
+  [memoryErrors.TIMEOUT]: 'the cluster did not respond in time: try again',
+  [memoryErrors.NOTFOUND]: 'region not found on this node',
+  [memoryErrors.DENIED]: "permission denied: ask the region's owner for a grant",
+  [memoryErrors.QUOTA]: 'memory quota exceeded on this node',
+  [memoryErrors.BUSY]: 'the node is busy: try again later',
 };
 
-/** The same of processes and GPUs. */
+/** The texts for errors of process and GPU commands. */
 export const processTexts: Readonly<Partial<Record<number, string>>> = {
-  [memoryErrors.NOMEM]: 'no machine of the cluster has what this process needs',
-  [memoryErrors.INVALID]: 'this is no command, or asks for what cannot be',
-  [memoryErrors.NOTFOUND]: 'there is no such process or GPU',
-  [memoryErrors.DENIED]: 'processes are for who shows an API key, and are their own',
+  [memoryErrors.NOMEM]: 'no node has the resources that this process requires',
+  [memoryErrors.INVALID]: 'invalid command or resource request',
+  [memoryErrors.NOTFOUND]: 'process or GPU not found',
+  [memoryErrors.DENIED]:
+    "process commands require an API key and apply only to that key's processes",
 };
 
-/** Why a region cannot be as it is wanted; undefined: as usual. */
+/** Returns the text for a failed ALLOC or REALLOC, or undefined if the default text applies. */
 export function problemOf(
   code: number,
-  wanted: Allocation,
+  allocation: Allocation,
   name: string | null,
 ): string | undefined {
-  if (code === memoryErrors.NOMEM && wanted.isPersistent) return noRoom;
-  if (code === memoryErrors.DENIED && name === null) return noLease;
-  return code === memoryErrors.INVALID ? whyNot(wanted) : undefined;
+  if (code === memoryErrors.NOMEM && allocation.isPersistent) return noSpaceText;
+  if (code === memoryErrors.DENIED && name === null) return anonymousLeaseText;
+  return code === memoryErrors.INVALID ? invalidAllocationText(allocation) : undefined;
 }
 
-function whyNot({ size, lease, seconds }: Allocation): string {
-  if (size < 1) return 'a region has a byte or more';
+function invalidAllocationText({ size, lease, seconds }: Allocation): string {
+  if (size < 1) return 'the region size must be at least 1 byte';
   if (size > limits.memoryRegionBytesMax) {
     const gib = limits.memoryRegionBytesMax / 2 ** 30;
-    return `one region has at most ${gib} GiB: allocate several`;
+    return `the region size limit is ${gib} GiB: allocate several regions`;
   }
-  if (lease === leases.time && seconds === 0) return 'a lease by time has a second or more';
+  if (lease === leases.time && seconds === 0) return 'a timed lease must last at least 1 second';
   if (lease === leases.connection)
-    return 'what survives its connection needs a lease: for a time, or until it is freed';
-  return 'a lease is 0 (the connection), 1 (so many seconds) or 2 (until freed)';
+    return 'a persistent or replicated region needs a timed or until-freed lease';
+  return 'the lease must be 0 (connection), 1 (timed) or 2 (until freed)';
 }
 
-export const notBoth =
-  'a region survives a reboot on one machine, or is on two: not both. Leave one of them out';
-export const notFar = 'memory of a GPU is nowhere else: no disk, no replica';
+export const notBoth = 'a region cannot be both persistent and replicated: choose one';
+export const notFar = 'a region in GPU memory cannot be persistent or replicated';
 export const notOnGpu =
-  'memory of a GPU is for who shows an API key first, with a lease of 1 or 2, and in no BATCH';
-const noLease = 'say who you are first, with AUTH: else a region ends with its connection';
+  'GPU memory requires AUTH with an API key and lease 1 or 2, and cannot be allocated in a BATCH';
+const anonymousLeaseText =
+  'send AUTH first: without authentication, a region cannot outlive its connection';
 export const tooFar =
-  'this region is elsewhere: over this node, 1 MiB of it is read or written at a time';
+  'the region is on another node: forwarded reads and writes are limited to 1 MiB';
 export const notWhom =
-  'say who may read (1), write (2), do both (3) or nothing (0), as user:anna, key:ci or local';
+  'a grant needs rights 0 (none), 1 (read), 2 (write) or 3 (both), and a name such as user:anna or key:ci';
 export const notStored =
-  'this node cannot store it: its disk is full, or refuses to write. Others may see it until a reboot';
+  'the change was not persisted: the disk is full or not writable; it may stay visible until a reboot';
 export const notCopied =
-  'no other machine has room for it now: with one less, it can be on this one alone';
+  'no other node has capacity for a backup: allocate the region with one replica instead';
 export const notKnown =
-  'the other machine with this region is gone, and the cluster does not answer: this may have happened';
-/** Why a region is not on two machines, where it is not for want of room. */
+  'the backup is unreachable and the cluster is not responding: the request may have taken effect';
+/** The texts for replication errors other than lack of capacity. */
 export const copyTexts: Readonly<Partial<Record<number, string>>> = {
   [memoryErrors.TIMEOUT]: notKnown,
   [memoryErrors.DENIED]:
-    'the cluster does not know that you are here: connect again, with an API key or the way that it shows',
+    'the cluster has no record of this client on this node: reconnect with an API key or a new ticket',
 };
 export const lost =
-  'the GPU that had this region was reset, or is gone: its content is lost; free it';
+  'the GPU that held this region was reset or removed, and the content is lost: free the region';
 export const gone =
-  'there is no such region here: what this node had is lost, by the end of its memory process or by its disk';
-export const notBack =
-  'this region is being read from the disk, or gets another size: try again in a moment';
-export const notLong = 'in a BATCH, a region of more than 64 KiB keeps its size';
-const noRoom = 'this node has not so much memory to lend now, or no room for it on its disk';
-export const notLetIn = 'this key is not good, or not for memory: it needs the role submitter';
+  'region not found: this node lost its regions because its memory process exited or its disk failed';
+export const notBack = 'the region is being loaded from disk or resized: try again shortly';
+export const notLong = 'a region larger than 64 KiB cannot be resized in a BATCH';
+const noSpaceText = 'not enough lendable memory or disk space on this node';
+export const notLetIn =
+  'the API key is invalid or not allowed to use memory: it needs the submitter role';

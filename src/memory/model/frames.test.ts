@@ -1,3 +1,4 @@
+/** Tests the frame codec, including the golden frames that the clients in other languages share. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
@@ -43,7 +44,7 @@ const golden: readonly { readonly name: string; readonly bytes: string }[] = JSO
 );
 const hello = Buffer.from('hello');
 const handle = { node: 0x0102, key: 0x03040506_0708 };
-const own = { handle, requestId: 7 };
+const withHandle = { handle, requestId: 7 };
 const text = (content: string) => Buffer.from(content);
 const all = rights.read | rights.write | rights.own;
 const region = {
@@ -56,7 +57,7 @@ const region = {
   replicasNow: 1,
 };
 
-const kept = { size: 2048, lease: leases.untilFreed, seconds: 0, label: '' };
+const untilFreed = { size: 2048, lease: leases.untilFreed, seconds: 0, label: '' };
 
 function encodeWord(value: number): Uint8Array {
   const word = Buffer.alloc(4);
@@ -72,7 +73,7 @@ const spawned = {
   command: ['echo', 'hello'],
 };
 
-/** What the frames of the fixture are to say. */
+/** The frames that the fixture must contain, by name. */
 const frames: Readonly<Record<string, Uint8Array>> = {
   'version 1 PONG': encodeFrame({ command: commands.PONG, version: 1 }),
   'version 1 ALLOC of 1024 bytes': encodeFrame({ command: commands.ALLOC, version: 1, size: 1024 }),
@@ -84,28 +85,28 @@ const frames: Readonly<Record<string, Uint8Array>> = {
   ),
   'ALLOC 7: 2048 bytes until they are freed': encodeFrame(
     { command: commands.ALLOC, requestId: 7 },
-    encodeAllocation(kept),
+    encodeAllocation(untilFreed),
   ),
   'ALLOC 7: 2048 bytes that survive a reboot': encodeFrame(
     { command: commands.ALLOC, requestId: 7 },
-    encodeAllocation({ ...kept, isPersistent: true }),
+    encodeAllocation({ ...untilFreed, isPersistent: true }),
   ),
   'ALLOC 7: 2048 bytes on two machines': encodeFrame(
     { command: commands.ALLOC, requestId: 7 },
-    encodeAllocation({ ...kept, replicas: 2 }),
+    encodeAllocation({ ...untilFreed, replicas: 2 }),
   ),
   'ALLOC 7: 2048 bytes of a GPU': encodeFrame(
     { command: commands.ALLOC, requestId: 7 },
-    encodeAllocation({ ...kept, isOnGpu: true }),
+    encodeAllocation({ ...untilFreed, isOnGpu: true }),
   ),
-  'OK 7 to ALLOC': encodeFrame({ command: commands.OK, ...own }),
-  'FREE 7': encodeFrame({ command: commands.FREE, ...own }),
+  'OK 7 to ALLOC': encodeFrame({ command: commands.OK, ...withHandle }),
+  'FREE 7': encodeFrame({ command: commands.FREE, ...withHandle }),
   'REALLOC 7: 2048 bytes, the lease as it is': encodeFrame(
-    { command: commands.REALLOC, ...own },
+    { command: commands.REALLOC, ...withHandle },
     encodeAllocation({ size: 2048, lease: sameLease, seconds: 0, label: '' }),
   ),
   'GRANT 7: user:anna may read': encodeFrame(
-    { command: commands.GRANT, ...own },
+    { command: commands.GRANT, ...withHandle },
     encodeGrant({ rights: rights.read, whom: 'user:anna' }),
   ),
   'LIST 7': encodeFrame({ command: commands.LIST, requestId: 7 }, Buffer.alloc(4)),
@@ -113,26 +114,35 @@ const frames: Readonly<Record<string, Uint8Array>> = {
     { command: commands.OK, requestId: 7 },
     Buffer.concat([Buffer.alloc(4), encodeFacts({ ...region, handle, rights: all })]),
   ),
-  'WRITE 7: hello at 16': encodeFrame({ command: commands.WRITE, ...own }, encodeWrite(16, hello)),
-  'READ 7: 5 bytes at 16': encodeFrame({ command: commands.READ, ...own }, encodeRead(16, 5)),
-  'OK 7 to READ: hello': encodeFrame({ command: commands.OK, ...own }, hello),
+  'WRITE 7: hello at 16': encodeFrame(
+    { command: commands.WRITE, ...withHandle },
+    encodeWrite(16, hello),
+  ),
+  'READ 7: 5 bytes at 16': encodeFrame(
+    { command: commands.READ, ...withHandle },
+    encodeRead(16, 5),
+  ),
+  'OK 7 to READ: hello': encodeFrame({ command: commands.OK, ...withHandle }, hello),
   'CAS 7: 2 instead of 1 at 8': encodeFrame(
-    { command: commands.CAS, ...own },
+    { command: commands.CAS, ...withHandle },
     encodeWords(8, 1n, 2n),
   ),
-  'ADD 7: -1 at 8': encodeFrame({ command: commands.ADD, ...own }, encodeWords(8, -1n)),
-  'OK 7 to ADD: it is 1': encodeFrame({ command: commands.OK, ...own }, encodeWords(null, 1n)),
-  'STAT 7 of a region': encodeFrame({ command: commands.STAT, ...own }),
+  'ADD 7: -1 at 8': encodeFrame({ command: commands.ADD, ...withHandle }, encodeWords(8, -1n)),
+  'OK 7 to ADD: it is 1': encodeFrame(
+    { command: commands.OK, ...withHandle },
+    encodeWords(null, 1n),
+  ),
+  'STAT 7 of a region': encodeFrame({ command: commands.STAT, ...withHandle }),
   'OK 7 to STAT of a region': encodeFrame(
-    { command: commands.OK, ...own },
+    { command: commands.OK, ...withHandle },
     encodeFacts({ ...region, handle, rights: all }),
   ),
   'OK 7 to STAT of a region that survives a reboot': encodeFrame(
-    { command: commands.OK, ...own },
+    { command: commands.OK, ...withHandle },
     encodeFacts({ ...region, handle, rights: all, isPersistent: true }),
   ),
   'OK 7 to STAT: on two machines, one of which is missing': encodeFrame(
-    { command: commands.OK, ...own },
+    { command: commands.OK, ...withHandle },
     encodeFacts({ ...region, handle, rights: all, replicas: 2 }),
   ),
   'OK 7 to STAT without a handle': encodeFrame(
@@ -156,22 +166,22 @@ const frames: Readonly<Record<string, Uint8Array>> = {
     { command: commands.SPAWN, requestId: 7 },
     encodeSpawn(spawned),
   ),
-  'PROC_STATUS 7': encodeFrame({ command: commands.PROC_STATUS, ...own }),
-  'PROC_KILL 7': encodeFrame({ command: commands.PROC_KILL, ...own }),
+  'PROC_STATUS 7': encodeFrame({ command: commands.PROC_STATUS, ...withHandle }),
+  'PROC_KILL 7': encodeFrame({ command: commands.PROC_KILL, ...withHandle }),
   'PROC_WAIT 7: up to half a minute': encodeFrame(
-    { command: commands.PROC_WAIT, ...own },
+    { command: commands.PROC_WAIT, ...withHandle },
     encodeWord(30_000),
   ),
   'PROC_STDOUT 7: up to 100 bytes from 5 on': encodeFrame(
-    { command: commands.PROC_STDOUT, ...own },
+    { command: commands.PROC_STDOUT, ...withHandle },
     encodeRead(5, 100),
   ),
   'OK 7 to PROC_STDOUT: hello, and more may come': encodeFrame(
-    { command: commands.OK, ...own },
+    { command: commands.OK, ...withHandle },
     encodeOutput(true, hello),
   ),
   'OK 7 to PROC_WAIT: it has failed with 3': encodeFrame(
-    { command: commands.OK, ...own },
+    { command: commands.OK, ...withHandle },
     encodeProcessState(processStates.failed, 3),
   ),
   'GPU_COUNT 7': encodeFrame({ command: commands.GPU_COUNT, requestId: 7 }),
@@ -192,14 +202,14 @@ const frames: Readonly<Record<string, Uint8Array>> = {
       temperature: 45.5,
     }),
   ),
-  'ROUTE_REQUEST 7 for a region': encodeFrame({ command: commands.ROUTE_REQUEST, ...own }),
+  'ROUTE_REQUEST 7 for a region': encodeFrame({ command: commands.ROUTE_REQUEST, ...withHandle }),
   'ERROR 7: DENIED': encodeFrame(
-    { command: commands.ERROR, ...own },
+    { command: commands.ERROR, ...withHandle },
     encodeRefusal({ code: memoryErrors.DENIED, text: 'not yours' }),
   ),
 };
 
-test('frames are as other clients know them', () => {
+test('frames match the golden fixture shared with other clients', () => {
   assert.deepEqual(
     golden,
     Object.entries(frames).map(([name, frame]) => ({
@@ -221,12 +231,12 @@ const uint32 = fc.integer({ min: 0, max: 2 ** 32 - 1 });
 const size = fc.maxSafeNat();
 const label = fc.string({ unit: 'grapheme', maxLength: 8 });
 
-test('16 MiB fit one frame', () => {
+test('a frame can carry a 16 MiB payload', () => {
   const frame = encodeFrame({ command: commands.PING }, new Uint8Array(payloadBytesMax));
   assert.equal(readHeader(viewOf(frame), 0).size, 16_777_216);
 });
 
-test('what is encoded is decoded as it was', () => {
+test('encoding and decoding round-trip', () => {
   const heads = fc.record(
     {
       version: byte,
@@ -238,7 +248,7 @@ test('what is encoded is decoded as it was', () => {
     },
     { noNullPrototype: true },
   );
-  const facts = fc.record(
+  const infos = fc.record(
     {
       handle: handles,
       size,
@@ -255,36 +265,36 @@ test('what is encoded is decoded as it was', () => {
   fc.assert(
     fc.property(
       heads,
-      fc.array(facts),
+      fc.array(infos),
       size,
       uint32,
       label,
-      (head, regions, most, seconds, said) => {
+      (head, regions, anySize, seconds, anyLabel) => {
         const frame = encodeFrame(head);
         assert.equal(frame.length, headerBytes);
         assert.deepEqual(readHeader(viewOf(frame), 0), head);
         assert.deepEqual(parseHandle(handleText(head.handle)), head.handle);
         assert.deepEqual(decodeFacts(Buffer.concat(regions.map(encodeFacts))), regions);
-        const asked = {
-          size: most,
+        const allocation = {
+          size: anySize,
           seconds,
           lease: 1,
-          label: said,
-          isPersistent: said.length > 4,
+          label: anyLabel,
+          isPersistent: anyLabel.length > 4,
           replicas: 1 + (seconds % 2),
-          isOnGpu: said.length > 5,
+          isOnGpu: anyLabel.length > 5,
         };
-        assert.deepEqual(decodeAllocation(encodeAllocation(asked)), asked);
-        const grant = { rights: 3, whom: `user:${said}` };
+        assert.deepEqual(decodeAllocation(encodeAllocation(allocation)), allocation);
+        const grant = { rights: 3, whom: `user:${anyLabel}` };
         assert.deepEqual(decodeGrant(encodeGrant(grant)), grant);
-        const refusal = { code: -7, text: said };
-        assert.deepEqual(decodeRefusal(encodeRefusal(refusal)), refusal);
+        const errorPayload = { code: -7, text: anyLabel };
+        assert.deepEqual(decodeRefusal(encodeRefusal(errorPayload)), errorPayload);
         const node = {
-          lentBytes: most,
+          lentBytes: anySize,
           usedBytes: seconds,
           regions: seconds,
-          ownBytes: most,
-          ownBytesMax: most,
+          ownBytes: anySize,
+          ownBytesMax: anySize,
         };
         assert.deepEqual(decodeMemoryFacts(encodeMemoryFacts(node)), node);
       },
@@ -292,7 +302,7 @@ test('what is encoded is decoded as it was', () => {
   );
 });
 
-test('payloads that end too early, and texts that are no handle, are told apart', () => {
+test('truncated payloads and invalid handles are rejected', () => {
   const entry = encodeFacts({ ...region, handle, rights: all });
   assert.equal(decodeFacts(entry.subarray(0, -1)), null);
   assert.equal(decodeFacts(entry.subarray(0, 5)), null);

@@ -1,6 +1,7 @@
 /**
- * Frames of remote memory, as docs/guides/remote-memory.md says: 24 bytes of header, then the payload; all numbers
- * big-endian. Version 1 is Ether's; version 2 has arguments in the payload and many requests under way.
+ * Wire format of the remote memory protocol, as specified in docs/guides/remote-memory.md. A frame
+ * is a 24-byte header followed by the payload, and all numbers are big-endian. Version 1 is the
+ * Ether protocol. Version 2 moves arguments into the payload and allows many requests in flight.
  */
 
 export const frameMagic = 0xe7e7e7e7;
@@ -22,7 +23,7 @@ export const commands = {
   ADD: 0x23,
   STAT: 0x24,
   BATCH: 0x25,
-  /** Between machines that have the same region: see `Replicas`. */
+  /** Replication from primary to backup. See `Replication`. */
   COPY: 0x26,
   SPAWN: 0x30,
   PROC_STATUS: 0x31,
@@ -50,17 +51,17 @@ export const memoryErrors = {
   BUSY: -10,
 } as const;
 
-/** When a region is freed by itself. */
+/** Lease types, which determine when a region is freed automatically. */
 export const leases = { connection: 0, time: 1, untilFreed: 2 } as const;
-/** REALLOC: the lease stays as it is. */
+/** Lease value for REALLOC that keeps the current lease. */
 export const sameLease = 255;
 
-/** Bits of what somebody may do with a region. */
+/** Permission bits for a region. */
 export const rights = { read: 1, write: 2, own: 4 } as const;
 
 /**
- * Names a region of the cluster: 16 bits that lead to its node, and 48 that nobody can guess. Each part
- * fits a number.
+ * Identifies a region in the cluster: a 16-bit prefix of its node's id and an unguessable 48-bit
+ * key. Each part fits in a number.
  */
 export interface Handle {
   readonly node: number;
@@ -68,7 +69,7 @@ export interface Handle {
 }
 export const noHandle: Handle = { node: 0, key: 0 };
 
-/** Keys from here on are of regions in the memory of a GPU, which another process of the node has. */
+/** Keys at or above this value identify regions in GPU memory, which a separate process holds. */
 export const gpuKeyMin = 2 ** 47;
 
 export interface Header {
@@ -76,15 +77,18 @@ export interface Header {
   readonly command: number;
   readonly flags: number;
   readonly handle: Handle;
-  /** Version 2: bytes of payload that follow. Version 1: also what ALLOC and READ want, without payload. */
+  /**
+   * The payload length. In version 1, ALLOC and READ have no payload and use it for the requested
+   * size.
+   */
   readonly size: number;
-  /** Version 2: copied to the answer. Version 1: 0. */
+  /** Echoed in the response in version 2. Always 0 in version 1. */
   readonly requestId: number;
 }
 
 const word = 2 ** 32;
 
-/** Above 2^53 not exact, but still larger than anything that can be had. */
+/** Values above 2^53 lose precision, but still exceed every valid size. */
 export function readUint64(view: DataView, at: number): number {
   return view.getUint32(at) * word + view.getUint32(at + 4);
 }
@@ -94,7 +98,7 @@ export function writeUint64(view: DataView, at: number, value: number): void {
   view.setUint32(at + 4, value % word);
 }
 
-/** @param at where 24 bytes are, whatever they say */
+/** Decodes the 24 bytes at offset `at` without validating them. */
 export function readHeader(view: DataView, at: number): Header {
   return {
     version: view.getUint8(at + 4),
@@ -124,29 +128,29 @@ export function writeHandle(view: DataView, at: number, { node, key }: Handle): 
   view.setUint16(at, node);
   const high = Math.floor(key / word);
   view.setUint16(at + 2, high);
-  // As `key % word`, which takes ten times as long.
+  // Equivalent to `key % word`, which is ten times slower.
   view.setUint32(at + 4, key - high * word);
 }
 
-/** Sixteen hexadecimal digits. */
+/** Formats a handle as sixteen hexadecimal digits. */
 export function handleText({ node, key }: Handle): string {
   return node.toString(16).padStart(4, '0') + key.toString(16).padStart(12, '0');
 }
 
-/** Undefined: that is none. */
+/** Returns undefined if the text is not a valid handle. */
 export function parseHandle(text: string): Handle | undefined {
   if (!/^[0-9a-f]{16}$/i.test(text)) return undefined;
   return { node: Number.parseInt(text.slice(0, 4), 16), key: Number.parseInt(text.slice(4), 16) };
 }
 
-/** What is said about a region or asked with it, without the payload. */
+/** A frame header in which only the command is required. */
 export type FrameHead = Partial<Header> & { readonly command: number };
 
-/** A whole frame of version 2, unless the header says otherwise. */
+/** Encodes a complete frame. The version defaults to 2. */
 export function encodeFrame(head: FrameHead, payload: Uint8Array = new Uint8Array(0)): Uint8Array {
   const frame = new Uint8Array(headerBytes + payload.length);
-  const usual = { version: 2, flags: 0, handle: noHandle, size: payload.length, requestId: 0 };
-  writeHeader(viewOf(frame), 0, { ...usual, ...head });
+  const defaults = { version: 2, flags: 0, handle: noHandle, size: payload.length, requestId: 0 };
+  writeHeader(viewOf(frame), 0, { ...defaults, ...head });
   frame.set(payload, headerBytes);
   return frame;
 }
@@ -158,7 +162,7 @@ export function viewOf(bytes: Uint8Array): DataView {
 const encoder = new TextEncoder();
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true });
 
-/** Room for fixed fields, then what follows them. */
+/** Builds a payload from fixed-size fields and a variable-length tail. */
 function withTail(fixedBytes: number, tail: string | Uint8Array, write: (view: DataView) => void) {
   const after = typeof tail === 'string' ? encoder.encode(tail) : tail;
   const payload = new Uint8Array(fixedBytes + after.length);
@@ -171,20 +175,20 @@ export function decodeText(payload: Uint8Array): string {
   return decoder.decode(payload);
 }
 
-/** Arguments of ALLOC, and without a label of REALLOC. */
+/** Arguments of ALLOC and REALLOC. REALLOC has no label. */
 export interface Allocation {
   readonly size: number;
-  /** Of `leases`, or `sameLease`. */
+  /** A value of `leases`, or `sameLease`. */
   readonly lease: number;
-  /** How long the lease is, when it is a time. */
+  /** Duration of a timed lease. */
   readonly seconds: number;
-  /** What people call it. */
+  /** A human-readable name. */
   readonly label: string;
-  /** Of a new region: does it survive a reboot of its machine? */
+  /** ALLOC only: whether the region survives a reboot of its node. */
   readonly isPersistent?: boolean;
-  /** Of a new region: how many machines have it, 1 or 2. */
+  /** ALLOC only: the number of nodes that hold the region, 1 or 2. */
   readonly replicas?: number;
-  /** Of a new region: is it in the memory of a GPU? */
+  /** ALLOC only: whether the region is in GPU memory. */
   readonly isOnGpu?: boolean;
 }
 export const allocationBytes = 16;
@@ -198,13 +202,13 @@ export function encodeAllocation(allocation: Allocation): Uint8Array {
     view.setUint32(8, seconds);
     view.setUint8(12, lease);
     view.setUint8(13, isPersistent ? 1 : 0);
-    // As it was before there were any.
+    // A single replica is encoded as 0, as it was before replication existed.
     view.setUint8(14, replicas === 1 ? 0 : replicas);
     view.setUint8(15, isOnGpu ? 1 : 0);
   });
 }
 
-/** Null: too short, or a field has a value that means nothing. */
+/** Returns null if the payload is too short or a field is out of range. */
 export function decodeAllocation(payload: Uint8Array): Allocation | null {
   if (payload.length < allocationBytes) return null;
   const view = viewOf(payload);
@@ -223,14 +227,14 @@ export function decodeAllocation(payload: Uint8Array): Allocation | null {
 
 /** Arguments of GRANT. */
 export interface Grant {
-  /** Bits of `rights`; 0 takes all back. */
+  /** Bits of `rights`. 0 revokes the grant. */
   readonly rights: number;
-  /** As AUTH calls them: `user:anna`. */
+  /** The grantee's name as AUTH returns it, such as `user:anna`. */
   readonly whom: string;
 }
 
-export function encodeGrant({ rights: allowed, whom }: Grant): Uint8Array {
-  return withTail(1, whom, (view) => view.setUint8(0, allowed));
+export function encodeGrant({ rights: allowed, whom: grantee }: Grant): Uint8Array {
+  return withTail(1, grantee, (view) => view.setUint8(0, allowed));
 }
 
 export function decodeGrant(payload: Uint8Array): Grant | null {
@@ -249,7 +253,10 @@ export function encodeRead(offset: number, length: number): Uint8Array {
   });
 }
 
-/** Arguments of CAS (expected, new) and of ADD (what is added), and the answer of both, without offset. */
+/**
+ * Encodes the arguments of CAS (expected, new) or ADD (addend). With a null offset, encodes their
+ * response.
+ */
 export function encodeWords(offset: number | null, ...words: readonly bigint[]): Uint8Array {
   const start = offset === null ? 0 : 8;
   return withTail(start + words.length * 8, '', (view) => {
@@ -258,50 +265,52 @@ export function encodeWords(offset: number | null, ...words: readonly bigint[]):
   });
 }
 
-/** How one region stands: the answer to STAT, and each entry of LIST. */
+/** The metadata of one region: the response to STAT, and each entry of LIST. */
 export interface RegionFacts {
   readonly handle: Handle;
   readonly size: number;
-  /** Until its lease ends; 0 when that is not a time. */
+  /** Time left on a timed lease. 0 for other leases. */
   readonly seconds: number;
   readonly lease: number;
-  /** Of who asks. */
+  /** The caller's permission bits. */
   readonly rights: number;
   readonly label: string;
-  /** Does it survive a reboot? */
+  /** Whether the region survives a reboot. */
   readonly isPersistent: boolean;
-  /** How many machines are to have it. */
+  /** The desired number of replicas. */
   readonly replicas: number;
-  /** How many have all of it now. */
+  /** The number of replicas that are in sync. */
   readonly replicasNow: number;
 }
-const factsBytes = 23;
-/** Beside the rights. */
+const regionInfoBytes = 23;
+/** Flags that share a byte with the permission bits. */
 const persistentBit = 8;
 const replicatedBit = 16;
-/** One of its two machines is missing. */
-const aloneBit = 32;
+/** The region is replicated but has no backup in sync. */
+const degradedBit = 32;
 
-export function encodeFacts(facts: RegionFacts): Uint8Array {
-  return withTail(factsBytes, facts.label, (view) => {
-    writeHandle(view, 0, facts.handle);
-    writeUint64(view, 8, facts.size);
-    view.setUint32(16, facts.seconds);
-    view.setUint8(20, facts.lease);
-    const isReplicated = facts.replicas > 1;
-    const kept = isReplicated ? replicatedBit | (facts.replicasNow > 1 ? 0 : aloneBit) : 0;
-    view.setUint8(21, facts.rights | (facts.isPersistent ? persistentBit : 0) | kept);
-    view.setUint8(22, view.byteLength - factsBytes);
+export function encodeFacts(info: RegionFacts): Uint8Array {
+  return withTail(regionInfoBytes, info.label, (view) => {
+    writeHandle(view, 0, info.handle);
+    writeUint64(view, 8, info.size);
+    view.setUint32(16, info.seconds);
+    view.setUint8(20, info.lease);
+    const isReplicated = info.replicas > 1;
+    const replicationBits = isReplicated
+      ? replicatedBit | (info.replicasNow > 1 ? 0 : degradedBit)
+      : 0;
+    view.setUint8(21, info.rights | (info.isPersistent ? persistentBit : 0) | replicationBits);
+    view.setUint8(22, view.byteLength - regionInfoBytes);
   });
 }
 
-/** Entries that follow each other; null: they end in the middle of one. */
+/** Decodes consecutive entries. Returns null if the last one is truncated. */
 export function decodeFacts(payload: Uint8Array): readonly RegionFacts[] | null {
   const view = viewOf(payload);
   const found: RegionFacts[] = [];
   for (let at = 0; at < payload.length; ) {
-    if (at + factsBytes > payload.length) return null;
-    const end = at + factsBytes + view.getUint8(at + 22);
+    if (at + regionInfoBytes > payload.length) return null;
+    const end = at + regionInfoBytes + view.getUint8(at + 22);
     if (end > payload.length) return null;
     const bits = view.getUint8(at + 21);
     const replicas = (bits & replicatedBit) === 0 ? 1 : 2;
@@ -311,39 +320,39 @@ export function decodeFacts(payload: Uint8Array): readonly RegionFacts[] | null 
       seconds: view.getUint32(at + 16),
       lease: view.getUint8(at + 20),
       rights: bits & (rights.read | rights.write | rights.own),
-      label: decodeText(payload.subarray(at + factsBytes, end)),
+      label: decodeText(payload.subarray(at + regionInfoBytes, end)),
       isPersistent: (bits & persistentBit) !== 0,
       replicas,
-      replicasNow: (bits & aloneBit) === 0 ? replicas : 1,
+      replicasNow: (bits & degradedBit) === 0 ? replicas : 1,
     });
     at = end;
   }
   return found;
 }
 
-/** How the memory of a node stands: the answer to STAT without a handle. */
+/** The memory statistics of a node: the response to STAT without a handle. */
 export interface MemoryFacts {
-  /** What its owner lends to regions. */
+  /** The memory that the node lends for regions. */
   readonly lentBytes: number;
-  /** What all regions take. */
+  /** The memory used by all regions. */
   readonly usedBytes: number;
   readonly regions: number;
-  /** What those of who asks take, and may. */
+  /** The memory used by the caller's regions. `ownBytesMax` is the caller's quota. */
   readonly ownBytes: number;
   readonly ownBytesMax: number;
 }
-const memoryFactsBytes = 40;
+const memoryStatsBytes = 40;
 
-export function encodeMemoryFacts(facts: MemoryFacts): Uint8Array {
-  const { lentBytes, usedBytes, regions, ownBytes, ownBytesMax } = facts;
-  return withTail(memoryFactsBytes, '', (view) => {
+export function encodeMemoryFacts(info: MemoryFacts): Uint8Array {
+  const { lentBytes, usedBytes, regions, ownBytes, ownBytesMax } = info;
+  return withTail(memoryStatsBytes, '', (view) => {
     const numbers = [lentBytes, usedBytes, regions, ownBytes, ownBytesMax];
     for (const [index, number] of numbers.entries()) writeUint64(view, index * 8, number);
   });
 }
 
 export function decodeMemoryFacts(payload: Uint8Array): MemoryFacts | null {
-  if (payload.length < memoryFactsBytes) return null;
+  if (payload.length < memoryStatsBytes) return null;
   const view = viewOf(payload);
   return {
     lentBytes: readUint64(view, 0),
@@ -354,13 +363,13 @@ export function decodeMemoryFacts(payload: Uint8Array): MemoryFacts | null {
   };
 }
 
-/** Arguments of SPAWN. In numbers, 0 means: as usual. */
+/** Arguments of SPAWN. In numeric fields, 0 selects the default. */
 export interface Spawn {
   readonly memoryMb: number;
   readonly cpuCores: number;
   readonly gpuCount: number;
   readonly timeoutSeconds: number;
-  /** Program and arguments. */
+  /** The executable and its arguments. */
   readonly command: readonly string[];
 }
 
@@ -372,7 +381,7 @@ export function encodeSpawn(spawn: Spawn): Uint8Array {
   });
 }
 
-/** Null: no command, or its last argument has no end. */
+/** Returns null if the command is missing or its last argument is not NUL-terminated. */
 export function decodeSpawn(payload: Uint8Array): Spawn | null {
   if (payload.length < 18 || payload.at(-1) !== 0) return null;
   const view = viewOf(payload);
@@ -385,7 +394,7 @@ export function decodeSpawn(payload: Uint8Array): Spawn | null {
   };
 }
 
-/** How a process is, as Ether's roadmap numbers it. */
+/** Process states, numbered as in Ether's roadmap. */
 export const processStates = {
   pending: 0,
   running: 1,
@@ -395,7 +404,7 @@ export const processStates = {
   timeout: 5,
 } as const;
 
-/** The answer to PROC_STATUS and PROC_WAIT. @param exitCode null: there is none */
+/** Encodes the response to PROC_STATUS and PROC_WAIT. A null exit code is sent as -1. */
 export function encodeProcessState(state: number, exitCode: number | null): Uint8Array {
   return withTail(8, '', (view) => {
     view.setUint8(0, state);
@@ -403,18 +412,18 @@ export function encodeProcessState(state: number, exitCode: number | null): Uint
   });
 }
 
-/** The answer to PROC_STDOUT and PROC_STDERR. */
+/** Encodes the response to PROC_STDOUT and PROC_STDERR. */
 export function encodeOutput(mayMoreCome: boolean, bytes: Uint8Array): Uint8Array {
   return withTail(1, bytes, (view) => view.setUint8(0, mayMoreCome ? 1 : 0));
 }
 
-/** The answer to GPU_INFO, with the fields of Ether's `ether_gpu_info_t` in their order. */
+/** The response to GPU_INFO. The fields match Ether's `ether_gpu_info_t`, in the same order. */
 export interface GpuFacts {
   readonly index: number;
   readonly name: string;
   readonly totalBytes: number;
   readonly freeBytes: number;
-  /** 86 for 8.6; 0: it has none. */
+  /** The compute capability, such as 86 for 8.6, or 0 if the GPU has none. */
   readonly capability: number;
   /** Percent. */
   readonly utilization: number;
@@ -422,12 +431,12 @@ export interface GpuFacts {
   readonly temperature: number;
 }
 const gpuNameBytes = 256;
-const gpuFactsBytes = 4 + gpuNameBytes + 28;
+const gpuInfoBytes = 4 + gpuNameBytes + 28;
 
 export function encodeGpu(gpu: GpuFacts): Uint8Array {
-  return withTail(gpuFactsBytes, '', (view) => {
+  return withTail(gpuInfoBytes, '', (view) => {
     view.setInt32(0, gpu.index);
-    // The last byte of the name stays zero.
+    // The last byte stays zero to terminate the name.
     const name = new Uint8Array(view.buffer, view.byteOffset + 4, gpuNameBytes - 1);
     encoder.encodeInto(gpu.name, name);
     const at = 4 + gpuNameBytes;
@@ -439,9 +448,9 @@ export function encodeGpu(gpu: GpuFacts): Uint8Array {
   });
 }
 
-/** Why a request of version 2 was refused; version 1 has no payload for it. */
+/** The payload of an ERROR response in version 2. Version 1 errors have no payload. */
 export interface Refusal {
-  /** Of `memoryErrors`; others may come with later versions. */
+  /** A value of `memoryErrors`. Later versions may add others. */
   readonly code: number;
   readonly text: string;
 }

@@ -1,3 +1,4 @@
+/** The input buffer of a memory protocol connection. */
 import { copyOf } from '../../lib/bytes.ts';
 import { viewOf } from './frames.ts';
 
@@ -5,44 +6,47 @@ const firstHeldBytes = 256;
 const empty: Uint8Array = new Uint8Array(0);
 const emptyView = viewOf(empty);
 
-/** What comes on one connection: given out in pieces of a known length, however it was cut on its way. */
+/**
+ * Returns the input of one connection in slices of a requested length, regardless of how it was
+ * split into chunks.
+ */
 export class Incoming {
-  /** What came last, and how far it was read. */
+  /** The latest chunk. `#at` is the read position in it. */
   #chunk = empty;
   #chunkView = emptyView;
   #end = 0;
   #at = 0;
-  /** The beginning of a piece that came in parts. */
+  /** The start of a slice that spans several chunks. */
   #held = empty;
   #heldLength = 0;
-  /** Where the piece is that `take` has found, or whoever reads several in one. */
+  /** The location of the slice that `take`, `peek` or `put` last selected. */
   bytes = empty;
   view = emptyView;
   start = 0;
-  /** Bytes to throw away before anything else. */
+  /** The number of bytes to discard before reading anything else. */
   skipped = 0;
 
-  /** Has a piece begun, and not ended? */
+  /** Whether a slice is incomplete or bytes remain to be discarded. */
   get isPartial(): boolean {
     return this.#heldLength > 0 || this.skipped > 0;
   }
 
-  /** What it keeps. */
+  /** The number of bytes that this buffer holds. */
   get keptBytes(): number {
     return this.#held.length + this.left;
   }
 
-  /** How many bytes are there that were not read. */
+  /** The number of unread bytes in the current chunk. */
   get left(): number {
     return this.#end - this.#at;
   }
 
-  /** The next byte, if there is one. */
+  /** The next unread byte, if there is one. */
   get first(): number | undefined {
     return this.#chunk[this.#at];
   }
 
-  /** @param length so much of the chunk came; @param view of the chunk */
+  /** Adds the first `length` bytes of `chunk`. `view` must be a view of `chunk`. */
   add(chunk: Uint8Array, length: number, view: DataView): void {
     if (this.left > 0) {
       const all = joined(this.rest(this.left), chunk.subarray(0, length));
@@ -50,12 +54,12 @@ export class Incoming {
     } else this.#replace(chunk, length, view);
   }
 
-  /** What came is somebody else's again: copies what was not read. */
+  /** Copies the unread bytes, so that the caller can reuse the chunk's buffer. */
   keep(): void {
     if (this.left === 0) this.#replace(empty, 0, emptyView);
     else {
-      const kept = copyOf(this.#chunk, this.#at, this.#end);
-      this.#replace(kept, kept.length, viewOf(kept));
+      const unread = copyOf(this.#chunk, this.#at, this.#end);
+      this.#replace(unread, unread.length, viewOf(unread));
     }
   }
 
@@ -66,7 +70,7 @@ export class Incoming {
     this.#at = 0;
   }
 
-  /** Throws away what is to be. False: more of that has to come. */
+  /** Discards up to `skipped` bytes. Returns whether any were discarded. */
   skip(): boolean {
     const count = Math.min(this.left, this.skipped);
     this.skipped -= count;
@@ -74,7 +78,10 @@ export class Incoming {
     return count > 0;
   }
 
-  /** Finds so many bytes in one piece. False: keeps what there is. */
+  /**
+   * Selects the next `count` bytes as one contiguous slice. If fewer are available, buffers them
+   * and returns false.
+   */
   take(count: number): boolean {
     if (this.#heldLength === 0 && this.left >= count) {
       this.bytes = this.#chunk;
@@ -103,14 +110,14 @@ export class Incoming {
     return true;
   }
 
-  /** Has a piece read that `take` has found before. */
-  put(piece: Uint8Array): void {
-    this.bytes = piece;
-    this.view = viewOf(piece);
+  /** Selects a slice that `take` returned earlier, so that it is read again. */
+  put(slice: Uint8Array): void {
+    this.bytes = slice;
+    this.view = viewOf(slice);
     this.start = 0;
   }
 
-  /** As `take`, but they stay, and nothing is kept. */
+  /** Like `take`, but does not consume or buffer anything. */
   peek(count: number): boolean {
     if (this.isPartial || this.left < count) return false;
     this.bytes = this.#chunk;
@@ -119,7 +126,7 @@ export class Incoming {
     return true;
   }
 
-  /** At most so many of the bytes that were not read. They stay, until `pass`. */
+  /** Returns up to `count` unread bytes. They remain unread until `pass` is called. */
   rest(count: number): Uint8Array {
     return this.#chunk.subarray(this.#at, Math.min(this.#at + count, this.#end));
   }
@@ -131,7 +138,9 @@ export class Incoming {
 
 const { copy }: { readonly copy: Buffer['copy'] } = Buffer.alloc(0);
 
-/** As `set` with a `subarray`: to make such a view takes longer than to copy what is small. */
+/**
+ * Equivalent to `set` with a `subarray`, but faster for small copies because it creates no view.
+ */
 export function copyBytes(
   from: Uint8Array,
   start: number,

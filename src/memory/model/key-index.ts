@@ -1,8 +1,13 @@
-/** Finds the slot of a region by its key. Open addressing: 8 to 16 bytes for each, whatever the keys are. */
+/** A compact hash index from region keys to slots. */
+
+/**
+ * Maps a region's key to its slot. Uses open addressing with linear probing, at 8 to 16 bytes per
+ * region.
+ */
 export class KeyIndex {
-  /** Keys by slot, which belong to whoever has the slots. */
+  /** Returns the key of a slot. The index does not store keys itself. */
   readonly #keyOf: (slot: number) => number;
-  /** Slot + 1; 0: nothing. Never more than half full. */
+  /** Each cell holds slot + 1, or 0 if it is empty. The table is at most half full. */
   #cells = new Uint32Array(64);
   #count = 0;
 
@@ -10,26 +15,27 @@ export class KeyIndex {
     this.#keyOf = keyOf;
   }
 
-  /** -1: there is none. */
+  /** Returns the slot for a key, or -1 if there is none. */
   find(key: number): number {
     const cell = this.#cellOf(key);
     return (this.#cells[cell] ?? 0) - 1;
   }
 
-  /** Its slot has the key already. */
+  /** Adds a slot. Its key must already be set. */
   add(slot: number): void {
     if (this.#count * 2 >= this.#cells.length) this.#grow();
     this.#cells[this.#cellOf(this.#keyOf(slot))] = slot + 1;
     this.#count += 1;
   }
 
-  /** While its slot still has the key. */
+  /** Removes a slot. Its key must still be set. */
   delete(slot: number): void {
     const mask = this.#cells.length - 1;
     let gap = this.#cellOf(this.#keyOf(slot));
     this.#cells[gap] = 0;
     this.#count -= 1;
-    // What was put further on because of it moves back, so that it is still found.
+    // Backward-shift deletion: move displaced entries into the gap, so that lookups still find
+    // them.
     for (let cell = (gap + 1) & mask; this.#cells[cell] !== 0; cell = (cell + 1) & mask) {
       const moved = this.#cells[cell] ?? 0;
       const home = this.#keyOf(moved - 1) & mask;
@@ -40,10 +46,10 @@ export class KeyIndex {
     }
   }
 
-  /** Where the key is, or would be. */
+  /** Returns the cell that holds the key, or the empty cell where it belongs. */
   #cellOf(key: number): number {
     const mask = this.#cells.length - 1;
-    // Keys are random: their last bits are as good as any hash.
+    // Keys are random, so their low bits serve as the hash.
     let cell = key & mask;
     for (;;) {
       const found = this.#cells[cell] ?? 0;

@@ -1,3 +1,4 @@
+/** The output buffers of memory protocol connections. */
 import { copyOf } from '../../lib/bytes.ts';
 import { usualTexts } from './errors.ts';
 import {
@@ -11,39 +12,43 @@ import {
 } from './frames.ts';
 import { copyBytes, joined } from './incoming.ts';
 
-/** Answers are gathered up to here; those of a batch, too. */
+/**
+ * Responses are coalesced up to this size. It is also the size limit for the response to a BATCH.
+ */
 export const gatheredBytesMax = 1 << 20;
-/** Beyond that, room for the answers without data that one batch can have. */
+/** Extra capacity for the responses without data that one batch can still produce at the limit. */
 const spareBytes = 1 << 20;
 const empty: Uint8Array = new Uint8Array(0);
 
-/** Answers on their way out, gathered for one write. One for all conversations: each leaves it empty. */
+/**
+ * Coalesces responses into one write. All sessions share one buffer, so each must leave it empty.
+ */
 export class Answers {
   readonly bytes = new Uint8Array(gatheredBytesMax + spareBytes);
   readonly view = viewOf(this.bytes);
   length = 0;
-  /** Where the last one begins. */
+  /** Offset of the last response. */
   lastStart = 0;
 
   hasRoomFor(length: number): boolean {
     return this.length + length <= this.bytes.length;
   }
 
-  /** @param head of the request */
+  /** Appends a response header that echoes the request's version, handle and request id. */
   putHeader({ version, handle, requestId }: Header, command: number, size: number): void {
     this.lastStart = this.length;
-    const answer = { version, command, flags: 0, handle, size, requestId };
-    writeHeader(this.view, this.length, answer);
+    const response = { version, command, flags: 0, handle, size, requestId };
+    writeHeader(this.view, this.length, response);
     this.length += headerBytes;
   }
 
-  /** @param start where in the bytes that is which is meant */
+  /** Appends `length` bytes of `bytes`, starting at `start`. */
   put(bytes: Uint8Array, start = 0, length = bytes.length): void {
     copyBytes(bytes, start, length, this.bytes, this.length);
     this.length += length;
   }
 
-  /** Takes those out again that begin there. */
+  /** Removes the responses from offset `start` onwards and returns a copy of them. */
   takeFrom(start: number): Uint8Array {
     const taken = copyOf(this.bytes, start, this.length);
     this.length = start;
@@ -51,13 +56,13 @@ export class Answers {
   }
 }
 
-/** What goes out on one connection: keeps what the other end does not take. */
+/** The output of one connection. Buffers the bytes that the socket does not accept. */
 export class Outgoing {
   readonly answers: Answers;
   /** See `MemoryWire`. */
   readonly #wire: { write(bytes: Uint8Array, length: number): number };
   #unsent = empty;
-  /** Is all that is answered now one answer? */
+  /** Whether responses are being collected into the response to a BATCH. */
   isInBatch = false;
 
   constructor(answers: Answers, wire: { write(bytes: Uint8Array, length: number): number }) {
@@ -69,19 +74,19 @@ export class Outgoing {
     return this.#unsent.length;
   }
 
-  /** Does the other end take nothing now? */
+  /** Whether the socket is applying backpressure. */
   get isStuck(): boolean {
     return this.#unsent.length > 0;
   }
 
-  /** The other end takes bytes again. */
+  /** Call when the socket is writable again. */
   drained(): void {
     const unsent = this.#unsent;
     this.#unsent = empty;
     this.send(unsent);
   }
 
-  /** @param start where in the bytes the payload is */
+  /** Sends a response whose payload is `length` bytes of `bytes`, starting at `start`. */
   answer(
     head: Header,
     bytes: Uint8Array,
@@ -102,14 +107,17 @@ export class Outgoing {
     answers.put(bytes, start, length);
   }
 
-  /** False: a batch has no room for so much, and that was said. */
+  /**
+   * If a payload of this length does not fit in the current batch, sends an error and returns
+   * false.
+   */
   canAnswer(head: Header, length: number): boolean {
     if (!this.isInBatch || this.answers.length + length <= gatheredBytesMax) return true;
-    this.refuse(head, memoryErrors.OVERFLOW, 'the answers of a batch have at most 1 MiB');
+    this.refuse(head, memoryErrors.OVERFLOW, 'the responses to a BATCH may total at most 1 MiB');
     return false;
   }
 
-  /** Version 1 has no room for reasons. */
+  /** Sends an ERROR response. Version 1 cannot carry the code or the text. */
   refuse(head: Header, code: number, text = usualTexts[code] ?? ''): void {
     const payload = head.version === 1 ? empty : encodeRefusal({ code, text });
     this.reserve(headerBytes + payload.length);
@@ -117,15 +125,15 @@ export class Outgoing {
     this.answers.put(payload);
   }
 
-  /** What is answered meanwhile goes out as the payload of one answer. */
-  batch(head: Header, answerAll: () => void): void {
+  /** Sends all responses that `respondToAll` produces as the payload of one response. */
+  batch(head: Header, respondToAll: () => void): void {
     const { answers } = this;
-    // So that nothing of it is sent before its size is known.
+    // Reserve the whole buffer, so that nothing is flushed before the total size is known.
     this.reserve(answers.bytes.length);
     const from = answers.length;
     answers.length += headerBytes;
     this.isInBatch = true;
-    answerAll();
+    respondToAll();
     this.isInBatch = false;
     const { length } = answers;
     answers.length = from;
@@ -133,7 +141,7 @@ export class Outgoing {
     answers.length = length;
   }
 
-  /** Makes room for so much of answers. */
+  /** Flushes the response buffer if it has less than `length` bytes free. */
   reserve(length: number): void {
     if (!this.isInBatch && !this.answers.hasRoomFor(length)) this.flush();
   }
@@ -145,7 +153,7 @@ export class Outgoing {
     this.send(bytes, length);
   }
 
-  /** Past the answers: they are to be flushed first. */
+  /** Writes directly, bypassing the response buffer. Call `flush` first. */
   send(bytes: Uint8Array, length = bytes.length): void {
     if (length === 0) return;
     if (this.#unsent.length > 0) {

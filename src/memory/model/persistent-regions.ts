@@ -1,25 +1,28 @@
+/**
+ * Tracks which regions are persistent and which of their changes still have to be written to disk.
+ */
 import { copyOf } from '../../lib/bytes.ts';
 import type { RegionFacts } from './frames.ts';
 import type { Regions } from './regions.ts';
 
-/** Regions that survive a reboot are stored in pieces of this size. */
+/** Persistent regions are stored in chunks of this size. */
 export const pieceBytes = 16 << 10;
-/** In place of a piece: what is known of a region beside its bytes. */
-const factsPiece = -1;
+/** The chunk index that stands for a region's metadata. */
+const metadataChunk = -1;
 
-/** What is known of a region beside its bytes. */
+/** The stored metadata of a region. */
 export interface StoredRegion extends Pick<RegionFacts, 'size' | 'lease' | 'seconds' | 'label'> {
   readonly key: number;
   readonly owner: string;
   readonly grants: readonly (readonly [whom: string, rights: number])[];
 }
 
-/** What is to be stored. */
+/** A change to write: a region's metadata or one chunk of its data. */
 export type StoredChange =
   | {
       readonly kind: 'region';
       readonly region: StoredRegion;
-      /** What is stored behind them was cut off. */
+      /** Stored data beyond this offset must be deleted, because the region was truncated. */
       readonly keptBytes: number;
     }
   | {
@@ -29,22 +32,22 @@ export type StoredChange =
       readonly bytes: Uint8Array;
     };
 
-interface Due {
+interface DirtyChunk {
   readonly key: number;
   readonly piece: number;
-  /** Who waits until this and all before it is stored. */
+  /** Callbacks to call once this entry and all earlier ones are stored. */
   readonly waiting: ((code: number) => void)[];
 }
 
-/** What of regions was changed and is to be stored, each piece once, in the order of the first change. */
+/** The queue of dirty chunks. Each chunk appears once, in the order of its first change. */
 class RegionChanges {
-  readonly #due = new Map<string, Due>();
-  #last: Due | null = null;
+  readonly #dirty = new Map<string, DirtyChunk>();
+  #last: DirtyChunk | null = null;
   #count = 0;
-  /** Is called when something is to be stored after a time when nothing was. */
+  /** Called when the queue becomes non-empty. */
   onDue: () => void = () => {};
 
-  /** How many changes there were. */
+  /** The total number of changes so far. */
   get count(): number {
     return this.#count;
   }
@@ -52,66 +55,78 @@ class RegionChanges {
   add(key: number, piece: number): void {
     this.#count += 1;
     const id = `${key}/${piece}`;
-    if (this.#due.has(id)) return;
+    if (this.#dirty.has(id)) return;
     const isFirst = this.#last === null;
     this.#last = { key, piece, waiting: [] };
-    this.#due.set(id, this.#last);
+    this.#dirty.set(id, this.#last);
     if (isFirst) this.onDue();
   }
 
-  /** Stores pieces of this region later than all that is due now. */
+  /** Moves the region's data chunks to the end of the queue. */
   postpone(key: number): void {
-    const late = [...this.#due].filter(([, due]) => due.key === key && due.piece !== factsPiece);
-    for (const [id, due] of late) {
-      this.#due.delete(id);
-      this.#due.set(id, due);
-      this.#last = due;
+    const late = [...this.#dirty].filter(
+      ([, entry]) => entry.key === key && entry.piece !== metadataChunk,
+    );
+    for (const [id, entry] of late) {
+      this.#dirty.delete(id);
+      this.#dirty.set(id, entry);
+      this.#last = entry;
     }
   }
 
-  /** Calls back with 0 once all changes so far are stored, or with a code of `memoryErrors`. */
+  /**
+   * Calls `done` with 0 once all changes so far are stored, or with a code from `memoryErrors` on
+   * failure.
+   */
   whenStored(done: (code: number) => void): void {
     if (this.#last === null) done(0);
     else this.#last.waiting.push(done);
   }
 
-  /** The first ones, as long as they are alike. */
-  take(max: number, isAlike: (one: Due, other: Due) => boolean): readonly Due[] {
-    const taken: Due[] = [];
-    for (const [id, due] of this.#due) {
-      const [first = due] = taken;
-      if (taken.length === max || !isAlike(first, due)) break;
-      taken.push(due);
-      this.#due.delete(id);
+  /**
+   * Removes up to `max` entries from the front, stopping at the first that is not like the others.
+   */
+  take(
+    max: number,
+    isAlike: (one: DirtyChunk, other: DirtyChunk) => boolean,
+  ): readonly DirtyChunk[] {
+    const taken: DirtyChunk[] = [];
+    for (const [id, entry] of this.#dirty) {
+      const [first = entry] = taken;
+      if (taken.length === max || !isAlike(first, entry)) break;
+      taken.push(entry);
+      this.#dirty.delete(id);
     }
-    if (this.#due.size === 0) this.#last = null;
+    if (this.#dirty.size === 0) this.#last = null;
     return taken;
   }
 
-  /** Nothing can be stored now: nobody waits for it any longer. */
+  /** Fails all waiting callbacks. The changes stay queued. */
   giveUp(code: number): void {
-    const waiting = [...this.#due.values()].flatMap((due) => due.waiting.splice(0));
+    const waiting = [...this.#dirty.values()].flatMap((entry) => entry.waiting.splice(0));
     for (const done of waiting) done(code);
   }
 }
 
-/** How a region stands on the disk. */
+/** The on-disk state of a region. */
 interface Persistent {
   isStored: boolean;
-  /** What is stored behind them was cut off since then. */
+  /**
+   * The smallest size since the metadata was last stored, or infinity if the region has not shrunk.
+   */
   keptBytes: number;
 }
 
-/** A part of what was changed, on its way to the disk. */
+/** A batch of changes that is being written to disk. */
 export interface Storing {
   readonly changes: readonly StoredChange[];
-  /** Keys of regions that were freed; there are no changes then. */
+  /** Keys of freed regions. If there are any, `changes` is empty. */
   readonly freed: readonly number[];
-  /** To be called once. @param code 0: it is stored; else one of `memoryErrors` */
+  /** Call exactly once, with 0 on success or a code from `memoryErrors`. */
   settled(code: number): void;
 }
 
-/** Which regions survive a reboot, and what of them is to be stored. */
+/** The set of persistent regions and their pending changes. */
 export class PersistentRegions {
   readonly #regions: Regions;
   readonly #bySlot = new Map<number, Persistent>();
@@ -126,7 +141,7 @@ export class PersistentRegions {
     return this.#bySlot.size;
   }
 
-  /** Size of all of them. */
+  /** The total size of all persistent regions. */
   get bytes(): number {
     return this.#bytes;
   }
@@ -144,14 +159,17 @@ export class PersistentRegions {
     if (this.#bySlot.delete(slot)) this.#bytes -= this.#regions.sizeOf(slot);
   }
 
-  /** By a clock that is right now: it may not have been when they were stored. */
+  /**
+   * Stores timed leases again, because the wall clock may have been wrong when they were last
+   * stored.
+   */
   storeLeasesAgain(): void {
     for (const slot of this.#bySlot.keys())
       if (this.#regions.isLeased(slot)) this.factsChanged(slot);
   }
 
   factsChanged(slot: number): void {
-    if (this.#bySlot.has(slot)) this.changes.add(this.#keyOf(slot), factsPiece);
+    if (this.#bySlot.has(slot)) this.changes.add(this.#keyOf(slot), metadataChunk);
   }
 
   changed(slot: number, offset: number, length: number): void {
@@ -161,7 +179,9 @@ export class PersistentRegions {
       this.changes.add(this.#keyOf(slot), piece);
   }
 
-  /** What was cut off does not come back from the disk, not even when the region grows again. */
+  /**
+   * Records a resize. Truncated data must not reappear from disk, even if the region grows again.
+   */
   cut(slot: number, sizeBefore: number): void {
     const persistent = this.#bySlot.get(slot);
     if (!persistent) return;
@@ -174,31 +194,33 @@ export class PersistentRegions {
     this.changed(slot, size - 1, 1);
   }
 
-  /** What is to be stored next: so many pieces at most. Null: nothing. */
+  /** Returns the next batch of at most `max` chunks, or null if nothing is dirty. */
   nextToStore(max: number, now: number): Storing | null {
-    const isGone = ({ key }: Due) => this.#slotOf(key) < 0;
-    const taken = this.changes.take(max, (one, other) => isGone(one) === isGone(other));
+    const isFreed = ({ key }: DirtyChunk) => this.#slotOf(key) < 0;
+    const taken = this.changes.take(max, (one, other) => isFreed(one) === isFreed(other));
     const [first] = taken;
     if (first === undefined) return null;
-    const freed = isGone(first) ? taken.map(({ key }) => key) : [];
-    const changes = isGone(first) ? [] : taken.flatMap((due) => this.#toStore(due, now));
+    const freed = isFreed(first) ? taken.map(({ key }) => key) : [];
+    const changes = isFreed(first) ? [] : taken.flatMap((entry) => this.#toStore(entry, now));
     return { changes, freed, settled: (code) => this.#settled(taken, changes, code) };
   }
 
-  #toStore({ key, piece }: Due, now: number): readonly StoredChange[] {
+  #toStore({ key, piece }: DirtyChunk, now: number): readonly StoredChange[] {
     const regions = this.#regions;
     const slot = this.#slotOf(key);
     const size = regions.sizeOf(slot);
-    if (piece === factsPiece) {
+    if (piece === metadataChunk) {
       const { lease, seconds, label } = regions.factsOf(slot, null, now);
-      const facts = { key, owner: regions.ownerNameOf(slot) ?? '', size, lease, seconds, label };
+      const metadata = { key, owner: regions.ownerNameOf(slot) ?? '', size, lease, seconds, label };
       const persistent = this.#bySlot.get(slot);
       const keptBytes = persistent?.keptBytes ?? size;
       if (persistent) persistent.keptBytes = Number.POSITIVE_INFINITY;
-      return [{ kind: 'region', region: { ...facts, grants: regions.grantsOf(slot) }, keptBytes }];
+      return [
+        { kind: 'region', region: { ...metadata, grants: regions.grantsOf(slot) }, keptBytes },
+      ];
     }
     const offset = piece * pieceBytes;
-    // Cut off meanwhile.
+    // The region has shrunk since this chunk changed.
     if (offset >= size) return [];
     const start = regions.memory.startOf(slot) + offset;
     const end = start + Math.min(pieceBytes, size - offset);
@@ -206,22 +228,24 @@ export class PersistentRegions {
     return [{ kind: 'piece', key, piece, bytes }];
   }
 
-  #settled(taken: readonly Due[], changes: readonly StoredChange[], code: number): void {
+  #settled(taken: readonly DirtyChunk[], changes: readonly StoredChange[], code: number): void {
     for (const { key, piece } of taken) {
       const slot = this.#slotOf(key);
       const persistent = this.#bySlot.get(slot);
-      if (code === 0 && persistent && piece === factsPiece) persistent.isStored = true;
+      if (code === 0 && persistent && piece === metadataChunk) persistent.isStored = true;
       if (code === 0) continue;
       if (persistent?.isStored === false) {
-        // Whoever wanted it does not get its handle, either; and nothing of it is on the disk.
+        // The ALLOC fails, so no client receives the handle, and nothing is on disk yet.
         this.forget(slot);
         this.#regions.free(slot);
-      } else if (persistent || piece === factsPiece) this.changes.add(key, piece);
+      } else if (persistent || piece === metadataChunk) this.changes.add(key, piece);
     }
     for (const change of code < 0 ? changes : []) {
-      const isCut = change.kind === 'region' && change.keptBytes < Number.POSITIVE_INFINITY;
-      const persistent = isCut ? this.#bySlot.get(this.#slotOf(change.region.key)) : undefined;
-      if (!isCut || !persistent) continue;
+      const isTruncated = change.kind === 'region' && change.keptBytes < Number.POSITIVE_INFINITY;
+      const persistent = isTruncated
+        ? this.#bySlot.get(this.#slotOf(change.region.key))
+        : undefined;
+      if (!isTruncated || !persistent) continue;
       persistent.keptBytes = Math.min(persistent.keptBytes, change.keptBytes);
       this.changes.postpone(change.region.key);
     }

@@ -1,19 +1,25 @@
+/**
+ * The backing storage of regions: allocation, resizing and wiping. Slow operations run in small
+ * steps.
+ */
 import { memoryErrors } from './frames.ts';
 import { Slabs, slabUnitBytesMax } from './slabs.ts';
 
-/** Large regions are overwritten and copied in such pieces, lest others wait. */
+/**
+ * Large regions are wiped and copied in steps of this size, so that other clients are not blocked.
+ */
 const stepBytes = 1 << 20;
-/** So much is copied at once. */
-const movedAtOnceMax = 64 << 10;
-/** Of what is wiped for somebody who needs it now, before others have their turn. */
-const hurriedStepsMax = 16;
+/** A resize copies up to this many bytes synchronously. */
+const syncCopyBytesMax = 64 << 10;
+/** The number of wipe steps that allocations may run synchronously between two calls of `work`. */
+const syncWipeStepsMax = 16;
 const firstSlots = 64;
 const none = 0xffffffff;
 
-/** What a region can be given: a place in the slabs, or memory of its own. */
+/** Storage for one region: a slab address, a dedicated buffer or a device buffer. */
 export type Piece = number | Uint8Array | FarBytes;
 
-/** A large region on its way to memory of another size. */
+/** An incremental copy of a large region into a buffer of a different size. */
 interface Move {
   readonly from: Uint8Array;
   readonly to: Uint8Array;
@@ -23,49 +29,49 @@ interface Move {
 }
 
 /**
- * Where the bytes of regions are, by slot: small ones in slabs, large ones by themselves. They are zero at
- * first, and what was freed is wiped before it is given back.
+ * Holds the bytes of each region by slot: small regions in slabs and large ones in dedicated
+ * buffers. New memory is zeroed, and freed memory is wiped before it is released.
  */
 export class RegionMemory {
-  /** Where all regions are; absent: in the memory of this process. */
-  readonly #source: FarMemory | undefined;
+  /** The device that holds all regions. Undefined for host memory. */
+  readonly #device: FarMemory | undefined;
   readonly #slabs = new Slabs();
-  /** In a slab; `none`: it is a large one. */
-  #places = new Uint32Array(firstSlots);
+  /** The slab address of each slot, or `none` if the region is not in a slab. */
+  #slabAddresses = new Uint32Array(firstSlots);
   readonly #large = new Map<number, Uint8Array>();
-  readonly #far = new Map<number, FarBytes>();
+  readonly #deviceBuffers = new Map<number, FarBytes>();
   #largeBytes = 0;
-  /** Freed, and not wiped from `doneBytes` on. */
-  readonly #dying: { bytes: Uint8Array; doneBytes: number }[] = [];
+  /** Freed buffers that still have to be wiped from `doneBytes` onwards. */
+  readonly #wipeQueue: { bytes: Uint8Array; doneBytes: number }[] = [];
   readonly #whenWiped: (() => void)[] = [];
   readonly #turns: (() => void)[] = [];
-  /** Who waited for a region that is where it is to be. */
-  readonly #moved: (() => void)[] = [];
-  #hurriedSteps = 0;
+  /** Callbacks whose wait is over. `work` calls them. */
+  readonly #ready: (() => void)[] = [];
+  #syncWipeSteps = 0;
   readonly #moves = new Map<number, Move>();
 
   constructor(source?: FarMemory) {
-    this.#source = source;
+    this.#device = source;
   }
 
-  /** Are they in memory that only a driver can reach? */
+  /** Whether the regions are in device memory, which only a driver can access. */
   get areFar(): boolean {
-    return this.#source !== undefined;
+    return this.#device !== undefined;
   }
 
-  /** What it has taken of the system. */
+  /** The memory currently allocated from the system. */
   get heldBytes(): number {
     return this.#slabs.heldBytes + this.#largeBytes;
   }
 
-  /** What another region of this size would take of the system. */
+  /** Returns how much more system memory a new region of this size would need. */
   growthFor(size: number): number {
     return size > slabUnitBytesMax || this.areFar ? size : this.#slabs.growthFor(size);
   }
 
-  /** For a region that is to `keep` it. Null: the system has said no. */
+  /** Allocates storage to pass to `keep`. Returns null if the allocation fails. */
   take(size: number): Piece | null {
-    if (this.#source) return this.#source.take(size);
+    if (this.#device) return this.#device.take(size);
     try {
       return size > slabUnitBytesMax ? new Uint8Array(size) : this.#slabs.take(size);
     } catch {
@@ -73,53 +79,64 @@ export class RegionMemory {
     }
   }
 
-  keep(slot: number, piece: Piece): void {
-    if (slot >= this.#places.length) {
-      const wider = new Uint32Array(this.#places.length * 2);
-      wider.set(this.#places);
-      this.#places = wider;
+  keep(slot: number, storage: Piece): void {
+    if (slot >= this.#slabAddresses.length) {
+      const wider = new Uint32Array(this.#slabAddresses.length * 2);
+      wider.set(this.#slabAddresses);
+      this.#slabAddresses = wider;
     }
-    this.#places[slot] = typeof piece === 'number' ? piece : none;
+    this.#slabAddresses[slot] = typeof storage === 'number' ? storage : none;
     this.#large.delete(slot);
-    if (typeof piece === 'number') return;
-    this.#largeBytes += piece.length;
-    if (!isFar(piece)) {
-      this.#large.set(slot, piece);
+    if (typeof storage === 'number') return;
+    this.#largeBytes += storage.length;
+    if (!isDeviceBuffer(storage)) {
+      this.#large.set(slot, storage);
       return;
     }
-    // What it had was given back.
+    // The caller frees the slot's previous device buffer.
     this.#largeBytes -= this.farOf(slot)?.length ?? 0;
-    this.#far.set(slot, piece);
+    this.#deviceBuffers.set(slot, storage);
   }
 
-  /** Would it hold up others to give a region memory of another size at once? */
-  isLong(slot: number, size: number, wanted: number): boolean {
-    if (this.areFar || size === wanted || Math.min(size, wanted) <= movedAtOnceMax) return false;
-    return this.movedTo(slot) !== wanted;
+  /**
+   * Returns whether resizing from `size` to `newSize` synchronously would block other clients for
+   * too long.
+   */
+  isLong(slot: number, size: number, newSize: number): boolean {
+    if (this.areFar || size === newSize || Math.min(size, newSize) <= syncCopyBytesMax)
+      return false;
+    return this.movedTo(slot) !== newSize;
   }
 
-  /** The size of the memory where a region has been copied to; 0: nowhere. */
+  /**
+   * Returns the size of the buffer into which the region has been fully copied, or 0 if there is
+   * none.
+   */
   movedTo(slot: number): number {
     const move = this.#moveOf(slot);
     return move !== undefined && move.copiedBytes === move.length ? move.to.length : 0;
   }
 
-  /** Of the region that is there now, not of one before it. */
+  /**
+   * Returns the move of the slot's current region, ignoring one left by a previous region in the
+   * slot.
+   */
   #moveOf(slot: number): Move | undefined {
     const move = this.#moves.size > 0 ? this.#moves.get(slot) : undefined;
     return move?.from === this.#large.get(slot) ? move : undefined;
   }
 
   /**
-   * Copies a large region, while others have their turn, to where `resize` is to find it. Until then nobody
-   * may write to it. The first who calls `whenMoved` has to resize it at once. False: the system has said no.
+   * Starts copying a large region incrementally into a new buffer, which `resize` then adopts. The
+   * region must not be written in the meantime. The first `whenMoved` callback must call `resize`
+   * synchronously. Returns false if the allocation fails.
    */
-  move(slot: number, size: number, wanted: number): boolean {
-    const to = this.take(wanted);
+  move(slot: number, size: number, newSize: number): boolean {
+    const to = this.take(newSize);
     if (!(to instanceof Uint8Array)) return false;
-    this.#forget(slot);
-    this.#largeBytes += wanted;
-    const length = Math.min(size, wanted);
+    this.#cancelMove(slot);
+    this.#largeBytes += newSize;
+    const length = Math.min(size, newSize);
     const from = this.bytesOf(slot);
     this.#moves.set(slot, { from, to, length, copiedBytes: 0, waiting: [] });
     return true;
@@ -136,166 +153,179 @@ export class RegionMemory {
 
   #stepMove(slot: number, move: Move): void {
     const { from, to, length, copiedBytes, waiting } = move;
-    // It was freed meanwhile.
-    if (this.#moveOf(slot) !== move) return this.#forget(slot);
+    // The region was freed during the move.
+    if (this.#moveOf(slot) !== move) return this.#cancelMove(slot);
     move.copiedBytes = Math.min(length, copiedBytes + stepBytes);
     to.set(from.subarray(copiedBytes, move.copiedBytes), copiedBytes);
     if (move.copiedBytes < length) return;
     waiting.shift()?.();
-    // Whoever wanted that may have gone. If not, others have waited for it.
-    if (this.#moves.get(slot) === move) this.#forget(slot);
-    else this.#moved.push(...waiting);
+    // The first callback does not resize if its client has disconnected. Either way, wake the other
+    // waiters.
+    if (this.#moves.get(slot) === move) this.#cancelMove(slot);
+    else this.#ready.push(...waiting);
   }
 
-  /** Nobody wants a region to be there any more: who waits for it looks again. */
-  #forget(slot: number): void {
+  /** Cancels a move, queues its buffer for wiping, and lets its waiters retry. */
+  #cancelMove(slot: number): void {
     const move = this.#moves.get(slot);
     if (move === undefined) return;
     this.#moves.delete(slot);
-    this.#dying.push({ bytes: move.to, doneBytes: 0 });
-    this.#moved.push(...move.waiting);
+    this.#wipeQueue.push({ bytes: move.to, doneBytes: 0 });
+    this.#ready.push(...move.waiting);
   }
 
-  /** Gives a region memory of another size, with what was in it. Returns 0, or a code of `memoryErrors`. */
-  resize(slot: number, size: number, wanted: number): number {
-    const far = this.farOf(slot);
+  /**
+   * Resizes a region's storage and preserves its content. Returns 0 or a code from `memoryErrors`.
+   */
+  resize(slot: number, size: number, newSize: number): number {
+    const deviceBuffer = this.farOf(slot);
     const move = this.#moveOf(slot);
-    if (move && this.movedTo(slot) === wanted) {
+    if (move && this.movedTo(slot) === newSize) {
       this.#moves.delete(slot);
       // `keep` counts it again.
-      this.#largeBytes -= wanted;
+      this.#largeBytes -= newSize;
       this.keep(slot, move.to);
       this.#discard(none, move.from);
       return 0;
     }
-    const piece = this.take(wanted);
-    if (piece === null) return memoryErrors.NOMEM;
-    const length = Math.min(size, wanted);
-    if (far !== null) {
-      if (!isFar(piece)) return memoryErrors.NOMEM;
-      const isCopied = piece.copy(far, length);
-      if (isCopied) this.keep(slot, piece);
-      (isCopied ? far : piece).free();
+    const storage = this.take(newSize);
+    if (storage === null) return memoryErrors.NOMEM;
+    const length = Math.min(size, newSize);
+    if (deviceBuffer !== null) {
+      if (!isDeviceBuffer(storage)) return memoryErrors.NOMEM;
+      const isCopied = storage.copy(deviceBuffer, length);
+      if (isCopied) this.keep(slot, storage);
+      (isCopied ? deviceBuffer : storage).free();
       return isCopied ? 0 : memoryErrors.CORRUPT;
     }
     const bytes = this.bytesOf(slot);
     const start = this.startOf(slot);
-    const place = this.#places[slot] ?? none;
-    this.keep(slot, piece);
+    const slabAddress = this.#slabAddresses[slot] ?? none;
+    this.keep(slot, storage);
     this.bytesOf(slot).set(bytes.subarray(start, start + length), this.startOf(slot));
-    this.#discard(place, bytes);
+    this.#discard(slabAddress, bytes);
     return 0;
   }
 
   free(slot: number): void {
-    const far = this.farOf(slot);
+    const deviceBuffer = this.farOf(slot);
     const large = this.#large.get(slot);
     this.#large.delete(slot);
-    if (far === null) this.#discard(this.#places[slot] ?? none, large);
+    if (deviceBuffer === null) this.#discard(this.#slabAddresses[slot] ?? none, large);
     else {
-      this.#far.delete(slot);
-      this.#largeBytes -= far.length;
-      far.free();
+      this.#deviceBuffers.delete(slot);
+      this.#largeBytes -= deviceBuffer.length;
+      deviceBuffer.free();
     }
   }
 
-  #discard(place: number, bytes: Uint8Array | undefined): void {
-    if (place !== none) this.#slabs.giveBack(place);
-    else if (bytes) this.#dying.push({ bytes, doneBytes: 0 });
+  #discard(slabAddress: number, bytes: Uint8Array | undefined): void {
+    if (slabAddress !== none) this.#slabs.giveBack(slabAddress);
+    else if (bytes) this.#wipeQueue.push({ bytes, doneBytes: 0 });
   }
 
-  /** Null: it is in the memory of this process. */
+  /** Returns the region's device buffer, or null if the region is in host memory. */
   farOf(slot: number): FarBytes | null {
-    return this.#far.size === 0 ? null : (this.#far.get(slot) ?? null);
+    return this.#deviceBuffers.size === 0 ? null : (this.#deviceBuffers.get(slot) ?? null);
   }
 
-  /** The memory in which the region is, from `startOf` on. Others may be in it, too. */
+  /**
+   * Returns the buffer that contains the region at offset `startOf`. It may also contain other
+   * regions.
+   */
   bytesOf(slot: number): Uint8Array {
-    const place = this.#places[slot] ?? none;
-    const bytes = place === none ? this.#large.get(slot) : this.#slabs.bytesOf(place);
+    const slabAddress = this.#slabAddresses[slot] ?? none;
+    const bytes = slabAddress === none ? this.#large.get(slot) : this.#slabs.bytesOf(slabAddress);
     if (!bytes) throw new Error('this region was freed');
     return bytes;
   }
 
   startOf(slot: number): number {
-    const place = this.#places[slot] ?? none;
-    return place === none ? 0 : this.#slabs.startOf(place);
+    const slabAddress = this.#slabAddresses[slot] ?? none;
+    return slabAddress === none ? 0 : this.#slabs.startOf(slabAddress);
   }
 
-  /** Was something freed that is still to be wiped? */
+  /** Whether any freed memory is still waiting to be wiped. */
   get isWiping(): boolean {
-    return this.#dying.length > 0;
+    return this.#wipeQueue.length > 0;
   }
 
-  /** Calls back when more of what was freed may be had again. */
+  /** Calls `done` when a freed buffer has been wiped and released. */
   whenWiped(done: () => void): void {
     this.#whenWiped.push(done);
   }
 
-  /** Calls back when nobody else does something that takes long, however many want to. */
+  /** Queues a slow operation. Each call of `work` runs at most one of them. */
   whenTurn(done: () => void): void {
     this.#turns.push(done);
   }
 
-  /** Is something to be done that takes long? */
+  /** Whether `work` has anything to do. */
   get isBusy(): boolean {
-    const waiting = this.#moved.length + this.#whenWiped.length + this.#turns.length;
+    const waiting = this.#ready.length + this.#whenWiped.length + this.#turns.length;
     return this.isWiping || this.#moves.size + waiting > 0;
   }
 
-  /** Does a piece of it. False: that was all. */
+  /** Runs one step of background work. Returns whether more remains. */
   work(): boolean {
-    this.#hurriedSteps = 0;
-    const { length } = this.#dying;
+    this.#syncWipeSteps = 0;
+    const { length } = this.#wipeQueue;
     const [next] = this.#moves;
     if (next) this.#stepMove(...next);
     else this.#wipe();
-    if (this.#dying.length < Math.max(1, length)) this.#moved.push(...this.#whenWiped.splice(0));
-    for (const done of this.#moved.splice(0)) done();
+    if (this.#wipeQueue.length < Math.max(1, length))
+      this.#ready.push(...this.#whenWiped.splice(0));
+    for (const done of this.#ready.splice(0)) done();
     this.#turns.shift()?.();
     return this.isBusy;
   }
 
-  /** Wipes a piece for somebody who needs it now. False: there is no more, or it is the turn of others. */
+  /**
+   * Runs one wipe step for a waiting allocation. Returns false if nothing is left or the step
+   * budget is used up.
+   */
   hurry(): boolean {
-    this.#hurriedSteps += 1;
-    return this.#hurriedSteps <= hurriedStepsMax && this.#wipe();
+    this.#syncWipeSteps += 1;
+    return this.#syncWipeSteps <= syncWipeStepsMax && this.#wipe();
   }
 
   #wipe(): boolean {
-    const [dying] = this.#dying;
-    if (dying === undefined) return false;
-    const { bytes, doneBytes } = dying;
-    dying.doneBytes = Math.min(bytes.length, doneBytes + stepBytes);
-    bytes.fill(0, doneBytes, dying.doneBytes);
-    if (dying.doneBytes < bytes.length) return true;
-    this.#dying.shift();
+    const [pending] = this.#wipeQueue;
+    if (pending === undefined) return false;
+    const { bytes, doneBytes } = pending;
+    pending.doneBytes = Math.min(bytes.length, doneBytes + stepBytes);
+    bytes.fill(0, doneBytes, pending.doneBytes);
+    if (pending.doneBytes < bytes.length) return true;
+    this.#wipeQueue.shift();
     this.#largeBytes -= bytes.length;
-    // Gives it back to the system now, not when somebody collects garbage.
+    // Release the memory now instead of at the next garbage collection.
     if (bytes.buffer instanceof ArrayBuffer) bytes.buffer.transfer(0);
     return true;
   }
 }
 
-function isFar(piece: Piece): piece is FarBytes {
-  return typeof piece === 'object' && !(piece instanceof Uint8Array);
+function isDeviceBuffer(storage: Piece): storage is FarBytes {
+  return typeof storage === 'object' && !(storage instanceof Uint8Array);
 }
 
-/** Bytes that only a driver can reach, such as those of a GPU. False: they are lost. */
+/**
+ * A buffer that only a driver can access, such as GPU memory. Methods return false if the content
+ * is lost.
+ */
 export interface FarBytes {
   readonly length: number;
-  /** Where they are, for the driver alone. */
+  /** The device address. It is only meaningful to the driver. */
   readonly address: bigint;
-  /** Fills all of `into` with what is there from `offset` on. */
+  /** Fills `into` with the bytes at `offset`. */
   read(offset: number, into: Uint8Array): boolean;
   write(offset: number, from: Uint8Array): boolean;
-  /** Takes the first of those, which never leave the driver's memory. */
+  /** Copies the first `length` bytes of `from` within the device. */
   copy(from: FarBytes, length: number): boolean;
-  /** Wipes them, and gives them back. */
+  /** Wipes and releases the buffer. */
   free(): void;
 }
 
 export interface FarMemory {
-  /** So many zeros; null: there is no room for them now. */
+  /** Allocates a zeroed buffer. Returns null if there is not enough free memory. */
   take(size: number): FarBytes | null;
 }

@@ -1,44 +1,49 @@
-/** Whose regions are counted together. */
+/** The owners of regions and their quota accounts. */
+
+/** The memory usage that counts against one quota. */
 interface Account {
   bytes: number;
 }
 
-/** Who regions belong to. */
+/** An owner of regions. */
 export interface RegionOwner {
-  /** As AUTH says it; null: somebody on one connection. */
+  /** The name that AUTH returns. Null for an unauthenticated connection. */
   readonly name: string | null;
   readonly account: Account;
-  /** In whose account that is, if not in their own. */
+  /** The owner whose account is charged instead of this owner's, if any. */
   readonly payer: RegionOwner | null;
   readonly number: number;
-  /** Regions and connections: with the last one it is forgotten. */
+  /** Reference count of regions and connections. The owner is removed when it reaches 0. */
   uses: number;
 }
 
-/** A connection, as far as regions end with it. */
+/** A connection, in its role as the holder of connection leases. */
 export interface RegionUser {
   owner: RegionOwner;
   readonly number: number;
-  /** Of regions that end with it, and perhaps of some that do not any more. */
+  /** Keys of the regions whose lease ends with this connection. May include stale keys. */
   keys: number[];
 }
 
-/** Who has regions, and who is there to have some. */
+/** A reference-counted table of the owners that have regions or connections. */
 export class RegionOwners {
   readonly #byNumber: (RegionOwner | null)[] = [];
   readonly #byName = new Map<string, RegionOwner>();
-  /** All who did not say who they are count as one. */
+  /** All unauthenticated clients share one account. */
   readonly #anonymous: Account = { bytes: 0 };
   readonly #freeNumbers: number[] = [];
   #userCount = 0;
 
-  /** Must be `closed` by the regions. @param name null: somebody who has nothing beyond this connection */
+  /**
+   * Registers a connection. Pass the result to `Regions.closed` when the connection closes.
+   * @param name Null for an unauthenticated client, whose regions end with the connection.
+   */
   newUser(name: string | null): RegionUser {
     this.#userCount = (this.#userCount + 1) >>> 0;
     return { owner: this.take(name), number: this.#userCount, keys: [] };
   }
 
-  /** Says who it is, before it has any region. */
+  /** Sets the connection's identity after AUTH. The connection must not have any regions yet. */
   rename(user: RegionUser, name: string): void {
     const before = user.owner;
     user.owner = this.take(name);
@@ -46,15 +51,16 @@ export class RegionOwners {
   }
 
   /**
-   * For one more region or connection.
-   * @param from the machine that has brought it: it counts as that machine's, whatever that says of its owner
+   * Returns the owner and adds a reference for one region or connection.
+   * @param from For a backup, the primary node. The backup is charged to that node, whichever owner
+   *   it names.
    */
   take(name: string | null, from: string | null = null): RegionOwner {
     const key = keyOf(name, from);
-    const known = key === null ? undefined : this.#byName.get(key);
-    if (known) {
-      known.uses += 1;
-      return known;
+    const existing = key === null ? undefined : this.#byName.get(key);
+    if (existing) {
+      existing.uses += 1;
+      return existing;
     }
     const payer = from === null ? null : this.take(from);
     const number = this.#freeNumbers.pop() ?? this.#byNumber.length;

@@ -1,3 +1,4 @@
+/** Tests the region table against a reference model, and its quotas and persistence. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../tests/support/properties.ts';
@@ -9,7 +10,7 @@ import { Regions } from './regions.ts';
 const node = 7;
 const { NOMEM, NOTFOUND, DENIED, QUOTA, INVALID } = memoryErrors;
 
-/** Every tenth key comes twice, unless they are said to be unique. */
+/** Creates a region table. Unless `isUnique` is set, every tenth generated key is a duplicate. */
 function regionsOf(lentBytes: number, { spread = 1, isUnique = false } = {}): Regions {
   let key = 1;
   const newKey = () => (isUnique ? key++ : Math.floor((key++ * 9) / 10)) * spread;
@@ -20,7 +21,7 @@ function regionsOf(lentBytes: number, { spread = 1, isUnique = false } = {}): Re
 
 const untilFreed = (size: number) => ({ size, lease: leases.untilFreed, seconds: 0 });
 
-/** One thing that happens. Which region is meant is a number, taken modulo how many there are. */
+/** One operation. `region` is an index modulo the number of regions. */
 type Step =
   | { kind: 'allocate'; user: number; size: number; lease: number }
   | { kind: 'reallocate'; region: number; size: number }
@@ -28,7 +29,7 @@ type Step =
   | { kind: 'close'; user: number }
   | { kind: 'wait'; seconds: number };
 
-/** What a region should be. */
+/** The reference model of one region. */
 interface Expected {
   readonly slot: number;
   readonly owner: number;
@@ -59,7 +60,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
 );
 
 class Model {
-  // Their keys all fall on few cells of the index.
+  // The spread makes the keys collide in the hash index.
   readonly regions = regionsOf(1 << 30, { spread: 1024 });
   readonly users = [0, 1, 2].map((each) => this.regions.owners.newUser(`user:${each}`));
   expected: Expected[] = [];
@@ -85,8 +86,8 @@ class Model {
   #allocate({ user: by, size: length, lease }: Step & { kind: 'allocate' }): void {
     const session = this.users[by];
     if (!session) return;
-    const wanted = { size: length, lease, seconds: 30 };
-    const slot = this.regions.allocate(session, wanted, '', this.now);
+    const requested = { size: length, lease, seconds: 30 };
+    const slot = this.regions.allocate(session, requested, '', this.now);
     assert.ok(slot >= 0);
     const end = lease === leases.time ? this.now + 30 : Number.POSITIVE_INFINITY;
     const ends = { end, session: lease === leases.connection ? session : null };
@@ -99,8 +100,8 @@ class Model {
     const owner = users[chosen.owner];
     if (!owner) return;
     if (one.kind === 'reallocate') {
-      const wanted = { size: one.size, lease: 255, seconds: 0 };
-      assert.equal(regions.reallocate(chosen.slot, owner, wanted, this.now), chosen.slot);
+      const requested = { size: one.size, lease: 255, seconds: 0 };
+      assert.equal(regions.reallocate(chosen.slot, owner, requested, this.now), chosen.slot);
       const bytes = new Uint8Array(one.size);
       bytes.set(chosen.bytes.subarray(0, one.size));
       chosen.bytes = bytes;
@@ -138,7 +139,7 @@ class Model {
   }
 }
 
-test('regions are whose they are, as long as they should be, and hold what was written', () => {
+test('regions keep their owner, lease and content under random operations', () => {
   fc.assert(
     fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
       const model = new Model();
@@ -150,44 +151,45 @@ test('regions are whose they are, as long as they should be, and hold what was w
       for (const { slot, session } of model.expected) if (!session) model.regions.free(slot);
       while (model.regions.memory.work());
       assert.equal(model.regions.count, 0);
-      // Only one slab of each size stays.
+      // At most one slab of each size class remains.
       assert.ok(model.regions.usedBytes < 40 * (256 << 10));
     }),
     { numRuns: 200 },
   );
 });
 
-test('nobody gets more than is lent, or than one may have', () => {
+test("allocations are limited by the lent memory and by the owner's quota", () => {
   const regions = regionsOf(10 << 20);
   const anna = regions.owners.newUser('user:anna');
   const ben = regions.owners.newUser('user:ben');
-  const ask = (by: RegionUser, wanted: number) => regions.allocate(by, untilFreed(wanted), '', 0);
-  assert.equal(ask(anna, 0), INVALID);
-  assert.equal(ask(anna, 11 << 20), NOMEM);
-  assert.equal(ask(anna, 2 ** 63), INVALID);
-  const first = ask(anna, 8 << 20);
-  assert.equal(ask(anna, 900_000), first + 1);
-  assert.equal(ask(anna, 200_000), QUOTA);
-  assert.equal(ask(ben, 500_000), first + 2);
-  assert.equal(ask(ben, 900_000), NOMEM);
+  const tryAllocate = (by: RegionUser, requested: number) =>
+    regions.allocate(by, untilFreed(requested), '', 0);
+  assert.equal(tryAllocate(anna, 0), INVALID);
+  assert.equal(tryAllocate(anna, 11 << 20), NOMEM);
+  assert.equal(tryAllocate(anna, 2 ** 63), INVALID);
+  const first = tryAllocate(anna, 8 << 20);
+  assert.equal(tryAllocate(anna, 900_000), first + 1);
+  assert.equal(tryAllocate(anna, 200_000), QUOTA);
+  assert.equal(tryAllocate(ben, 500_000), first + 2);
+  assert.equal(tryAllocate(ben, 900_000), NOMEM);
   regions.free(first);
-  // It is wiped before it is lent again.
+  // Freed memory is wiped before it is reused.
   assert.ok(regions.memory.isWiping);
-  assert.ok(ask(ben, 4 << 20) >= 0);
+  assert.ok(tryAllocate(ben, 4 << 20) >= 0);
   assert.ok(!regions.memory.isWiping);
 });
 
-test('what a machine has copied here is its owner’s, and takes room from that machine alone', () => {
+test("a backup belongs to the region's owner but counts against the primary's quota", () => {
   const regions = regionsOf(100 << 20);
   const anna = regions.owners.newUser('user:anna');
   const copy = (key: number, mebibytes: number, owner = 'user:anna') => {
-    const facts = { ...untilFreed(mebibytes << 20), label: '', epoch: 1, owner };
-    return regions.follow({ node: 7, key }, facts, 'replica:7', 0);
+    const metadata = { ...untilFreed(mebibytes << 20), label: '', epoch: 1, owner };
+    return regions.follow({ node: 7, key }, metadata, 'replica:7', 0);
   };
   assert.equal(copy(1001, 50), 0);
   assert.equal(copy(1002, 30, 'user:ben'), 0);
   assert.equal(copy(1003, 15), QUOTA);
-  // She has as much as without them, as far as there is any.
+  // The backups do not reduce the owner's own quota.
   assert.equal(anna.owner.account.bytes, 0);
   const own = regions.allocate(anna, untilFreed(15 << 20), '', 0);
   assert.ok(own >= 0);
@@ -200,7 +202,7 @@ test('what a machine has copied here is its owner’s, and takes room from that 
   assert.equal(copy(1003, 15), 0);
 });
 
-test('names of those who may use regions take room, too, and give it back', () => {
+test('grants count against the quota until their region is freed', () => {
   const regions = regionsOf(1 << 20);
   const anna = regions.owners.newUser('user:anna');
   const slots: number[] = [];
@@ -216,7 +218,7 @@ test('names of those who may use regions take room, too, and give it back', () =
   assert.ok(grantAll() >= 0);
 });
 
-test('who did not say who they are has memory only for this connection', () => {
+test('an unauthenticated client can only allocate regions that end with its connection', () => {
   const regions = regionsOf(10 << 20);
   const one = regions.owners.newUser(null);
   const other = regions.owners.newUser(null);
@@ -228,7 +230,7 @@ test('who did not say who they are has memory only for this connection', () => {
   assert.equal(regions.count, 0);
 });
 
-test('who allocates and frees without end leaves nothing behind', () => {
+test('repeated allocation and freeing does not leak memory', () => {
   const regions = regionsOf(10 << 20);
   const busy = regions.owners.newUser(null);
   for (let round = 0; round < 10_000; round++) {
@@ -238,7 +240,7 @@ test('who allocates and frees without end leaves nothing behind', () => {
   assert.ok(regions.usedBytes < 1 << 20);
 });
 
-test('two hundred thousand small regions cost little more than their bytes', () => {
+test('200,000 small regions have little overhead', () => {
   const regions = regionsOf(1 << 30);
   const owner = regions.owners.newUser('user:anna');
   for (let index = 0; index < 200_000; index++) regions.allocate(owner, untilFreed(64), '', 0);
@@ -253,11 +255,11 @@ test('two hundred thousand small regions cost little more than their bytes', () 
   assert.equal(new Set(all).size, 200_000);
 });
 
-/** A disk that takes what it is told, or refuses. */
+/** A fake disk that can simulate being full. */
 class Disk {
   readonly regions = new Map<number, { facts: StoredRegion; pieces: Map<number, Uint8Array> }>();
 
-  /** Takes some of what is to be stored. */
+  /** Stores up to `max` pending changes, or fails them if the disk is full. */
   take(regions: Regions, max: number, isFull: boolean): void {
     const storing = regions.persistent.nextToStore(max, 0);
     if (!storing) return;
@@ -267,21 +269,21 @@ class Disk {
         this.regions.get(change.key)?.pieces.set(change.piece, change.bytes);
         continue;
       }
-      const { region: facts, keptBytes } = change;
-      const pieces = [...(this.regions.get(facts.key)?.pieces ?? [])];
+      const { region: metadata, keptBytes } = change;
+      const pieces = [...(this.regions.get(metadata.key)?.pieces ?? [])];
       const kept = pieces.filter(([piece]) => piece < keptBytes / (16 << 10));
-      this.regions.set(facts.key, { facts, pieces: new Map(kept) });
+      this.regions.set(metadata.key, { facts: metadata, pieces: new Map(kept) });
     }
     storing.settled(isFull ? NOMEM : 0);
   }
 
-  /** What a machine has after a reboot. */
+  /** Returns the regions as they would be restored after a reboot. */
   read(): Regions {
     const regions = regionsOf(1 << 30);
-    for (const { facts, pieces } of this.regions.values()) {
-      regions.restore(facts, 0);
-      for (const [piece, bytes] of pieces) regions.fill(facts.key, piece, bytes);
-      regions.wake(facts.key);
+    for (const { facts: metadata, pieces } of this.regions.values()) {
+      regions.restore(metadata, 0);
+      for (const [piece, bytes] of pieces) regions.fill(metadata.key, piece, bytes);
+      regions.wake(metadata.key);
     }
     return regions;
   }
@@ -298,17 +300,17 @@ const diskStep = fc.record({
   offset: fc.nat(80_000),
 });
 
-test('whatever happens, what was stored is what there was', () => {
+test('the stored regions match memory after random operations and disk failures', () => {
   fc.assert(
     fc.property(fc.array(diskStep, { minLength: 20, maxLength: 60 }), (steps) => {
-      // One of 48 random bits does not come again before the disk has heard that its region was freed.
+      // Real keys are 48 random bits, so a key is not reused before the disk has recorded the free.
       const regions = regionsOf(1 << 30, { isUnique: true });
       const disk = new Disk();
       const anna = regions.owners.newUser('user:anna');
       let slots: number[] = [];
-      const isThere = (slot: number) => regions.handleOf(slot).key !== 0;
+      const exists = (slot: number) => regions.handleOf(slot).key !== 0;
       for (const [index, { kind, region, size: length, offset }] of steps.entries()) {
-        slots = slots.filter(isThere);
+        slots = slots.filter(exists);
         const slot = slots[region % slots.length];
         if (kind === 'allocate') {
           slots.push(regions.allocate(anna, { ...untilFreed(length), isPersistent: true }, 'a', 0));
@@ -327,13 +329,13 @@ test('whatever happens, what was stored is what there was', () => {
           regions.changed(slot, from, count);
         }
       }
-      let answer = 1;
+      let result = 1;
       regions.persistent.changes.whenStored((code) => {
-        answer = code;
+        result = code;
       });
       for (let round = 0; round < 1000; round++) disk.take(regions, 3, false);
-      assert.equal(answer, 0);
-      slots = slots.filter(isThere);
+      assert.equal(result, 0);
+      slots = slots.filter(exists);
       const later = disk.read();
       const then = later.owners.newUser('user:anna');
       const ben = later.owners.newUser('user:1');
@@ -356,16 +358,16 @@ test('whatever happens, what was stored is what there was', () => {
   );
 });
 
-test('a region that is not back from the disk says so to its owner, and can be freed', () => {
+test('a loading region reports BUSY, and a corrupt region can be freed', () => {
   const before = regionsOf(1 << 30);
   const disk = new Disk();
-  const wanted = { ...untilFreed(50_000), isPersistent: true };
+  const requested = { ...untilFreed(50_000), isPersistent: true };
   const slots = [0, 1].map(() =>
-    before.allocate(before.owners.newUser('user:anna'), wanted, '', 0),
+    before.allocate(before.owners.newUser('user:anna'), requested, '', 0),
   );
   disk.take(before, 9, false);
   const after = regionsOf(1 << 30);
-  for (const { facts } of disk.regions.values()) after.restore(facts, 0);
+  for (const { facts: metadata } of disk.regions.values()) after.restore(metadata, 0);
   const anna = after.owners.newUser('user:anna');
   const ben = after.owners.newUser('user:ben');
   const [loading = { node, key: 0 }, damaged = loading] = slots.map((it) => before.handleOf(it));

@@ -1,3 +1,10 @@
+/**
+ * The region table of a node: allocation, quotas, permissions and leases.
+ *
+ * A region is either active or inactive. Only active regions are in the key index and can be read
+ * or written. A region is inactive while it is loaded from disk, if it is corrupt or could not be
+ * loaded, and while this node holds it as a backup.
+ */
 import { limits } from '../../lib/limits.ts';
 import {
   type Allocation,
@@ -15,65 +22,70 @@ import { type RegionOwner, RegionOwners, type RegionUser } from './region-owners
 import type { FollowedFacts, Replication } from './replication.ts';
 import { slabUnitBytesMax, unitBytesFor } from './slabs.ts';
 
-/** What one region costs beside its bytes. */
+/** The bookkeeping overhead charged for each region. */
 const recordBytes = 64;
-/** What a label takes, and whoever else may use a region. */
+/** The overhead charged for a label, and below it for each grant. */
 const labelBytes = 128;
 const grantBytes = 512;
 const firstSlots = 64;
-/** So many are looked at in some tenths of a millisecond. */
+/** Scanning this many slots takes a few tenths of a millisecond. */
 const manySlots = 4096;
-/** Keys of freed regions that are remembered, to name the mistake. */
+/** How many keys of freed regions are remembered, to report use after free. */
 const freedMax = 4096;
 const none = 0xffffffff;
 
-/** What is wanted of a region. */
-type Wanted = Omit<Allocation, 'label' | 'isOnGpu'>;
+/** The requested properties of a region. */
+type RegionRequest = Omit<Allocation, 'label' | 'isOnGpu'>;
 
-/** A region that another machine has, or is to have, too. */
+/** The replication state of a region that is, or will be, on two nodes. */
 interface Replicated {
-  /** The first 16 bits of its handle, which are those of the machine that had it first. */
+  /** The first 16 bits of the handle, which identify the node that allocated the region. */
   readonly node: number;
-  /** How many machines have all of it. */
+  /** The number of replicas that are in sync. */
   replicasNow: number;
 }
 
-interface Asleep {
+interface InactiveRegion {
   readonly slot: number;
-  /** BUSY while it is on its way. */
+  /** The error code for accesses. BUSY while the region is loading or is a backup. */
   code: number;
   readonly waiting: (() => void)[];
 }
 
 export interface RegionsDeps {
-  /** The first 16 bits of all handles. */
+  /** The first 16 bits of the handles that this node allocates. */
   readonly node: number;
-  /** 48 random bits. */
+  /** Returns 48 random bits. */
   newKey(): number;
-  /** May the system give so many bytes more? */
+  /** Returns whether the system can spare this many more bytes. */
   isFree(bytes: number): boolean;
-  /** Has the disk room for a region of this size that survives a reboot? Absent: there are none here. */
+  /**
+   * Returns whether the disk has space for a persistent region of this size. Absent if persistence
+   * is unsupported.
+   */
   isStorable?(bytes: number): boolean;
-  /** Where all regions are; absent: in the memory of this process. */
+  /** The device that holds all regions. Absent for host memory. */
   readonly far?: FarMemory;
 }
 
 /**
- * The regions of a node: who has how much, who may do what with it, and when it ends. Facts are in columns
- * by slot. What can be refused gives a slot, or a code of `memoryErrors`, which are all below 0. Times are
- * seconds on one clock.
+ * The regions of a node. Metadata is stored in typed arrays indexed by slot. Methods that can fail
+ * return a slot or a negative code from `memoryErrors`. Times are in seconds on one clock.
  */
 export class Regions {
   readonly #deps: RegionsDeps;
   lentBytes = 0;
   readonly memory: RegionMemory;
   readonly #index = new KeyIndex((slot) => this.#keys[slot] ?? 0);
-  /** 0: the slot is free. */
+  /** 0 marks a free slot. */
   #keys = new Float64Array(firstSlots);
   #sizes = new Float64Array(firstSlots);
   #owners = new Uint32Array(firstSlots);
   #leases = new Uint8Array(firstSlots);
-  /** When the lease ends, or the number of the user with whom; of a free slot, the next one that is free. */
+  /**
+   * The expiry of a timed lease, the user number for a connection lease, or the next entry of the
+   * free list.
+   */
   #ends = new Uint32Array(firstSlots);
   readonly #labels = new Map<number, string>();
   readonly #grants = new Map<number, Map<string, number>>();
@@ -84,15 +96,15 @@ export class Regions {
   #slotCount = 0;
   #count = 0;
   #nextEnd = Number.POSITIVE_INFINITY;
-  /** Regions that survive a reboot, by slot. */
+  /** The persistent regions. */
   readonly persistent = new PersistentRegions(this);
-  /** By key, regions that are not back from the disk, and why: the index does not have them. */
-  readonly #asleep = new Map<number, Asleep>();
-  /** By slot. */
+  /** The inactive regions by key. They are not in the index. */
+  readonly #inactive = new Map<number, InactiveRegion>();
+  /** The replicated regions by slot. */
   readonly #replicated = new Map<number, Replicated>();
-  /** Hears of their changes. Null: each region is on this machine alone. */
+  /** Notified of changes to replicated regions. Null if replication is unsupported. */
   replicas: Replication | null = null;
-  /** What is said of keys that are not known: CORRUPT where there were regions that are lost. */
+  /** The error code for unknown keys. It is CORRUPT if this node has lost regions. */
   unknown: number = memoryErrors.NOTFOUND;
 
   constructor(deps: RegionsDeps) {
@@ -104,36 +116,36 @@ export class Regions {
     return this.#count;
   }
 
-  /** What regions have taken of the system. */
+  /** The system memory that regions use, including overhead. */
   get usedBytes(): number {
     const named = this.#labels.size * labelBytes + this.#grantCount * grantBytes;
     return this.memory.heldBytes + this.#slotCount * recordBytes + named;
   }
 
-  /** What one owner may have of what is lent; all who did not say who they are count as one. */
+  /** The quota of one owner. All unauthenticated clients count as one owner. */
   get ownBytesMax(): number {
     return Math.floor(this.lentBytes * limits.memoryOwnShareMax);
   }
 
-  allocate(user: RegionUser, wanted: Wanted, label: string, now: number): number {
-    if (wanted.lease === sameLease) return memoryErrors.INVALID;
-    const { size, isPersistent = false, replicas = 1 } = wanted;
+  allocate(user: RegionUser, requested: RegionRequest, label: string, now: number): number {
+    if (requested.lease === sameLease) return memoryErrors.INVALID;
+    const { size, isPersistent = false, replicas = 1 } = requested;
     const problem =
-      leaseProblem(user, { ...wanted, isPersistent: isPersistent || replicas > 1 }) ||
-      this.#roomProblem(user.owner, size) ||
-      (isPersistent ? this.#diskProblem(size) : 0) ||
+      leaseError(user, { ...requested, isPersistent: isPersistent || replicas > 1 }) ||
+      this.#capacityError(user.owner, size) ||
+      (isPersistent ? this.#diskError(size) : 0) ||
       (replicas > 1 && this.replicas?.isFull !== false ? memoryErrors.QUOTA : 0);
     if (problem < 0) return problem;
     const piece = this.memory.take(size);
     if (piece === null) return memoryErrors.NOMEM;
     let key = this.#deps.newKey();
-    while (key === 0 || this.#index.find(key) >= 0 || this.#asleep.has(key))
+    while (key === 0 || this.#index.find(key) >= 0 || this.#inactive.has(key))
       key = this.#deps.newKey();
     user.owner.uses += 1;
     const slot = this.#add(key, user.owner, size, label);
     this.memory.keep(slot, piece);
     this.#index.add(slot);
-    this.#lease(slot, user, wanted, now);
+    this.#lease(slot, user, requested, now);
     if (isPersistent) {
       this.persistent.begin(slot, false);
       this.persistent.factsChanged(slot);
@@ -158,34 +170,34 @@ export class Regions {
     return slot;
   }
 
-  /** Changes size and lease. What is added is zero, what is cut off is wiped. */
-  reallocate(slot: number, user: RegionUser, wanted: Wanted, now: number): number {
+  /** Changes the size and the lease. Added bytes are zero, and truncated bytes are wiped. */
+  reallocate(slot: number, user: RegionUser, requested: RegionRequest, now: number): number {
     const size = this.sizeOf(slot);
-    const isSameSize = wanted.size === size;
+    const isSameSize = requested.size === size;
     const isPersistent = this.persistent.has(slot);
-    const isLasting = isPersistent || this.#replicated.has(slot);
+    const isDurable = isPersistent || this.#replicated.has(slot);
     const problem =
-      (this.#asleep.get(this.#keys[slot] ?? 0)?.code ?? 0) ||
-      leaseProblem(user, { ...wanted, isPersistent: isLasting }) ||
-      (isSameSize ? 0 : this.#growthProblem(slot, wanted.size)) ||
-      (isPersistent && wanted.size > size ? this.#diskProblem(wanted.size - size) : 0);
+      (this.#inactive.get(this.#keys[slot] ?? 0)?.code ?? 0) ||
+      leaseError(user, { ...requested, isPersistent: isDurable }) ||
+      (isSameSize ? 0 : this.#growthError(slot, requested.size)) ||
+      (isPersistent && requested.size > size ? this.#diskError(requested.size - size) : 0);
     if (problem < 0) return problem;
-    const resized = isSameSize ? 0 : this.#resize(slot, wanted.size);
+    const resized = isSameSize ? 0 : this.#resize(slot, requested.size);
     if (resized < 0) return resized;
-    if (wanted.lease !== sameLease) this.#lease(slot, user, wanted, now);
+    if (requested.lease !== sameLease) this.#lease(slot, user, requested, now);
     this.persistent.factsChanged(slot);
     if (this.#replicated.has(slot)) this.replicas?.factsChanged(this.handleOf(slot));
     return slot;
   }
 
-  /** With what was in it. Returns 0, or why not. */
-  #resize(slot: number, wanted: number): number {
+  /** Resizes the region and preserves its content. Returns 0 or an error code. */
+  #resize(slot: number, requested: number): number {
     const size = this.sizeOf(slot);
-    const code = this.memory.resize(slot, size, wanted);
+    const code = this.memory.resize(slot, size, requested);
     if (code < 0) return code;
     const account = this.#ownerOf(slot)?.account;
-    if (account) account.bytes += costOf(wanted) - costOf(size);
-    this.#sizes[slot] = wanted;
+    if (account) account.bytes += costOf(requested) - costOf(size);
+    this.#sizes[slot] = requested;
     this.persistent.cut(slot, size);
     return 0;
   }
@@ -201,7 +213,7 @@ export class Regions {
     this.#labels.delete(slot);
     this.#grants.delete(slot);
     const key = this.#keys[slot] ?? 0;
-    if (!this.#leaveSleep(key)) this.#index.delete(slot);
+    if (!this.#removeInactive(key)) this.#index.delete(slot);
     this.#noteFreed(key);
     this.persistent.factsChanged(slot);
     this.persistent.forget(slot);
@@ -216,64 +228,76 @@ export class Regions {
     this.#count -= 1;
   }
 
-  /** The slot of a region with which the user may do this: bits of `rights`. */
-  find(handle: Handle, user: RegionUser, wanted: number): number {
-    const slot = this.#isHere(handle) ? this.#index.find(handle.key) : -1;
-    if (slot < 0) return this.#findAsleep(handle, user, wanted);
-    if (wanted > 0 && this.memory.isMoving(slot)) return memoryErrors.BUSY;
+  /**
+   * Returns the region's slot if the user has all of the `requested` bits of `rights`, or else an
+   * error code.
+   */
+  find(handle: Handle, user: RegionUser, requested: number): number {
+    const slot = this.#matchesNode(handle) ? this.#index.find(handle.key) : -1;
+    if (slot < 0) return this.#findInactive(handle, user, requested);
+    if (requested > 0 && this.memory.isMoving(slot)) return memoryErrors.BUSY;
     if (this.#owners[slot] === user.owner.number) return slot;
-    return (this.rightsOf(slot, user) & wanted) === wanted ? slot : memoryErrors.DENIED;
+    return (this.rightsOf(slot, user) & requested) === requested ? slot : memoryErrors.DENIED;
   }
 
-  /** May another machine have it, or another process of this one? */
+  /** Returns whether the region may be on another node, or in this node's other memory process. */
   isAway(handle: Handle): boolean {
-    if (this.#slotOf(handle.key) < 0 || !this.#isHere(handle)) return !this.wasFreed(handle);
+    if (this.#slotOf(handle.key) < 0 || !this.#matchesNode(handle)) return !this.wasFreed(handle);
     return this.replicas?.isElsewhere(handle) ?? false;
   }
 
-  /** Others have handles of the machine that had them first. */
-  #isHere({ node, key }: Handle): boolean {
+  /**
+   * Checks the node prefix of a handle. A replicated region keeps the prefix of the node that
+   * allocated it.
+   */
+  #matchesNode({ node, key }: Handle): boolean {
     if (this.#replicated.size === 0) return node === this.#deps.node;
     return node === (this.#replicated.get(this.#slotOf(key))?.node ?? this.#deps.node);
   }
 
-  /** Of a region that is not back from the disk, facts can be asked; one that is damaged can be freed. */
-  #findAsleep({ node, key }: Handle, user: RegionUser, wanted: number): number {
+  /**
+   * Like `find`, for an inactive region. Its metadata can be read, and it can be freed if loading
+   * failed.
+   */
+  #findInactive({ node, key }: Handle, user: RegionUser, requested: number): number {
     if (node !== this.#deps.node) return memoryErrors.NOTFOUND;
-    const found = this.#asleep.get(key);
+    const found = this.#inactive.get(key);
     if (found && this.#replicated.has(found.slot)) return memoryErrors.NOTFOUND;
     if (!found) return this.#freed.has(key) ? memoryErrors.NOTFOUND : this.unknown;
-    if ((this.rightsOf(found.slot, user) & wanted) !== wanted) return memoryErrors.DENIED;
-    const isOver = found.code !== memoryErrors.BUSY;
-    return wanted === 0 || (wanted === rights.own && isOver) ? found.slot : found.code;
+    if ((this.rightsOf(found.slot, user) & requested) !== requested) return memoryErrors.DENIED;
+    const hasFailed = found.code !== memoryErrors.BUSY;
+    return requested === 0 || (requested === rights.own && hasFailed) ? found.slot : found.code;
   }
 
-  /** Was there a region with this handle a while ago? */
+  /** Returns whether a region with this handle was freed recently. */
   wasFreed({ node, key }: Handle): boolean {
     return node === this.#deps.node && this.#freed.has(key);
   }
 
   rightsOf(slot: number, { owner: { name, number } }: RegionUser): number {
-    const isOwn =
+    const isOwner =
       this.#owners[slot] === number || (name !== null && this.ownerNameOf(slot) === name);
-    if (isOwn) return rights.read | rights.write | rights.own;
+    if (isOwner) return rights.read | rights.write | rights.own;
     return this.#grants.get(slot)?.get(name ?? '') ?? 0;
   }
 
-  /** @param allowed bits of `rights`; 0 takes them back */
-  grant(slot: number, whom: string, allowed: number): number {
+  /**
+   * Sets a grantee's permissions. Returns the slot or QUOTA.
+   * @param allowed Bits of `rights`. 0 revokes the grant.
+   */
+  grant(slot: number, grantee: string, allowed: number): number {
     const grants = this.#grants.get(slot) ?? new Map<string, number>();
     const before = grants.size;
-    const isMore = allowed !== 0 && !grants.has(whom);
-    if (isMore && (before >= limits.memoryGrantsMax || !this.#hasRoomForGrant(slot)))
+    const isNewGrant = allowed !== 0 && !grants.has(grantee);
+    if (isNewGrant && (before >= limits.memoryGrantsMax || !this.#hasRoomForGrant(slot)))
       return memoryErrors.QUOTA;
-    if (allowed === 0) grants.delete(whom);
-    else grants.set(whom, allowed);
+    if (allowed === 0) grants.delete(grantee);
+    else grants.set(grantee, allowed);
     this.#countGrants(slot, grants.size - before);
     if (grants.size === 0) this.#grants.delete(slot);
     else this.#grants.set(slot, grants);
     this.persistent.factsChanged(slot);
-    if (this.#replicated.has(slot)) this.replicas?.granted(this.handleOf(slot), whom, allowed);
+    if (this.#replicated.has(slot)) this.replicas?.granted(this.handleOf(slot), grantee, allowed);
     return slot;
   }
 
@@ -288,7 +312,9 @@ export class Regions {
     this.#grantCount += more;
   }
 
-  /** To be called when bytes of a region are other ones: those of some are stored. */
+  /**
+   * Must be called after every write to a region, so that the change is persisted or replicated.
+   */
   changed(slot: number, offset: number, length: number): void {
     if (this.#replicated.size > 0 && this.#replicated.has(slot)) {
       const start = this.memory.startOf(slot) + offset;
@@ -299,34 +325,37 @@ export class Regions {
   }
 
   #slotOf(key: number): number {
-    const asleep = this.#asleep.size > 0 ? this.#asleep.get(key) : undefined;
-    return asleep?.slot ?? this.#index.find(key);
+    const inactive = this.#inactive.size > 0 ? this.#inactive.get(key) : undefined;
+    return inactive?.slot ?? this.#index.find(key);
   }
 
-  /** Takes up a region that was stored. Without its bytes it is `asleep`: see `fill` and `wake`. */
+  /**
+   * Registers a stored region. It stays inactive until `fill` has loaded its data and `wake` is
+   * called.
+   */
   restore({ key, owner, size, lease, seconds, label, grants }: StoredRegion, now: number): void {
     const piece = this.memory.take(size);
-    const slot = this.#addAsleep(key, this.owners.take(owner), size, piece, label);
+    const slot = this.#addInactive(key, this.owners.take(owner), size, piece, label);
     this.#endAt(slot, lease, now + seconds);
     if (grants.length > 0) this.#grants.set(slot, new Map(grants));
     this.#countGrants(slot, grants.length);
     this.persistent.begin(slot, true);
   }
 
-  /** Does it end at a certain time? */
+  /** Returns whether the region has a timed lease. */
   isLeased(slot: number): boolean {
     return this.#leases[slot] === leases.time;
   }
 
-  /** Moves the end of the lease of a region, unless it was renewed. */
+  /** Changes the expiry of a timed lease from `from` to `to`, unless the lease has been renewed. */
   correctEnd(key: number, from: number, to: number): void {
     const slot = this.#slotOf(key);
     if (slot >= 0 && this.isLeased(slot) && this.#ends[slot] === from)
       this.#endAt(slot, leases.time, to);
   }
 
-  /** @param piece null: there was none */
-  #addAsleep(
+  /** Adds an inactive region. Null storage means that the allocation failed. */
+  #addInactive(
     key: number,
     owner: RegionOwner,
     size: number,
@@ -336,13 +365,14 @@ export class Regions {
     const code = piece === null ? memoryErrors.NOMEM : memoryErrors.BUSY;
     const slot = this.#add(key, owner, size, label);
     this.memory.keep(slot, piece ?? new Uint8Array(0));
-    this.#asleep.set(key, { slot, code, waiting: [] });
+    this.#inactive.set(key, { slot, code, waiting: [] });
     return slot;
   }
 
   /**
-   * A region that another machine answers for: zeros at first, and asleep until this one is to `wake` it.
-   * @param from that machine, as an owner is called: nobody else has less room for it
+   * Creates the backup of a region. It starts zeroed and stays inactive until `wake` promotes it.
+   * Returns 0 or an error code.
+   * @param from The primary's owner name. The backup counts against that quota and no other.
    */
   follow(
     { node, key }: Handle,
@@ -350,34 +380,34 @@ export class Regions {
     from: string,
     now: number,
   ): number {
-    // One of this machine has the same key, by chance or by somebody's doing.
+    // A local region has the same key, by chance or through a malicious primary.
     if (key === 0 || this.#slotOf(key) >= 0) return memoryErrors.BUSY;
     const owner = this.owners.take(name, from);
-    const problem = this.#roomProblem(owner, size);
+    const problem = this.#capacityError(owner, size);
     const piece = problem < 0 ? null : this.memory.take(size);
     if (piece === null) {
       this.owners.letGo(owner);
       return problem || memoryErrors.NOMEM;
     }
-    const slot = this.#addAsleep(key, owner, size, piece, label);
+    const slot = this.#addInactive(key, owner, size, piece, label);
     this.#replicated.set(slot, { node, replicasNow: 2 });
     this.#endAt(slot, lease, now + seconds);
     return 0;
   }
 
-  /** Size and lease of such a one. */
+  /** Updates the size and lease of a backup. Returns 0 or an error code. */
   adjust({ key }: Handle, { size, lease, seconds }: FollowedFacts, now: number): number {
     const slot = this.#slotOf(key);
     if (slot < 0) return memoryErrors.NOTFOUND;
     const isSameSize = size === this.sizeOf(slot);
-    const problem = isSameSize ? 0 : this.#growthProblem(slot, size);
+    const problem = isSameSize ? 0 : this.#growthError(slot, size);
     if (problem < 0) return problem;
     const resized = isSameSize ? 0 : this.#resize(slot, size);
     if (resized === 0) this.#endAt(slot, lease, now + seconds);
     return resized;
   }
 
-  /** Bytes of such a one. */
+  /** Writes to a backup. Returns 0 or an error code. */
   overwrite({ key }: Handle, offset: number, bytes: Uint8Array): number {
     const slot = this.#slotOf(key);
     if (slot < 0) return memoryErrors.NOTFOUND;
@@ -386,7 +416,7 @@ export class Regions {
     return 0;
   }
 
-  /** Frees what this machine is not to have any more: others may. */
+  /** Frees the local copy of a replicated region. The region may still exist on another node. */
   drop({ key }: Handle): void {
     const slot = this.#slotOf(key);
     if (!this.#replicated.delete(slot)) return;
@@ -394,7 +424,7 @@ export class Regions {
     this.#freed.delete(key);
   }
 
-  /** So many machines have all of it now. */
+  /** Records the number of replicas that are in sync. */
   replicated({ key }: Handle, replicasNow: number): void {
     const found = this.#replicated.get(this.#slotOf(key));
     if (found) found.replicasNow = replicasNow;
@@ -404,7 +434,7 @@ export class Regions {
     return this.#replicated.size > 0 && this.#replicated.has(slot);
   }
 
-  /** -1: there is none. */
+  /** Returns the slot of an active or inactive region, or -1. */
   slotOf({ key }: Handle): number {
     return this.#slotOf(key);
   }
@@ -413,9 +443,12 @@ export class Regions {
     return [...(this.#grants.get(slot) ?? [])];
   }
 
-  /** Puts a piece where it was. @param bytes null: it is damaged. False: nobody wants more of this region. */
+  /**
+   * Loads one stored chunk into an inactive region. Returns false if no more chunks are needed.
+   * @param bytes Null if the chunk is corrupt.
+   */
   fill(key: number, piece: number, bytes: Uint8Array | null): boolean {
-    const found = this.#asleep.get(key);
+    const found = this.#inactive.get(key);
     if (found?.code !== memoryErrors.BUSY) return false;
     if (bytes === null) {
       found.code = memoryErrors.CORRUPT;
@@ -423,45 +456,45 @@ export class Regions {
       return false;
     }
     const offset = piece * pieceBytes;
-    const kept = bytes.subarray(0, Math.max(0, this.sizeOf(found.slot) - offset));
+    const inRange = bytes.subarray(0, Math.max(0, this.sizeOf(found.slot) - offset));
     const start = this.memory.startOf(found.slot) + offset;
-    if (kept.length > 0) this.memory.bytesOf(found.slot).set(kept, start);
+    if (inRange.length > 0) this.memory.bytesOf(found.slot).set(inRange, start);
     return true;
   }
 
-  /** All of it is there again. */
+  /** Activates a region that has finished loading, or a backup that has become the primary. */
   wake(key: number): void {
-    const found = this.#asleep.get(key);
+    const found = this.#inactive.get(key);
     if (found?.code !== memoryErrors.BUSY) return;
     this.#index.add(found.slot);
-    this.#leaveSleep(key);
+    this.#removeInactive(key);
   }
 
-  #leaveSleep(key: number): boolean {
-    const found = this.#asleep.get(key);
-    this.#asleep.delete(key);
+  #removeInactive(key: number): boolean {
+    const found = this.#inactive.get(key);
+    this.#inactive.delete(key);
     for (const done of found?.waiting ?? []) done();
     return found !== undefined;
   }
 
-  /** Is this region on its way from the disk, or to other memory? */
+  /** Returns whether the region is being loaded from disk or copied for a resize. */
   isComing({ key }: Handle): boolean {
-    const found = this.#asleep.size > 0 ? this.#asleep.get(key) : undefined;
-    const isAsleep = found?.code === memoryErrors.BUSY && !this.#replicated.has(found.slot);
-    return isAsleep || (this.memory.isBusy && this.memory.isMoving(this.#slotOf(key)));
+    const found = this.#inactive.size > 0 ? this.#inactive.get(key) : undefined;
+    const isLoading = found?.code === memoryErrors.BUSY && !this.#replicated.has(found.slot);
+    return isLoading || (this.memory.isBusy && this.memory.isMoving(this.#slotOf(key)));
   }
 
-  /** Calls back once that is over, however it ended. */
+  /** Calls `done` when the load or copy has finished, successfully or not. */
   whenBack({ key }: Handle, done: () => void): void {
-    const found = this.#asleep.get(key);
+    const found = this.#inactive.get(key);
     if (found && !this.memory.isMoving(found.slot)) found.waiting.push(done);
     else this.memory.whenMoved(this.#slotOf(key), done);
   }
 
   /**
-   * What takes long before a region of this size can be there: it calls back when that is worth another look.
-   * Null: nothing does.
-   * @param slot of a region that is to have another size; below 0: a new one
+   * Starts any slow work that must precede an allocation or resize. Returns a function that calls
+   * back when the request should be retried, or null if it need not wait.
+   * @param slot The region to resize, or a negative number for a new region.
    */
   later(slot: number, size: number): ((done: () => void) => void) | null {
     const { memory } = this;
@@ -469,10 +502,10 @@ export class Regions {
     if (isFull && size <= this.lentBytes && memory.isWiping)
       return (done) => memory.whenWiped(done);
     if (slot < 0 || !memory.isLong(slot, this.sizeOf(slot), size)) return null;
-    // Else it is refused at once.
-    const isBegun =
-      this.#growthProblem(slot, size) === 0 && memory.move(slot, this.sizeOf(slot), size);
-    return isBegun ? (done) => memory.whenMoved(slot, done) : null;
+    // If the move cannot start, the request proceeds and fails immediately.
+    const isStarted =
+      this.#growthError(slot, size) === 0 && memory.move(slot, this.sizeOf(slot), size);
+    return isStarted ? (done) => memory.whenMoved(slot, done) : null;
   }
 
   handleOf(slot: number): Handle {
@@ -500,15 +533,14 @@ export class Regions {
     };
   }
 
-  /** Does it take others' time to list them? */
+  /** Whether listing the regions takes long enough to delay other clients. */
   get areMany(): boolean {
     return this.#slotCount > manySlots;
   }
 
   /**
-   * Slots from `cursor` on of regions that the user may do something with; null: of all. Looks at a bounded
-   * number of them.
-   * @returns where to go on; 0: that was all
+   * Returns the slots from `cursor` onwards on which the user has any rights, or all slots if
+   * `user` is null. Scans a bounded number of slots. `next` is the next cursor, or 0 at the end.
    */
   list(cursor: number, user: RegionUser | null, max: number): { slots: number[]; next: number } {
     const slots: number[] = [];
@@ -525,7 +557,7 @@ export class Regions {
     return this.#ownerOf(slot)?.name ?? null;
   }
 
-  /** Whose connection this was is gone, and with it what should end with it. */
+  /** Frees the regions whose lease ends with this connection, and releases its owner. */
   closed(user: RegionUser): void {
     for (const key of user.keys) {
       const slot = this.#index.find(key);
@@ -534,7 +566,7 @@ export class Regions {
     this.owners.letGo(user.owner);
   }
 
-  /** Frees what has ended. */
+  /** Frees the regions whose timed lease has expired. */
   endDue(now: number): void {
     if (now < this.#nextEnd) return;
     this.#nextEnd = Number.POSITIVE_INFINITY;
@@ -550,45 +582,46 @@ export class Regions {
     return this.owners.at(this.#owners[slot] ?? 0);
   }
 
-  #growthProblem(slot: number, size: number): number {
+  #growthError(slot: number, size: number): number {
     const owner = this.#ownerOf(slot);
     if (owner === null) return memoryErrors.NOTFOUND;
-    return this.#roomProblem(owner, size, costOf(this.sizeOf(slot)), this.#growthOf(slot, size));
+    return this.#capacityError(owner, size, costOf(this.sizeOf(slot)), this.#growthOf(slot, size));
   }
 
-  /** What it would take of the system. */
+  /** Returns how much more system memory the allocation or resize needs. */
   #growthOf(slot: number, size: number): number {
     return slot >= 0 && this.memory.movedTo(slot) === size ? 0 : this.memory.growthFor(size);
   }
 
-  #roomProblem(
+  #capacityError(
     { account }: RegionOwner,
     size: number,
-    givenBack = 0,
+    releasedBytes = 0,
     growth = this.memory.growthFor(size),
   ): number {
     if (size < 1 || size > limits.memoryRegionBytesMax) return memoryErrors.INVALID;
     if (this.#count >= limits.memoryRegionsMax) return memoryErrors.QUOTA;
-    // Who frees and allocates does not have to wait in between.
+    // Wipe synchronously, so that an allocation right after a free does not have to wait.
     while (this.usedBytes + growth > this.lentBytes && this.memory.hurry());
     if (this.usedBytes + growth > this.lentBytes) return memoryErrors.NOMEM;
     if (growth > 0 && !this.#deps.isFree(growth)) return memoryErrors.NOMEM;
-    const own = account.bytes - givenBack + costOf(size);
-    return own > this.ownBytesMax ? memoryErrors.QUOTA : 0;
+    const chargedBytes = account.bytes - releasedBytes + costOf(size);
+    return chargedBytes > this.ownBytesMax ? memoryErrors.QUOTA : 0;
   }
 
-  #diskProblem(size: number): number {
+  #diskError(size: number): number {
     const isStorable = this.#deps.isStorable?.(size) ?? false;
     if (!isStorable) return memoryErrors.NOMEM;
     return this.persistent.count < limits.memoryPersistentMax ? 0 : memoryErrors.QUOTA;
   }
 
-  #lease(slot: number, user: RegionUser, { lease, seconds }: Wanted, now: number): void {
+  #lease(slot: number, user: RegionUser, { lease, seconds }: RegionRequest, now: number): void {
     this.#leases[slot] = lease;
     if (lease === leases.time) this.#endAt(slot, lease, now + seconds);
     else if (lease === leases.connection) {
       this.#ends[slot] = user.number;
-      // Who allocates and frees without end does not fill this list.
+      // Prune stale keys at powers of two, so that repeated ALLOC and FREE cannot grow the list
+      // forever.
       if (user.keys.length >= 64 && (user.keys.length & (user.keys.length - 1)) === 0)
         user.keys = user.keys.filter((key) => this.#endsWith(this.#index.find(key), user));
       user.keys.push(this.#keys[slot] ?? 0);
@@ -622,7 +655,7 @@ export class Regions {
     return this.#slotCount - 1;
   }
 
-  /** Pages that were never written to cost nothing: to double is no waste. */
+  /** Doubling wastes no memory, because untouched pages are not resident. */
   #grow(length: number): void {
     const wider = <Column extends Float64Array | Uint32Array | Uint8Array>(
       column: Column,
@@ -639,11 +672,11 @@ export class Regions {
   }
 }
 
-function leaseProblem(
+function leaseError(
   { owner }: RegionUser,
-  { lease, seconds, isPersistent = false }: Wanted,
+  { lease, seconds, isPersistent = false }: RegionRequest,
 ): number {
-  // No connection survives a reboot.
+  // A persistent or replicated region must outlive its connection.
   if (lease === leases.connection) return isPersistent ? memoryErrors.INVALID : 0;
   if (lease === sameLease) return 0;
   if (lease > leases.untilFreed || (lease === leases.time && seconds === 0))
@@ -651,7 +684,7 @@ function leaseProblem(
   return owner.name === null ? memoryErrors.DENIED : 0;
 }
 
-/** What counts as taken by the owner of a region. */
+/** Returns how much a region of this size counts against its owner's quota. */
 function costOf(size: number): number {
   return (size > slabUnitBytesMax ? size : unitBytesFor(size)) + recordBytes;
 }

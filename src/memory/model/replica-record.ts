@@ -1,46 +1,58 @@
-/** How a machine is called that comes for a region which another one is to have, too; then its id. */
+/**
+ * The controller's record of a replicated region, and the claims that change it. A claim is a
+ * compare-and-swap on the epoch, so each epoch has exactly one primary.
+ */
+
+/**
+ * Prefix of the name with which a primary authenticates to its backup. The primary's node id
+ * follows it.
+ */
 export const replicaMark = 'replica:';
 
-/** What the cluster has let such a machine in for, beside the handle. */
+/** The details of the controller's permission for a primary to replicate one region. */
 export interface CopyGrant {
-  /** Since which epoch it answers for the region. */
+  /** The region's epoch when the permission was granted. */
   readonly since: number;
-  /** Whose region that is. */
+  /** The region's owner. */
   readonly owner: string;
 }
 
-/** Which machines have a region that is to be on two: what the cluster knows, and nobody else decides. */
+/** The nodes that hold a replicated region. Only the controller changes this record. */
 export interface ReplicaRecord {
-  /** One more with every change: who asks by an older one is refused. */
+  /** Incremented on every change. Claims with any other epoch are rejected. */
   readonly epoch: number;
-  /** Answers for the region. */
+  /** The id of the node that serves the region. */
   readonly primary: string;
-  /** Has all of it, too; null: nobody has. */
+  /** The id of the node that has an in-sync copy, or null if there is none. */
   readonly backup: string | null;
-  /** Whose it is. */
+  /** The region's owner. */
   readonly owner: string;
 }
 
-/** What a machine asks for. Times play no part in it: whoever asks first has it. */
+/**
+ * A node's request to change the record. The first claim for an epoch wins, and no clock is
+ * involved.
+ */
 export type ReplicaClaim =
-  /** The primary: this machine has all of it, and is to be asked before anything is answered. */
+  /** From the primary: this backup is in sync, and must acknowledge every request from now on. */
   | {
       readonly kind: 'join';
       readonly epoch: number;
       readonly backup: string;
-      /** Of a new region; of others it is known. */
+      /** Only used for a new region. */
       readonly owner: string;
     }
-  /** The primary: to answer without the backup, which it does not reach. */
+  /** From the primary: continue without the unreachable backup. */
   | { readonly kind: 'alone'; readonly epoch: number }
-  /** The backup: to answer instead of the primary, which it does not hear. */
+  /** From the backup: take over from the silent primary. */
   | { readonly kind: 'take'; readonly epoch: number }
-  /** The primary: the region is freed. */
+  /** From the primary: the region has been freed. */
   | { readonly kind: 'freed'; readonly epoch: number };
 
 /**
- * What is so after a claim; the same record: it is refused, or was granted before.
- * @param record null: there is no such region
+ * Returns the record after a claim. It is the same object if the claim is rejected or was already
+ * applied.
+ * @param record Null if the region has no record.
  */
 export function afterClaim(
   record: ReplicaRecord | null,

@@ -1,3 +1,4 @@
+/** Tests replication in a deterministic simulation with crashes, partitions and delays. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../tests/support/properties.ts';
@@ -28,12 +29,12 @@ import { MemorySession } from './session.ts';
 
 const machines = 4;
 const sizeBytes = 200_000;
-/** Across two pieces of what is copied. */
+/** The counter at this offset spans two replication chunks. */
 const offset = 49_149;
 const answers = new Answers();
 const anna = { since: 0, owner: 'user:anna' };
 
-/** A machine, from one start to the next crash. */
+/** One incarnation of a node, from its start until it crashes. */
 interface Machine {
   readonly id: string;
   readonly regions: Regions;
@@ -41,25 +42,25 @@ interface Machine {
   isUp: boolean;
 }
 
-/** How a request ended; null: nobody knows. */
-type Answer = {
+/** The response to a request, or null if the outcome is unknown. */
+type Reply = {
   readonly command: number;
   readonly handle: Handle;
   readonly payload: Buffer;
 } | null;
 
-/** Machines, the network between them, and the cluster that decides, in a time of their own. */
+/** Simulates the nodes, the network and the controller in virtual time. */
 class World {
   readonly random: Random;
   nowMs = 0;
   readonly #events: { readonly atMs: number; readonly run: () => void }[] = [];
   readonly machines: Machine[] = [];
-  /** Pairs of machines that do not hear each other; `c` is the cluster. */
+  /** Partitioned pairs of nodes. `c` is the controller. */
   readonly cuts = new Set<string>();
-  /** Take all that they are told, and confirm nothing. */
+  /** Nodes that receive messages but never acknowledge them. */
   readonly mute = new Set<string>();
   record: ReplicaRecord | null = null;
-  /** Nothing takes long any more. */
+  /** Disables latency spikes. */
   isCalm = false;
 
   constructor(seed: number) {
@@ -77,7 +78,7 @@ class World {
     };
   }
 
-  /** False: nothing happens any more. */
+  /** Runs the next event. Returns false if there is none. */
   step(): boolean {
     const event = this.#events.shift();
     if (!event) return false;
@@ -86,9 +87,10 @@ class World {
     return true;
   }
 
-  until(what: string, isSo: () => boolean, timeoutMs = 120_000): void {
+  until(what: string, condition: () => boolean, timeoutMs = 120_000): void {
     const endMs = this.nowMs + timeoutMs;
-    while (!isSo()) assert.ok(this.step() && this.nowMs < endMs, `${what}, in time`);
+    while (!condition())
+      assert.ok(this.step() && this.nowMs < endMs, `timed out waiting until ${what}`);
   }
 
   isCut(one: string, other: string): boolean {
@@ -115,21 +117,22 @@ class World {
       after: (delayMs, run) => this.after(delayMs, () => machine.isUp && run()),
       claim: (_, claim, done) => {
         let isDone = false;
-        const answer = (record: ReplicaRecord | null | undefined) => {
+        const reply = (record: ReplicaRecord | null | undefined) => {
           if (isDone || !machine.isUp) return;
           isDone = true;
           cancel();
           done(record);
         };
-        const cancel = this.after(5000, () => answer(undefined));
-        // What is on its way may arrive, and its answer not.
+        const cancel = this.after(5000, () => reply(undefined));
+        // A claim may arrive even though its response is lost.
         this.after(this.latencyMs(), () => {
-          // It lost the other one, and ended in that moment: two faults, and the region is lost.
+          // Crashing right after losing the peer is a double fault that loses the region, so
+          // exclude it.
           if (!machine.isUp && ['alone', 'take'].includes(claim.kind)) return;
           if (this.isCut(id, 'c')) return;
           this.record = afterClaim(this.record, id, claim);
           const { record } = this;
-          this.after(this.latencyMs(), () => this.isCut(id, 'c') || answer(record));
+          this.after(this.latencyMs(), () => this.isCut(id, 'c') || reply(record));
         });
       },
       open: ({ handle }, events) => this.#connect(machine, handle, events),
@@ -148,7 +151,7 @@ class World {
       if (from.isUp) events.closed(memoryErrors.NOMEM);
       this.after(this.latencyMs(), () => to.isUp && to.replicas.closed(from.id, handle));
     };
-    /** In order, and not at all once something is cut: that is noticed later. */
+    /** Messages arrive in order. After a partition none arrive, and the connection closes later. */
     let thereMs = 0;
     let backMs = 0;
     let isBroken = false;
@@ -183,23 +186,23 @@ class World {
     this.machines[index] = this.#start(id);
   }
 
-  /** One request on a connection of its own. */
-  ask(machine: Machine, frame: Uint8Array, done: (answer: Answer) => void): void {
-    const said: Uint8Array[] = [];
+  /** Sends one request on a new connection. */
+  send(machine: Machine, frame: Uint8Array, done: (reply: Reply) => void): void {
+    const chunks: Uint8Array[] = [];
     let isOver = false;
     const cancel = this.after(40_000, () => end(null));
-    const end = (answer: Answer) => {
+    const end = (reply: Reply) => {
       if (isOver) return;
       isOver = true;
       cancel();
-      done(answer);
+      done(reply);
     };
-    const nobody = () => assert.fail('nobody is asked');
-    const guide = { identify: nobody, route: nobody, canAsk: false, askOthers: nobody };
+    const unexpected = () => assert.fail('unexpected request to the cluster');
+    const guide = { identify: unexpected, route: unexpected, canAsk: false, askOthers: unexpected };
     const wire = {
       write: (bytes: Uint8Array, length: number) => {
-        said.push(copyOf(bytes, 0, length));
-        const all = Buffer.concat(said);
+        chunks.push(copyOf(bytes, 0, length));
+        const all = Buffer.concat(chunks);
         const head = readHeader(viewOf(all), 0);
         if (machine.isUp && all.length === headerBytes + head.size)
           end({ ...head, payload: all.subarray(headerBytes) });
@@ -209,48 +212,55 @@ class World {
       resume: () => {},
       end: () => end(null),
     };
-    const parts = { regions: machine.regions, guide, answers, wire };
-    const conversation = new MemorySession(parts, 'user:anna', true);
-    conversation.received(frame, Math.floor(this.nowMs / 1000));
+    const deps = { regions: machine.regions, guide, answers, wire };
+    const session = new MemorySession(deps, 'user:anna', true);
+    session.received(frame, Math.floor(this.nowMs / 1000));
   }
 
-  /** What a client finds that asks the cluster where to go. */
+  /** The primary according to the controller. */
   get primary(): Machine | undefined {
     return this.machines.find(({ id }) => id === this.record?.primary);
   }
 }
 
 function allocated(world: World): Handle {
-  const wanted = { size: sizeBytes, lease: leases.untilFreed, seconds: 0, label: 'sum' };
-  const asked = encodeFrame(
+  const allocation = { size: sizeBytes, lease: leases.untilFreed, seconds: 0, label: 'sum' };
+  const encoded = encodeFrame(
     { command: commands.ALLOC },
-    encodeAllocation({ ...wanted, replicas: 2 }),
+    encodeAllocation({ ...allocation, replicas: 2 }),
   );
   let handle = noHandle;
   const [first] = world.machines;
   assert.ok(first);
-  world.ask(first, asked, (answer) => {
-    assert.equal(answer?.command, commands.OK, answer?.payload.toString());
-    handle = answer.handle;
+  world.send(first, encoded, (reply) => {
+    assert.equal(reply?.command, commands.OK, reply?.payload.toString());
+    handle = reply.handle;
   });
-  world.until('it is allocated', () => handle.key !== 0);
+  world.until('the region is allocated', () => handle.key !== 0);
   return handle;
 }
 
-/** Adds and reads without end, and keeps what the answers allow. */
+/** Continuously increments and reads a counter, and checks each response for linearisability. */
 class Client {
-  /** The largest sum that anybody was told of. */
-  static readonly told = new WeakMap<World, { sum: number; asked: number; sums: Set<number> }>();
+  /**
+   * Shared by all clients: the largest sum returned, the number of ADDs sent, and the results of
+   * the ADDs.
+   */
+  static readonly observed = new WeakMap<
+    World,
+    { sum: number; addsSent: number; sums: Set<number> }
+  >();
   readonly #world: World;
   readonly #handle: Handle;
-  /** Where it was answered last. */
+  /** The node that last responded successfully. */
   #home: Machine | undefined;
   isStopped = false;
 
   constructor(world: World, handle: Handle) {
     this.#world = world;
     this.#handle = handle;
-    if (!Client.told.has(world)) Client.told.set(world, { sum: 0, asked: 0, sums: new Set() });
+    if (!Client.observed.has(world))
+      Client.observed.set(world, { sum: 0, addsSent: 0, sums: new Set() });
   }
 
   run(): void {
@@ -259,45 +269,45 @@ class Client {
     this.#home ??= this.#world.primary;
     const primary = this.#home;
     const again = () => void this.#world.after(random.integer(1, 100), () => this.run());
-    const told = Client.told.get(this.#world);
-    if (!primary || !told) return again();
-    const { sum } = told;
+    const observed = Client.observed.get(this.#world);
+    if (!primary || !observed) return again();
+    const { sum } = observed;
     const isAdd = random.chance(0.5);
-    if (isAdd) told.asked += 1;
+    if (isAdd) observed.addsSent += 1;
     const frame = isAdd
       ? encodeFrame({ command: commands.ADD, handle: this.#handle }, encodeWords(offset, 1n))
       : encodeFrame({ command: commands.READ, handle: this.#handle }, encodeRead(offset, 8));
-    this.#world.ask(primary, frame, (answer) => {
-      if (answer?.command === commands.OK) {
-        const found = Number(viewOf(answer.payload).getBigUint64(0));
-        assert.ok(found >= sum + (isAdd ? 1 : 0), `${found} after ${sum} was told`);
-        assert.ok(found <= told.asked, `${found} of ${told.asked}`);
-        if (isAdd) assert.ok(!told.sums.has(found), `${found} is told once`);
-        if (isAdd) told.sums.add(found);
-        told.sum = Math.max(told.sum, found);
+    this.#world.send(primary, frame, (reply) => {
+      if (reply?.command === commands.OK) {
+        const found = Number(viewOf(reply.payload).getBigUint64(0));
+        assert.ok(found >= sum + (isAdd ? 1 : 0), `got ${found} after ${sum} was acknowledged`);
+        assert.ok(found <= observed.addsSent, `${found} of ${observed.addsSent}`);
+        if (isAdd) assert.ok(!observed.sums.has(found), `${found} was returned twice`);
+        if (isAdd) observed.sums.add(found);
+        observed.sum = Math.max(observed.sum, found);
       } else this.#home = undefined;
       again();
     });
   }
 }
 
-/** Cuts and crashes as they come, but never both machines that have the region. */
+/** Injects a random partition or crash, but never loses both copies of the region. */
 function disturb(world: World): void {
   const { random, cuts, record } = world;
   const names = [...world.machines.map(({ id }) => id), 'c'];
   if (random.chance(0.3)) cuts.clear();
   else if (random.chance(0.5)) {
     const one = random.pick(names);
-    // All of its cables, or some.
+    // Cut some or all of the node's links.
     for (const other of names) if (random.chance(0.7)) cuts.add([one, other].toSorted().join());
   } else if (record?.backup) {
     const holders = world.machines.filter(({ id }) => [record.primary, record.backup].includes(id));
-    // One that was just started anew has nothing yet.
+    // A node that has just restarted holds no copy.
     if (holders.every(({ regions }) => regions.count > 0)) world.crash(random.pick(holders).id);
   }
 }
 
-test('whatever fails, nothing acknowledged is lost, and nobody answers beside another', () => {
+test('no acknowledged write is lost and there is never a second primary, under random faults', () => {
   const committed = [...Array.from({ length: 24 }, (_, index) => index + 1), 34_384_201];
   for (const seed of seedsOr(committed, 5000)) {
     try {
@@ -311,21 +321,21 @@ test('whatever fails, nothing acknowledged is lost, and nobody answers beside an
 function play(seed: number): void {
   const world = new World(seed);
   const handle = allocated(world);
-  // More than is passed on at once.
+  // Large enough to be streamed in several chunks.
   const data = Buffer.alloc(100_000, 'hello');
   const [first] = world.machines;
   assert.ok(first);
   let isWritten = false;
   const end = sizeBytes - data.length;
   const write = encodeFrame({ command: commands.WRITE, handle }, encodeWrite(end, data));
-  world.ask(first, write, (answer) => (isWritten = answer?.command === commands.OK));
-  world.until('it is written', () => isWritten);
+  world.send(first, write, (reply) => (isWritten = reply?.command === commands.OK));
+  world.until('the write is acknowledged', () => isWritten);
   const clients = Array.from({ length: 3 }, () => new Client(world, handle));
   for (const client of clients) client.run();
   for (let round = 0; round < 12; round++) {
     const endMs = world.nowMs + world.random.integer(0, 15_000);
     const { record } = world;
-    // What goes wrong in the moment of a change is worth most.
+    // Faults right after a change of the record are the most likely to expose bugs.
     const isOver = world.random.chance(0.5) ? () => world.record !== record : () => false;
     while (world.nowMs < endMs && !isOver()) world.step();
     disturb(world);
@@ -335,30 +345,33 @@ function play(seed: number): void {
   const calmMs = world.nowMs + 20_000;
   while (world.nowMs < calmMs) world.step();
   const holders = () => world.machines.filter(({ regions }) => regions.count > 0);
-  world.until('two machines have it', () => {
+  world.until('two nodes hold the region', () => {
     const { regions, replicas } = world.primary ?? {};
     const isWhole = regions?.factsOf(regions.slotOf(handle), null, 0).replicasNow === 2;
     return replicas?.isLed(handle) === true && isWhole && holders().length === 2;
   });
-  const told = Client.told.get(world);
-  const { sum = 0 } = told ?? {};
-  world.until('it goes on', () => (told?.sum ?? 0) > sum);
+  const observed = Client.observed.get(world);
+  const { sum = 0 } = observed ?? {};
+  world.until('the counter advances', () => (observed?.sum ?? 0) > sum);
   for (const client of clients) client.isStopped = true;
   const stat = encodeFrame({ command: commands.STAT, handle });
   const free = encodeFrame({ command: commands.FREE, handle });
   const { primary } = world;
   assert.ok(primary);
-  world.ask(primary, stat, (answer) => {
-    const [facts] = decodeFacts(answer?.payload ?? Buffer.alloc(0)) ?? [];
-    assert.deepEqual([facts?.replicas, facts?.replicasNow, facts?.label], [2, 2, 'sum']);
+  world.send(primary, stat, (reply) => {
+    const [info] = decodeFacts(reply?.payload ?? Buffer.alloc(0)) ?? [];
+    assert.deepEqual([info?.replicas, info?.replicasNow, info?.label], [2, 2, 'sum']);
   });
   const read = encodeFrame({ command: commands.READ, handle }, encodeRead(end, data.length));
-  world.ask(primary, read, (answer) => assert.ok(answer?.payload.equals(data)));
-  world.ask(primary, free, (answer) => assert.equal(answer?.command, commands.OK));
-  world.until('nothing is left of it', () => world.record === null && holders().length === 0);
+  world.send(primary, read, (reply) => assert.ok(reply?.payload.equals(data)));
+  world.send(primary, free, (reply) => assert.equal(reply?.command, commands.OK));
+  world.until(
+    'the region is deleted everywhere',
+    () => world.record === null && holders().length === 0,
+  );
 }
 
-test('who takes over says that nobody else has it, until another machine has all of it', () => {
+test('after a failover, the region reports one replica until a new backup is in sync', () => {
   const world = new World(1);
   world.isCalm = true;
   const handle = allocated(world);
@@ -368,32 +381,36 @@ test('who takes over says that nobody else has it, until another machine has all
     if (!replicas?.isLed(handle)) return 0;
     return regions?.factsOf(regions.slotOf(handle), null, 0).replicasNow;
   };
-  world.until('two have it', () => copies() === 2);
+  world.until('two replicas are in sync', () => copies() === 2);
   for (const other of ['1', '2', 'c']) world.cuts.add(`0,${other}`);
-  world.until('another one leads', () => world.primary !== first && copies() !== 0);
+  world.until('the backup takes over', () => world.primary !== first && copies() !== 0);
   assert.equal(copies(), 1);
-  world.until('two have it again', () => copies() === 2);
+  world.until('two replicas are in sync again', () => copies() === 2);
 });
 
-test('who has a new region hears of it, also when another machine answers for it by then', () => {
+test('an ALLOC returns its handle even if a failover happens first', () => {
   const world = new World(7);
   world.isCalm = true;
   const [first] = world.machines;
   assert.ok(first);
-  const wanted = { size: sizeBytes, lease: leases.untilFreed, seconds: 0, label: '' };
-  const asked = encodeAllocation({ ...wanted, replicas: 2 });
-  let told: Answer | undefined;
-  world.ask(first, encodeFrame({ command: commands.ALLOC }, asked), (answer) => (told = answer));
-  world.until('the cluster knows of it', () => world.record !== null);
+  const allocation = { size: sizeBytes, lease: leases.untilFreed, seconds: 0, label: '' };
+  const encoded = encodeAllocation({ ...allocation, replicas: 2 });
+  let observed: Reply | undefined;
+  world.send(
+    first,
+    encodeFrame({ command: commands.ALLOC }, encoded),
+    (reply) => (observed = reply),
+  );
+  world.until('the controller has a record', () => world.record !== null);
   for (const other of ['1', '2', '3', 'c']) world.cuts.add(`0,${other}`);
-  world.until('the other one takes over', () => world.record?.primary !== '0');
+  world.until('the backup takes over', () => world.record?.primary !== '0');
   world.cuts.clear();
-  world.until('somebody says something', () => told !== undefined);
-  assert.equal(told?.command, commands.OK);
-  assert.equal(world.primary?.replicas.isLed(told.handle), true);
+  world.until('the ALLOC completes', () => observed !== undefined);
+  assert.equal(observed?.command, commands.OK);
+  assert.equal(world.primary?.replicas.isLed(observed.handle), true);
 });
 
-test('a machine that was removed from the cluster is replaced, and told nothing more', () => {
+test('a backup on a removed node is replaced', () => {
   for (let seed = 1; seed <= 20; seed++) {
     const world = new World(seed);
     allocated(world);
@@ -402,12 +419,12 @@ test('a machine that was removed from the cluster is replaced, and told nothing 
     assert.ok(primary && removed !== '');
     primary.replicas.removed([removed]);
     const backup = () => world.record?.backup ?? removed;
-    world.until('another one has it', () => backup() !== removed);
+    world.until('another node is the backup', () => backup() !== removed);
     assert.equal(world.primary, primary);
   }
 });
 
-test('who waits for a backup that confirms nothing is answered without it', () => {
+test('requests complete without a backup that never acknowledges', () => {
   const world = new World(1);
   world.isCalm = true;
   const handle = allocated(world);
@@ -416,31 +433,31 @@ test('who waits for a backup that confirms nothing is answered without it', () =
   world.mute.add(record.backup);
   let command = 0;
   const add = encodeFrame({ command: commands.ADD, handle }, encodeWords(offset, 1n));
-  world.ask(primary, add, (answer) => (command = answer?.command ?? 0));
-  world.until('it is answered', () => command !== 0);
+  world.send(primary, add, (reply) => (command = reply?.command ?? 0));
+  world.until('the request completes', () => command !== 0);
   assert.equal(command, commands.OK);
 });
 
-test('a copy stays though other machines say that they have such a region', () => {
+test('another node cannot overwrite a backup by claiming the same key', () => {
   const world = new World(1);
   world.isCalm = true;
   const handle = allocated(world);
   const backup = world.machines.find(({ id }) => id === world.record?.backup);
   assert.ok(backup);
   const { regions, replicas } = backup;
-  // What a machine of its own would say first.
-  const facts = encodeAllocation({ size: 8, lease: leases.untilFreed, seconds: 0, label: '' });
-  const begin = Uint8Array.of(1, 0, 0, 0, 2, ...facts);
+  // The `begin` message that such a node would send.
+  const info = encodeAllocation({ size: 8, lease: leases.untilFreed, seconds: 0, label: '' });
+  const begin = Uint8Array.of(1, 0, 0, 0, 2, ...info);
   const own = { node: 9, key: handle.key };
   assert.equal(replicas.received('9', own, begin, { ...anna, since: 5 }), memoryErrors.BUSY);
   assert.equal(regions.sizeOf(regions.slotOf(handle)), sizeBytes);
-  // One that answered for it once, on a connection of that time.
+  // A former primary that still has a connection from an earlier epoch.
   assert.equal(replicas.received('0', handle, begin, { ...anna, since: 5 }), 0);
   assert.equal(replicas.received('9', handle, begin, { ...anna, since: 4 }), memoryErrors.BUSY);
   assert.equal(replicas.received('0', handle, Uint8Array.of(0), anna), 0);
 });
 
-test('whatever a machine says of a region that this one is to have, it hurts no other', () => {
+test('arbitrary COPY messages do not affect other regions', () => {
   const word = fc.tuple(fc.integer({ min: 0, max: 7 }), fc.uint8Array({ maxLength: 60 }));
   fc.assert(
     fc.property(fc.array(word), (words) => {
@@ -452,7 +469,8 @@ test('whatever a machine says of a region that this one is to have, it hurts no 
       const { usedBytes } = regions;
       for (const [first, rest] of words) {
         const message = Uint8Array.of(first, ...rest);
-        // To one that answers for it, from a stranger, and from who may.
+        // Send to the primary, to the backup from an unknown node, and to the backup from the
+        // primary.
         assert.ok(replicas.received('9', handle, message, anna) < 0);
         assert.ok(backup.replicas.received('9', handle, message, anna) <= 0);
         backup.replicas.received(world.primary.id, handle, message, anna);

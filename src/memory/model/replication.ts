@@ -1,3 +1,14 @@
+/**
+ * Synchronous primary-backup replication of regions.
+ *
+ * On the primary, a region is seeking a backup, copying to it, in sync, or claiming to continue
+ * alone. On the backup, it is receiving updates or claiming to take over. Invariants:
+ * - While the controller may list a backup, the primary responds to no request, including reads,
+ *   until the backup has acknowledged it. A deposed primary therefore serves nothing.
+ * - A node that loses its peer sends a claim to the controller, which grants the first one for an
+ *   epoch.
+ * - Clocks affect only how long a failover takes, never its safety.
+ */
 import { limits } from '../../lib/limits.ts';
 import {
   type Allocation,
@@ -21,48 +32,59 @@ import {
   replicaMark,
 } from './replica-record.ts';
 
-/** How often a machine looks after its replicas, and tells the others that it is there. */
-const beatMs = 1000;
-/** Whom a backup has not heard for so long, it asks to replace. Nothing is wrong when that is too early. */
-const silentMs = 5000;
-/** A primary that only lost the connection comes first. */
-const closedMs = 1500;
-/** A request that is not answered by then is told so: it may have happened. */
+/** Interval of heartbeats and timeout checks. */
+const heartbeatMs = 1000;
+/** A backup claims the region after this long without a heartbeat. A premature claim is safe. */
+const takeoverAfterMs = 5000;
+/**
+ * The same delay after the connection closed. It lets a primary that is still alive claim first.
+ */
+const takeoverAfterCloseMs = 1500;
+/** After this long a request fails with TIMEOUT, although it may have taken effect. */
 const timeoutMs = 30_000;
-/** Between two attempts to find another machine. */
+/** Delay between attempts to find a backup. */
 const seekMs = 5000;
-/** A backup that takes longer to confirm is given up, also while it says something: requests wait for it. */
-const lateMs = 20_000;
-const pieceBytes = 48 << 10;
+/**
+ * A backup that lags for this long is dropped even if it is responsive, because requests wait for
+ * it.
+ */
+const lagTimeoutMs = 20_000;
+const chunkBytes = 48 << 10;
 const epochBytes = 4;
-/** Pieces on their way to a machine that is to have all of it. */
-const piecesMax = 16;
-/** Messages that it may not have confirmed, before programs wait for it. */
-const behindMax = 64;
+/** Maximum number of unacknowledged chunks during the initial copy. */
+const chunksInFlightMax = 16;
+/**
+ * With more unacknowledged messages than this, client requests wait even for a backup that is not
+ * in sync.
+ */
+const unacknowledgedMax = 64;
 
-/** What is told to who asks for a region that another machine answers for. */
+/** Internal result code: another node is the region's primary. */
 export const elsewhere = -1000;
 
-/** What a primary tells its backup: first byte of the payload of COPY. */
-const words = { here: 0, begin: 1, facts: 2, bytes: 3, grant: 4, freed: 5 } as const;
+/** The first byte of a COPY payload, which the primary sends to its backup. */
+const opcodes = { heartbeat: 0, begin: 1, metadata: 2, bytes: 3, grant: 4, freed: 5 } as const;
 
-/** A connection with a machine that is to have a region, too. */
+/** The primary's connection to a backup. */
 export interface BackupWire {
-  /** What is sent is confirmed, in order. */
+  /** Sends a message. Messages are acknowledged in order. */
   send(payload: Uint8Array): void;
   close(): void;
 }
 
 export interface BackupEvents {
-  /** It can be sent to. */
+  /** Called when messages can be sent. */
   opened(nodeId: string): void;
-  /** The next of what was sent is there. */
+  /** Called when the backup acknowledges the next message. */
   confirmed(): void;
-  /** Nothing is confirmed any more: it refused, is gone, or there is none. Once, and last of all. */
+  /**
+   * Called once, as the last event, if the backup rejects a message, disconnects or cannot be
+   * found.
+   */
   closed(code: number): void;
 }
 
-/** What another machine is to have, too. */
+/** A region that needs a backup. */
 export interface BackedRegion {
   readonly handle: Handle;
   readonly owner: string;
@@ -74,18 +96,18 @@ export interface ReplicasDeps {
   readonly nodeId: string;
   nowMs(): number;
   after(delayMs: number, run: () => void): () => void;
-  /** Asks the cluster; undefined: it does not answer. */
+  /** Sends a claim to the controller. Calls back with undefined if there is no response. */
   claim(
     handle: Handle,
     claim: ReplicaClaim,
     done: (record: ReplicaRecord | null | undefined) => void,
   ): void;
-  /** Finds another machine with room, and connects. Tells of it later, never at once. */
+  /** Finds a node with capacity and connects to it. Never emits events synchronously. */
   open(region: BackedRegion, events: BackupEvents): BackupWire;
 }
 
 interface Waiting {
-  /** Of the backup: so much has to be confirmed. */
+  /** The number of messages that the backup must have acknowledged. */
   readonly count: number;
   readonly sinceMs: number;
   readonly done: (code: number) => void;
@@ -97,33 +119,35 @@ interface Backup {
   sent: number;
   confirmed: number;
   copiedBytes: number;
-  /** So much it has to confirm next, and since when. */
+  /** The acknowledgement count that the backup must reach next. `awaitedMs` is when it was set. */
   awaited: number;
   awaitedMs: number;
-  /** It may be asked to take over: nothing is answered that it has not confirmed. */
+  /**
+   * The backup may be allowed to take over, so every response must wait for its acknowledgement.
+   */
   isNeeded: boolean;
   isGone: boolean;
 }
 
-/** A region that this machine answers for. */
-interface Led {
+/** A region for which this node is the primary. */
+interface PrimaryRegion {
   readonly handle: Handle;
-  /** 0: the cluster does not know it yet. */
+  /** 0 until the controller has a record of the region. */
   epoch: number;
   backup: Backup | null;
   waiting: Waiting[];
-  /** Something was sent that nobody waits for yet. */
+  /** Whether a message was sent that no request is waiting for yet. */
   isFresh: boolean;
   isFreed: boolean;
   cancelSeek: () => void;
 }
 
-/** A region that another machine answers for. */
-interface Followed {
+/** A region for which this node is the backup. */
+interface BackupRegion {
   readonly handle: Handle;
-  /** Whoever brings it. */
+  /** The primary's node id. */
   readonly from: string;
-  /** Since which epoch that one answers for it, as the cluster says. */
+  /** The epoch at which the controller allowed that primary to replicate. */
   readonly since: number;
   readonly epoch: number;
   heardMs: number;
@@ -131,61 +155,57 @@ interface Followed {
   isAsking: boolean;
 }
 
-/**
- * Regions that two machines have. The primary answers once the backup has what was asked for, also a read:
- * so whoever was replaced unawares answers nothing. Who loses the other asks the cluster, which gives the
- * region to the first that asks. Nothing depends on clocks but how long that takes.
- */
+/** The replication state of one node, as primary for some regions and as backup for others. */
 export class Replication {
   readonly #deps: ReplicasDeps;
-  /** By key. */
-  readonly #led = new Map<number, Led>();
-  readonly #followed = new Map<number, Followed>();
-  /** Keys of regions that others answer for now. */
-  readonly #elsewhere = new Set<number>();
-  /** They are no machines of the cluster any more. */
+  /** This map and the next are indexed by region key. */
+  readonly #primaries = new Map<number, PrimaryRegion>();
+  readonly #backups = new Map<number, BackupRegion>();
+  /** Keys of the regions for which this node was deposed as primary. */
+  readonly #deposedKeys = new Set<number>();
+  /** Ids of the nodes that have been removed from the cluster. */
   #removedNodes: readonly string[] = [];
-  #isBeating = false;
+  #isHeartbeatScheduled = false;
 
   constructor(deps: ReplicasDeps) {
     this.#deps = deps;
   }
 
   get isFull(): boolean {
-    return this.#led.size + this.#followed.size >= limits.memoryReplicatedMax;
+    return this.#primaries.size + this.#backups.size >= limits.memoryReplicatedMax;
   }
 
-  /** Does another machine answer for it now? */
+  /** Returns whether another node is known to be the region's primary. */
   isElsewhere({ key }: Handle): boolean {
-    // Asked for each request, and mostly there is none.
-    if (this.#elsewhere.size + this.#followed.size === 0) return false;
-    return this.#elsewhere.has(key) || this.#followed.has(key);
+    // Fast path: this runs for every request, and both collections are usually empty.
+    if (this.#deposedKeys.size + this.#backups.size === 0) return false;
+    return this.#deposedKeys.has(key) || this.#backups.has(key);
   }
 
-  /** Does this machine answer for it? */
+  /** Returns whether this node is the region's primary. */
   isLed({ key }: Handle): boolean {
-    return this.#led.has(key);
+    return this.#primaries.has(key);
   }
 
-  /** Has this machine all that another one answers with? */
+  /** Returns whether this node holds a backup of the region. */
   isFollowed({ key }: Handle): boolean {
-    return this.#followed.has(key);
+    return this.#backups.has(key);
   }
 
-  /** Lets a new region have a backup: `whenSafe` says how that went. */
+  /** Starts replicating a new region. `whenSafe` reports the result. */
   begin(handle: Handle): void {
-    this.#lead(handle, 0);
+    this.#becomePrimary(handle, 0);
   }
 
-  /** What they have counts no more, and they are told nothing from now on: others are to have it. */
+  /** Disconnects backups on removed nodes, so that they get no more data and are replaced. */
   removed(nodeIds: readonly string[]): void {
     this.#removedNodes = nodeIds;
-    for (const { backup } of this.#led.values())
+    for (const { backup } of this.#primaries.values())
       if (backup !== null && nodeIds.includes(backup.nodeId)) backup.wire?.close();
   }
 
-  #lead(handle: Handle, epoch: number): void {
-    const led: Led = {
+  #becomePrimary(handle: Handle, epoch: number): void {
+    const primary: PrimaryRegion = {
       handle,
       epoch,
       backup: null,
@@ -194,13 +214,13 @@ export class Replication {
       isFreed: false,
       cancelSeek: () => {},
     };
-    this.#led.set(handle.key, led);
-    this.#tellCount(led);
-    this.#beatOn();
-    this.#seek(led);
+    this.#primaries.set(handle.key, primary);
+    this.#updateReplicaCount(primary);
+    this.#scheduleHeartbeat();
+    this.#findBackup(primary);
   }
 
-  /** The same for several regions. */
+  /** Like `whenSafe`, for several regions. Reports the lowest code. */
   whenAllSafe(handles: readonly Handle[], done: (code: number) => void): void {
     let left = handles.length;
     let worst = 0;
@@ -214,83 +234,89 @@ export class Replication {
   }
 
   /**
-   * Calls back with 0 once what was asked for until now cannot be lost with one machine. Else with a code of
-   * `memoryErrors`, or `elsewhere`: nobody may be told anything of it.
+   * Calls `done` with 0 once all requests so far would survive the loss of one node. Otherwise
+   * calls it with a code from `memoryErrors`, or with `elsewhere`, in which case the pending
+   * responses must be discarded.
    */
   whenSafe(handle: Handle, done: (code: number) => void): void {
-    const led = this.#led.get(handle.key);
-    if (!led) {
+    const primary = this.#primaries.get(handle.key);
+    if (!primary) {
       done(this.isElsewhere(handle) ? elsewhere : 0);
       return;
     }
-    const { backup } = led;
-    const isNew = led.epoch === 0;
-    // One that is still to have all of it sets the pace, too: what is sent to it must not pile up.
-    const isBehind = backup !== null && backup.sent - backup.confirmed > behindMax;
+    const { backup } = primary;
+    const isNew = primary.epoch === 0;
+    // Apply backpressure during the initial copy too, so that unacknowledged messages do not pile
+    // up.
+    const isBehind = backup !== null && backup.sent - backup.confirmed > unacknowledgedMax;
     if (!isNew && !backup?.isNeeded && !isBehind) {
       done(0);
       return;
     }
-    if (!led.isFresh && backup) this.#send(led, words.here);
-    led.isFresh = false;
+    if (!primary.isFresh && backup) this.#send(primary, opcodes.heartbeat);
+    primary.isFresh = false;
     const count = isNew ? Number.POSITIVE_INFINITY : (backup?.sent ?? Number.POSITIVE_INFINITY);
-    led.waiting.push({ count, sinceMs: this.#deps.nowMs(), done });
+    primary.waiting.push({ count, sinceMs: this.#deps.nowMs(), done });
   }
 
-  /** Bytes of a region are other ones. */
+  /** Replicates a write. */
   changed({ key }: Handle, offset: number, bytes: Uint8Array): void {
-    const led = this.#led.get(key);
-    if (!led) return;
-    for (let from = 0; from < bytes.length; from += pieceBytes) {
-      const piece = bytes.subarray(from, from + pieceBytes);
-      this.#tell(led, words.bytes, encodeWrite(offset + from, piece));
+    const primary = this.#primaries.get(key);
+    if (!primary) return;
+    for (let from = 0; from < bytes.length; from += chunkBytes) {
+      const chunk = bytes.subarray(from, from + chunkBytes);
+      this.#replicate(primary, opcodes.bytes, encodeWrite(offset + from, chunk));
     }
   }
 
-  /** Size or lease are other ones. */
+  /** Replicates a change of size or lease. */
   factsChanged({ key }: Handle): void {
-    const led = this.#led.get(key);
-    if (led) this.#tell(led, words.facts, this.#factsOf(led));
+    const primary = this.#primaries.get(key);
+    if (primary) this.#replicate(primary, opcodes.metadata, this.#metadataOf(primary));
   }
 
-  granted({ key }: Handle, whom: string, allowed: number): void {
-    const led = this.#led.get(key);
-    if (led) this.#tell(led, words.grant, encodeGrant({ whom, rights: allowed }));
+  granted({ key }: Handle, grantee: string, allowed: number): void {
+    const primary = this.#primaries.get(key);
+    if (primary)
+      this.#replicate(primary, opcodes.grant, encodeGrant({ whom: grantee, rights: allowed }));
   }
 
   freed({ key }: Handle): void {
-    this.#followed.delete(key);
-    const led = this.#led.get(key);
-    if (!led) return;
-    this.#tell(led, words.freed);
-    led.isFreed = true;
-    led.cancelSeek();
-    this.#giveUp(led);
+    this.#backups.delete(key);
+    const primary = this.#primaries.get(key);
+    if (!primary) return;
+    this.#replicate(primary, opcodes.freed);
+    primary.isFreed = true;
+    primary.cancelSeek();
+    this.#claimFreed(primary);
   }
 
-  /** Until the cluster has forgotten it, a backup that was cut off may still ask for it. */
-  #giveUp(led: Led): void {
-    const { handle, epoch } = led;
+  /**
+   * Retries until the controller deletes the record. Until then, a partitioned backup could still
+   * take over.
+   */
+  #claimFreed(primary: PrimaryRegion): void {
+    const { handle, epoch } = primary;
     this.#deps.claim(handle, { kind: 'freed', epoch }, (record) => {
-      if (record === undefined) this.#later(() => this.#giveUp(led));
+      if (record === undefined) this.#later(() => this.#claimFreed(primary));
       else if (record?.primary === this.#deps.nodeId) {
-        led.epoch = record.epoch;
-        this.#giveUp(led);
+        primary.epoch = record.epoch;
+        this.#claimFreed(primary);
       } else {
-        this.#led.delete(handle.key);
-        led.backup?.wire?.close();
-        this.#release(led, record === null ? 0 : elsewhere);
+        this.#primaries.delete(handle.key);
+        primary.backup?.wire?.close();
+        this.#release(primary, record === null ? 0 : elsewhere);
       }
     });
   }
 
   #later(run: () => void): void {
-    this.#deps.after(beatMs, run);
+    this.#deps.after(heartbeatMs, run);
   }
 
-  #seek(led: Led): void {
+  #findBackup(primary: PrimaryRegion): void {
     const { regions, open } = this.#deps;
-    const slot = regions.slotOf(led.handle);
+    const slot = regions.slotOf(primary.handle);
     const backup: Backup = {
       nodeId: '',
       wire: null,
@@ -300,317 +326,329 @@ export class Replication {
       isGone: false,
       awaited: 0,
       awaitedMs: this.#deps.nowMs(),
-      // A new one is zero there, too.
-      copiedBytes: led.epoch === 0 ? regions.sizeOf(slot) : 0,
+      // A new region is all zeros, so there is nothing to copy.
+      copiedBytes: primary.epoch === 0 ? regions.sizeOf(slot) : 0,
     };
-    led.backup = backup;
-    const region = { owner: this.#ownerOf(led), sizeBytes: regions.sizeOf(slot) };
+    primary.backup = backup;
+    const region = { owner: this.#ownerOf(primary), sizeBytes: regions.sizeOf(slot) };
     backup.wire = open(
-      { handle: led.handle, ...region },
+      { handle: primary.handle, ...region },
       {
         opened: (nodeId) => {
-          if (backup.isGone || led.isFreed) return;
+          if (backup.isGone || primary.isFreed) return;
           if (this.#removedNodes.includes(nodeId)) return backup.wire?.close();
           backup.nodeId = nodeId;
-          this.#send(led, words.begin, this.#factsOf(led));
-          for (const [whom, allowed] of regions.grantsOf(slot))
-            this.#send(led, words.grant, encodeGrant({ whom, rights: allowed }));
+          this.#send(primary, opcodes.begin, this.#metadataOf(primary));
+          for (const [grantee, allowed] of regions.grantsOf(slot))
+            this.#send(primary, opcodes.grant, encodeGrant({ whom: grantee, rights: allowed }));
         },
         confirmed: () => {
           backup.confirmed += 1;
-          if (!backup.isGone) this.#confirmed(led, backup);
+          if (!backup.isGone) this.#confirmed(primary, backup);
         },
-        closed: (code) => this.#lost(led, backup, code),
+        closed: (code) => this.#backupLost(primary, backup, code),
       },
     );
   }
 
-  #confirmed(led: Led, backup: Backup): void {
-    if (led.isFreed || led.epoch > 0) {
-      while ((led.waiting[0]?.count ?? Number.POSITIVE_INFINITY) <= backup.confirmed)
-        led.waiting.shift()?.done(0);
+  #confirmed(primary: PrimaryRegion, backup: Backup): void {
+    if (primary.isFreed || primary.epoch > 0) {
+      while ((primary.waiting[0]?.count ?? Number.POSITIVE_INFINITY) <= backup.confirmed)
+        primary.waiting.shift()?.done(0);
     }
-    if (led.isFreed || backup.isNeeded) return;
+    if (primary.isFreed || backup.isNeeded) return;
     const { regions } = this.#deps;
-    const slot = regions.slotOf(led.handle);
+    const slot = regions.slotOf(primary.handle);
     const size = regions.sizeOf(slot);
-    while (backup.copiedBytes < size && backup.sent - backup.confirmed < piecesMax) {
+    while (backup.copiedBytes < size && backup.sent - backup.confirmed < chunksInFlightMax) {
       const offset = backup.copiedBytes;
       const start = regions.memory.startOf(slot) + backup.copiedBytes;
-      const length = Math.min(pieceBytes, size - offset);
+      const length = Math.min(chunkBytes, size - offset);
       const bytes = regions.memory.bytesOf(slot).subarray(start, start + length);
-      this.#send(led, words.bytes, encodeWrite(offset, bytes));
+      this.#send(primary, opcodes.bytes, encodeWrite(offset, bytes));
       backup.copiedBytes += length;
     }
     if (backup.copiedBytes < size || backup.confirmed < backup.sent) return;
-    // From here on, whatever the cluster says: it may be granted, and the answer be lost.
+    // Wait for the backup from now on, because the claim may be granted even if its response is
+    // lost.
     backup.isNeeded = true;
-    this.#join(led, backup);
+    this.#join(primary, backup);
   }
 
-  #join(led: Led, backup: Backup): void {
+  #join(primary: PrimaryRegion, backup: Backup): void {
     const { nodeId, claim } = this.#deps;
-    const wanted = { backup: backup.nodeId, owner: this.#ownerOf(led) };
-    claim(led.handle, { kind: 'join', epoch: led.epoch, ...wanted }, (record) => {
-      if (backup.isGone || led.isFreed) return;
-      if (record === undefined) this.#later(() => backup.isGone || this.#join(led, backup));
+    const fields = { backup: backup.nodeId, owner: this.#ownerOf(primary) };
+    claim(primary.handle, { kind: 'join', epoch: primary.epoch, ...fields }, (record) => {
+      if (backup.isGone || primary.isFreed) return;
+      if (record === undefined) this.#later(() => backup.isGone || this.#join(primary, backup));
       else if (record?.primary === nodeId && record.backup === backup.nodeId) {
-        const isNew = led.epoch === 0;
-        led.epoch = record.epoch;
-        this.#tellCount(led);
-        if (isNew) this.#release(led, 0);
+        const isNew = primary.epoch === 0;
+        primary.epoch = record.epoch;
+        this.#updateReplicaCount(primary);
+        if (isNew) this.#release(primary, 0);
       } else {
         backup.wire?.close();
-        this.#lost(led, backup, memoryErrors.NOMEM);
+        this.#backupLost(primary, backup, memoryErrors.NOMEM);
       }
     });
   }
 
-  #lost(led: Led, backup: Backup, code: number): void {
+  #backupLost(primary: PrimaryRegion, backup: Backup, code: number): void {
     if (backup.isGone) return;
     backup.isGone = true;
-    if (led.isFreed) return;
-    if (backup.isNeeded) this.#goAlone(led);
-    else if (led.epoch === 0) this.#abandon(led, code);
+    if (primary.isFreed) return;
+    if (backup.isNeeded) this.#claimAlone(primary);
+    else if (primary.epoch === 0) this.#abandon(primary, code);
     else {
-      this.#release(led, 0);
-      this.#seekLater(led);
+      this.#release(primary, 0);
+      this.#findBackupLater(primary);
     }
   }
 
-  /** A new region that nobody else has room for. */
-  #abandon(led: Led, code: number): void {
-    this.#led.delete(led.handle.key);
-    this.#deps.regions.drop(led.handle);
-    this.#release(led, code < 0 ? code : memoryErrors.TIMEOUT);
+  /** Drops a new region for which no backup was found. */
+  #abandon(primary: PrimaryRegion, code: number): void {
+    this.#primaries.delete(primary.handle.key);
+    this.#deps.regions.drop(primary.handle);
+    this.#release(primary, code < 0 ? code : memoryErrors.TIMEOUT);
   }
 
-  #seekLater(led: Led): void {
-    led.backup = null;
-    this.#tellCount(led);
-    led.cancelSeek = this.#deps.after(seekMs, () => this.#seek(led));
+  #findBackupLater(primary: PrimaryRegion): void {
+    primary.backup = null;
+    this.#updateReplicaCount(primary);
+    primary.cancelSeek = this.#deps.after(seekMs, () => this.#findBackup(primary));
   }
 
-  #goAlone(led: Led): void {
+  #claimAlone(primary: PrimaryRegion): void {
     const { nodeId, claim } = this.#deps;
-    claim(led.handle, { kind: 'alone', epoch: led.epoch }, (record) => {
-      if (led.isFreed) return;
-      if (record === undefined) this.#later(() => led.isFreed || this.#goAlone(led));
-      else if (record === null && led.epoch === 0) this.#abandon(led, memoryErrors.TIMEOUT);
-      else if (record?.primary !== nodeId) this.#leave(led);
+    claim(primary.handle, { kind: 'alone', epoch: primary.epoch }, (record) => {
+      if (primary.isFreed) return;
+      if (record === undefined) this.#later(() => primary.isFreed || this.#claimAlone(primary));
+      else if (record === null && primary.epoch === 0) this.#abandon(primary, memoryErrors.TIMEOUT);
+      else if (record?.primary !== nodeId) this.#stepDown(primary);
       else {
-        led.epoch = record.epoch;
-        if (record.backup !== null) this.#goAlone(led);
+        primary.epoch = record.epoch;
+        if (record.backup !== null) this.#claimAlone(primary);
         else {
-          this.#release(led, 0);
-          this.#seekLater(led);
+          this.#release(primary, 0);
+          this.#findBackupLater(primary);
         }
       }
     });
   }
 
-  /** Another machine answers for it: what was not answered here never will be. */
-  #leave(led: Led): void {
-    const { key } = led.handle;
-    this.#led.delete(key);
-    this.#moved(key);
-    this.#deps.regions.drop(led.handle);
-    this.#release(led, elsewhere);
+  /**
+   * Steps down because another node is the primary. Pending requests will not complete on this
+   * node.
+   */
+  #stepDown(primary: PrimaryRegion): void {
+    const { key } = primary.handle;
+    this.#primaries.delete(key);
+    this.#markDeposed(key);
+    this.#deps.regions.drop(primary.handle);
+    this.#release(primary, elsewhere);
   }
 
-  #moved(key: number): void {
-    this.#elsewhere.add(key);
-    const [oldest] = this.#elsewhere;
-    if (this.#elsewhere.size > limits.memoryReplicatedMax && oldest !== undefined)
-      this.#elsewhere.delete(oldest);
+  #markDeposed(key: number): void {
+    this.#deposedKeys.add(key);
+    const [oldest] = this.#deposedKeys;
+    if (this.#deposedKeys.size > limits.memoryReplicatedMax && oldest !== undefined)
+      this.#deposedKeys.delete(oldest);
   }
 
-  #release(led: Led, code: number): void {
-    for (const { done } of led.waiting.splice(0)) done(code);
+  #release(primary: PrimaryRegion, code: number): void {
+    for (const { done } of primary.waiting.splice(0)) done(code);
   }
 
-  #tellCount({ handle, backup }: Led): void {
+  #updateReplicaCount({ handle, backup }: PrimaryRegion): void {
     this.#deps.regions.replicated(handle, backup?.isNeeded ? 2 : 1);
   }
 
-  #ownerOf({ handle }: Led): string {
+  #ownerOf({ handle }: PrimaryRegion): string {
     const { regions } = this.#deps;
     return regions.ownerNameOf(regions.slotOf(handle)) ?? '';
   }
 
-  #factsOf(led: Led): Uint8Array {
+  #metadataOf(primary: PrimaryRegion): Uint8Array {
     const { regions, nowMs } = this.#deps;
-    const slot = regions.slotOf(led.handle);
-    const facts = regions.factsOf(slot, null, Math.floor(nowMs() / 1000));
-    return encodeFacts({ ...facts, epoch: led.epoch + 1 });
+    const slot = regions.slotOf(primary.handle);
+    const metadata = regions.factsOf(slot, null, Math.floor(nowMs() / 1000));
+    return encodeMetadata({ ...metadata, epoch: primary.epoch + 1 });
   }
 
-  #tell(led: Led, word: number, payload?: Uint8Array): void {
-    this.#send(led, word, payload);
-    led.isFresh = true;
+  #replicate(primary: PrimaryRegion, opcode: number, payload?: Uint8Array): void {
+    this.#send(primary, opcode, payload);
+    primary.isFresh = true;
   }
 
-  #send({ backup }: Led, word: number, payload: Uint8Array = new Uint8Array(0)): void {
-    // It is told all that there is once it can be.
+  #send({ backup }: PrimaryRegion, opcode: number, payload: Uint8Array = new Uint8Array(0)): void {
+    // A backup that is not connected yet receives the full state once it is.
     if (backup === null || backup.nodeId === '') return;
     backup.sent += 1;
     if (backup.isGone) return;
     const message = new Uint8Array(1 + payload.length);
-    message[0] = word;
+    message[0] = opcode;
     message.set(payload, 1);
     backup.wire?.send(message);
   }
 
   /**
-   * What the primary tells. Returns 0, or why not, as a code of `memoryErrors`.
-   * @param from who that is: the cluster has let it in for this region
+   * Applies a COPY message from the primary. Returns 0 or a code from `memoryErrors`.
+   * @param from The primary's node id. The controller has authorised it for this region.
    */
-  received(from: string, handle: Handle, message: Uint8Array, letIn: CopyGrant): number {
+  received(from: string, handle: Handle, message: Uint8Array, copyGrant: CopyGrant): number {
     const { regions, nowMs } = this.#deps;
     const payload = message.subarray(1);
     const nowSeconds = Math.floor(nowMs() / 1000);
-    if (message[0] === words.begin) return this.#follow(from, handle, payload, letIn);
-    const followed = this.#followed.get(handle.key);
-    if (followed?.from !== from || followed.handle.node !== handle.node)
-      return memoryErrors.NOTFOUND;
-    followed.heardMs = nowMs();
+    if (message[0] === opcodes.begin) return this.#becomeBackup(from, handle, payload, copyGrant);
+    const replica = this.#backups.get(handle.key);
+    if (replica?.from !== from || replica.handle.node !== handle.node) return memoryErrors.NOTFOUND;
+    replica.heardMs = nowMs();
     switch (message[0]) {
-      case words.here:
+      case opcodes.heartbeat:
         return 0;
-      case words.bytes: {
+      case opcodes.bytes: {
         if (payload.length < 8) return memoryErrors.INVALID;
         const offset = readUint64(viewOf(payload), 0);
         return regions.overwrite(handle, offset, payload.subarray(8));
       }
-      case words.facts: {
-        const facts = decodeFacts(payload);
-        return facts ? regions.adjust(handle, facts, nowSeconds) : memoryErrors.INVALID;
+      case opcodes.metadata: {
+        const metadata = decodeMetadata(payload);
+        return metadata ? regions.adjust(handle, metadata, nowSeconds) : memoryErrors.INVALID;
       }
-      case words.grant: {
+      case opcodes.grant: {
         const grant = decodeGrant(payload);
         const most = rights.read | rights.write;
         if (grant === null || grant.rights > most) return memoryErrors.INVALID;
         return Math.min(0, regions.grant(regions.slotOf(handle), grant.whom, grant.rights));
       }
-      case words.freed:
-        this.#forget(followed);
+      case opcodes.freed:
+        this.#dropBackup(replica);
         return 0;
       default:
         return memoryErrors.INVALID;
     }
   }
 
-  #follow(from: string, handle: Handle, payload: Uint8Array, { since, owner }: CopyGrant): number {
+  #becomeBackup(
+    from: string,
+    handle: Handle,
+    payload: Uint8Array,
+    { since, owner }: CopyGrant,
+  ): number {
     const { regions, nowMs } = this.#deps;
-    const facts = decodeFacts(payload);
-    if (facts === null) return memoryErrors.INVALID;
-    const before = this.#followed.get(handle.key);
-    // A region of others with this key, or one that somebody else has answered for since: neither is its own.
+    const metadata = decodeMetadata(payload);
+    if (metadata === null) return memoryErrors.INVALID;
+    const before = this.#backups.get(handle.key);
+    // Do not overwrite a different region with the same key, or a backup made by a later primary.
     if (before && (before.handle.node !== handle.node || before.since > since))
       return memoryErrors.BUSY;
-    if (before) this.#forget(before);
+    if (before) this.#dropBackup(before);
     if (this.isFull) return memoryErrors.QUOTA;
     const now = Math.floor(nowMs() / 1000);
-    const code = regions.follow(handle, { ...facts, owner }, `${replicaMark}${from}`, now);
+    const code = regions.follow(handle, { ...metadata, owner }, `${replicaMark}${from}`, now);
     if (code < 0) return code;
-    const { epoch } = facts;
+    const { epoch } = metadata;
     const state = { heardMs: nowMs(), isClosed: false, isAsking: false };
-    this.#followed.set(handle.key, { handle, from, since, epoch, ...state });
-    this.#elsewhere.delete(handle.key);
-    this.#beatOn();
+    this.#backups.set(handle.key, { handle, from, since, epoch, ...state });
+    this.#deposedKeys.delete(handle.key);
+    this.#scheduleHeartbeat();
     return 0;
   }
 
-  /** The connection by which the primary told of it is closed. */
+  /** Records that the connection from the primary has closed. */
   closed(from: string, { key }: Handle): void {
-    const followed = this.#followed.get(key);
-    if (followed?.from === from) followed.isClosed = true;
+    const replica = this.#backups.get(key);
+    if (replica?.from === from) replica.isClosed = true;
   }
 
-  #forget({ handle }: Followed): void {
-    this.#followed.delete(handle.key);
+  #dropBackup({ handle }: BackupRegion): void {
+    this.#backups.delete(handle.key);
     this.#deps.regions.drop(handle);
   }
 
-  #take(followed: Followed): void {
+  #claimTakeover(replica: BackupRegion): void {
     const { nodeId, regions, claim } = this.#deps;
-    const { handle, epoch } = followed;
-    followed.isAsking = true;
+    const { handle, epoch } = replica;
+    replica.isAsking = true;
     claim(handle, { kind: 'take', epoch }, (record) => {
-      followed.isAsking = false;
-      // The primary may have begun anew meanwhile.
-      if (record === undefined || this.#followed.get(handle.key) !== followed) return;
+      replica.isAsking = false;
+      // The primary may have restarted the copy in the meantime.
+      if (record === undefined || this.#backups.get(handle.key) !== replica) return;
       if (record?.primary !== nodeId) {
-        this.#forget(followed);
+        this.#dropBackup(replica);
         return;
       }
-      this.#followed.delete(handle.key);
+      this.#backups.delete(handle.key);
       regions.wake(handle.key);
-      this.#lead(handle, record.epoch);
+      this.#becomePrimary(handle, record.epoch);
     });
   }
 
-  #lookAfter(backup: Backup): void {
+  #checkLag(backup: Backup): void {
     const nowMs = this.#deps.nowMs();
     if (backup.nodeId !== '' && backup.confirmed >= backup.awaited) {
       backup.awaited = backup.sent;
       backup.awaitedMs = nowMs;
-    } else if (nowMs - backup.awaitedMs >= lateMs) backup.wire?.close();
+    } else if (nowMs - backup.awaitedMs >= lagTimeoutMs) backup.wire?.close();
   }
 
-  #beatOn(): void {
-    if (this.#isBeating) return;
-    this.#isBeating = true;
-    this.#later(() => this.#beat());
+  #scheduleHeartbeat(): void {
+    if (this.#isHeartbeatScheduled) return;
+    this.#isHeartbeatScheduled = true;
+    this.#later(() => this.#heartbeat());
   }
 
-  #beat(): void {
-    this.#isBeating = false;
+  #heartbeat(): void {
+    this.#isHeartbeatScheduled = false;
     const nowMs = this.#deps.nowMs();
-    for (const led of this.#led.values()) {
-      if (led.backup?.isGone === false) {
-        this.#send(led, words.here);
-        this.#lookAfter(led.backup);
+    for (const primary of this.#primaries.values()) {
+      if (primary.backup?.isGone === false) {
+        this.#send(primary, opcodes.heartbeat);
+        this.#checkLag(primary.backup);
       }
       const isLate = ({ sinceMs }: Waiting) => nowMs - sinceMs >= timeoutMs;
-      while (led.waiting[0] && isLate(led.waiting[0]))
-        led.waiting.shift()?.done(memoryErrors.TIMEOUT);
+      while (primary.waiting[0] && isLate(primary.waiting[0]))
+        primary.waiting.shift()?.done(memoryErrors.TIMEOUT);
     }
-    for (const followed of this.#followed.values()) {
-      const unheardMs = nowMs - followed.heardMs;
-      const isOver = unheardMs >= (followed.isClosed ? closedMs : silentMs);
-      if (isOver && !followed.isAsking) this.#take(followed);
+    for (const replica of this.#backups.values()) {
+      const silenceMs = nowMs - replica.heardMs;
+      const isTimedOut = silenceMs >= (replica.isClosed ? takeoverAfterCloseMs : takeoverAfterMs);
+      if (isTimedOut && !replica.isAsking) this.#claimTakeover(replica);
     }
-    if (this.#led.size + this.#followed.size > 0) this.#beatOn();
+    if (this.#primaries.size + this.#backups.size > 0) this.#scheduleHeartbeat();
   }
 }
 
-/** What a backup has to know of a region beside its bytes. */
+/** The metadata that a backup needs. */
 export interface FollowedFacts extends Allocation {
   readonly epoch: number;
 }
 
-function encodeFacts({ epoch, ...facts }: FollowedFacts): Uint8Array {
-  const rest = encodeAllocation({ ...facts, isPersistent: false, replicas: 1 });
+function encodeMetadata({ epoch, ...metadata }: FollowedFacts): Uint8Array {
+  const rest = encodeAllocation({ ...metadata, isPersistent: false, replicas: 1 });
   const payload = new Uint8Array(epochBytes + rest.length);
   viewOf(payload).setUint32(0, epoch);
   payload.set(rest, epochBytes);
   return payload;
 }
 
-/** What size a region is to have, new or not, if such a message says so. */
+/**
+ * Returns the size that a COPY message requests for a new or resized region, or null for other
+ * messages.
+ */
 export function sizeToldIn(
   message: Uint8Array,
 ): { readonly size: number; readonly isNew: boolean } | null {
-  const isNew = message[0] === words.begin;
-  const facts = isNew || message[0] === words.facts ? decodeFacts(message.subarray(1)) : null;
-  return facts && { size: facts.size, isNew };
+  const isNew = message[0] === opcodes.begin;
+  const metadata =
+    isNew || message[0] === opcodes.metadata ? decodeMetadata(message.subarray(1)) : null;
+  return metadata && { size: metadata.size, isNew };
 }
 
-function decodeFacts(payload: Uint8Array): FollowedFacts | null {
+function decodeMetadata(payload: Uint8Array): FollowedFacts | null {
   if (payload.length < epochBytes) return null;
-  const facts = decodeAllocation(payload.subarray(epochBytes));
-  const isLasting = facts?.lease === leases.time || facts?.lease === leases.untilFreed;
-  if (!facts || !isLasting) return null;
-  return { ...facts, epoch: viewOf(payload).getUint32(0) };
+  const metadata = decodeAllocation(payload.subarray(epochBytes));
+  const isDurable = metadata?.lease === leases.time || metadata?.lease === leases.untilFreed;
+  if (!metadata || !isDurable) return null;
+  return { ...metadata, epoch: viewOf(payload).getUint32(0) };
 }

@@ -144,8 +144,8 @@ function allocateV1(session: SessionState, head: Header): void {
   const regions = session.regions;
   const wait = regions.later(-1, head.size);
   if (wait !== null) return session.waitFor<void>(wait, () => allocateV1(session, head));
-  const wanted = { size: head.size, lease: leases.connection, seconds: 0 };
-  const slot = regions.allocate(session.user, wanted, '', session.now);
+  const allocation = { size: head.size, lease: leases.connection, seconds: 0 };
+  const slot = regions.allocate(session.user, allocation, '', session.now);
   if (slot < 0) session.output.refuse(head, slot);
   else session.output.answer({ ...head, handle: regions.handleOf(slot) }, empty);
 }
@@ -167,11 +167,11 @@ function applyCopy(session: SessionState, head: Header): void {
 /** Handles ALLOC and REALLOC. */
 function allocate(session: SessionState, head: Header): void {
   const isNew = head.command === commands.ALLOC;
-  const wanted = decodeAllocation(session.payload(head));
+  const allocation = decodeAllocation(session.payload(head));
   const labelBytes = head.size - allocationBytes;
-  const { isPersistent = false, replicas = 1, isOnGpu = false } = wanted ?? {};
+  const { isPersistent = false, replicas = 1, isOnGpu = false } = allocation ?? {};
   const hasMore = labelBytes > 0 || isPersistent || replicas > 1 || isOnGpu;
-  if (wanted === null || (hasMore && !isNew)) {
+  if (allocation === null || (hasMore && !isNew)) {
     session.output.refuse(head, memoryErrors.INVALID, 'invalid ALLOC or REALLOC payload');
     return;
   }
@@ -188,9 +188,9 @@ function allocate(session: SessionState, head: Header): void {
     return session.output.refuse(head, memoryErrors.INVALID, notBoth);
   const regions = session.regions;
   if (isOnGpu && !session.memory.areFar) {
-    const canAsk =
-      session.guide.canAsk && !session.output.isInBatch && wanted.lease !== leases.connection;
-    if (canAsk) forward(session, head, usualTexts);
+    const canForward =
+      session.guide.canAsk && !session.output.isInBatch && allocation.lease !== leases.connection;
+    if (canForward) forward(session, head, usualTexts);
     else session.output.refuse(head, memoryErrors.INVALID, notOnGpu);
     return;
   }
@@ -200,14 +200,15 @@ function allocate(session: SessionState, head: Header): void {
   const found = isNew ? 0 : session.findRegion(head, rights.own);
   if (found < 0) return;
   const size = regions.sizeOf(found);
-  if (!isNew && session.output.isInBatch && session.memory.isLong(found, size, wanted.size))
+  if (!isNew && session.output.isInBatch && session.memory.isLong(found, size, allocation.size))
     return session.output.refuse(head, memoryErrors.INVALID, notLong);
   if (session.memory.areFar && (isPersistent || isReplicated))
     return session.output.refuse(head, memoryErrors.INVALID, notFar);
   const slot = isNew
-    ? regions.allocate(session.user, wanted, wanted.label, session.now)
-    : regions.reallocate(found, session.user, wanted, session.now);
-  if (slot < 0) session.output.refuse(head, slot, problemOf(slot, wanted, session.user.owner.name));
+    ? regions.allocate(session.user, allocation, allocation.label, session.now)
+    : regions.reallocate(found, session.user, allocation, session.now);
+  if (slot < 0)
+    session.output.refuse(head, slot, problemOf(slot, allocation, session.user.owner.name));
   else {
     const handle = regions.handleOf(slot);
     if (isReplicated) {
@@ -239,10 +240,10 @@ function stat(session: SessionState, head: Header): void {
   if (head.handle.key !== 0) {
     const slot = session.findRegion(head, 0);
     if (slot < 0) return;
-    const facts = regions.factsOf(slot, session.user, session.now);
+    const info = regions.factsOf(slot, session.user, session.now);
     // A client without rights gets the same error as for a READ.
-    if (facts.rights === 0) session.output.refuse(head, memoryErrors.DENIED);
-    else session.output.answer(head, encodeFacts(facts));
+    if (info.rights === 0) session.output.refuse(head, memoryErrors.DENIED);
+    else session.output.answer(head, encodeFacts(info));
     return;
   }
   const { lentBytes, usedBytes, count, ownBytesMax } = regions;
@@ -257,13 +258,13 @@ function list(session: SessionState, head: Header): void {
   if (session.scope !== null) return session.output.refuse(head, memoryErrors.DENIED);
   const cursor = session.input.view.getUint32(session.input.start);
   const { slots, next } = session.regions.list(cursor, session.user, listedMax);
-  const facts = slots.map((slot) =>
+  const info = slots.map((slot) =>
     encodeFacts(session.regions.factsOf(slot, session.user, session.now)),
   );
-  const payload = new Uint8Array(facts.reduce((sum, { length }) => sum + length, 4));
+  const payload = new Uint8Array(info.reduce((sum, { length }) => sum + length, 4));
   viewOf(payload).setUint32(0, next);
   let at = 4;
-  for (const each of facts) {
+  for (const each of info) {
     payload.set(each, at);
     at += each.length;
   }
@@ -282,56 +283,57 @@ function authenticate(session: SessionState, head: Header): void {
   const key = decodeText(session.payload(head));
   session.waitFor<string | number>(
     (done) => session.guide.identify(key, done),
-    (answer) => {
+    (response) => {
       // See `Memory.accessFor` of the controller.
-      const answered = typeof answer === 'string' ? answer.split('\n') : [];
-      const [name = '', only, since = 0, owner = ''] = answered;
+      const fields = typeof response === 'string' ? response.split('\n') : [];
+      const [name = '', only, since = 0, owner = ''] = fields;
       session.copyGrant = { since: Number(since), owner };
       session.scope = only === undefined ? null : new Map([[only, rights.read]]);
       session.primary = name.startsWith(replicaMark) ? name.slice(replicaMark.length) : null;
-      if (typeof answer === 'string') session.regions.owners.rename(session.user, name);
-      if (answer === memoryErrors.DENIED) session.output.refuse(head, answer, notLetIn);
-      else respondWithText(session, head, typeof answer === 'string' ? name : answer);
+      if (typeof response === 'string') session.regions.owners.rename(session.user, name);
+      if (response === memoryErrors.DENIED) session.output.refuse(head, response, notLetIn);
+      else respondWithText(session, head, typeof response === 'string' ? name : response);
     },
   );
 }
 
 function route(session: SessionState, head: Header): void {
   const { node, key } = head.handle;
-  const due = key === 0 ? 8 : 0;
-  if (head.size !== due) return session.output.refuse(head, memoryErrors.INVALID, sizeText(due));
+  const expectedSize = key === 0 ? 8 : 0;
+  if (head.size !== expectedSize)
+    return session.output.refuse(head, memoryErrors.INVALID, sizeText(expectedSize));
   const size = key === 0 ? readUint64(session.input.view, session.input.start) : 0;
   const handle = key === 0 ? '' : handleText(head.handle);
   session.waitFor<string | number>(
     (done) => session.guide.route({ node, size, handle, isGpu: key >= gpuKeyMin }, done),
-    (place) => respondWithText(session, head, place),
+    (address) => respondWithText(session, head, address),
   );
 }
 
-/** Forwards a request to the cluster. `answerBytes` is the expected size of the response. */
+/** Forwards a request to the cluster. `responseBytes` is the expected size of the response. */
 function forward(
   session: SessionState,
   head: Header,
   texts: typeof usualTexts,
-  answerBytes = 0,
+  responseBytes = 0,
 ): void {
   const payload = copyOf(session.payload(head));
-  session.forwardedBytes = payload.length + answerBytes;
+  session.forwardedBytes = payload.length + responseBytes;
   session.waitFor<GuideAnswer>(
     (done) => session.guide.askOthers(head, payload, done),
-    (answer) => {
+    (response) => {
       session.forwardedBytes = 0;
-      if (typeof answer === 'number') session.output.refuse(head, answer, texts[answer]);
-      else if ('code' in answer) session.output.refuse(head, answer.code, answer.text);
-      else session.output.answer({ ...head, handle: answer.handle }, answer.payload);
+      if (typeof response === 'number') session.output.refuse(head, response, texts[response]);
+      else if ('code' in response) session.output.refuse(head, response.code, response.text);
+      else session.output.answer({ ...head, handle: response.handle }, response.payload);
     },
   );
 }
 
 /** A number is an error code. */
-function respondWithText(session: SessionState, head: Header, answer: string | number): void {
-  if (typeof answer === 'number') session.output.refuse(head, answer);
-  else session.output.answer(head, new TextEncoder().encode(answer));
+function respondWithText(session: SessionState, head: Header, response: string | number): void {
+  if (typeof response === 'number') session.output.refuse(head, response);
+  else session.output.answer(head, new TextEncoder().encode(response));
 }
 
 /** Executes the frames of a BATCH without interleaving other clients, and responds with one frame. */

@@ -37,11 +37,11 @@ export interface MemoryGuide {
   /** Resolves an API key or ticket to the identity of the client. */
   identify(key: string, done: (name: string | number) => void): void;
   /** Returns the `host:port` of the node that has a region, or that has capacity for a new one. */
-  route(wanted: Route, done: (place: string | number) => void): void;
+  route(requested: Route, done: (address: string | number) => void): void;
   /** True if the client has sent an API key, so that requests can be forwarded on its behalf. */
   readonly canAsk: boolean;
   /** Forwards a process or GPU request, or a request for a region on another node. */
-  askOthers(head: Header, payload: Uint8Array, done: (answer: GuideAnswer) => void): void;
+  askOthers(head: Header, payload: Uint8Array, done: (result: GuideAnswer) => void): void;
 }
 
 export type GuideAnswer =
@@ -141,16 +141,16 @@ export class SessionState {
   }
 
   /** Suspends request processing until `start` calls back, which it may do synchronously. */
-  waitFor<Answer>(
-    start: (done: (answer: Answer) => void) => void,
-    take: (answer: Answer) => void,
+  waitFor<Result>(
+    start: (done: (result: Result) => void) => void,
+    take: (result: Result) => void,
   ): void {
     let isSynchronous = true;
     this.isWaiting = true;
-    start((answer) => {
+    start((result) => {
       if (this.isEnded || !this.isWaiting) return;
       this.isWaiting = false;
-      take(answer);
+      take(result);
       if (!isSynchronous) this.#resume();
     });
     isSynchronous = false;
@@ -182,13 +182,13 @@ export class SessionState {
   }
 
   /** Returns the region's slot if the client has the rights. Otherwise sends and returns an error code. */
-  findRegion(head: Header, wanted: number): number {
+  findRegion(head: Header, requested: number): number {
     const allowed = this.scope?.get(handleText(head.handle)) ?? 0;
-    if (this.scope !== null && (allowed === 0 || (allowed & wanted) !== wanted)) {
+    if (this.scope !== null && (allowed === 0 || (allowed & requested) !== requested)) {
       this.output.refuse(head, memoryErrors.DENIED);
       return memoryErrors.DENIED;
     }
-    const slot = this.regions.find(head.handle, this.user, wanted);
+    const slot = this.regions.find(head.handle, this.user, requested);
     if (slot === memoryErrors.NOTFOUND && this.regions.wasFreed(head.handle))
       this.output.refuse(head, slot, 'this region was freed, or its lease has expired');
     else if (slot === memoryErrors.BUSY) this.output.refuse(head, slot, notBack);

@@ -38,13 +38,14 @@ export function sendRange(
   length: number,
 ): void {
   const regions = session.regions;
-  const far = session.memory.farOf(slot);
+  const deviceBuffer = session.memory.farOf(slot);
   const isSmall = length <= bufferedBytesMax || session.output.isInBatch;
-  if (far !== null) {
+  if (deviceBuffer !== null) {
     if (isSmall && !session.output.canAnswer(head, length)) return;
     // Detect a lost device before the response starts.
     const first = new Uint8Array(isSmall ? length : 1);
-    if (!far.read(offset, first)) return session.output.refuse(head, memoryErrors.CORRUPT, lost);
+    if (!deviceBuffer.read(offset, first))
+      return session.output.refuse(head, memoryErrors.CORRUPT, lost);
     if (isSmall) return session.output.answer(head, first);
   } else if (isSmall) {
     const start = session.memory.startOf(slot) + offset;
@@ -52,11 +53,11 @@ export function sendRange(
     return;
   }
   // Send data with the header, so that the client does not wake up for the header alone.
-  const isHere = far === null && !regions.isReplicated(slot);
-  const first = isHere ? bufferedBytesMax : 0;
+  const isDirect = deviceBuffer === null && !regions.isReplicated(slot);
+  const first = isDirect ? bufferedBytesMax : 0;
   session.output.reserve(headerBytes + first);
   session.output.answers.putHeader(head, commands.OK, length);
-  if (isHere)
+  if (isDirect)
     session.output.answers.put(
       session.memory.bytesOf(slot),
       session.memory.startOf(slot) + offset,
@@ -120,13 +121,13 @@ function chunkOf(
   offset: number,
   length: number,
 ): Uint8Array | null {
-  const far = session.memory.farOf(slot);
-  if (far === null) {
+  const deviceBuffer = session.memory.farOf(slot);
+  if (deviceBuffer === null) {
     const start = session.memory.startOf(slot) + offset;
     return session.memory.bytesOf(slot).subarray(start, start + length);
   }
   const chunk = new Uint8Array(length);
-  return far.read(offset, chunk) ? chunk : null;
+  return deviceBuffer.read(offset, chunk) ? chunk : null;
 }
 
 /** Handles a WRITE whose payload is fully buffered. */
@@ -171,8 +172,8 @@ function copyIntoRegion(
   from: number,
   length: number,
 ): boolean {
-  const far = session.memory.farOf(slot);
-  if (far !== null) return far.write(offset, bytes.subarray(from, from + length));
+  const deviceBuffer = session.memory.farOf(slot);
+  if (deviceBuffer !== null) return deviceBuffer.write(offset, bytes.subarray(from, from + length));
   const to = session.memory.startOf(slot) + offset;
   copyBytes(bytes, from, length, session.memory.bytesOf(slot), to);
   return true;
@@ -180,9 +181,9 @@ function copyIntoRegion(
 
 /** Starts a large WRITE, whose data is copied into the region as it arrives. */
 export function beginWrite(session: SessionState, head: Header): void {
-  const isFirst = head.version === 1;
-  const offset = isFirst ? 0 : readUint64(session.input.view, session.input.start);
-  const length = isFirst ? head.size : head.size - 8;
+  const isVersion1 = head.version === 1;
+  const offset = isVersion1 ? 0 : readUint64(session.input.view, session.input.start);
+  const length = isVersion1 ? head.size : head.size - 8;
   const slot = session.requireClient(head) ? session.findRegion(head, rights.write) : -1;
   if (slot >= 0 && session.requireRange(head, slot, offset, length))
     session.streamedWrite = { head, offset, left: length };
@@ -262,18 +263,18 @@ export function updateAtomically(session: SessionState, head: Header): void {
   const { view, start: at } = session.input;
   const offset = slot < 0 ? 0 : readUint64(view, at);
   if (slot < 0 || !session.requireRange(head, slot, offset, 8)) return;
-  const far = session.memory.farOf(slot);
-  const copy = far === null ? empty : new Uint8Array(8);
-  if (far?.read(offset, copy) === false)
+  const deviceBuffer = session.memory.farOf(slot);
+  const copy = deviceBuffer === null ? empty : new Uint8Array(8);
+  if (deviceBuffer?.read(offset, copy) === false)
     return session.output.refuse(head, memoryErrors.CORRUPT, lost);
-  const region = viewOf(far === null ? session.memory.bytesOf(slot) : copy);
-  const start = far === null ? session.memory.startOf(slot) + offset : 0;
+  const region = viewOf(deviceBuffer === null ? session.memory.bytesOf(slot) : copy);
+  const start = deviceBuffer === null ? session.memory.startOf(slot) + offset : 0;
   const before = region.getBigUint64(start);
   const first = view.getBigUint64(at + 8);
   const sum = BigInt.asUintN(64, before + first);
   if (!isCas) region.setBigUint64(start, sum);
   else if (before === first) region.setBigUint64(start, view.getBigUint64(at + 16));
-  if (far?.write(offset, copy) === false)
+  if (deviceBuffer?.write(offset, copy) === false)
     return session.output.refuse(head, memoryErrors.CORRUPT, lost);
   session.regions.changed(slot, offset, 8);
   session.output.reserve(headerBytes + 8);

@@ -1,3 +1,4 @@
+/** Tests the memory session state machine with a fake transport. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../tests/support/properties.ts';
@@ -32,17 +33,17 @@ import { MemorySession } from './session.ts';
 import type { MemoryGuide } from './session-state.ts';
 
 const { NOTFOUND, DENIED, OVERFLOW, INVALID, TIMEOUT } = memoryErrors;
-const usual = { size: 1024, lease: 0, seconds: 0, label: '' };
+const defaults = { size: 1024, lease: 0, seconds: 0, label: '' };
 
-interface Answer {
+interface Reply {
   readonly head: Header;
   readonly payload: Uint8Array;
 }
 
-/** A client that takes what comes as it likes. */
+/** A fake client. `room` returns how many bytes its socket accepts per write. */
 class Client {
-  readonly conversation: MemorySession;
-  readonly #said: Uint8Array[] = [];
+  readonly session: MemorySession;
+  readonly #received: Uint8Array[] = [];
   readonly #room: () => number;
   isEnded = false;
   isPaused = false;
@@ -52,57 +53,61 @@ class Client {
     const wire = {
       write: (bytes: Uint8Array, length: number) => {
         const taken = Math.min(length, this.#room());
-        this.#said.push(copyOf(bytes, 0, taken));
+        this.#received.push(copyOf(bytes, 0, taken));
         return taken;
       },
       pause: () => void (this.isPaused = true),
       resume: () => void (this.isPaused = false),
       end: () => void (this.isEnded = true),
     };
-    this.conversation = new MemorySession({ ...node, wire }, name, isOpenToAll);
+    this.session = new MemorySession({ ...node, wire }, name, isOpenToAll);
   }
 
-  /** All that came since it was asked last. */
-  answers(): Answer[] {
-    const bytes = Buffer.concat(this.#said.splice(0));
-    const found: Answer[] = [];
+  /** Returns the responses received since the last call. */
+  responses(): Reply[] {
+    const bytes = Buffer.concat(this.#received.splice(0));
+    const found: Reply[] = [];
     for (let at = 0; at < bytes.length; ) {
       assert.equal(bytes.readUInt32BE(at), frameMagic);
       const head = readHeader(viewOf(bytes), at);
       const end = at + headerBytes + (head.version === 1 && head.size === 0 ? 0 : head.size);
-      assert.ok(end <= bytes.length, 'an answer is whole');
+      assert.ok(end <= bytes.length, 'the response is truncated');
       found.push({ head, payload: bytes.subarray(at + headerBytes, end) });
       at = end;
     }
     return found;
   }
 
-  send(...frames: readonly Uint8Array[]): Answer[] {
-    const came = Buffer.concat(frames);
+  send(...frames: readonly Uint8Array[]): Reply[] {
+    const joined = Buffer.concat(frames);
     // The chunk is part of a larger buffer, whose other bytes the session must not read.
-    this.conversation.received(Buffer.concat([came, came]).subarray(0, came.length), 0);
-    return this.answers();
+    this.session.received(Buffer.concat([joined, joined]).subarray(0, joined.length), 0);
+    return this.responses();
   }
 
-  ask(command: number, handle: Handle = noHandle, payload: Uint8Array = new Uint8Array(0)): Answer {
-    const [answer, ...more] = this.send(encodeFrame({ command, handle, requestId: 9 }, payload));
-    assert.ok(answer && more.length === 0);
-    assert.equal(answer.head.requestId, 9);
-    return answer;
+  request(
+    command: number,
+    handle: Handle = noHandle,
+    payload: Uint8Array = new Uint8Array(0),
+  ): Reply {
+    const [reply, ...more] = this.send(encodeFrame({ command, handle, requestId: 9 }, payload));
+    assert.ok(reply && more.length === 0);
+    assert.equal(reply.head.requestId, 9);
+    return reply;
   }
 
-  /** The code of an error; 0: there was none. */
-  codeOf(...asked: Parameters<Client['ask']>): number {
-    const { head, payload } = this.ask(...asked);
+  /** Sends a request and returns its error code, or 0 on success. */
+  codeOf(...args: Parameters<Client['request']>): number {
+    const { head, payload } = this.request(...args);
     if (head.command !== commands.ERROR) return 0;
-    const refusal = decodeRefusal(payload);
-    assert.ok(refusal && refusal.text !== '');
-    return refusal.code;
+    const errorPayload = decodeRefusal(payload);
+    assert.ok(errorPayload && errorPayload.text !== '');
+    return errorPayload.code;
   }
 
-  allocate(wanted: Partial<typeof usual> = {}): Handle {
-    const payload = encodeAllocation({ ...usual, ...wanted });
-    const { head } = this.ask(commands.ALLOC, noHandle, payload);
+  allocate(wanted: Partial<typeof defaults> = {}): Handle {
+    const payload = encodeAllocation({ ...defaults, ...wanted });
+    const { head } = this.request(commands.ALLOC, noHandle, payload);
     assert.equal(head.command, commands.OK);
     return head.handle;
   }
@@ -129,25 +134,27 @@ function newNode(): Node {
   return { regions, answers, guide };
 }
 
-test('what is written is read, changed and counted', () => {
+test('a region can be written, read, updated atomically, resized, listed and freed', () => {
   const client = new Client(newNode(), 'user:anna');
   const handle = client.allocate({ label: 'weights' });
-  client.ask(commands.WRITE, handle, encodeWrite(1000, Buffer.from('hello')));
-  const read = client.ask(commands.READ, handle, encodeRead(999, 7)).payload;
+  client.request(commands.WRITE, handle, encodeWrite(1000, Buffer.from('hello')));
+  const read = client.request(commands.READ, handle, encodeRead(999, 7)).payload;
   assert.deepEqual([...read], [0, ...Buffer.from('hello'), 0]);
-  const sum = client.ask(commands.ADD, handle, encodeWords(8, -1n)).payload;
+  const sum = client.request(commands.ADD, handle, encodeWords(8, -1n)).payload;
   assert.deepEqual(sum, Buffer.from(encodeWords(null, 2n ** 64n - 1n)));
   const swaps = [5n, 2n ** 64n - 1n].map((expected) =>
-    viewOf(client.ask(commands.CAS, handle, encodeWords(8, expected, 7n)).payload).getBigUint64(0),
+    viewOf(client.request(commands.CAS, handle, encodeWords(8, expected, 7n)).payload).getBigUint64(
+      0,
+    ),
   );
   assert.deepEqual(swaps, [2n ** 64n - 1n, 2n ** 64n - 1n]);
-  assert.equal(client.ask(commands.READ, handle, encodeRead(15, 1)).payload[0], 7);
-  const larger = encodeAllocation({ ...usual, size: 100_000, lease: 255 });
-  assert.deepEqual(client.ask(commands.REALLOC, handle, larger).head.handle, handle);
+  assert.equal(client.request(commands.READ, handle, encodeRead(15, 1)).payload[0], 7);
+  const larger = encodeAllocation({ ...defaults, size: 100_000, lease: 255 });
+  assert.deepEqual(client.request(commands.REALLOC, handle, larger).head.handle, handle);
   const list = decodeFacts(
-    client.ask(commands.LIST, noHandle, Buffer.alloc(4)).payload.subarray(4),
+    client.request(commands.LIST, noHandle, Buffer.alloc(4)).payload.subarray(4),
   );
-  const facts = {
+  const info = {
     handle,
     size: 100_000,
     seconds: 0,
@@ -158,15 +165,15 @@ test('what is written is read, changed and counted', () => {
     replicas: 1,
     replicasNow: 1,
   };
-  assert.deepEqual(list, [facts]);
-  assert.deepEqual(decodeFacts(client.ask(commands.STAT, handle).payload), [facts]);
-  const all = decodeMemoryFacts(client.ask(commands.STAT).payload);
+  assert.deepEqual(list, [info]);
+  assert.deepEqual(decodeFacts(client.request(commands.STAT, handle).payload), [info]);
+  const all = decodeMemoryFacts(client.request(commands.STAT).payload);
   assert.ok(all?.regions === 1 && all.ownBytes >= 100_000 && all.lentBytes === 1 << 30);
   assert.equal(client.codeOf(commands.FREE, handle), 0);
   assert.equal(client.codeOf(commands.FREE, handle), NOTFOUND);
 });
 
-test('mistakes are named, and hurt nobody', () => {
+test('invalid requests get the matching error code', () => {
   const node = newNode();
   const anna = new Client(node, 'user:anna');
   const ben = new Client(node, 'user:ben');
@@ -176,7 +183,7 @@ test('mistakes are named, and hurt nobody', () => {
   assert.equal(ben.codeOf(commands.STAT, handle), DENIED);
   assert.equal(ben.codeOf(commands.READ, { node: 7, key: 99 }, encodeRead(0, 1)), NOTFOUND);
   assert.equal(ben.codeOf(commands.READ, { node: 8, key: handle.key }, encodeRead(0, 1)), NOTFOUND);
-  anna.ask(commands.GRANT, handle, encodeGrant({ rights: 1, whom: 'user:ben' }));
+  anna.request(commands.GRANT, handle, encodeGrant({ rights: 1, whom: 'user:ben' }));
   assert.equal(ben.codeOf(commands.READ, handle, encodeRead(0, 1)), 0);
   assert.equal(ben.codeOf(commands.WRITE, handle, encodeWrite(0, hello)), DENIED);
   assert.equal(ben.codeOf(commands.FREE, handle), DENIED);
@@ -194,32 +201,32 @@ test('mistakes are named, and hurt nobody', () => {
   assert.equal(anna.codeOf(commands.ALLOC, noHandle, Buffer.alloc(15)), INVALID);
 });
 
-test('why a region cannot be as it is wanted is said in words', () => {
+test('an invalid allocation gets a specific error text', () => {
   const anna = new Client(newNode(), 'user:anna');
-  for (const [wanted, why] of [
-    [{ size: 0 }, /a byte or more/],
-    [{ size: limits.memoryRegionBytesMax + 1 }, /at most 4 GiB/],
-    [{ lease: leases.time }, /a second or more/],
-    [{ isPersistent: true }, /needs a lease/],
-    [{ replicas: 2 }, /needs a lease/],
-    [{ lease: 3 }, /a lease is 0/],
+  for (const [wanted, pattern] of [
+    [{ size: 0 }, /at least 1 byte/],
+    [{ size: limits.memoryRegionBytesMax + 1 }, /limit is 4 GiB/],
+    [{ lease: leases.time }, /at least 1 second/],
+    [{ isPersistent: true }, /needs a timed or until-freed lease/],
+    [{ replicas: 2 }, /needs a timed or until-freed lease/],
+    [{ lease: 3 }, /the lease must be 0/],
   ] as const) {
-    const payload = encodeAllocation({ ...usual, ...wanted });
+    const payload = encodeAllocation({ ...defaults, ...wanted });
     assert.match(
-      decodeRefusal(anna.ask(commands.ALLOC, noHandle, payload).payload)?.text ?? '',
-      why,
+      decodeRefusal(anna.request(commands.ALLOC, noHandle, payload).payload)?.text ?? '',
+      pattern,
     );
   }
 });
 
-test('who comes for one region has nothing else of its owner, but what it allocates', () => {
+test('a ticket-scoped session can access only its region and its own allocations', () => {
   const node = newNode();
   const owner = new Client(node, 'key:ci');
   const wanted = owner.allocate({ lease: 2 });
   const other = owner.allocate({ lease: 2 });
   const identify: MemoryGuide['identify'] = (_, done) => done(`key:ci\n${handleText(wanted)}`);
   const helper = new Client({ ...node, guide: { ...guide, identify } }, null, false);
-  assert.equal(decodeText(helper.ask(commands.AUTH).payload), 'key:ci');
+  assert.equal(decodeText(helper.request(commands.AUTH).payload), 'key:ci');
   const codes = [wanted, other, helper.allocate({ lease: 2 })].map((handle) =>
     helper.codeOf(commands.READ, handle, encodeRead(0, 8)),
   );
@@ -227,29 +234,29 @@ test('who comes for one region has nothing else of its owner, but what it alloca
   assert.equal(helper.codeOf(commands.LIST, noHandle, new Uint8Array(4)), DENIED);
   assert.equal(helper.codeOf(commands.FREE, wanted), DENIED);
   assert.equal(helper.codeOf(commands.WRITE, other, encodeWrite(0, new Uint8Array(1e5))), DENIED);
-  // Nor does it fill this node with what it allocates and frees.
-  const wants = encodeAllocation(usual);
+  // Repeated ALLOC and FREE cannot grow the session's scope without bound.
+  const allocation = encodeAllocation(defaults);
   for (let count = 1; count < limits.memoryFilesPerTaskMax; count++)
-    helper.ask(commands.FREE, helper.allocate());
-  assert.equal(helper.codeOf(commands.ALLOC, noHandle, wants), memoryErrors.QUOTA);
+    helper.request(commands.FREE, helper.allocate());
+  assert.equal(helper.codeOf(commands.ALLOC, noHandle, allocation), memoryErrors.QUOTA);
 });
 
-test('who says nothing has nothing on the network, and AUTH says who it is', () => {
-  const stranger = new Client(newNode(), null, false);
-  assert.equal(stranger.codeOf(commands.ALLOC, noHandle, encodeAllocation(usual)), DENIED);
-  assert.equal(stranger.codeOf(commands.AUTH, noHandle, Buffer.from('bad')), DENIED);
+test('a network client must authenticate with AUTH before it can allocate', () => {
+  const outsider = new Client(newNode(), null, false);
+  assert.equal(outsider.codeOf(commands.ALLOC, noHandle, encodeAllocation(defaults)), DENIED);
+  assert.equal(outsider.codeOf(commands.AUTH, noHandle, Buffer.from('bad')), DENIED);
   assert.equal(
-    decodeText(stranger.ask(commands.AUTH, noHandle, Buffer.from('good')).payload),
+    decodeText(outsider.request(commands.AUTH, noHandle, Buffer.from('good')).payload),
     'key:ci',
   );
-  stranger.allocate({ lease: 2 });
+  outsider.allocate({ lease: 2 });
   assert.equal(
-    decodeText(stranger.ask(commands.ROUTE_REQUEST, { node: 1, key: 1 }).payload),
+    decodeText(outsider.request(commands.ROUTE_REQUEST, { node: 1, key: 1 }).payload),
     '10.0.0.1:9999',
   );
 });
 
-test('a request that waits for others holds up those after it', () => {
+test('a request that waits for the cluster blocks later requests', () => {
   let done: (name: string | number) => void = () => {};
   const slow = { ...guide, identify: (_: string, then: typeof done) => void (done = then) };
   const client = new Client({ ...newNode(), guide: slow }, null, false);
@@ -259,7 +266,7 @@ test('a request that waits for others holds up those after it', () => {
   assert.ok(client.isPaused);
   done(TIMEOUT);
   assert.deepEqual(
-    client.answers().map(({ head }) => [head.requestId, head.command]),
+    client.responses().map(({ head }) => [head.requestId, head.command]),
     [
       [1, commands.ERROR],
       [2, commands.PONG],
@@ -268,33 +275,33 @@ test('a request that waits for others holds up those after it', () => {
   assert.ok(!client.isPaused);
 });
 
-test('others are asked for a region that is elsewhere, 1 MiB at a time, in the name of who has a key', () => {
+test('requests of up to 1 MiB for a remote region are forwarded if the client has an API key', () => {
   const elsewhere: Handle = { node: 8, key: 5 };
   const megabyte = 1 << 20;
   const client = new Client({ ...newNode(), guide: { ...guide, canAsk: true } }, 'key:ci', false);
   const write = (size: number) => encodeWrite(0, new Uint8Array(size));
-  const { head, payload } = client.ask(commands.WRITE, elsewhere, write(megabyte));
+  const { head, payload } = client.request(commands.WRITE, elsewhere, write(megabyte));
   assert.deepEqual([head.command, payload.length], [commands.OK, 8 + megabyte]);
   assert.equal(client.codeOf(commands.WRITE, elsewhere, write(megabyte + 1)), INVALID);
   assert.equal(
-    client.ask(commands.READ, elsewhere, encodeRead(0, megabyte)).head.command,
+    client.request(commands.READ, elsewhere, encodeRead(0, megabyte)).head.command,
     commands.OK,
   );
   assert.equal(client.codeOf(commands.READ, elsewhere, encodeRead(0, megabyte + 1)), INVALID);
-  const stranger = new Client(newNode(), 'key:ci', false);
-  assert.equal(stranger.codeOf(commands.WRITE, elsewhere, write(1)), NOTFOUND);
+  const outsider = new Client(newNode(), 'key:ci', false);
+  assert.equal(outsider.codeOf(commands.WRITE, elsewhere, write(1)), NOTFOUND);
 });
 
-test('programs of Ether are understood, with the stray bytes that they send and without', () => {
+test('Ether clients work with and without their stray bytes', () => {
   for (const stray of [true, false]) {
     const client = new Client(newNode(), null);
     const first = (command: number, head: Partial<Header>, payload = new Uint8Array(0)) => {
       const frame = encodeFrame({ command, version: 1, size: payload.length, ...head }, payload);
       const rest = stray && payload.length === 0 ? new Uint8Array(head.size ?? 0).fill(0x21) : '';
-      const [answer, ...more] = client.send(frame, Buffer.from(rest));
-      assert.ok(answer && more.length === 0);
-      assert.deepEqual([answer.head.version, answer.head.requestId], [1, 0]);
-      return answer;
+      const [reply, ...more] = client.send(frame, Buffer.from(rest));
+      assert.ok(reply && more.length === 0);
+      assert.deepEqual([reply.head.version, reply.head.requestId], [1, 0]);
+      return reply;
     };
     assert.equal(first(commands.PING, {}).head.command, commands.PONG);
     const { handle } = first(commands.ALLOC, { size: 100_000 }).head;
@@ -309,7 +316,7 @@ test('programs of Ether are understood, with the stray bytes that they send and 
   }
 });
 
-test('after a header that makes no sense the connection is closed, with the reason', () => {
+test('an invalid header gets an error and closes the connection', () => {
   const ping = encodeFrame({ command: commands.PING });
   const wrong: readonly Uint8Array[] = [
     Buffer.from('GET / HTTP/1.1\r\nHost: node:9999\r\n\r\n'),
@@ -328,7 +335,7 @@ test('after a header that makes no sense the connection is closed, with the reas
   }
 });
 
-test('a batch is answered in one frame, each request by itself', () => {
+test('a batch gets one frame with a separate response for each request', () => {
   const client = new Client(newNode(), 'user:anna');
   const handle = client.allocate({ size: 1 << 20 });
   const frames = [
@@ -341,7 +348,7 @@ test('a batch is answered in one frame, each request by itself', () => {
     encodeFrame({ command: commands.READ, handle, requestId: 4 }, encodeRead(0, 100_000)),
     encodeFrame({ command: commands.FREE, handle, requestId: 5 }),
   ];
-  const { payload } = client.ask(commands.BATCH, noHandle, Buffer.concat(frames));
+  const { payload } = client.request(commands.BATCH, noHandle, Buffer.concat(frames));
   const sizes: number[] = [];
   for (let at = 0; at < payload.length; ) {
     const { command, size } = readHeader(viewOf(payload), at);
@@ -354,11 +361,11 @@ test('a batch is answered in one frame, each request by itself', () => {
   assert.equal(client.codeOf(commands.BATCH, noHandle, nested.subarray(1)), INVALID);
 });
 
-test('however bytes come and go, the answers are the same', () => {
+test('responses do not depend on how input and output are split', () => {
   const data = Buffer.from(Array.from({ length: 200_000 }, (_, index) => index % 251));
   const first = { node: 7, key: 1 };
   const requests = Buffer.concat([
-    encodeFrame({ command: commands.ALLOC }, encodeAllocation({ ...usual, size: 200_000 })),
+    encodeFrame({ command: commands.ALLOC }, encodeAllocation({ ...defaults, size: 200_000 })),
     encodeFrame({ command: commands.WRITE, handle: first }, encodeWrite(0, data)),
     encodeFrame({ command: commands.ALLOC, version: 1, size: 8 }),
     Buffer.from('stray by'),
@@ -375,58 +382,59 @@ test('however bytes come and go, the answers are the same', () => {
   assert.ok(data.equals(whole[3]?.payload ?? data.subarray(1)));
   const cuts = fc.array(fc.oneof(fc.nat(30), fc.nat(70_000)), { minLength: 1, maxLength: 20 });
   fc.assert(
-    fc.property(cuts, cuts, (comes, goes) => {
+    fc.property(cuts, cuts, (inputSizes, outputSizes) => {
       let turn = 0;
-      const room = () => goes[turn++ % goes.length] ?? 0;
+      const room = () => outputSizes[turn++ % outputSizes.length] ?? 0;
       const client = new Client(newNode(), 'user:anna', true, room);
       for (let [at, piece] = [0, 0]; at < requests.length; piece++) {
-        const wanted = 1 + (comes[piece % comes.length] ?? 0) + (piece > 100 ? 50_000 : 0);
+        const wanted =
+          1 + (inputSizes[piece % inputSizes.length] ?? 0) + (piece > 100 ? 50_000 : 0);
         const length = Math.min(wanted, requests.length - at);
-        client.conversation.received(requests.subarray(at, at + length), 0);
+        client.session.received(requests.subarray(at, at + length), 0);
         for (let tries = 0; client.isPaused && tries < 200_000; tries++) {
-          if (tries > 1000) turn = goes.push(100_000) - 1;
-          client.conversation.drained(0);
+          if (tries > 1000) turn = outputSizes.push(100_000) - 1;
+          client.session.drained(0);
         }
         at += length;
       }
-      assert.ok(!client.conversation.isBusy && client.conversation.keptBytes === 0);
-      assert.deepEqual(client.answers(), whole);
+      assert.ok(!client.session.isBusy && client.session.keptBytes === 0);
+      assert.deepEqual(client.responses(), whole);
     }),
     { numRuns: 50 },
   );
 });
 
-test('what is to survive a reboot is answered once it is stored, and refused when it cannot be', () => {
+test('changes to a persistent region are acknowledged once stored, and fail if storing fails', () => {
   const node = newNode();
   const client = new Client(node, 'user:anna');
-  const wanted = { ...usual, lease: 2, isPersistent: true };
-  /** What is answered when it could be stored, or not. */
+  const wanted = { ...defaults, lease: 2, isPersistent: true };
+  /** Completes the pending disk write with this code and returns the responses. */
   const disk = (code: number) => {
     node.regions.persistent.nextToStore(99, 0)?.settled(code);
     return client
-      .answers()
+      .responses()
       .map(({ head: { command }, payload }) =>
         command === commands.ERROR ? decodeRefusal(payload)?.code : command,
       );
   };
-  const asked = (command: number, handle = noHandle, payload?: Uint8Array) =>
+  const submit = (command: number, handle = noHandle, payload?: Uint8Array) =>
     client.send(encodeFrame({ command, handle, requestId: 9 }, payload));
-  assert.deepEqual(asked(commands.ALLOC, noHandle, encodeAllocation(wanted)), []);
+  assert.deepEqual(submit(commands.ALLOC, noHandle, encodeAllocation(wanted)), []);
   assert.ok(client.isPaused);
   node.regions.persistent.nextToStore(99, 0)?.settled(0);
-  const [allocated] = client.answers();
+  const [allocated] = client.responses();
   assert.ok(allocated && !client.isPaused);
   const { handle } = allocated.head;
   const hello = encodeWrite(3, Buffer.from('hello'));
   const write = encodeFrame({ command: commands.WRITE, handle }, hello);
-  assert.deepEqual([asked(commands.WRITE, handle, hello), disk(0)], [[], [commands.OK]]);
-  const large = encodeAllocation({ ...usual, size: 100_000, lease: 255 });
-  assert.deepEqual([asked(commands.REALLOC, handle, large), disk(0)], [[], [commands.OK]]);
+  assert.deepEqual([submit(commands.WRITE, handle, hello), disk(0)], [[], [commands.OK]]);
+  const large = encodeAllocation({ ...defaults, size: 100_000, lease: 255 });
+  assert.deepEqual([submit(commands.REALLOC, handle, large), disk(0)], [[], [commands.OK]]);
   const many = encodeWrite(0, new Uint8Array(99_000));
-  assert.deepEqual([asked(commands.WRITE, handle, many), disk(0)], [[], [commands.OK]]);
-  assert.deepEqual([asked(commands.BATCH, noHandle, write), disk(0)], [[], [commands.OK]]);
-  assert.deepEqual([asked(commands.BATCH, noHandle, write), disk(-1)], [[], [-1]]);
-  // What comes together waits once.
+  assert.deepEqual([submit(commands.WRITE, handle, many), disk(0)], [[], [commands.OK]]);
+  assert.deepEqual([submit(commands.BATCH, noHandle, write), disk(0)], [[], [commands.OK]]);
+  assert.deepEqual([submit(commands.BATCH, noHandle, write), disk(-1)], [[], [-1]]);
+  // Requests that arrive together share one disk write.
   const read = encodeFrame({ command: commands.READ, handle }, encodeRead(3, 5));
   const three = Array.from({ length: 3 }, () => commands.OK);
   assert.deepEqual([client.send(write, read, write), disk(0)], [[], three]);
@@ -434,16 +442,16 @@ test('what is to survive a reboot is answered once it is stored, and refused whe
   const none = encodeAllocation({ ...wanted, lease: 0 });
   assert.equal(client.codeOf(commands.ALLOC, noHandle, none), INVALID);
   assert.equal(client.codeOf(commands.READ, handle, encodeRead(3, 5)), 0);
-  assert.deepEqual([asked(commands.FREE, handle), disk(0)], [[], [commands.OK]]);
+  assert.deepEqual([submit(commands.FREE, handle), disk(0)], [[], [commands.OK]]);
   const other = encodeFrame({ command: commands.ALLOC }, encodeAllocation(wanted));
   assert.deepEqual([client.send(other), disk(-1)], [[], [-1]]);
   assert.equal(node.regions.count, 0);
 });
 
-test('who asks for a region that is on its way from the disk waits for it', () => {
+test('a request waits while its region is loaded from disk', () => {
   const node = newNode();
-  const facts = { owner: 'user:anna', lease: 2, seconds: 0, label: '', grants: [] };
-  for (const key of [5, 6]) node.regions.restore({ ...facts, key, size: 100 }, 0);
+  const info = { owner: 'user:anna', lease: 2, seconds: 0, label: '', grants: [] };
+  for (const key of [5, 6]) node.regions.restore({ ...info, key, size: 100 }, 0);
   const client = new Client(node, 'user:anna');
   const read = (key: number) =>
     client.send(
@@ -452,14 +460,14 @@ test('who asks for a region that is on its way from the disk waits for it', () =
   assert.deepEqual(read(5), []);
   node.regions.fill(5, 0, Buffer.from('hello'));
   node.regions.wake(5);
-  assert.equal(decodeText(client.answers()[0]?.payload ?? Buffer.of()), 'he');
+  assert.equal(decodeText(client.responses()[0]?.payload ?? Buffer.of()), 'he');
   assert.deepEqual(read(6), []);
   node.regions.fill(6, 0, null);
-  const [refused] = client.answers().map(({ payload }) => decodeRefusal(payload));
+  const [refused] = client.responses().map(({ payload }) => decodeRefusal(payload));
   assert.equal(refused?.code, memoryErrors.CORRUPT);
 });
 
-test('who has a large region copied or wiped holds up nobody else', () => {
+test('resizing, wiping and listing do not block other clients', () => {
   const node = newNode();
   const { memory } = node.regions;
   node.regions.lentBytes = 100 << 20;
@@ -467,11 +475,11 @@ test('who has a large region copied or wiped holds up nobody else', () => {
     (name) => new Client(node, `user:${name}`),
   );
   assert.ok(anna && ben && other);
-  const sized = (size: number) => encodeAllocation({ ...usual, size, lease: leases.untilFreed });
+  const sized = (size: number) => encodeAllocation({ ...defaults, size, lease: leases.untilFreed });
   const handle = anna.allocate({ size: 30 << 20, lease: leases.untilFreed });
-  anna.ask(commands.WRITE, handle, encodeWrite(25 << 20, Buffer.from('hello')));
+  anna.request(commands.WRITE, handle, encodeWrite(25 << 20, Buffer.from('hello')));
   const resize = encodeFrame({ command: commands.REALLOC, handle }, sized(40 << 20));
-  // Also when it comes in pieces.
+  // The request may arrive in several chunks.
   assert.deepEqual(anna.send(resize.subarray(0, 30)), []);
   assert.deepEqual(anna.send(resize.subarray(30)), []);
   const write = encodeFrame({ command: commands.WRITE, handle }, encodeWrite(0, Buffer.from('x')));
@@ -480,55 +488,59 @@ test('who has a large region copied or wiped holds up nobody else', () => {
   let steps = 1;
   while (memory.work()) steps += 1;
   assert.ok(steps >= 30);
-  assert.equal(anna.answers()[0]?.head.command, commands.OK);
-  assert.equal(other.answers()[0]?.head.command, commands.OK);
-  const read = (at: number) => String(anna.ask(commands.READ, handle, encodeRead(at, 5)).payload);
+  assert.equal(anna.responses()[0]?.head.command, commands.OK);
+  assert.equal(other.responses()[0]?.head.command, commands.OK);
+  const read = (at: number) =>
+    String(anna.request(commands.READ, handle, encodeRead(at, 5)).payload);
   assert.deepEqual([read(25 << 20), read(0)], ['hello', 'x\0\0\0\0']);
   assert.equal(node.regions.sizeOf(node.regions.slotOf(handle)), 40 << 20);
   const again = encodeFrame({ command: commands.REALLOC, handle }, sized(41 << 20));
-  assert.match(String(anna.ask(commands.BATCH, noHandle, again).payload), /keeps its size/);
-  // What was freed is wiped before others have it.
-  anna.ask(commands.FREE, handle);
+  assert.match(
+    String(anna.request(commands.BATCH, noHandle, again).payload),
+    /cannot be resized in a BATCH/,
+  );
+  // Freed memory is wiped before it is reused.
+  anna.request(commands.FREE, handle);
   assert.deepEqual(ben.send(encodeFrame({ command: commands.ALLOC }, sized(80 << 20))), []);
   assert.equal(anna.codeOf(commands.PING), 0);
   while (memory.work());
-  assert.equal(ben.answers()[0]?.head.command, commands.OK);
-  // To look through many regions takes long, too.
+  assert.equal(ben.responses()[0]?.head.command, commands.OK);
+  // Listing many regions is also deferred.
   for (let count = 0; count < 5000; count++) anna.allocate();
   const list = encodeFrame({ command: commands.LIST }, new Uint8Array(4));
   assert.deepEqual([...anna.send(list, list), ...other.send(list)], []);
-  const told = () => anna.answers().length + other.answers().length;
+  const responseCount = () => anna.responses().length + other.responses().length;
   memory.work();
-  assert.equal(told(), 1);
+  assert.equal(responseCount(), 1);
   while (memory.work());
-  assert.equal(told(), 2);
+  assert.equal(responseCount(), 2);
 });
 
-test('whatever a request says, it has one answer, and the next one and others are well', () => {
+test('an arbitrary request gets exactly one response and does not affect others', () => {
   const node = newNode();
   const anna = new Client(node, 'user:anna');
   const ben = new Client(node, null);
   const hers = anna.allocate();
   const his = ben.allocate();
   const hello = Buffer.from('hello');
-  anna.ask(commands.WRITE, hers, encodeWrite(0, hello));
+  anna.request(commands.WRITE, hers, encodeWrite(0, hello));
   const known = Object.values(commands);
   const handles = fc.constantFrom(noHandle, hers, his, { node: 7, key: 2 ** 48 - 1 });
   const words = fc.array(fc.constantFrom(0, 1, 7, 255), { maxLength: 48 });
   fc.assert(
     fc.property(fc.constantFrom(...known, 0, 3, 64, 254), handles, words, (command, to, bytes) => {
-      const asked = encodeFrame({ command, handle: to, requestId: 5 }, Uint8Array.from(bytes));
-      const answered = ben.send(asked, encodeFrame({ command: commands.PING, requestId: 6 }));
+      const frame = encodeFrame({ command, handle: to, requestId: 5 }, Uint8Array.from(bytes));
+      const replies = ben.send(frame, encodeFrame({ command: commands.PING, requestId: 6 }));
       assert.deepEqual(
-        answered.map(({ head }) => head.requestId),
+        replies.map(({ head }) => head.requestId),
         [5, 6],
       );
-      const [{ head, payload } = assert.fail()] = answered;
+      const [{ head, payload } = assert.fail()] = replies;
       if (head.command !== commands.ERROR) return;
-      const refusal = decodeRefusal(payload);
-      assert.ok(refusal && refusal.code < 0 && refusal.text !== '');
+      const errorPayload = decodeRefusal(payload);
+      assert.ok(errorPayload && errorPayload.code < 0 && errorPayload.text !== '');
     }),
     { numRuns: 5000 },
   );
-  assert.deepEqual(anna.ask(commands.READ, hers, encodeRead(0, 5)).payload, hello);
+  assert.deepEqual(anna.request(commands.READ, hers, encodeRead(0, 5)).payload, hello);
 });

@@ -217,8 +217,8 @@ export class MemorySession {
     }
     if (this.#head === null) return state.input.take(headerBytes) && this.#acceptHeader();
     const head = this.#head;
-    const isComing = !state.isRemote && state.regions.isComing(head.handle);
-    if (isComing && head.command !== commands.STAT) {
+    const isLoading = !state.isRemote && state.regions.isComing(head.handle);
+    if (isLoading && head.command !== commands.STAT) {
       state.waitFor<void>(state.untilLoaded(head.handle), () => {});
       return true;
     }
@@ -252,9 +252,9 @@ export class MemorySession {
     if (problem !== null) {
       // The connection closes next, so the payload cannot confuse a version 1 client.
       const version = head.version === 1 ? 1 : 2;
-      const about = isFrame ? head : { ...head, handle: noHandle, requestId: 0 };
+      const echoed = isFrame ? head : { ...head, handle: noHandle, requestId: 0 };
       const payload = encodeRefusal({ code: memoryErrors.INVALID, text: problem });
-      state.output.answer({ ...about, version }, payload, commands.ERROR);
+      state.output.answer({ ...echoed, version }, payload, commands.ERROR);
       state.end();
       return false;
     }
@@ -284,10 +284,12 @@ export class MemorySession {
     const payload = state.payload(head);
     const regions = state.regions;
     if (isSized) {
-      const wanted = decodeAllocation(payload);
+      const allocation = decodeAllocation(payload);
       const isNew = command === commands.ALLOC;
       const slot = isNew ? -1 : regions.find(handle, state.user, rights.own);
-      return wanted === null || (!isNew && slot < 0) ? null : regions.later(slot, wanted.size);
+      return allocation === null || (!isNew && slot < 0)
+        ? null
+        : regions.later(slot, allocation.size);
     }
     const declared = state.primary === null ? null : sizeToldIn(payload);
     return declared && regions.later(declared.isNew ? -1 : regions.slotOf(handle), declared.size);

@@ -1,43 +1,45 @@
-/** What takes more is memory of its own. */
+/** A slab allocator for small regions. */
+
+/** Larger regions get a dedicated buffer. */
 export const slabUnitBytesMax = 32 << 10;
 
 const slabBytesMax = 256 << 10;
-/** So that a place fits 32 bits: 20 for the slab, 12 for the unit in it. */
+/** An address fits in 32 bits: 20 for the slab number and 12 for the unit within the slab. */
 const unitBits = 12;
 const smallestUnitBytes = 16;
 
 interface Slab {
   readonly bytes: Uint8Array;
   readonly unitBytes: number;
-  /** Units that are free: the first `freeCount` of them, the last one is given next. */
+  /** A stack of free unit indices, of which the first `freeCount` are valid. */
   readonly free: Uint16Array;
   freeCount: number;
 }
 
 /**
- * Small pieces of memory, cut out of larger ones of the same size each, so that a million of them do not cost
- * a million objects. Pieces are zero when they are given.
+ * Allocates small blocks from slabs of equally sized units, so that a million regions do not need a
+ * million objects. Allocated blocks are zeroed.
  */
 export class Slabs {
   #slabs: (Slab | null)[] = [];
-  /** Numbers of slabs that were given back. */
+  /** Numbers of released slabs, for reuse. */
   readonly #unused: number[] = [];
-  /** By size of their units, slabs that have free ones. */
+  /** The slabs that have free units, by unit size. */
   readonly #open = new Map<number, number[]>();
   #heldBytes = 0;
 
-  /** What it has of the system, whether it was given out or not. */
+  /** The total size of all slabs, including free units. */
   get heldBytes(): number {
     return this.#heldBytes;
   }
 
-  /** What another piece of this size would take of the system. */
+  /** Returns how much more system memory a block of this size would need. */
   growthFor(size: number): number {
     const unitBytes = unitBytesFor(size);
     return (this.#open.get(unitBytes)?.length ?? 0) > 0 ? 0 : slabBytesOf(unitBytes);
   }
 
-  /** The place of a piece. */
+  /** Allocates a block and returns its address. */
   take(size: number): number {
     const unitBytes = unitBytesFor(size);
     const open = this.#open.get(unitBytes) ?? [];
@@ -49,17 +51,18 @@ export class Slabs {
     return ((number << unitBits) | (slab.free[slab.freeCount] ?? 0)) >>> 0;
   }
 
-  giveBack(place: number): void {
-    const number = place >>> unitBits;
+  giveBack(address: number): void {
+    const number = address >>> unitBits;
     const slab = this.#slabAt(number);
     const { bytes, unitBytes, free } = slab;
-    const start = this.startOf(place);
+    const start = this.startOf(address);
     bytes.fill(0, start, start + unitBytes);
-    free[slab.freeCount] = place & ((1 << unitBits) - 1);
+    free[slab.freeCount] = address & ((1 << unitBits) - 1);
     slab.freeCount += 1;
     const open = this.#open.get(unitBytes) ?? [];
     if (slab.freeCount === 1) open.push(number);
-    // The last one stays: who frees one and takes one again would have the system do it each time.
+    // Keep the last slab of each size, or alternating frees and allocations would create a slab
+    // each time.
     if (slab.freeCount < free.length || open.length === 1) return;
     open.splice(open.indexOf(number), 1);
     this.#slabs[number] = null;
@@ -67,18 +70,18 @@ export class Slabs {
     this.#heldBytes -= bytes.length;
   }
 
-  /** The memory in which a place is. */
-  bytesOf(place: number): Uint8Array {
-    return this.#slabAt(place >>> unitBits).bytes;
+  /** Returns the slab buffer that contains the address. */
+  bytesOf(address: number): Uint8Array {
+    return this.#slabAt(address >>> unitBits).bytes;
   }
 
-  startOf(place: number): number {
-    return (place & ((1 << unitBits) - 1)) * this.#slabAt(place >>> unitBits).unitBytes;
+  startOf(address: number): number {
+    return (address & ((1 << unitBits) - 1)) * this.#slabAt(address >>> unitBits).unitBytes;
   }
 
   #slabAt(number: number): Slab {
     const slab = this.#slabs[number];
-    if (!slab) throw new Error('this place was given back');
+    if (!slab) throw new Error('the slab was already released');
     return slab;
   }
 
@@ -94,7 +97,7 @@ export class Slabs {
   }
 }
 
-/** What a piece of this size takes: a power of two, or one of three sizes in between. */
+/** Rounds a size up to its size class: a power of two, or one of three sizes between two powers. */
 export function unitBytesFor(size: number): number {
   const step = Math.max(smallestUnitBytes, 2 ** (29 - Math.clz32(Math.max(size - 1, 1))));
   return Math.max(1, Math.ceil(size / step)) * step;

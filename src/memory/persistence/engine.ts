@@ -1,3 +1,10 @@
+/**
+ * Stores persistent regions in an encrypted SQLite database. Runs in a worker thread.
+ *
+ * Each region's chunks are encrypted with its own data key, which is stored with the region's
+ * metadata under the node's key. Freeing a region erases the data key, and its chunks are deleted
+ * later.
+ */
 import { randomBytes } from 'node:crypto';
 import type { DatabaseSync } from 'node:sqlite';
 import { createNonceSource, makeAesGcmKey } from '../../cluster/gossip/cipher.ts';
@@ -10,23 +17,26 @@ import { pieceBytes, type StoredChange, type StoredRegion } from '../model/persi
 
 export interface RegionsFile {
   readonly path: string;
-  /** Of the node, which opens the keys of its regions. */
+  /** The node's key, which encrypts the metadata and data keys of its regions. */
   readonly key: Uint8Array;
-  /** What was stored by another node is nothing here. */
+  /** Part of the authenticated data, so that another node's rows cannot be decrypted. */
   readonly nodeId: string;
 }
 
-/** Pieces have the number of their region, then their own. */
+/** A chunk's row id is the region's row id times this number, plus the chunk index. */
 const piecesPerRegion = 2 ** 20;
 const nonceBytes = 12;
-/** Regions or pieces at a time. */
+/** Maximum number of regions or chunks per call. */
 const rowsMax = 128;
-/** The write-ahead log is moved into the database when it has so many pages of 4 KiB. */
+/** The write-ahead log is checkpointed when it reaches this many 4 KiB pages. */
 const logPagesMax = 4000;
 
-/** What is known of a region beside its bytes, as it can be read after a reboot. */
+/** A region's metadata in the form that is valid across reboots. */
 export type PersistedRegion = Omit<StoredRegion, 'seconds'> & {
-  /** When its lease ends, since 1970: no other clock goes on over a reboot. */
+  /**
+   * When a timed lease expires, in milliseconds since the Unix epoch. Monotonic time restarts on
+   * reboot.
+   */
   readonly endWallMs: number;
 };
 
@@ -36,46 +46,52 @@ export type PersistedChange =
   | PieceChange
   | (Omit<RegionChange, 'region'> & { readonly region: PersistedRegion });
 
-/** What is stored of a region, sealed for its node. */
-type Facts = PersistedRegion & {
-  /** What its pieces are sealed with. */
+/** The record that is encrypted with the node's key. */
+type RegionRecord = PersistedRegion & {
+  /** The key that encrypts the region's chunks, in Base64. */
   readonly dataKey: string;
 };
 
-/** What survives a reboot of the regions of a node: what the thread does, one method at a time. */
+/** The methods of the storage thread. They run one at a time. */
 export interface RegionsEngine {
-  /** Regions from this row on. @returns `next`: null: that was all; `damaged`: how many cannot be read */
+  /**
+   * Returns a page of regions, starting at row `from`. `damaged` counts the rows that cannot be
+   * decrypted, and `next` is null after the last page.
+   */
   regions(from: number): {
     readonly regions: readonly PersistedRegion[];
     readonly damaged: number;
     readonly next: number | null;
   };
-  /** Pieces of a region from this number on; without bytes: it is damaged. None: that was all. */
+  /**
+   * Returns a page of a region's chunks, starting at index `from`. A corrupt chunk has null bytes.
+   * Empty at the end.
+   */
   pieces(key: number, from: number): readonly (readonly [number, Uint8Array | null])[];
-  /** All or nothing; on stable storage when it returns. */
+  /** Writes the changes atomically. They are durable when the method returns. */
   store(changes: readonly PersistedChange[]): void;
-  /** The same for regions that are gone. Also on a full disk. */
+  /** Deletes regions atomically and durably. Works even if the disk is full. */
   free(keys: readonly number[]): void;
-  /** Gives back some of the space of regions that are gone. False: there is no more. */
+  /** Reclaims some of the space of freed regions. Returns false when nothing is left. */
   sweep(): boolean;
   close(): void;
 }
 
-/** Throws errors of SQLite, of the system, and MusterError. */
+/** Opens or creates the database. Throws SQLite errors, system errors and MusterError. */
 export function openRegions(file: RegionsFile): RegionsEngine {
   const { path } = file;
   const lost = transactionsBehindDamage(path);
   if (lost > 0) {
-    // SQLite itself would go back to the time before the damage without a word.
-    throw new MusterError('INTERNAL', 'the write-ahead log of remote memory is damaged', {
-      details: `${path}-wal: at least ${lost} changes were stored behind the damage`,
-      suggestion: 'to have what was stored before them: muster down --kill-tasks, and delete it',
+    // SQLite would silently roll back to the last transaction before the corruption.
+    throw new MusterError('INTERNAL', 'the write-ahead log of persistent regions is corrupt', {
+      details: `${path}-wal: at least ${lost} transactions were committed after the corrupt part`,
+      suggestion: 'to recover the earlier state, run muster down --kill-tasks and delete that file',
     });
   }
   const reserve = new Reserve(path);
   const database = withRoom(() => openDatabase(path), [() => reserve.spend()]);
   try {
-    // The key of a region is overwritten when it is freed: what is left of its pieces says nothing then.
+    // Overwrite the data key when a region is freed, so that leftover chunks cannot be decrypted.
     database.exec('pragma secure_delete = fast');
     withRoom(() => database.exec(tables), [() => reserve.spend()]);
     reserve.make();
@@ -91,21 +107,24 @@ const tables = `
   create table if not exists pieces (id integer primary key, sealed blob not null) strict;
   create table if not exists freed (id integer primary key) strict`;
 
-/** Encrypts, with a nonce of its own in front each time. */
-class Seal {
+/** AES-GCM encryption with a fresh nonce before each ciphertext. */
+class RowCipher {
   readonly #cipher: CipherKey;
 
   constructor(key: Uint8Array) {
     this.#cipher = makeAesGcmKey(key);
   }
 
-  /** @param name of the place: it opens nowhere else */
+  /**
+   * Encrypts `plain`. The name is authenticated, so the result cannot be decrypted under another
+   * name.
+   */
   close(name: string, plain: Uint8Array): Uint8Array {
     const nonce = newNonce();
     return Buffer.concat([nonce, ...this.#cipher.seal(nonce, plain, Buffer.from(name))]);
   }
 
-  /** Null: that is not what was stored there. */
+  /** Decrypts a stored value. Returns null if authentication fails. */
   open(name: string, sealed: unknown): Uint8Array | null {
     if (!(sealed instanceof Uint8Array)) return null;
     const nonce = sealed.subarray(0, nonceBytes);
@@ -115,25 +134,25 @@ class Seal {
 }
 const newNonce = createNonceSource();
 
-/** A region in the database. */
+/** A region's row id and data key. */
 interface Row {
   readonly id: number;
   readonly dataKey: string;
-  readonly seal: Seal;
+  readonly seal: RowCipher;
 }
 
 class SqliteRegions implements RegionsEngine {
   readonly #nodeId: string;
-  readonly #seal: Seal;
+  readonly #seal: RowCipher;
   readonly #database: DatabaseSync;
   readonly #reserve: Reserve;
   readonly #sql: ReturnType<typeof statementsOf>;
-  /** By the key of the region, which is its handle. */
+  /** By region key, the 48-bit part of the handle. */
   readonly #rows = new Map<number, Row>();
 
   constructor({ nodeId, key }: RegionsFile, database: DatabaseSync, reserve: Reserve) {
     this.#nodeId = nodeId;
-    this.#seal = new Seal(key);
+    this.#seal = new RowCipher(key);
     this.#database = database;
     this.#reserve = reserve;
     this.#sql = statementsOf(database);
@@ -144,9 +163,9 @@ class SqliteRegions implements RegionsEngine {
     const regions = rows.flatMap(({ id, sealed }) => {
       const text = this.#seal.open(`${this.#nodeId} ${id}`, sealed);
       if (text === null) return [];
-      // Only `#describe` writes them, and only this node can seal them.
-      const { dataKey, ...region } = JSON.parse(Buffer.from(text).toString()) as Facts;
-      this.#learn(region.key, Number(id), dataKey);
+      // Only `#writeMetadata` writes these rows, and only this node can encrypt them.
+      const { dataKey, ...region } = JSON.parse(Buffer.from(text).toString()) as RegionRecord;
+      this.#cacheRow(region.key, Number(id), dataKey);
       return [region];
     });
     const last = Number(rows.at(-1)?.['id']);
@@ -157,7 +176,7 @@ class SqliteRegions implements RegionsEngine {
   pieces(key: number, from: number): ReturnType<RegionsEngine['pieces']> {
     const row = this.#rows.get(key);
     if (!row) return [];
-    const [first, last] = placesOf(row.id);
+    const [first, last] = chunkIdRange(row.id);
     return this.#sql.pieces.all(first + from, last, rowsMax).map(({ id, sealed }) => {
       const piece = Number(id) - first;
       return [piece, row.seal.open(String(piece), sealed)];
@@ -172,7 +191,7 @@ class SqliteRegions implements RegionsEngine {
           if (change.kind === 'piece') this.#put(change);
           else {
             if (!this.#rows.has(change.region.key)) added.push(change.region.key);
-            this.#describe(change.region, change.keptBytes);
+            this.#writeMetadata(change.region, change.keptBytes);
           }
         }
       });
@@ -186,24 +205,24 @@ class SqliteRegions implements RegionsEngine {
   #put({ key, piece, bytes }: PieceChange): void {
     const row = this.#rows.get(key);
     if (!row) return;
-    const [first] = placesOf(row.id);
+    const [first] = chunkIdRange(row.id);
     this.#sql.put.run(first + piece, row.seal.close(String(piece), bytes));
   }
 
-  #describe(region: PersistedRegion, keptBytes: number): void {
+  #writeMetadata(region: PersistedRegion, keptBytes: number): void {
     const { id, dataKey } =
       this.#rows.get(region.key) ??
-      this.#learn(region.key, Number(this.#sql.add.get()?.['id']), newDataKey());
-    const facts: Facts = { ...region, dataKey };
-    const text = Buffer.from(JSON.stringify(facts));
+      this.#cacheRow(region.key, Number(this.#sql.add.get()?.['id']), newDataKey());
+    const record: RegionRecord = { ...region, dataKey };
+    const text = Buffer.from(JSON.stringify(record));
     this.#sql.describe.run(this.#seal.close(`${this.#nodeId} ${id}`, text), id);
     if (keptBytes === Number.POSITIVE_INFINITY) return;
-    const [first, last] = placesOf(id);
+    const [first, last] = chunkIdRange(id);
     this.#sql.cut.run(first + Math.ceil(keptBytes / pieceBytes), last, -1);
   }
 
-  #learn(key: number, id: number, dataKey: string): Row {
-    const row = { id, dataKey, seal: new Seal(Buffer.from(dataKey, 'base64')) };
+  #cacheRow(key: number, id: number, dataKey: string): Row {
+    const row = { id, dataKey, seal: new RowCipher(Buffer.from(dataKey, 'base64')) };
     this.#rows.set(key, row);
     return row;
   }
@@ -225,13 +244,13 @@ class SqliteRegions implements RegionsEngine {
   sweep(): boolean {
     const id = this.#sql.left.get()?.['id'];
     if (id === undefined) {
-      // Also the log had the keys.
+      // The write-ahead log also contains the erased data keys.
       this.#checkpoint('truncate');
       this.#reserve.make();
       return false;
     }
     transact(this.#database, () => {
-      const { changes } = this.#sql.cut.run(...placesOf(Number(id)), rowsMax);
+      const { changes } = this.#sql.cut.run(...chunkIdRange(Number(id)), rowsMax);
       if (Number(changes) < rowsMax) this.#sql.swept.run(id);
     });
     this.#database.exec(`pragma incremental_vacuum(${rowsMax * 8})`);
@@ -257,8 +276,8 @@ function newDataKey(): string {
   return randomBytes(32).toString('base64');
 }
 
-/** The first and the last that the pieces of a region can have. */
-function placesOf(id: number): readonly [number, number] {
+/** Returns the first and last row id that the region's chunks can have. */
+function chunkIdRange(id: number): readonly [number, number] {
   return [id * piecesPerRegion, (id + 1) * piecesPerRegion - 1];
 }
 

@@ -1,3 +1,7 @@
+/**
+ * Tests persistent regions on real disks: restarts, corruption, a full disk, power loss and clock
+ * errors.
+ */
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, rmSync, statfsSync, statSync, writeFileSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -23,7 +27,7 @@ async function testDirectory(context: TestContext): Promise<string> {
   return home;
 }
 
-/** The regions of a process, with what earlier ones have left. */
+/** Simulates the start of a memory process, which restores the regions in the data directory. */
 async function startProcess(context: TestContext, home: string, clock = createSystemClock()) {
   const random = createSystemRandom();
   const problems: MusterError[] = [];
@@ -34,8 +38,8 @@ async function startProcess(context: TestContext, home: string, clock = createSy
     isStorable: (bytes) => store.hasRoomFor(bytes),
   });
   regions.lentBytes = 256 * megabyte;
-  const parts = { home, nodeId, regions, random, clock };
-  const store = new RegionStore({ ...parts, report: (problem) => problems.push(problem) });
+  const deps = { home, nodeId, regions, random, clock };
+  const store = new RegionStore({ ...deps, report: (problem) => problems.push(problem) });
   context.after(() => store.close());
   await store.open();
   await store.load();
@@ -47,8 +51,8 @@ async function startProcess(context: TestContext, home: string, clock = createSy
     anna,
     stored: () => new Promise<number>((done) => regions.persistent.changes.whenStored(done)),
     allocate(size: number): Handle {
-      const wanted = { size, lease: leases.untilFreed, seconds: 0, isPersistent: true };
-      const slot = regions.allocate(anna, wanted, 'weights', 0);
+      const allocation = { size, lease: leases.untilFreed, seconds: 0, isPersistent: true };
+      const slot = regions.allocate(anna, allocation, 'weights', 0);
       assert.ok(slot >= 0);
       return regions.handleOf(slot);
     },
@@ -57,7 +61,7 @@ async function startProcess(context: TestContext, home: string, clock = createSy
       regions.memory.bytesOf(slot).set(Buffer.from(text), regions.memory.startOf(slot) + offset);
       regions.changed(slot, offset, text.length);
     },
-    /** A code when it cannot be had. */
+    /** Returns the text at the offset, or an error code. */
     read(handle: Handle, offset: number, length: number): string | number {
       const slot = regions.find(handle, anna, rights.read);
       if (slot < 0) return slot;
@@ -67,7 +71,7 @@ async function startProcess(context: TestContext, home: string, clock = createSy
   };
 }
 
-/** All that is on the disk, as one text. */
+/** Returns the content of all storage files as one string. */
 function diskOf(home: string): string {
   const directory = join(home, 'memory');
   return readdirSync(directory)
@@ -75,7 +79,7 @@ function diskOf(home: string): string {
     .join('');
 }
 
-test('what was stored comes back, is unreadable on the disk, and leaves it with its region', async (context) => {
+test('regions are restored, encrypted on disk, and deleted from disk when freed', async (context) => {
   const home = await testDirectory(context);
   const first = await startProcess(context, home);
   const small = first.allocate(100);
@@ -97,12 +101,12 @@ test('what was stored comes back, is unreadable on the disk, and leaves it with 
   for (const handle of [small, large])
     second.regions.free(second.regions.find(handle, second.anna, rights.own));
   assert.equal(await second.stored(), 0);
-  await until('the disk has its space back', () => statSync(path).size < megabyte);
+  await until('the disk space is reclaimed', () => statSync(path).size < megabyte);
   await second.store.close();
   assert.equal((await startProcess(context, home)).regions.count, 0);
 });
 
-test('a damaged region is named, its neighbours are well, and so is who lost the key', async (context) => {
+test('corruption affects only one region, and a wrong key is reported without destroying data', async (context) => {
   const home = await testDirectory(context);
   const first = await startProcess(context, home);
   const handles = [first.allocate(megabyte), first.allocate(megabyte)];
@@ -129,7 +133,7 @@ test('a damaged region is named, its neighbours are well, and so is who lost the
   assert.equal((await startProcess(context, home)).regions.count, 2);
 });
 
-test('a file that is none is reported, and whoever asks for what was in it hears of it', async (context) => {
+test('an invalid database is reported, and requests for its regions get CORRUPT', async (context) => {
   const home = await testDirectory(context);
   const first = await startProcess(context, home);
   const handle = first.allocate(100);
@@ -146,7 +150,7 @@ test('a file that is none is reported, and whoever asks for what was in it hears
 
 const skip = whyNoDisks();
 
-test('on a full disk writes are refused, regions can be freed, and all is stored once there is room', {
+test('on a full disk, writes fail, regions can be freed, and changes are stored later', {
   skip,
 }, async (context) => {
   const { directory } = createDisk(context, 64);
@@ -161,10 +165,10 @@ test('on a full disk writes are refused, regions can be freed, and all is stored
   first.write(ledger, 0, 'x'.repeat(8 * megabyte));
   assert.equal(await first.stored(), memoryErrors.NOMEM);
   assert.match(first.problems[0]?.message ?? '', /disk is full/);
-  const wanted = { size: megabyte, lease: leases.untilFreed, seconds: 0, isPersistent: true };
-  assert.equal(first.regions.allocate(first.anna, wanted, '', 0), memoryErrors.NOMEM);
+  const allocation = { size: megabyte, lease: leases.untilFreed, seconds: 0, isPersistent: true };
+  assert.equal(first.regions.allocate(first.anna, allocation, '', 0), memoryErrors.NOMEM);
   rmSync(ballast);
-  await until('it is stored', async () => (await first.stored()) === 0);
+  await until('the changes are stored', async () => (await first.stored()) === 0);
   writeFileSync(ballast, Buffer.alloc(statfsSync(directory).bavail * frsize - 100_000));
   first.regions.free(first.regions.find(other, first.anna, rights.own));
   assert.equal(await first.stored(), 0);
@@ -175,7 +179,7 @@ test('on a full disk writes are refused, regions can be freed, and all is stored
   await second.store.close();
 });
 
-test('what was stored is there after a power cut, and what was not does no harm', {
+test('acknowledged writes survive a power cut, and unacknowledged ones corrupt nothing', {
   skip,
 }, async (context) => {
   const disk = createDisk(context, 64);
@@ -195,7 +199,7 @@ test('what was stored is there after a power cut, and what was not does no harm'
   await second.store.close();
 });
 
-test('a clock that is wrong at a start ends no lease', async (context) => {
+test('a wrong wall clock at startup does not expire leases', async (context) => {
   const system = createSystemClock();
   const now = () => Math.floor(system.now() / 1000);
   const year = 365 * 24 * 3600 * 1000;
@@ -203,8 +207,8 @@ test('a clock that is wrong at a start ends no lease', async (context) => {
     const home = await testDirectory(context);
     const first = await startProcess(context, home);
     const handles = [3600, 1].map((seconds) => {
-      const wanted = { size: 100, lease: leases.time, seconds, isPersistent: true };
-      return first.regions.handleOf(first.regions.allocate(first.anna, wanted, '', now()));
+      const allocation = { size: 100, lease: leases.time, seconds, isPersistent: true };
+      return first.regions.handleOf(first.regions.allocate(first.anna, allocation, '', now()));
     });
     assert.equal(await first.stored(), 0);
     await first.store.close();
@@ -213,7 +217,7 @@ test('a clock that is wrong at a start ends no lease', async (context) => {
     let settle = () => {};
     const second = await startProcess(context, home, {
       ...system,
-      // The second lease is over.
+      // The second region's lease has expired.
       wallNow: () => system.wallNow() + 2000 + offMs,
       after(delayMs, callback) {
         if (delayMs !== limits.clockSettlesMs) return system.after(delayMs, callback);
@@ -222,11 +226,11 @@ test('a clock that is wrong at a start ends no lease', async (context) => {
       },
     });
     const { regions, anna } = second;
-    const left = handles.map((handle) => {
+    const survivors = handles.map((handle) => {
       regions.endDue(now() + limits.clockSettlesMs / 1000);
       return regions.find(handle, anna, rights.read) >= 0;
     });
-    assert.deepEqual(left, [true, true]);
+    assert.deepEqual(survivors, [true, true]);
     offMs = 0;
     settle();
     regions.endDue(now());

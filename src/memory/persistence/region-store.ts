@@ -1,3 +1,4 @@
+/** Loads persistent regions at startup and writes their changes through the storage thread. */
 import { statfsSync, statSync } from 'node:fs';
 import { chmod, mkdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -12,15 +13,15 @@ import type { StoredChange, Storing } from '../model/persistent-regions.ts';
 import type { Regions } from '../model/regions.ts';
 import type { PersistedChange, PersistedRegion, RegionsEngine, RegionsFile } from './engine.ts';
 
-/** Stored at once: they are copied, and for so long nobody else is served. */
-const piecesMax = 128;
+/** Maximum number of chunks per transaction. Copying them blocks all clients. */
+const chunksMax = 128;
 const retryMs = 1000;
 const settlesSeconds = limits.clockSettlesMs / 1000;
-/** Of the disk, regions leave this share free. */
-const keptFreeShare = 0.05;
+/** The fraction of the disk that persistent regions must leave free. */
+const reservedShare = 0.05;
 
 export interface RegionStoreDeps {
-  /** MUSTER_HOME. */
+  /** The data directory (MUSTER_HOME). */
   readonly home: string;
   readonly nodeId: string;
   readonly regions: Regions;
@@ -32,20 +33,20 @@ export interface RegionStoreDeps {
 type Thread = ThreadClient<RegionsEngine>;
 
 /**
- * Keeps regions that survive a reboot on the disk, sealed: what was changed is stored together as soon as the
- * disk has taken what was before. Costs a thread, once there is such a region.
+ * Keeps persistent regions on disk, encrypted. Uses group commit: changes that accumulate during
+ * one write go into the next. The storage thread starts only when there is a persistent region.
  */
 export class RegionStore {
   readonly #deps: RegionStoreDeps;
   readonly #directory: string;
   readonly #path: string;
   #thread: Promise<Thread> | null = null;
-  /** What was there when the thread began. */
+  /** The regions that were on disk when the thread started. */
   #found: PersistedRegion[] = [];
   #work: Promise<void> | null = null;
   #isSwept = true;
   #isClosing = false;
-  #isWell = true;
+  #isHealthy = true;
   #stopTimer: () => void = () => undefined;
 
   constructor(deps: RegionStoreDeps) {
@@ -55,28 +56,32 @@ export class RegionStore {
     deps.regions.persistent.changes.onDue = () => this.#begin();
   }
 
-  /** Has the disk room for so much more, when all regions that survive a reboot are full? */
+  /**
+   * Returns whether the disk has space for `bytes` more, assuming that all persistent regions are
+   * fully written.
+   */
   hasRoomFor(bytes: number): boolean {
     try {
       const { blocks, bavail, frsize } = statfsSync(this.#deps.home);
       const stored = statSync(this.#path, { throwIfNoEntry: false })?.size ?? 0;
-      const promised = this.#deps.regions.persistent.bytes + bytes - stored;
-      return bavail * frsize - Math.max(bytes, promised) > blocks * frsize * keptFreeShare;
+      const unwritten = this.#deps.regions.persistent.bytes + bytes - stored;
+      return bavail * frsize - Math.max(bytes, unwritten) > blocks * frsize * reservedShare;
     } catch {
       return false;
     }
   }
 
   /**
-   * Takes up the regions that were stored: see `load`. Rejects with CONFLICT while another process has them;
-   * when they cannot be read, that is reported, and said to whoever asks for one.
+   * Restores the metadata of stored regions. `load` then reads their data. Rejects with CONFLICT if
+   * another process has the database open. Other errors are reported, and requests for unknown
+   * regions then get CORRUPT.
    */
   async open(): Promise<void> {
     const { regions, clock, report } = this.#deps;
     const restored = new Map<PersistedRegion, number>();
     this.#stopTimer = clock.after(limits.clockSettlesMs, () => this.#correctLeases(restored));
-    const isThere = await succeeds(stat(this.#path));
-    if (!isThere) return;
+    const exists = await succeeds(stat(this.#path));
+    if (!exists) return;
     try {
       await this.#open();
     } catch (error) {
@@ -88,7 +93,8 @@ export class RegionStore {
     }
     const now = this.#now();
     for (const each of this.#found) {
-      // By a clock that is ahead it would be over, and what is in the region lost.
+      // Extend the lease for now: if the wall clock is ahead after boot, it would expire and lose
+      // the region.
       const seconds = Math.max(this.#secondsLeft(each), 2 * settlesSeconds);
       regions.restore({ ...each, seconds }, now);
       if (each.lease === leases.time) restored.set(each, now + seconds);
@@ -97,7 +103,7 @@ export class RegionStore {
     this.#begin();
   }
 
-  /** After a start the clock may be wrong, and is right by now if it ever is. */
+  /** Recomputes the restored leases once the wall clock has had time to synchronise. */
   #correctLeases(restored: ReadonlyMap<PersistedRegion, number>): void {
     const { regions } = this.#deps;
     const now = this.#now();
@@ -110,19 +116,19 @@ export class RegionStore {
     return Math.ceil(Math.max(0, endWallMs - this.#deps.clock.wallNow()) / 1000);
   }
 
-  readonly #lasting = (change: StoredChange): PersistedChange => {
+  readonly #toPersisted = (change: StoredChange): PersistedChange => {
     if (change.kind === 'piece') return change;
     const { seconds, ...region } = change.region;
     const endWallMs = this.#deps.clock.wallNow() + seconds * 1000;
     return { ...change, region: { ...region, endWallMs } };
   };
 
-  /** As regions count. */
+  /** Returns the time in seconds, on the clock that `Regions` uses. */
   #now(): number {
     return Math.floor(this.#deps.clock.now() / 1000);
   }
 
-  /** Reads what is in them, one after the other. Never rejects. */
+  /** Reads the data of the restored regions, one region at a time. Never rejects. */
   async load(): Promise<void> {
     for (const { key } of this.#found) await this.#load(key);
     this.#found = [];
@@ -146,7 +152,7 @@ export class RegionStore {
     }
   }
 
-  /** Stores what is to be stored, and lets go of the disk. Never rejects. */
+  /** Writes pending changes and closes the database. Never rejects. */
   async close(): Promise<void> {
     this.#isClosing = true;
     this.#stopTimer();
@@ -167,7 +173,7 @@ export class RegionStore {
   async #start(): Promise<Thread> {
     const { random, nodeId, report } = this.#deps;
     await mkdir(this.#directory, { recursive: true });
-    // The mask of this process is for files: whoever may not enter the folder finds none.
+    // Set the mode explicitly, because this process's umask is meant for files, not directories.
     await chmod(this.#directory, 0o700);
     const key = Buffer.from(await ownSecret(join(this.#directory, 'key'), random), 'hex');
     const file: RegionsFile = { path: this.#path, key, nodeId };
@@ -197,16 +203,19 @@ export class RegionStore {
     this.#work ??= this.#storeAll();
   }
 
-  /** Never rejects. */
+  /**
+   * Writes changes and reclaims space until nothing is pending, retrying after errors. Never
+   * rejects.
+   */
   async #storeAll(): Promise<void> {
     const { regions, clock } = this.#deps;
-    // What else this turn changes is stored with it.
+    // Wait, so that other changes from this event loop turn join the same transaction.
     await new Promise((resolve) => setImmediate(resolve));
     for (;;) {
-      const storing = regions.persistent.nextToStore(piecesMax, this.#now());
-      if (storing === null && this.#isSwept) break;
-      const code = storing === null ? await this.#sweep() : await this.#store(storing);
-      storing?.settled(code);
+      const batch = regions.persistent.nextToStore(chunksMax, this.#now());
+      if (batch === null && this.#isSwept) break;
+      const code = batch === null ? await this.#sweep() : await this.#store(batch);
+      batch?.settled(code);
       if (code === 0) continue;
       if (this.#isClosing) break;
       await new Promise<void>((resolve) => void clock.after(retryMs, resolve));
@@ -214,10 +223,10 @@ export class RegionStore {
     this.#work = null;
   }
 
-  /** 0, or a code of `memoryErrors`. Never rejects. */
+  /** Writes one batch. Resolves with 0 or a code from `memoryErrors`. Never rejects. */
   async #store({ changes, freed }: Storing): Promise<number> {
     return await this.#try(async (thread) => {
-      if (freed.length === 0) await thread.call('store', changes.map(this.#lasting));
+      if (freed.length === 0) await thread.call('store', changes.map(this.#toPersisted));
       else {
         await thread.call('free', freed);
         this.#isSwept = false;
@@ -234,11 +243,11 @@ export class RegionStore {
   async #try(work: (thread: Thread) => Promise<void>): Promise<number> {
     try {
       await work(await this.#open());
-      this.#isWell = true;
+      this.#isHealthy = true;
       return 0;
     } catch (error) {
-      if (this.#isWell) this.#deps.report(toMusterError(error));
-      this.#isWell = false;
+      if (this.#isHealthy) this.#deps.report(toMusterError(error));
+      this.#isHealthy = false;
       return memoryErrors.NOMEM;
     }
   }
@@ -246,7 +255,7 @@ export class RegionStore {
 
 function unreadable(count: number, directory: string): MusterError {
   return new MusterError('INTERNAL', `${count} regions on the disk cannot be read`, {
-    details: `they are damaged, or ${directory}/key is not the key that they were stored with`,
-    suggestion: 'bring that file back, and start Muster again after `muster down --kill-tasks`',
+    details: `they are corrupt, or ${directory}/key is not the key that encrypted them`,
+    suggestion: 'restore the key file, run `muster down --kill-tasks` and start Muster again',
   });
 }

@@ -1,3 +1,4 @@
+/** Tests the primary's connection against a malicious backup. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
@@ -7,7 +8,7 @@ import { testCertificates } from '../../gateway/testing/gateways.ts';
 import { commands, encodeFrame, frameMagic, headerBytes } from '../model/frames.ts';
 import { connectBackup } from './backup-connection.ts';
 
-test('a machine that has a copy fills no memory by an answer without end', async (context) => {
+test("an endless response from a backup cannot exhaust the primary's memory", async (context) => {
   const { caPem, node } = await testCertificates();
   const { nodeId, credentials } = await node();
   const server = createServer({ key: credentials.keyPem, cert: credentials.certificatePem });
@@ -15,7 +16,7 @@ test('a machine that has a copy fills no memory by an answer without end', async
   server.on('secureConnection', async (socket: TLSSocket) => {
     socket.on('error', () => {});
     const [auth] = await once(socket, 'data');
-    // Without an encoding, it is a buffer.
+    // A socket without an encoding emits Buffers.
     const requestId = (auth as Buffer).readUInt32BE(20);
     socket.write(encodeFrame({ command: commands.OK, requestId }));
     const head = Buffer.alloc(headerBytes);
@@ -25,25 +26,32 @@ test('a machine that has a copy fills no memory by an answer without end', async
     socket.write(head);
     let bytes = 0;
     while (!socket.destroyed && bytes < 64 << 20) {
-      const piece = Buffer.alloc(1 << 20);
-      bytes += piece.length;
+      const chunk = Buffer.alloc(1 << 20);
+      bytes += chunk.length;
       const next = Promise.race([once(socket, 'drain'), once(socket, 'close')]);
-      // It is hung up on, as it should be.
-      if (!socket.write(piece)) await next.catch(() => {});
+      // The primary is expected to close the connection.
+      if (!socket.write(chunk)) await next.catch(() => {});
     }
     resolve(bytes);
     socket.destroy();
   });
   await once(server.listen(0, '127.0.0.1'), 'listening');
   context.after(() => server.close());
-  // It listens on a port, as asked for above.
+  // A TCP server's address is an AddressInfo.
   const { port } = server.address() as AddressInfo;
-  const way = { node: 'b', node_id: nodeId, host: '127.0.0.1', port, ticket: 't', ca_pem: caPem };
+  const access = {
+    node: 'b',
+    node_id: nodeId,
+    host: '127.0.0.1',
+    port,
+    ticket: 't',
+    ca_pem: caPem,
+  };
   const closed = Promise.withResolvers<number>();
-  connectBackup({ node: 1, key: 1 }, Promise.resolve(JSON.stringify(way)), {
+  connectBackup({ node: 1, key: 1 }, Promise.resolve(JSON.stringify(access)), {
     opened: () => {},
     confirmed: () => {},
     closed: closed.resolve,
   });
-  assert.ok((await sent) < 64 << 20, 'it is hung up on');
+  assert.ok((await sent) < 64 << 20, 'the primary did not close the connection');
 });

@@ -1,16 +1,20 @@
+/** The connection over which a primary replicates a region to its backup. */
 import type { MemoryClient } from '../../client/memory-client.ts';
 import type { MemoryAccessView } from '../api.ts';
 import { commands, type Handle, memoryErrors } from '../model/frames.ts';
 import type { BackupEvents, BackupWire } from '../model/replication.ts';
 
-/** A machine that is silent for so long is taken for gone. */
-const silentMs = 4000;
-/** It confirms, or says why not. There may be a thousand of them, and what they begin to say is kept. */
-const answerBytesMax = 4096;
+/** A backup that is silent for this long is considered failed. */
+const silenceTimeoutMs = 4000;
+/**
+ * Size limit for a response, which is only an acknowledgement or an error. There may be a thousand
+ * connections, each buffering a partial response.
+ */
+const responseBytesMax = 4096;
 
 /**
- * Connects with a machine that is to have a region, too.
- * @param access the way there, as JSON, or why there is none: a code of `memoryErrors`
+ * Connects to the node that will hold a region's backup.
+ * @param access Resolves with a `MemoryAccessView` as JSON, or with a code from `memoryErrors`.
  */
 export function connectBackup(
   handle: Handle,
@@ -26,20 +30,20 @@ export function connectBackup(
     events.closed(code);
   };
   const open = async () => {
-    const way = await access;
-    if (typeof way === 'number') {
-      close(way);
+    const result = await access;
+    if (typeof result === 'number') {
+      close(result);
       return;
     }
-    // The daemon of this node has it from the cluster.
-    const there = JSON.parse(way) as MemoryAccessView;
-    // Most machines never need it.
+    // The daemon passes on the controller's response as JSON.
+    const target = JSON.parse(result) as MemoryAccessView;
+    // Loaded lazily, because most nodes never replicate a region.
     const { MemoryClient: Client } = await import('../../client/memory-client.ts');
-    const opened = await Client.open(there, silentMs, answerBytesMax);
+    const opened = await Client.open(target, silenceTimeoutMs, responseBytesMax);
     if (isClosed) opened.close();
     else {
       client = opened;
-      events.opened(there.node_id);
+      events.opened(target.node_id);
     }
   };
   void open().catch(() => close(memoryErrors.TIMEOUT));

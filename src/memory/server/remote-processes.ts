@@ -1,3 +1,7 @@
+/**
+ * Implements the forwarded commands of the memory protocol through the cluster's API: processes,
+ * GPUs, and regions on other nodes.
+ */
 import { setTimeout as delay } from 'node:timers/promises';
 import { connect } from '../../client/connect.ts';
 import type { FollowedEvent } from '../../client/follow.ts';
@@ -17,30 +21,33 @@ import {
 } from '../model/frames.ts';
 import type { GuideAnswer } from '../model/session-state.ts';
 
-/** Of people who start processes over one node, at the same time. */
+/** Maximum number of cached API clients. There is one per API key. */
 const clientsMax = 64;
-/** Outputs that are read on, over all of them. */
+/** Maximum number of open output readers, across all clients. */
 const readersMax = 256;
 const waitMsMax = 60_000;
-/** Who reads faster than a program writes hears so after this time. */
+/** How long a read waits for output before it returns an empty result. */
 const quietMs = 100;
-/** The same when there is something to answer already. */
+/** How long a read that already has data waits for more. */
 const soonMs = 5;
 
 type Stream = 'stdout' | 'stderr';
 
 /**
- * What a node is asked over the port of its memory, and others have to answer, as docs/guides/remote-memory.md says.
- * Processes are tasks like any others: the handle is the beginning of the id of the task, so that nothing has
- * to be remembered.
+ * Executes the commands that need the cluster, as described in docs/guides/remote-memory.md. A
+ * process is an ordinary task. Its handle is a prefix of the task id, so no mapping has to be
+ * stored.
  */
 export class RemoteProcesses {
-  /** `https://127.0.0.1:7443` of the node here. */
+  /** The URL of this node's API server, such as `https://127.0.0.1:7443`. */
   server = '';
   readonly #clients = new Map<string, Promise<MusterClient>>();
   readonly #readers = new Map<string, OutputReader>();
 
-  /** Resolves with a code of `memoryErrors` when it was refused. Never rejects. */
+  /**
+   * Executes one command. On failure, resolves with an error payload or a code from `memoryErrors`.
+   * Never rejects.
+   */
   async answer(
     apiKey: string,
     command: number,
@@ -52,15 +59,18 @@ export class RemoteProcesses {
       if (command <= commands.STAT) return await client.memory.pass(command, handle, payload);
       if (command === commands.SPAWN) return await spawn(client, payload);
       if (command === commands.GPU_COUNT || command === commands.GPU_INFO)
-        return await tellGpu(client, handle, payload);
-      return { handle, payload: await this.#about(client, apiKey, command, handle, payload) };
+        return await describeGpu(client, handle, payload);
+      return {
+        handle,
+        payload: await this.#executeOnTask(client, apiKey, command, handle, payload),
+      };
     } catch (error) {
       if (error instanceof MemoryRefusal) return { code: error.number, text: error.message };
       return codes[toMusterError(error).code] ?? memoryErrors.TIMEOUT;
     }
   }
 
-  async #about(
+  async #executeOnTask(
     client: MusterClient,
     apiKey: string,
     command: number,
@@ -86,11 +96,11 @@ export class RemoteProcesses {
   }
 
   async #client(apiKey: string): Promise<MusterClient> {
-    const known = this.#clients.get(apiKey);
-    if (known) return await known;
+    const cached = this.#clients.get(apiKey);
+    if (cached) return await cached;
     const client = connect({ server: this.server, apiKey });
     this.#clients.set(apiKey, client);
-    // The next request tries again.
+    // Do not cache a failed connection.
     client.catch(() => this.#clients.delete(apiKey));
     const [oldest] = this.#clients;
     if (this.#clients.size > clientsMax && oldest !== undefined) {
@@ -102,7 +112,7 @@ export class RemoteProcesses {
 
   #reader(client: MusterClient, name: string, id: string, stream: Stream): OutputReader {
     const reader = this.#readers.get(name) ?? new OutputReader(client, id, stream);
-    // In the order of use.
+    // Reinsert to keep the map in LRU order.
     this.#readers.delete(name);
     this.#readers.set(name, reader);
     const [oldest] = this.#readers;
@@ -115,9 +125,9 @@ export class RemoteProcesses {
 }
 
 async function spawn(client: MusterClient, payload: Uint8Array): Promise<GuideAnswer> {
-  const wanted = decodeSpawn(payload);
-  if (wanted === null) return memoryErrors.INVALID;
-  const { command, memoryMb, cpuCores, gpuCount, timeoutSeconds } = wanted;
+  const spec = decodeSpawn(payload);
+  if (spec === null) return memoryErrors.INVALID;
+  const { command, memoryMb, cpuCores, gpuCount, timeoutSeconds } = spec;
   const task = await client.submitTask({
     command: [...command],
     resources: {
@@ -125,29 +135,32 @@ async function spawn(client: MusterClient, payload: Uint8Array): Promise<GuideAn
       ...(cpuCores > 0 && { cpus: cpuCores }),
       ...(gpuCount > 0 && { gpus: gpuCount }),
     },
-    // Whoever starts a process waits for its end, and not for that of another one.
+    // The client waits for this process to exit and does not expect a retry.
     max_retries: 0,
     ...(timeoutSeconds > 0 && { timeout_ms: timeoutSeconds * 1000 }),
   });
   return { handle: handleOfTask(task.id), payload: new TextEncoder().encode(task.id) };
 }
 
-/** Of all machines: a process may start on any. Without an index, how many there are. */
-async function tellGpu(
+/**
+ * Handles GPU_INFO and, without a payload, GPU_COUNT. Covers the whole cluster, because a process
+ * may run on any node.
+ */
+async function describeGpu(
   client: MusterClient,
   handle: Handle,
   payload: Uint8Array,
 ): Promise<GuideAnswer> {
   const gpus = (await client.all('GET /gpus')).filter(({ state = 'ok' }) => state === 'ok');
-  const answer = new DataView(new ArrayBuffer(4));
-  answer.setUint32(0, gpus.length);
-  if (payload.length === 0) return { handle, payload: new Uint8Array(answer.buffer) };
+  const countView = new DataView(new ArrayBuffer(4));
+  countView.setUint32(0, gpus.length);
+  if (payload.length === 0) return { handle, payload: new Uint8Array(countView.buffer) };
   const index = new DataView(payload.buffer, payload.byteOffset).getUint32(0);
   const gpu = gpus[index];
   if (gpu === undefined) return memoryErrors.NOTFOUND;
   const { memory_total_bytes: totalBytes = 0, memory_used_bytes: usedBytes = 0 } = gpu;
   const { compute_capability: capability = '0', utilization = 0, temperature = 0 } = gpu;
-  const facts = {
+  const info = {
     index,
     name: gpu.model,
     totalBytes,
@@ -156,14 +169,17 @@ async function tellGpu(
     freeBytes: gpu.memory_free_bytes ?? totalBytes - usedBytes,
     capability: Math.round(10 * Number.parseFloat(capability)) || 0,
   };
-  return { handle, payload: encodeGpu(facts) };
+  return { handle, payload: encodeGpu(info) };
 }
 
-/** The digits of ids, which have no i, l, o and u: five bits each. */
+/** The alphabet of task ids: Crockford's Base32, with five bits per digit. */
 const digits = '0123456789abcdefghjkmnpqrstvwxyz';
 const prefixLength = 12;
 
-/** Sixty bits of the id. Those of tasks that are submitted under a key are as good as random. */
+/**
+ * Uses the first 60 bits of the id. They are effectively random for a task that was submitted with
+ * a key.
+ */
 function handleOfTask(id: string): Handle {
   let bits = 0n;
   for (const digit of id.slice(0, prefixLength)) bits = bits * 32n + BigInt(digits.indexOf(digit));
@@ -202,18 +218,18 @@ const codes: Readonly<Partial<Record<ErrorCode, number>>> = {
   RESOURCE_EXHAUSTED: memoryErrors.QUOTA,
 };
 
-/** One output of a task, read on where the last request has stopped. */
+/** Reads one output stream of a task, continuing where the previous request stopped. */
 class OutputReader {
   readonly #client: MusterClient;
   readonly #id: string;
   readonly #stream: Stream;
   #events: AsyncGenerator<FollowedEvent> | null = null;
   #next: Promise<IteratorResult<FollowedEvent, unknown>> | null = null;
-  /** Where `#bytes` begins. */
+  /** The stream offset of `#bytes`. */
   #offset = 0;
   #bytes: Uint8Array = new Uint8Array(0);
-  /** One request after the other. */
-  #turn: Promise<unknown> = Promise.resolve();
+  /** Serialises reads. */
+  #queue: Promise<unknown> = Promise.resolve();
 
   constructor(client: MusterClient, id: string, stream: Stream) {
     this.#client = client;
@@ -221,15 +237,18 @@ class OutputReader {
     this.#stream = stream;
   }
 
-  /** As PROC_STDOUT answers it: fewer bytes, or none, when there are no more now. */
+  /**
+   * Returns a PROC_STDOUT payload. It has fewer bytes than requested, or none, if no more are
+   * available yet.
+   */
   read(offset: number, length: number): Promise<Uint8Array> {
-    const done = this.#turn.then(() => this.#read(offset, length));
-    this.#turn = done.catch(() => this.close());
+    const done = this.#queue.then(() => this.#read(offset, length));
+    this.#queue = done.catch(() => this.close());
     return done;
   }
 
   close(): void {
-    // What it still waits for is nobody's business.
+    // Ignore the outcome of the pending read.
     this.#next?.catch(() => {});
     void this.#events?.return(undefined).catch(() => {});
     this.#events = null;
@@ -237,16 +256,16 @@ class OutputReader {
   }
 
   async #read(offset: number, length: number): Promise<Uint8Array> {
-    if (offset < this.#offset || this.#events === null) this.#begin();
+    if (offset < this.#offset || this.#events === null) this.#restart();
     const found: Uint8Array[] = [];
     let end = offset;
     while (end < offset + length) {
       const start = end - this.#offset;
-      const piece = this.#bytes.subarray(start, start + offset + length - end);
-      if (piece.length > 0) found.push(piece);
-      end += piece.length;
-      if (piece.length > 0) continue;
-      const isMore = await this.#more(found.length > 0 ? soonMs : quietMs);
+      const chunk = this.#bytes.subarray(start, start + offset + length - end);
+      if (chunk.length > 0) found.push(chunk);
+      end += chunk.length;
+      if (chunk.length > 0) continue;
+      const isMore = await this.#fetchNext(found.length > 0 ? soonMs : quietMs);
       if (isMore === true) continue;
       if (found.length === 0) return encodeOutput(isMore === null, new Uint8Array(0));
       break;
@@ -254,24 +273,24 @@ class OutputReader {
     return encodeOutput(true, Buffer.concat(found));
   }
 
-  #begin(): void {
+  #restart(): void {
     this.close();
     this.#events = this.#client.followLog(this.#id, { stream: this.#stream });
     this.#offset = 0;
     this.#bytes = new Uint8Array(0);
   }
 
-  /** Null: there is nothing new for now; false: nothing will come. */
-  async #more(timeoutMs: number): Promise<boolean | null> {
+  /** Fetches the next event. Returns null on timeout and false at the end of the stream. */
+  async #fetchNext(timeoutMs: number): Promise<boolean | null> {
     this.#next ??= this.#events?.next() ?? null;
     const event = await Promise.race([this.#next, delay(timeoutMs, null)]);
     if (event === null) return null;
     if (event.done) return false;
-    // What comes next is on its way while this is.
+    // Prefetch the next event while this one is sent.
     this.#next = this.#events?.next() ?? null;
     this.#next?.catch(() => {});
     if (event.value.type !== 'log') return true;
-    // Of another attempt, which begins anew.
+    // The offset starts over when a new attempt begins.
     const { offset, bytes } = event.value;
     if (offset < this.#offset + this.#bytes.length) this.#offset = offset;
     else this.#offset += this.#bytes.length;

@@ -1,3 +1,4 @@
+/** Tests the memory server's connection limits, timeouts and TLS handling over real sockets. */
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
@@ -40,8 +41,8 @@ async function testServer(context: TestContext, socketsMax: number, name?: strin
   const { nodeId, credentials } = await node();
   server.listen('127.0.0.1', 0, credentials);
   context.after(() => server.close());
-  const place = { node: 'nas', node_id: nodeId, host: '127.0.0.1', port: server.port };
-  return { server, clock, access: { ...place, ca_pem: caPem, ticket: 'a key' } };
+  const address = { node: 'nas', node_id: nodeId, host: '127.0.0.1', port: server.port };
+  return { server, clock, access: { ...address, ca_pem: caPem, ticket: 'a key' } };
 }
 
 test('a TLS client that does not authenticate is disconnected after the timeout', async (context) => {
@@ -61,40 +62,40 @@ test('a TLS client that does not authenticate is disconnected after the timeout'
 test('the number of connections stays within the socket limit', async (context) => {
   const { server } = await testServer(context, 30);
   let closed = 0;
-  const begun = Array.from({ length: 60 }, () => {
+  const sockets = Array.from({ length: 60 }, () => {
     const socket = connect(server.port, '127.0.0.1').on('error', () => {});
     socket.resume().write(Buffer.from([0x16, 3, 1, 0xff]));
     return socket.once('close', () => closed++);
   });
-  context.after(() => begun.forEach((socket) => void socket.destroy()));
-  await until('thirty are left', () => closed >= 30 && server.connections <= 30);
+  context.after(() => sockets.forEach((socket) => void socket.destroy()));
+  await until('thirty connections remain', () => closed >= 30 && server.connections <= 30);
 });
 
 test('a TLS client that disconnects during large responses is released', async (context) => {
   const { server } = await testServer(context, 1000, 'key:ci');
   const size = 1 << 20;
   const allocation = { size, lease: 0, seconds: 0, label: '' };
-  const ask = (command: number, payload: Uint8Array, handle = noHandle) =>
+  const frameOf = (command: number, payload: Uint8Array, handle = noHandle) =>
     encodeFrame({ command, handle, requestId: 1 }, payload);
-  const come = async () => {
+  const connectAndAbort = async () => {
     const socket = connect(server.port, '127.0.0.1').on('error', () => {});
     const client = connectByTls({ socket, rejectUnauthorized: false }).on('error', () => {});
-    client.write(ask(commands.AUTH, Buffer.from('a key')));
-    client.write(ask(commands.ALLOC, encodeAllocation(allocation)));
+    client.write(frameOf(commands.AUTH, Buffer.from('a key')));
+    client.write(frameOf(commands.ALLOC, encodeAllocation(allocation)));
     let received = Buffer.alloc(0);
     for await (const bytes of client.iterator({ destroyOnReturn: false })) {
       received = Buffer.concat([received, bytes as Buffer]);
       if (received.length >= 2 * headerBytes + 'key:ci'.length) break;
     }
     const handle = readHandle(viewOf(received), received.length - headerBytes + 8);
-    client.write(ask(commands.WRITE, encodeWrite(0, new Uint8Array(size)), handle));
-    const wanted = ask(commands.READ, encodeRead(0, size), handle);
+    client.write(frameOf(commands.WRITE, encodeWrite(0, new Uint8Array(size)), handle));
+    const readFrame = frameOf(commands.READ, encodeRead(0, size), handle);
     for (let count = 0; count < 20; count++)
-      await new Promise((sent) => void client.write(wanted, sent));
+      await new Promise((sent) => void client.write(readFrame, sent));
     socket.destroy();
   };
-  for (let count = 0; count < 20; count++) await come();
-  await until('all are gone', () => server.connections === 0);
+  for (let count = 0; count < 20; count++) await connectAndAbort();
+  await until('all connections are released', () => server.connections === 0);
 });
 
 test('TLS writes queued behind a pending request are stored intact', async (context) => {
@@ -104,7 +105,7 @@ test('TLS writes queued behind a pending request are stored intact', async (cont
   const data = randomBytes(4 << 20);
   const allocation = { size: data.length, lease: 0, seconds: 0, label: '' };
   const { handle } = await client.request(commands.ALLOC, noHandle, encodeAllocation(allocation));
-  // A long record and a short one behind it are decrypted as one large piece.
+  // A long record and the short one after it are decrypted as one large chunk.
   for (let at = 0, size = 16_400; at < data.length; at += size, size += 97) {
     const write = (from: number, to: number) =>
       client.request(commands.WRITE, handle, encodeWrite(from, data.subarray(from, to)));

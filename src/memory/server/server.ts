@@ -36,9 +36,9 @@ type Socket = Bun.Socket<Connection | null>;
 export interface MemoryServerDeps {
   readonly regions: Regions;
   readonly clock: Clock;
-  ask(question: MemoryQuestion, done: (answer: string | number) => void): void;
+  ask(question: MemoryQuestion, done: (result: string | number) => void): void;
   /** Forwards a request to the cluster on behalf of the client with this API key. */
-  askOthers(key: string, ...asked: Parameters<MemoryGuide['askOthers']>): void;
+  askOthers(key: string, ...args: Parameters<MemoryGuide['askOthers']>): void;
   /** Maximum number of sockets that this process can open. */
   readonly socketsMax: number;
 }
@@ -53,7 +53,7 @@ export class MemoryServer {
   /** Open sockets, by client address. */
   readonly #connections: FairShare<Socket>;
   /** Bytes buffered for partial requests and unsent responses, by client address. */
-  readonly #kept = new FairShare<Socket>(limits.memoryKeptBytesMax);
+  readonly #buffered = new FairShare<Socket>(limits.memoryKeptBytesMax);
   /** Connections in the middle of a request or response, with the time of their last progress. */
   readonly #busy = new Map<Socket, number>();
   /** TLS connections that have not authenticated, with their start time, oldest first. */
@@ -204,17 +204,18 @@ export class MemoryServer {
       },
       end: () => output.end(),
     };
-    const guide = this.#guideOf(socket, tls);
+    const guide = this.#clusterClientFor(socket, tls);
     const deps = { regions, guide, answers: this.#answers, wire };
     const session = new MemorySession(deps, null, tls === null);
     /** Updates the buffer quota and the stall timeout of this connection. */
     const account = () => {
       if (isClosed) return;
       const unsentBytes = tls?.unsentBytes ?? 0;
-      const keptBytes = session.keptBytes + unsentBytes;
+      const bufferedBytes = session.keptBytes + unsentBytes;
       const isBusy = session.isBusy || unsentBytes > 0;
       // The stall timeout does not apply while the session waits for the cluster.
-      if (isBusy || keptBytes > 0) this.#moved(socket, keptBytes, isBusy ? this.#now() : never);
+      if (isBusy || bufferedBytes > 0)
+        this.#recordProgress(socket, bufferedBytes, isBusy ? this.#now() : never);
       else if (this.#busy.size > 0) this.#settled(socket);
       if (regions.memory.isBusy) this.#work();
     };
@@ -230,7 +231,7 @@ export class MemoryServer {
     };
   }
 
-  #guideOf(socket: Socket, tls: TlsConnection | null): MemoryGuide {
+  #clusterClientFor(socket: Socket, tls: TlsConnection | null): MemoryGuide {
     const { ask, askOthers } = this.#deps;
     let apiKey: string | null = null;
     return {
@@ -240,32 +241,32 @@ export class MemoryServer {
       identify: (key, done) => {
         apiKey = null;
         this.#callers.delete(socket);
-        const answered = (answer: string | number) => {
+        const onResult = (result: string | number) => {
           // The socket may have closed in the meantime.
-          if (typeof answer === 'string' && socket.data !== null) {
-            const [name = ''] = answer.split('\n');
+          if (typeof result === 'string' && socket.data !== null) {
+            const [name = ''] = result.split('\n');
             // Sending the key also lets a restarted controller learn which clients are connected.
             const question: MemoryQuestion =
               apiKey === null ? { kind: 'still', name } : { kind: 'key', key: apiKey };
             this.#callers.set(socket, JSON.stringify(question));
             this.#unauthenticated.delete(socket);
           }
-          done(answer);
+          done(result);
         };
         if (key !== '') {
           ask({ kind: 'key', key }, (name) => {
             // A client with a ticket connects to other nodes directly and needs no forwarding.
             if (typeof name === 'string' && !key.startsWith(ticketMark)) apiKey = key;
-            answered(name);
+            onResult(name);
           });
           return;
         }
         const peer = readPeerCertificate(tls?.verifiedCertificate);
         const isMember = peer.ok && !this.#removedNodes.includes(peer.value.nodeId);
-        if (isMember) ask({ kind: 'node', nodeId: peer.value.nodeId }, answered);
+        if (isMember) ask({ kind: 'node', nodeId: peer.value.nodeId }, onResult);
         else done(memoryErrors.DENIED);
       },
-      route: (wanted, done) => ask({ kind: 'route', ...wanted }, done),
+      route: (query, done) => ask({ kind: 'route', ...query }, done),
       askOthers: (head, payload, done) => {
         if (apiKey === null) done(memoryErrors.DENIED);
         else askOthers(apiKey, head, payload, done);
@@ -273,15 +274,15 @@ export class MemoryServer {
     };
   }
 
-  #moved(socket: Socket, keptBytes: number, now: number): void {
+  #recordProgress(socket: Socket, bufferedBytes: number, now: number): void {
     this.#busy.set(socket, now);
-    this.#kept.giveBack(socket);
+    this.#buffered.giveBack(socket);
     const group = addressGroup(socket.remoteAddress ?? '');
-    for (const each of this.#kept.take(group, socket, keptBytes)) each.terminate();
+    for (const each of this.#buffered.take(group, socket, bufferedBytes)) each.terminate();
   }
 
   #settled(socket: Socket): void {
-    if (this.#busy.delete(socket)) this.#kept.giveBack(socket);
+    if (this.#busy.delete(socket)) this.#buffered.giveBack(socket);
   }
 
   /** Returns the time in seconds. */
@@ -312,10 +313,11 @@ export class MemoryServer {
     const first = (this.#revalidations * revalidatedMax) % Math.max(1, callers.length);
     this.#revalidations += 1;
     for (const caller of callers.slice(first, first + revalidatedMax)) {
-      // `#guideOf` serialised this value.
-      this.#deps.ask(JSON.parse(caller) as MemoryQuestion, (answer) => {
-        if (answer !== memoryErrors.DENIED) return;
-        for (const [socket, known] of this.#callers) if (known === caller) socket.terminate();
+      // `#clusterClientFor` serialised this value.
+      this.#deps.ask(JSON.parse(caller) as MemoryQuestion, (result) => {
+        if (result !== memoryErrors.DENIED) return;
+        for (const [socket, credential] of this.#callers)
+          if (credential === caller) socket.terminate();
       });
     }
   }

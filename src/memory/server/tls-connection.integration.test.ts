@@ -78,8 +78,8 @@ function startEcho(
   });
   context.after(() => server.stop(true));
   const dial = async (options: ConnectionOptions = {}) => {
-    const place = { port: server.port, host: '127.0.0.1', rejectUnauthorized: false };
-    const socket = connect({ ...place, ...options });
+    const address = { port: server.port, host: '127.0.0.1', rejectUnauthorized: false };
+    const socket = connect({ ...address, ...options });
     context.after(() => socket.destroy());
     await once(socket, 'secureConnect');
     return socket;
@@ -87,7 +87,7 @@ function startEcho(
   return { dial, peers, ended, cut, port: server.port };
 }
 
-async function ask(socket: TLSSocket, sent: Buffer): Promise<Buffer> {
+async function roundTrip(socket: TLSSocket, sent: Buffer): Promise<Buffer> {
   const chunks: Buffer[] = [];
   socket.write(sent);
   for (let left = sent.length; left > 0; left -= chunks.at(-1)?.length ?? 0) {
@@ -105,7 +105,10 @@ test('data is echoed intact despite short socket writes', async (context) => {
     const socket = await dial();
     for (const length of [1, 5000, 16 << 10, 300_000]) {
       const sent = Buffer.alloc(length, `${roomBytes}:${length};`);
-      assert.ok((await ask(socket, sent)).equals(sent), `${length} bytes, ${roomBytes} at a time`);
+      assert.ok(
+        (await roundTrip(socket, sent)).equals(sent),
+        `${length} bytes, ${roomBytes} at a time`,
+      );
     }
   }
 });
@@ -115,25 +118,25 @@ test('only certificates from the cluster CA are verified, also in resumed sessio
   const others = await testCertificates();
   const { credentials } = await ours.node();
   const { dial, peers } = startEcho(context, credentials);
-  const come = async (shown: TlsCredentials | null, session?: Buffer) => {
+  const connectAs = async (identity: TlsCredentials | null, session?: Buffer) => {
     const socket = await dial({
       ...(session && { session }),
-      ...(shown && { key: shown.keyPem, cert: shown.certificatePem }),
+      ...(identity && { key: identity.keyPem, cert: identity.certificatePem }),
     });
     let latest = session;
     socket.on('session', (next: Buffer) => (latest = next));
-    await ask(socket, Buffer.from('hello'));
+    await roundTrip(socket, Buffer.from('hello'));
     socket.destroy();
     return { name: peers.at(-1), session: latest };
   };
   const member = (await ours.node()).credentials;
-  const first = await come(member);
+  const first = await connectAs(member);
   assert.equal(typeof first.name, 'string');
-  assert.equal((await come(member, first.session)).name, first.name);
-  assert.equal((await come(null)).name, null);
-  const stranger = await come((await others.node()).credentials);
-  assert.equal(stranger.name, null);
-  assert.equal((await come(null, stranger.session)).name, null);
+  assert.equal((await connectAs(member, first.session)).name, first.name);
+  assert.equal((await connectAs(null)).name, null);
+  const outsider = await connectAs((await others.node()).credentials);
+  assert.equal(outsider.name, null);
+  assert.equal((await connectAs(null, outsider.session)).name, null);
 });
 
 test('an exception in the receiver closes only its connection', async (context) => {
@@ -144,7 +147,7 @@ test('an exception in the receiver closes only its connection', async (context) 
   const closed = once(one, 'close');
   one.resume().write('defect');
   await closed;
-  assert.equal((await ask(other, Buffer.from('still here?'))).toString(), 'still here?');
+  assert.equal((await roundTrip(other, Buffer.from('still here?'))).toString(), 'still here?');
 });
 
 test('nothing is encrypted or buffered for a closed socket', async (context) => {
@@ -162,7 +165,7 @@ test('the client receives a close, and an alert for an invalid handshake', async
   const { dial, ended, port } = startEcho(context, (await node()).credentials);
   const socket = await dial();
   const closed = once(socket, 'close');
-  assert.equal((await ask(socket, Buffer.from('bye'))).toString(), 'bye');
+  assert.equal((await roundTrip(socket, Buffer.from('bye'))).toString(), 'bye');
   await closed;
   const handlers = Promise.withResolvers<Buffer>();
   const plain = await Bun.connect({
